@@ -1,6 +1,6 @@
-//! Generates Rust code for the messages and services in `proto/`. It compiles the files with protox, a
-//! library, so that the build does not need protoc. It also writes their descriptors, which the gateway
-//! serves by reflection.
+//! Generates Rust code for the messages and services in `proto/`. It compiles the files with
+//! protox, a library, so that the build does not need protoc. It also writes their descriptors,
+//! which the gateway serves by reflection.
 
 use std::error::Error;
 use std::path::PathBuf;

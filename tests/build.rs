@@ -1,5 +1,5 @@
-//! Makes clients of the gateway's gRPC services, as a foreign project would: from the `.proto` files alone.
-//! The names of all methods are kept for those who go through them.
+//! Makes clients of the gateway's gRPC services, as a foreign project would: from the `.proto`
+//! files alone. The names of all methods are kept for those who go through them.
 
 use std::error::Error;
 use std::path::PathBuf;

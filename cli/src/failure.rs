@@ -63,7 +63,8 @@ pub(crate) enum Failure {
         message: String,
         hint: Option<&'static str>,
     },
-    /// A command has not done all of its work, or has found something wrong. The second text says what to do.
+    /// A command has not done all of its work, or has found something wrong. The second text says
+    /// what to do.
     #[error("{0}")]
     Unsuccessful(String, &'static str),
 }
@@ -145,7 +146,8 @@ impl Failure {
         }
     }
 
-    /// The message with those of its sources. Of a network error only the innermost source is informative.
+    /// The message with those of its sources. Of a network error only the innermost source is
+    /// informative.
     pub(crate) fn with_sources(&self) -> String {
         let mut text = self.to_string();
         let mut source = self.source();

@@ -1,10 +1,10 @@
-//! `oprc`: one binary that runs servers (`up`, `host`, `gateway`, `router`) and is the client of a running
-//! one.
+//! `oprc`: one binary that runs servers (`up`, `host`, `gateway`, `router`) and is the client of a
+//! running one.
 //!
-//! [`command_line`] reads the flags, with defaults from [`settings`]. It passes a server command to [`server`] and a client command
-//! to [`commands`], which sends requests through [`client`] and prints through [`terminal`].
-//! Every error becomes a [`failure::Failure`] on standard error and an exit code:
-//! 0 success, 1 failure, 2 wrong usage.
+//! [`command_line`] reads the flags, with defaults from [`settings`]. It passes a server command to
+//! [`server`] and a client command to [`commands`], which sends requests through [`client`] and
+//! prints through [`terminal`]. Every error becomes a [`failure::Failure`] on standard error and an
+//! exit code: 0 success, 1 failure, 2 wrong usage.
 //!
 //! A host starts this program once more for each component that it compiles.
 #![warn(clippy::print_stdout, clippy::print_stderr)] // all text passes `output` or `message`
@@ -39,13 +39,14 @@ use crate::failure::{Failure, Result, during};
 use crate::server::{compiler_program, panic_hook, zenoh_threads};
 use crate::terminal::message;
 
-/// A durable turn takes a sixth less processor time with mimalloc than with the C library's allocator.
+/// A durable turn takes a sixth less processor time with mimalloc than with the C library's
+/// allocator.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 
-/// Tasks that a runtime thread runs before it polls the network. Tokio's default is 61, but a task can
-/// execute a guest for milliseconds, and rejections of an overloaded gateway must not wait for dozens of
-/// them.
+/// Tasks that a runtime thread runs before it polls the network. Tokio's default is 61, but a task
+/// can execute a guest for milliseconds, and rejections of an overloaded gateway must not wait for
+/// dozens of them.
 const TASKS_PER_IO_POLL: u32 = 8;
 
 fn main() -> ExitCode {

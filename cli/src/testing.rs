@@ -19,8 +19,8 @@ pub(crate) fn server_settings(file: Option<PathBuf>) -> ServerSettings {
 
 /// Parses a partial document: a test lists only the members that it needs.
 ///
-/// The others come from `defaults`. There, an array has the defaults for each of its items, and is empty by default. A member
-/// whose name ends with `?` is only completed, not added.
+/// The others come from `defaults`. There, an array has the defaults for each of its items, and is
+/// empty by default. A member whose name ends with `?` is only completed, not added.
 pub(crate) fn document<T: DeserializeOwned>(mut given: Value, defaults: &Value) -> T {
     complete(&mut given, defaults);
     serde_json::from_value(given).unwrap()

@@ -1,7 +1,8 @@
-//! Bounds the allocations of a call through REST, in a process with a gateway and a host. Unlike times, they do not depend on the machine.
-//! Those of `RocksDB` are not counted.
+//! Bounds the allocations of a call through REST, in a process with a gateway and a host. Unlike
+//! times, they do not depend on the machine. Those of `RocksDB` are not counted.
 //!
-//! With `OPRC_ALLOCATION_STACKS=1` and `--nocapture`, the test prints the size and the stack of each allocation of one call of each kind.
+//! With `OPRC_ALLOCATION_STACKS=1` and `--nocapture`, the test prints the size and the stack of
+//! each allocation of one call of each kind.
 
 #![allow(clippy::unwrap_used)]
 
@@ -24,8 +25,8 @@ use oprc_types::access::ClassPatterns;
 
 const JSON: &str = "application/json";
 const OCTETS: &str = "application/octet-stream";
-/// The path below the classes, the media type, the body, and the most allocations. Each write has a log entry of its own, whose
-/// allocations concurrent calls would share.
+/// The path below the classes, the media type, the body, and the most allocations. Each write has a
+/// log entry of its own, whose allocations concurrent calls would share.
 const CALLS: [(&str, &str, &str, usize); 4] = [
     ("Echo/functions/echo", OCTETS, "hello", 55),
     (
@@ -103,7 +104,8 @@ fn calls_stay_within_their_allocations() {
             client.send("POST", path, media_type, body.as_bytes());
             COUNT.swap(0, Relaxed)
         };
-        // Cold caches, background work and interrupts of the guest add to some calls, and the end of one can count for the next.
+        // Cold caches, background work and interrupts of the guest add to some calls, and the end
+        // of one can count for the next.
         let mut counts: Vec<_> = (0..ROUNDS).map(|_| call()).collect();
         counts.sort_unstable();
         let count = counts[ROUNDS / 4];

@@ -34,8 +34,8 @@ pub(crate) fn audited<O: Operation>(context: &Context, operation: O) -> Result<A
     })
 }
 
-/// Records an operation that does not change the catalog. Call this before the operation begins: if it cannot be recorded, it must not
-/// take place.
+/// Records an operation that does not change the catalog. Call this before the operation begins: if
+/// it cannot be recorded, it must not take place.
 ///
 /// # Errors
 /// `unavailable` or `no-quorum`, always with execution `not-run`.

@@ -30,7 +30,8 @@ pub(crate) struct Addresses {
     pub(crate) client: IpAddr,
 }
 
-/// A request of an identified caller. As an extractor, it comes from the layer [`crate::layers::auth`].
+/// A request of an identified caller. As an extractor, it comes from the layer
+/// [`crate::layers::auth`].
 #[derive(Clone)]
 pub(crate) struct Context {
     pub(crate) state: Arc<GatewayState>,
@@ -70,7 +71,8 @@ impl Context {
         }
     }
 
-    /// The caller with the present state of its credentials, which may have been revoked since they were sent.
+    /// The caller with the present state of its credentials, which may have been revoked since they
+    /// were sent.
     ///
     /// # Errors
     /// `unauthenticated`.
@@ -96,7 +98,8 @@ impl Context {
             .denied(self.caller.name(), address, reason);
     }
 
-    /// Waits until the caller loses the permission for `action` in `class`, and returns the reason. Streams end with it.
+    /// Waits until the caller loses the permission for `action` in `class`, and returns the reason.
+    /// Streams end with it.
     pub(crate) async fn permission_lost(&self, action: Action, class: &ClassName) -> ApiError {
         let GatewayState {
             authenticator,
@@ -108,7 +111,8 @@ impl Context {
             .await
     }
 
-    /// Admits a call within the limits of `class`. Unknown classes share one entry, so that made-up names use no memory.
+    /// Admits a call within the limits of `class`. Unknown classes share one entry, so that made-up
+    /// names use no memory.
     ///
     /// # Errors
     /// `overloaded`.
@@ -122,7 +126,8 @@ impl Context {
             .admit_call(name, rates.unwrap_or_default())
     }
 
-    /// As [`GatewayState::call`], within the deadline of this request and the limits of the target's class.
+    /// As [`GatewayState::call`], within the deadline of this request and the limits of the
+    /// target's class.
     ///
     /// # Errors
     /// Those of [`Self::admit_call`] and [`GatewayState::call`].
@@ -141,7 +146,8 @@ impl Context {
             .await
     }
 
-    /// The deadline of a call of `class`. By default, a turn may take all the time that its class allows.
+    /// The deadline of a call of `class`. By default, a turn may take all the time that its class
+    /// allows.
     pub(crate) fn call_deadline(&self, class: &ClassName) -> Instant {
         let catalog = self.state.catalog();
         let versions = catalog
@@ -152,7 +158,8 @@ impl Context {
         self.deadline.with_default_ms(wall_ms.unwrap_or(0))
     }
 
-    /// A class, and the catalog that has it. If the gateway does not know the class, it asks for a newer catalog.
+    /// A class, and the catalog that has it. If the gateway does not know the class, it asks for a
+    /// newer catalog.
     ///
     /// # Errors
     /// `not-found`; `unavailable` if no host answers.

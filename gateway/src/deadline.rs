@@ -28,7 +28,8 @@ impl Deadline {
         }
     }
 
-    /// The deadline of a client that waits for `ms` from now; `None` unless that is 1 to [`DEADLINE_MS_MAX`].
+    /// The deadline of a client that waits for `ms` from now; `None` unless that is 1 to
+    /// [`DEADLINE_MS_MAX`].
     pub(crate) fn in_ms(ms: u64) -> Option<Self> {
         let deadline = || Self {
             at: Instant::now() + Duration::from_millis(ms),
@@ -59,8 +60,8 @@ impl Deadline {
         }
     }
 
-    /// The deadline of an operation that needs up to `ms` from now. A deadline that the client set stays as
-    /// it is; the default is extended.
+    /// The deadline of an operation that needs up to `ms` from now. A deadline that the client set
+    /// stays as it is; the default is extended.
     pub(crate) fn with_default_ms(self, ms: u64) -> Instant {
         if self.is_explicit {
             self.at

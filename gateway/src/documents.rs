@@ -1,5 +1,6 @@
-//! The JSON documents of the REST API. The command line reads responses into these types, so that it cannot disagree with the
-//! gateway about a member. Each type is defined beside the handler that fills it.
+//! The JSON documents of the REST API. The command line reads responses into these types, so that
+//! it cannot disagree with the gateway about a member. Each type is defined beside the handler that
+//! fills it.
 
 pub use crate::admin::api_keys::{CreateKeyRequest, KeyDocument, LimitsDocument, TokenDocument};
 pub use crate::admin::audit_log::AuditRecordDocument;

@@ -1,6 +1,7 @@
-//! Errors as HTTP responses. Every error leaves the gateway as `application/problem+json` (RFC 9457), with
-//! the status that `oprc_types::error` assigns to its code. Errors that exist only in HTTP, such as an
-//! unsupported method or media type, set their own status and use the nearest code.
+//! Errors as HTTP responses. Every error leaves the gateway as `application/problem+json` (RFC
+//! 9457), with the status that `oprc_types::error` assigns to its code. Errors that exist only in
+//! HTTP, such as an unsupported method or media type, set their own status and use the nearest
+//! code.
 
 use axum::Extension;
 use axum::http::header::{
@@ -18,8 +19,8 @@ use utoipa::openapi::{Object, ObjectBuilder, Type};
 /// Default `Retry-After` of overloaded responses.
 const RETRY_AFTER_MS: u64 = 1_000;
 
-/// Identifies the call in every response, also in failed ones. It equals the request's `Idempotency-Key`, if
-/// there was one.
+/// Identifies the call in every response, also in failed ones. It equals the request's
+/// `Idempotency-Key`, if there was one.
 pub(crate) const INVOCATION_ID: HeaderName = HeaderName::from_static("oprc-invocation-id");
 
 /// The response repeats the stored outcome of an earlier request; the call did not run again.
@@ -63,7 +64,8 @@ impl From<IdError> for ApiError {
     }
 }
 
-/// The response only carries the error. The layer [`crate::layers::observe`] knows the operation and the protocol, and renders it.
+/// The response only carries the error. The layer [`crate::layers::observe`] knows the operation
+/// and the protocol, and renders it.
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         (self.status_code(), Extension(self)).into_response()
@@ -86,7 +88,8 @@ impl ApiError {
         Self::new(Code::Overloaded, detail).execution(Execution::NotRun)
     }
 
-    /// The resource does not support the method; `allow` lists the supported ones (RFC 9110, 15.5.6).
+    /// The resource does not support the method; `allow` lists the supported ones (RFC 9110,
+    /// 15.5.6).
     pub(crate) fn method_not_allowed(method: &axum::http::Method, allow: String) -> Self {
         let mut error = Self::invalid(format!("this resource does not support {method}"))
             .hint(format!("use one of: {allow}"))
@@ -251,7 +254,8 @@ pub(crate) fn hint(problem: &Problem) -> &str {
     }
 }
 
-/// The code that clients see. Codes that hosts use among themselves are mapped to their meaning for clients.
+/// The code that clients see. Codes that hosts use among themselves are mapped to their meaning for
+/// clients.
 pub(crate) fn public(code: Code) -> Code {
     match code {
         Code::NotLeader => Code::NoQuorum,
@@ -279,7 +283,8 @@ pub(crate) struct ProblemDocument<'a> {
     subject: &'a str,
     /// Advice for the client
     hint: &'a str,
-    /// Whether the request may have taken effect: `not-run` or `unknown`; absent if the code implies it
+    /// Whether the request may have taken effect: `not-run` or `unknown`; absent if the code
+    /// implies it
     #[serde(skip_serializing_if = "Option::is_none")]
     outcome: Option<&'static str>,
     /// Error value that the function returned
@@ -289,7 +294,8 @@ pub(crate) struct ProblemDocument<'a> {
     /// Backtrace of a trap in the function
     #[serde(skip_serializing_if = "Option::is_none")]
     backtrace: Option<&'a str>,
-    /// Last lines that a trapped function printed on standard error, if the caller may read the logs of the class
+    /// Last lines that a trapped function printed on standard error, if the caller may read the
+    /// logs of the class
     #[serde(skip_serializing_if = "Option::is_none")]
     output: Option<&'a [String]>,
 }

@@ -1,5 +1,5 @@
-//! Reloads files that are replaced while the gateway runs, such as certificates. The files are polled every
-//! second, which also works on file systems without change notifications.
+//! Reloads files that are replaced while the gateway runs, such as certificates. The files are
+//! polled every second, which also works on file systems without change notifications.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -29,8 +29,8 @@ impl LastError {
     }
 }
 
-/// Calls `reload` every second, forever. `reload` returns whether it has loaded a changed file; if it fails,
-/// the content from before stays in use. `name` describes the files in the log.
+/// Calls `reload` every second, forever. `reload` returns whether it has loaded a changed file; if
+/// it fails, the content from before stays in use. `name` describes the files in the log.
 pub(crate) async fn reload_on_change<E: Display + Send + 'static>(
     name: &str,
     reload: impl Fn() -> Result<bool, E> + Send + Sync + 'static,

@@ -1,16 +1,18 @@
-//! The gateway: a stateless axum application that translates HTTP requests into calls on the mesh. It stores no data. What it knows of
-//! the cluster comes from the mesh's directory and may be out of date; the host that receives a call decides.
+//! The gateway: a stateless axum application that translates HTTP requests into calls on the mesh.
+//! It stores no data. What it knows of the cluster comes from the mesh's directory and may be out
+//! of date; the host that receives a call decides.
 //!
 //! The path of a request:
 //! 1. [`server`] accepts the connection and serves it with hyper.
 //! 2. [`routes`] lists every route with the scope that it needs, and builds the router.
-//! 3. [`layers`] trace the request, reject those of foreign web pages, identify and authorise the caller, apply the [`limits`], and
-//!    read the body.
-//! 4. The handler takes its extractors from [`http`], and calls the cluster through its [`context`], which finds the leader and
-//!    retries where that is safe.
+//! 3. [`layers`] trace the request, reject those of foreign web pages, identify and authorise the
+//!    caller, apply the [`limits`], and read the body.
+//! 4. The handler takes its extractors from [`http`], and calls the cluster through its
+//!    [`context`], which finds the leader and retries where that is safe.
 //!
-//! The handlers are in [`rest`] (calls and objects), [`admin`], [`logs`], [`events`] and [`web_socket`]. [`grpc`], [`mcp`] and
-//! [`zenoh_api`] parse their requests into the same types and call the same functions. [`openapi`] completes the API documents.
+//! The handlers are in [`rest`] (calls and objects), [`admin`], [`logs`], [`events`] and
+//! [`web_socket`]. [`grpc`], [`mcp`] and [`zenoh_api`] parse their requests into the same types and
+//! call the same functions. [`openapi`] completes the API documents.
 #![allow(
     rustdoc::private_intra_doc_links,
     reason = "this page is a map for readers of the code"

@@ -1,7 +1,9 @@
-//! What a gateway admits. Every limit is a semaphore or a rate; beyond it, the request fails at once with `overloaded` (429).
+//! What a gateway admits. Every limit is a semaphore or a rate; beyond it, the request fails at
+//! once with `overloaded` (429).
 //!
-//! The limits of the caller apply before the body is read, and those of the gateway after it, so that a slow client occupies only its
-//! own. Those of a class apply when a request is forwarded to the cluster, because a body or a message can name the class.
+//! The limits of the caller apply before the body is read, and those of the gateway after it, so
+//! that a slow client occupies only its own. Those of a class apply when a request is forwarded to
+//! the cluster, because a body or a message can name the class.
 
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -20,9 +22,11 @@ use crate::auth::Caller;
 use crate::config::GatewayConfig;
 use crate::error::{ApiError, Result};
 
-/// Administrative requests in progress. They have their own limit, so they succeed however many calls there are.
+/// Administrative requests in progress. They have their own limit, so they succeed however many
+/// calls there are.
 const ADMIN_REQUESTS_MAX: usize = 256;
-/// Callers, and classes, whose use of their limits is remembered. Beyond that, those that were not used lately restart.
+/// Callers, and classes, whose use of their limits is remembered. Beyond that, those that were not
+/// used lately restart.
 const LIMITERS_MAX: usize = 10_000;
 
 /// Units of a [`Pool`], which are returned when this is dropped.
@@ -33,11 +37,13 @@ pub(crate) type Permit = OwnedSemaphorePermit;
 pub(crate) enum Load {
     /// A call, or another operation on objects.
     Call,
-    /// An event stream or another long wait. Its handler takes a permit of [`Limits::streams`], and keeps it with the stream.
+    /// An event stream or another long wait. Its handler takes a permit of [`Limits::streams`], and
+    /// keeps it with the stream.
     Stream,
     /// A request that manages classes, keys or the cluster.
     Admin,
-    /// Health, metrics and the console, which must answer under overload. They are neither limited nor traced.
+    /// Health, metrics and the console, which must answer under overload. They are neither limited
+    /// nor traced.
     Probe,
 }
 
@@ -100,8 +106,8 @@ pub(crate) struct Limits {
     classes: Cache<String, Arc<Limiter>>,
 }
 
-/// One of the concurrent calls of a caller; empty if the caller has no limits. A handler that streams gets it as an extension of its
-/// request, and can keep it beyond the head of its response.
+/// One of the concurrent calls of a caller; empty if the caller has no limits. A handler that
+/// streams gets it as an extension of its request, and can keep it beyond the head of its response.
 #[derive(Clone)]
 pub(crate) struct CallerSlot {
     _permit: Option<Arc<Permit>>,
@@ -128,7 +134,8 @@ impl Limits {
         }
     }
 
-    /// Admits a request that has arrived completely; see [`Self::admit_caller`] and [`Self::admit_load`].
+    /// Admits a request that has arrived completely; see [`Self::admit_caller`] and
+    /// [`Self::admit_load`].
     pub(crate) fn admit_request(&self, caller: &Caller, load: Load) -> Result<RequestPermit> {
         Ok((self.admit_caller(caller, load)?, self.admit_load(load)?))
     }

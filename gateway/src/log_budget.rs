@@ -1,4 +1,5 @@
-//! Limits the log lines that clients can cause. Each sender has its own limit, so that a flood hides no other sender.
+//! Limits the log lines that clients can cause. Each sender has its own limit, so that a flood
+//! hides no other sender.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -26,7 +27,8 @@ pub(crate) struct LineBudget<S> {
 }
 
 impl<S: Eq + Hash> LineBudget<S> {
-    /// Counts a line, and returns the number of lines that were omitted before it. Returns `None` if it is omitted too.
+    /// Counts a line, and returns the number of lines that were omitted before it. Returns `None`
+    /// if it is omitted too.
     pub(crate) fn take(&mut self, sender: S, now: Instant) -> Option<u64> {
         if self.period_end.is_none_or(|end| now >= end) {
             self.period_end = Some(now + PERIOD);
@@ -45,7 +47,8 @@ impl<S: Eq + Hash> LineBudget<S> {
     }
 }
 
-/// Logs the problem of a failed request if it is `internal`. Errors whose details begin alike share a limit.
+/// Logs the problem of a failed request if it is `internal`. Errors whose details begin alike share
+/// a limit.
 pub(crate) fn log_if_internal(problem: &Problem) {
     static BUDGET: LazyLock<Mutex<LineBudget<String>>> = LazyLock::new(Mutex::default);
     if problem.kind() == Code::Internal

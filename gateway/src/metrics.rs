@@ -1,4 +1,5 @@
-//! The gateway's metrics for Prometheus: requests by operation and outcome, load, rejections and TLS reloads.
+//! The gateway's metrics for Prometheus: requests by operation and outcome, load, rejections and
+//! TLS reloads.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -68,7 +69,8 @@ impl Metrics {
         }
     }
 
-    /// Counts a request. Its `outcome` is `ok`, the code of its error, or the name of its gRPC status.
+    /// Counts a request. Its `outcome` is `ok`, the code of its error, or the name of its gRPC
+    /// status.
     pub(crate) fn record_request(
         &self,
         operation: &'static str,

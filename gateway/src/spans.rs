@@ -13,8 +13,8 @@ pub(crate) fn server_span(headers: &HeaderMap, name: impl FnOnce() -> String) ->
     })
 }
 
-/// Sets the error type of a span. Only errors of the server mark the span as failed (OpenTelemetry HTTP
-/// conventions).
+/// Sets the error type of a span. Only errors of the server mark the span as failed (OpenTelemetry
+/// HTTP conventions).
 pub(crate) fn record_error(span: &Span, code: Code) {
     if code.http_status() >= 500 {
         span.fail_as(code.as_str());

@@ -109,10 +109,12 @@ impl GatewayState {
         })
     }
 
-    /// Sends an operation to the host that can serve it; see [`ClusterClient::call`]. `op` gets the revision of the target's class that
-    /// this gateway knows, so that the host waits until it knows that revision too.
+    /// Sends an operation to the host that can serve it; see [`ClusterClient::call`]. `op` gets the
+    /// revision of the target's class that this gateway knows, so that the host waits until it
+    /// knows that revision too.
     ///
-    /// The limits of the class do not apply. Requests of clients for a class use [`crate::context::Context::call`].
+    /// The limits of the class do not apply. Requests of clients for a class use
+    /// [`crate::context::Context::call`].
     ///
     /// # Errors
     /// Those of [`ClusterClient::call`] and [`Operation::parse_answer`].

@@ -1,5 +1,6 @@
-//! TLS for incoming connections. The files are polled every second: if they change, new connections use the
-//! new content, and open ones continue. Invalid files are logged, and the previous content stays in use.
+//! TLS for incoming connections. The files are polled every second: if they change, new connections
+//! use the new content, and open ones continue. Invalid files are logged, and the previous content
+//! stays in use.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -27,7 +28,8 @@ pub struct TlsFiles {
     pub certificate: PathBuf,
     /// The private key of the certificate.
     pub key: PathBuf,
-    /// Certificate authorities for client certificates. If set, each client has to present a certificate.
+    /// Certificate authorities for client certificates. If set, each client has to present a
+    /// certificate.
     pub client_ca: Option<PathBuf>,
 }
 
@@ -116,8 +118,8 @@ impl Tls {
         reload_on_change("the TLS certificate and key", reload).await;
     }
 
-    /// Reads the files, and returns whether they have changed. If they are invalid, the previous content
-    /// stays.
+    /// Reads the files, and returns whether they have changed. If they are invalid, the previous
+    /// content stays.
     fn reload(&self) -> Result<bool, TlsError> {
         let content = TlsContent::read(&self.files)?;
         if *self.loaded.lock() == content {

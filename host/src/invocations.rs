@@ -1,12 +1,13 @@
 //! Asynchronous invocations: accepted durably, run later, and looked up by their id.
 //!
 //! ```text
-//! Pending <-> Running -> Done | Failed      a cancellation or the last failed attempt leads to Failed
+//! Pending <-> Running -> Done | Failed (after a cancellation, or the last failed attempt)
 //! ```
 //!
-//! An accepted invocation is a message without a sender, which [`crate::messages`] delivers. Its outcome is stored like that
-//! of every call with a client's key. [`crate::requests::async_calls`] derives its state from these two records. Only `Running`
-//! is kept in memory, here, together with the notifications for requests that wait.
+//! An accepted invocation is a message without a sender, which [`crate::messages`] delivers. Its
+//! outcome is stored like that of every call with a client's key. [`crate::requests::async_calls`]
+//! derives its state from these two records. Only `Running` is kept in memory, here, together with
+//! the notifications for requests that wait.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -20,7 +21,8 @@ use tokio::sync::Notify;
 
 /// The `Retry-After` of a request that may not wait.
 const RETRY_AFTER_MS: u64 = 1_000;
-/// Requests that may wait on one host; half of them can be for one class. The mesh accepts more, so that some are left for calls.
+/// Requests that may wait on one host; half of them can be for one class. The mesh accepts more, so
+/// that some are left for calls.
 const WAITING_MAX: usize = 6_144;
 
 /// Identifies an invocation within the cluster.

@@ -1,4 +1,5 @@
-//! Counters for the turns and messages of this host. [`crate::server::metrics_exporter`] exports them.
+//! Counters for the turns and messages of this host. [`crate::server::metrics_exporter`] exports
+//! them.
 
 use oprc_odgm::{Rejection, SettleAction};
 use oprc_telemetry::metrics::{CallMetrics, Counter};
@@ -27,7 +28,8 @@ pub(crate) enum AttemptResult {
     Forwarded,
     /// The message is retried after a delay. The attempt counts towards the limit.
     Retried,
-    /// The message is retried after a delay. The attempt does not count, because the message did not cause the failure.
+    /// The message is retried after a delay. The attempt does not count, because the message did
+    /// not cause the failure.
     Postponed,
     /// The message is a dead letter.
     Dead,
@@ -74,7 +76,8 @@ pub(crate) struct Metrics {
     pub(crate) yields: Counter,
     /// Objects that were locked for a turn that calls others. Each costs a log entry.
     pub(crate) locks: Counter,
-    /// Those that were free again without an effect, because the turn was aborted. Each costs another log entry.
+    /// Those that were free again without an effect, because the turn was aborted. Each costs
+    /// another log entry.
     pub(crate) aborted_locks: Counter,
     /// Turns that ran again, in the order of [`RETRY_CAUSES`].
     pub(crate) retries: [Counter; RETRY_CAUSES.len()],

@@ -1,8 +1,10 @@
-//! The problems that the host raises for turns, and what a problem means for the call that ended with it. Pure.
+//! The problems that the host raises for turns, and what a problem means for the call that ended
+//! with it. Pure.
 //!
-//! A failure is either the [outcome](is_outcome) of its call, which is stored and given to each retry, or it leaves the call
-//! [unfinished](is_unfinished). Such a call runs again under the same id. Stored outcomes then answer the nested calls that it
-//! has made already, so each run gets further.
+//! A failure is either the [outcome](is_outcome) of its call, which is stored and given to each
+//! retry, or it leaves the call [unfinished](is_unfinished). Such a call runs again under the same
+//! id. Stored outcomes then answer the nested calls that it has made already, so each run gets
+//! further.
 
 use bytes::Bytes;
 use oprc_types::error::{Code, Execution, Problem};
@@ -16,8 +18,8 @@ pub(crate) fn is_undecided(problem: &Problem) -> bool {
     problem.kind() == Code::CallTimeout
 }
 
-/// Whether a run that has locked its object, and failed with `problem`, is to be repeated with the same inputs. The failure has
-/// nothing to do with the turn itself.
+/// Whether a run that has locked its object, and failed with `problem`, is to be repeated with the
+/// same inputs. The failure has nothing to do with the turn itself.
 pub(crate) fn is_unfinished(problem: &Problem) -> bool {
     is_transient(problem) || matches!(problem.kind(), Code::CallTimeout | Code::Yield)
 }
@@ -36,7 +38,8 @@ pub(crate) fn is_transient(problem: &Problem) -> bool {
     )
 }
 
-/// Whether a failure is the outcome of its call: the guest ran, or was about to, and another run would fail alike.
+/// Whether a failure is the outcome of its call: the guest ran, or was about to, and another run
+/// would fail alike.
 pub(crate) fn is_outcome(problem: &Problem) -> bool {
     matches!(
         problem.kind(),
@@ -55,8 +58,8 @@ pub(crate) fn is_outcome(problem: &Problem) -> bool {
 /// The result of a run with these external effects.
 ///
 /// # Errors
-/// The run's failure; `payload-too-large` for a result that a calling turn waits for and that is too large to be stored.
-/// That turn must get the same result if it is run again.
+/// The run's failure; `payload-too-large` for a result that a calling turn waits for and that is
+/// too large to be stored. That turn must get the same result if it is run again.
 pub(crate) fn checked(
     invoke: &Invoke,
     effects: ExternalEffects,
@@ -107,7 +110,8 @@ pub(crate) fn final_failure(effects: ExternalEffects, problem: Problem) -> Probl
     }
 }
 
-/// The failure of a turn that had external effects and was not committed. The original problem may say that nothing ran.
+/// The failure of a turn that had external effects and was not committed. The original problem may
+/// say that nothing ran.
 pub(crate) fn after_external_effects(problem: Problem) -> Problem {
     if !is_transient(&problem) {
         return problem;
@@ -124,7 +128,8 @@ pub(crate) fn after_external_effects(problem: Problem) -> Problem {
 pub(crate) struct ExternalEffects {
     /// Nested calls. If the run is repeated, stored outcomes answer them.
     pub(crate) calls: u64,
-    /// HTTP requests, and writes of a function to buckets. If the run is repeated, those whose responses are not stored are sent again.
+    /// HTTP requests, and writes of a function to buckets. If the run is repeated, those whose
+    /// responses are not stored are sent again.
     pub(crate) requests: u64,
 }
 
@@ -174,8 +179,8 @@ pub(crate) fn purged() -> Problem {
     given_up("the class was purged during the call")
 }
 
-/// Checks an amount that a turn has used against the limit `max` of its class. `excess` describes the error for this limit, and
-/// `remedy` begins its hint.
+/// Checks an amount that a turn has used against the limit `max` of its class. `excess` describes
+/// the error for this limit, and `remedy` begins its hint.
 ///
 /// # Errors
 /// `write-limit`
@@ -234,10 +239,12 @@ mod tests {
         );
     }
 
-    /// The client would repeat the call under a new key, and the host would finish the durable turn too.
+    /// The client would repeat the call under a new key, and the host would finish the durable turn
+    /// too.
     #[test]
     fn turn_that_will_be_finished_never_reports_that_it_did_not_run() {
-        // Only a turn without effects aborts, and a call that times out has an unknown outcome anyway.
+        // Only a turn without effects aborts, and a call that times out has an unknown outcome
+        // anyway.
         for &code in Code::ALL
             .iter()
             .filter(|code| !matches!(code, Code::Yield | Code::CallTimeout))

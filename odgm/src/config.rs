@@ -10,7 +10,8 @@ use oprc_types::limits::{MIB_U64, SPLIT_LOG_MIB_DEFAULT};
 pub enum JoinConfig {
     /// Found a cluster alone.
     Alone,
-    /// Found a cluster with this number of hosts, including this one, unless there is a cluster to join.
+    /// Found a cluster with this number of hosts, including this one, unless there is a cluster to
+    /// join.
     Expect(u32),
     /// Join an existing cluster.
     Join,
@@ -30,21 +31,25 @@ impl JoinConfig {
 /// Settings of [`crate::Odgm::open`].
 #[derive(Debug, Clone)]
 pub struct OdgmConfig {
-    /// The directory of all durable data. It is created if it does not exist, and locked while it is open.
+    /// The directory of all durable data. It is created if it does not exist, and locked while it
+    /// is open.
     pub data_dir: PathBuf,
     /// The failure zone of this host; may be empty.
     pub zone: String,
     /// How this host gets a cluster, if it has none.
     pub joining: JoinConfig,
-    /// Replicas of each partition of the default grid, if there are enough hosts. Only the founder's value
-    /// counts.
+    /// Replicas of each partition of the default grid, if there are enough hosts. Only the
+    /// founder's value counts.
     pub replicas: u32,
-    /// Number of partitions of the default grid. It is fixed when the cluster is founded, and a host with another number logs a
-    /// warning. `None` accepts that of the cluster, and founds one with the default.
+    /// Number of partitions of the default grid. It is fixed when the cluster is founded, and a
+    /// host with another number logs a warning. `None` accepts that of the cluster, and founds one
+    /// with the default.
     pub partitions: Option<u32>,
-    /// Number of groups that the partitions of the default grid share at first. Only the founder's value counts.
+    /// Number of groups that the partitions of the default grid share at first. Only the founder's
+    /// value counts.
     pub groups: u32,
-    /// Whether this host splits a group that it leads: if the group is large, or if its calls need much processor time.
+    /// Whether this host splits a group that it leads: if the group is large, or if its calls need
+    /// much processor time.
     pub split_groups: bool,
     /// A group is large if its partitions together use more disk space than this.
     pub split_group_bytes: u64,
@@ -60,7 +65,8 @@ pub struct OdgmConfig {
     pub write_buffer_mib: usize,
     /// Table files that each database can have open at the same time.
     pub database_files_max: usize,
-    /// Free disk space below which the host accepts only deletions. `None` for a twentieth of the disk.
+    /// Free disk space below which the host accepts only deletions. `None` for a twentieth of the
+    /// disk.
     pub disk_reserve_bytes: Option<u64>,
     /// A checkpoint is due after this number of log bytes, of all groups together.
     pub checkpoint_bytes: u64,

@@ -1,4 +1,5 @@
-//! Whether messages, timers and schedules are due, for tests of classes that wait for their effects.
+//! Whether messages, timers and schedules are due, for tests of classes that wait for their
+//! effects.
 
 use crate::error::OdgmError;
 use crate::leader_tasks::has_due_schedule;
@@ -7,8 +8,8 @@ use crate::partition::handle::Partition;
 use crate::records::ReadyKey;
 
 impl Odgm {
-    /// Whether messages, timers or schedules of this host's partitions are due or run now. A failed message that is
-    /// repeated later is not due.
+    /// Whether messages, timers or schedules of this host's partitions are due or run now. A failed
+    /// message that is repeated later is not due.
     ///
     /// # Errors
     /// The database cannot be read.

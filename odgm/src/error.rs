@@ -8,12 +8,13 @@ use std::path::{Path, PathBuf};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::GroupId;
 
-/// What to do with a data directory that has lost something. In a cluster, a copy would lack writes that the host
-/// has acknowledged since.
+/// What to do with a data directory that has lost something. In a cluster, a copy would lack writes
+/// that the host has acknowledged since.
 pub(crate) const RECOVERY: &str = "replace the host: move its data directory away, start it again, and drain and remove its old id; \
                                    on a cluster of one host, restore all of the directory from one copy";
 
-/// A failure of this host's storage or replication. A request that is rejected gets a [`Problem`] instead.
+/// A failure of this host's storage or replication. A request that is rejected gets a [`Problem`]
+/// instead.
 #[derive(Debug, thiserror::Error)]
 pub enum OdgmError {
     /// A file operation has failed.
@@ -54,8 +55,8 @@ pub enum OdgmError {
         /// The version that this build supports.
         supported: u32,
     },
-    /// A part of the data directory is missing. Starting without it would found an empty grid in place of the
-    /// old one.
+    /// A part of the data directory is missing. Starting without it would found an empty grid in
+    /// place of the old one.
     #[error(
         "the data directory {} has lost its {missing}: {}",
         path.display(),
@@ -98,7 +99,8 @@ pub enum OdgmError {
     Poisoned {
         /// The first failure.
         reason: String,
-        /// Another host can take over. Then even a full disk is `unavailable`, so that callers retry with the next leader.
+        /// Another host can take over. Then even a full disk is `unavailable`, so that callers
+        /// retry with the next leader.
         can_others_write: bool,
     },
     /// The caller must stop this host and start it again, which ends a storage fault.
@@ -150,15 +152,16 @@ pub(crate) enum StorageFault {
     Damage,
 }
 
-/// How `RocksDB` names its reads in errors (`env/io_posix.cc` and `env/fs_posix.cc`), in lower case.
+/// How `RocksDB` names its reads in errors (`env/io_posix.cc` and `env/fs_posix.cc`), in lower
+/// case.
 const READS: [&str; 4] = [
     "while pread",
     "while reading file",
     "while open a file for random read",
     "while stat a file for size",
 ];
-/// The errors of a read that lie in the file, unlike a lack of memory or descriptors: `EIO`, `ENOENT`, and the `EBADMSG` and `EUCLEAN`
-/// with which ext4 and XFS report their own damage.
+/// The errors of a read that lie in the file, unlike a lack of memory or descriptors: `EIO`,
+/// `ENOENT`, and the `EBADMSG` and `EUCLEAN` with which ext4 and XFS report their own damage.
 const LASTING_READ_ERRORS: [&str; 4] = [
     "input/output error",
     "no such file or directory",
@@ -176,7 +179,8 @@ fn hint_of(problem: &Problem) -> String {
 }
 
 impl OdgmError {
-    /// The storage fault that has caused this error. `RocksDB` and openraft pass on causes only as text.
+    /// The storage fault that has caused this error. `RocksDB` and openraft pass on causes only as
+    /// text.
     pub(crate) fn fault(&self) -> Option<StorageFault> {
         // It may be the error of another host.
         if matches!(self, Self::Catalog(_)) {

@@ -1,5 +1,5 @@
-//! An entry that this build cannot decode or apply halts its group, also after a restart. The other partitions
-//! serve.
+//! An entry that this build cannot decode or apply halts its group, also after a restart. The other
+//! partitions serve.
 
 use oprc_types::catalog::Node;
 use oprc_types::id::{GroupId, PartitionId};
@@ -16,7 +16,8 @@ use crate::storage::log_writer::{CheckpointLimits, LogOp, LogWriter};
 const BLANK: u8 = 0;
 const UNKNOWN: u8 = 200;
 
-/// Writes an entry to the log of a group while the host does not run: after the last entry, or in its place.
+/// Writes an entry to the log of a group while the host does not run: after the last entry, or in
+/// its place.
 async fn write_entry(dir: &std::path::Path, group: GroupId, kind: u8, replaces_last: bool) {
     let poison = Poison::new();
     let store = Store::open(&OdgmConfig::new(dir), &poison).unwrap();

@@ -4,16 +4,17 @@
 //! or more partitions with one log.
 //!
 //! The path of a commit:
-//! 1. [`Partition::commit`] queues it with the proposer of its Raft group, which collects waiting commits into one
-//!    Raft entry.
-//! 2. openraft appends the entry. The log writer makes the entries of all groups durable with one fsync.
-//! 3. When a majority has the entry, each replica applies it. A pure function accepts or rejects each commit,
-//!    and returns its writes.
+//! 1. [`Partition::commit`] queues it with the proposer of its Raft group, which collects waiting
+//!    commits into one Raft entry.
+//! 2. openraft appends the entry. The log writer makes the entries of all groups durable with one
+//!    fsync.
+//! 3. When a majority has the entry, each replica applies it. A pure function accepts or rejects
+//!    each commit, and returns its writes.
 //! 4. The writes are stored in the state database, in one batch with the applied index.
 //! 5. The caller gets its [`CommitReply`].
 //!
-//! After a crash, the state database has the content of its last flush. The later entries are replayed from
-//! the log.
+//! After a crash, the state database has the content of its last flush. The later entries are
+//! replayed from the log.
 //!
 //! The folders form layers, which `docs/ARCHITECTURE.md` lists.
 //!

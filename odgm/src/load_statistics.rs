@@ -1,5 +1,5 @@
-//! The load of this host: commits and processor time of the last minute for the status, and the work of guests in each partition for
-//! the split by load.
+//! The load of this host: commits and processor time of the last minute for the status, and the
+//! work of guests in each partition for the split by load.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -54,7 +54,8 @@ impl CommitRate {
         self.samples.lock().push((now, self.total.get()));
     }
 
-    /// The commits of the last minute; 0 until there are two samples. A shorter time is extrapolated.
+    /// The commits of the last minute; 0 until there are two samples. A shorter time is
+    /// extrapolated.
     pub(crate) fn per_minute(&self) -> u64 {
         let Some((first, last)) = self.samples.lock().ends() else {
             return 0;
@@ -86,8 +87,8 @@ impl ProcessorMonitor {
         }
     }
 
-    /// What all processes have used in the last minute, in percent of all processors. `None` until there are two samples, or if
-    /// the system does not report processor times.
+    /// What all processes have used in the last minute, in percent of all processors. `None` until
+    /// there are two samples, or if the system does not report processor times.
     pub(crate) fn percent(&self) -> Option<u32> {
         let (first, last) = self.0.lock().ends()?;
         let total = last.total.saturating_sub(first.total);
@@ -109,7 +110,8 @@ struct ProcessorTimes {
 impl ProcessorTimes {
     /// Parses `/proc/stat`; see proc(5).
     fn parse(text: &str) -> Option<Self> {
-        // user, nice, system, idle, iowait, irq, softirq, steal; the two fields for guests are part of user and nice
+        // user, nice, system, idle, iowait, irq, softirq, steal; the two fields for guests are part
+        // of user and nice
         let fields = text.strip_prefix("cpu ")?.split_whitespace().take(8);
         let times: Vec<u64> = fields.map_while(|field| field.parse().ok()).collect();
         Some(Self {

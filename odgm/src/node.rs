@@ -60,13 +60,13 @@ pub struct Odgm {
 }
 
 impl Odgm {
-    /// Waits until this host belongs to a cluster and its copy of the catalog is up to date. If it is the
-    /// only host, also until it leads all partitions. This may take as long as other hosts are missing; the
-    /// log says what it waits for.
+    /// Waits until this host belongs to a cluster and its copy of the catalog is up to date. If it
+    /// is the only host, also until it leads all partitions. This may take as long as other hosts
+    /// are missing; the log says what it waits for.
     ///
     /// # Errors
-    /// This host was removed from its cluster, or has started from a rolled-back data directory; only
-    /// hosts of other clusters are on the mesh; those of [`Self::failed`].
+    /// This host was removed from its cluster, or has started from a rolled-back data directory;
+    /// only hosts of other clusters are on the mesh; those of [`Self::failed`].
     pub async fn ready(&self) -> Result<(), OdgmError> {
         let joined = tokio::select! {
             joined = self.join() => joined,
@@ -81,8 +81,9 @@ impl Odgm {
         }
     }
 
-    /// Waits until a storage fault requires that the caller stops this host. After [`OdgmError::Restart`] the caller starts it
-    /// again; after any other error an operator must look at the disk.
+    /// Waits until a storage fault requires that the caller stops this host. After
+    /// [`OdgmError::Restart`] the caller starts it again; after any other error an operator must
+    /// look at the disk.
     pub async fn failed(&self) -> OdgmError {
         let mut outcomes = self.fault_outcome.subscribe();
         loop {
@@ -137,16 +138,18 @@ impl Odgm {
         self.is_ready.load(Ordering::Acquire)
     }
 
-    /// Whether this host has made sure that it is among the hosts of its cluster. Until then, other processes must not take
-    /// their catalog from it: they stay with the cluster of the first one that they get.
+    /// Whether this host has made sure that it is among the hosts of its cluster. Until then, other
+    /// processes must not take their catalog from it: they stay with the cluster of the first one
+    /// that they get.
     pub fn has_found_cluster(&self) -> bool {
-        // After a restore or recovery, the catalog is that of the old cluster until the host has applied its log.
+        // After a restore or recovery, the catalog is that of the old cluster until the host has
+        // applied its log.
         let is_own = |founding: Founding| founding.cluster == self.bootstrap.identity.cluster();
         self.context.rpc.has_cluster() && self.catalog.view().founding.is_none_or(is_own)
     }
 
-    /// Returns the receiver of Raft messages from other hosts. The mesh must have it before this host serves
-    /// on it.
+    /// Returns the receiver of Raft messages from other hosts. The mesh must have it before this
+    /// host serves on it.
     pub fn receiver(&self) -> Arc<dyn DatagramReceiver> {
         Arc::new(RpcReceiver(Arc::downgrade(&self.context.rpc)))
     }
@@ -163,8 +166,8 @@ impl Odgm {
         self.peer_requests.handle(request, deadline).await
     }
 
-    /// Waits until the cluster no longer accepts this host: it was removed, or has started after a rollback of
-    /// its data directory. It must stop then. Returns the reason.
+    /// Waits until the cluster no longer accepts this host: it was removed, or has started after a
+    /// rollback of its data directory. It must stop then. Returns the reason.
     pub async fn removed(&self) -> String {
         let me = self.node_id();
         let mut views = self.catalog.watch();
@@ -178,8 +181,8 @@ impl Odgm {
         }
     }
 
-    /// Runs `task` for each partition that this host leads, with the term. The task is dropped when the term
-    /// ends. Returns after `stop`.
+    /// Runs `task` for each partition that this host leads, with the term. The task is dropped when
+    /// the term ends. Returns after `stop`.
     pub async fn while_leading<F: Future<Output = ()> + Send + 'static>(
         &self,
         task: impl Fn(Arc<Partition>, u64) -> F,
@@ -209,7 +212,8 @@ impl Odgm {
         self.health.current()
     }
 
-    /// False while a condition of the whole host keeps it from committing. This is what its heartbeats report.
+    /// False while a condition of the whole host keeps it from committing. This is what its
+    /// heartbeats report.
     pub fn is_available(&self) -> bool {
         self.context.rpc.health().severity() != Severity::Unavailable
     }
@@ -227,7 +231,8 @@ impl Odgm {
         self.context.store.state.disk.check()
     }
 
-    /// Processor time that all processes of this machine have used in the last minute, in percent. `None` if it is unknown.
+    /// Processor time that all processes of this machine have used in the last minute, in percent.
+    /// `None` if it is unknown.
     pub fn processor_percent(&self) -> Option<u32> {
         self.processor.percent()
     }
@@ -242,19 +247,21 @@ impl Odgm {
         self.partitions.all()
     }
 
-    /// Follows the partitions that this host leads, ordered by number and including [`CATALOG_PARTITION`]. A partition
-    /// appears when this host has applied an entry of its own term, and so can serve requests.
+    /// Follows the partitions that this host leads, ordered by number and including
+    /// [`CATALOG_PARTITION`]. A partition appears when this host has applied an entry of its own
+    /// term, and so can serve requests.
     pub fn leadership(&self) -> watch::Receiver<Vec<Leadership>> {
         self.leadership.watch()
     }
 
-    /// Becomes `Some` with the reason when storage has failed. From then on, the host serves no requests.
+    /// Becomes `Some` with the reason when storage has failed. From then on, the host serves no
+    /// requests.
     pub fn poisoned(&self) -> watch::Receiver<Option<String>> {
         self.context.poison.watch()
     }
 
-    /// The partitions' groups that have halted on this host, because it cannot apply an entry, with the
-    /// reasons. They continue after a restart with a build that can apply it.
+    /// The partitions' groups that have halted on this host, because it cannot apply an entry, with
+    /// the reasons. They continue after a restart with a build that can apply it.
     pub fn halted_groups(&self) -> BTreeMap<GroupId, String> {
         self.context.poison.watch_halted().borrow().clone()
     }
@@ -269,9 +276,10 @@ impl Odgm {
         Some(Problem::from(OdgmError::Halted { group, reason }).with_execution(Execution::NotRun))
     }
 
-    /// Begins to verify that the replicas of the groups that this host leads have the same state. Groups with one
-    /// replica are left out. [`Self::verifications`] has the results. With `trusted`, only the group of this replica is
-    /// verified, and the replica is right if there is no majority.
+    /// Begins to verify that the replicas of the groups that this host leads have the same state.
+    /// Groups with one replica are left out. [`Self::verifications`] has the results. With
+    /// `trusted`, only the group of this replica is verified, and the replica is right if there is
+    /// no majority.
     ///
     /// # Errors
     /// A verification with a trusted replica cannot begin.
@@ -293,8 +301,8 @@ impl Odgm {
         records.map(|record| record.result).collect()
     }
 
-    /// The replicas of this host that serve no requests until they are rebuilt, because their states differed from
-    /// those of the others.
+    /// The replicas of this host that serve no requests until they are rebuilt, because their
+    /// states differed from those of the others.
     pub fn quarantined_replicas(&self) -> Vec<QuarantinedReplica> {
         let quarantined = |group: Arc<Group>| {
             let index = group.state().quarantined_at()?;
@@ -312,7 +320,8 @@ impl Odgm {
         self.stalled.subscribe()
     }
 
-    /// The other hosts that this one refuses, because they have started from rolled-back data directories.
+    /// The other hosts that this one refuses, because they have started from rolled-back data
+    /// directories.
     pub fn rolled_back_hosts(&self) -> Vec<u64> {
         self.context.rpc.rollback_detector().refused()
     }
@@ -329,8 +338,8 @@ impl Odgm {
     /// Takes a step of a backup, or of the archive.
     ///
     /// # Errors
-    /// `unavailable` if the backup must begin again; `not-found` for a state that this host does not keep; `conflict` for
-    /// entries that it does not have.
+    /// `unavailable` if the backup must begin again; `not-found` for a state that this host does
+    /// not keep; `conflict` for entries that it does not have.
     pub async fn back_up(&self, request: BackupRequest) -> Result<BackupResult, Problem> {
         let mut groups = self.partitions.running_groups();
         // A new group has nothing to back up before it gets its partitions.
@@ -365,17 +374,18 @@ impl Odgm {
         self.context.rpc.health().publish_stopping();
     }
 
-    /// Transfers all leaderships to other hosts, and takes part in no further election. Call this before a
-    /// shutdown, while the mesh is still connected. Takes up to 5 s, after up to 20 s for running tasks.
-    /// Returns how many groups this host still leads.
+    /// Transfers all leaderships to other hosts, and takes part in no further election. Call this
+    /// before a shutdown, while the mesh is still connected. Takes up to 5 s, after up to 20 s for
+    /// running tasks. Returns how many groups this host still leads.
     pub async fn drain(&self) -> usize {
         self.report_stopping();
         let led = led_groups(&self.partitions, Group::is_leader);
         drain(led, self.context.rpc.peers(), self.node_id()).await
     }
 
-    /// Accepts no further commits, waits for pending ones, flushes all data and stops all tasks. The data
-    /// directory stays locked until the last reference to this, a partition or a reader is dropped.
+    /// Accepts no further commits, waits for pending ones, flushes all data and stops all tasks.
+    /// The data directory stays locked until the last reference to this, a partition or a reader is
+    /// dropped.
     pub async fn shutdown(&self) {
         self.stop.cancel();
         self.partitions.shutdown().await;

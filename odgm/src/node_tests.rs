@@ -1,5 +1,5 @@
-//! The object grid of one host as a whole: purged logs, crashes and failing disks. These tests need access to
-//! internals.
+//! The object grid of one host as a whole: purged logs, crashes and failing disks. These tests need
+//! access to internals.
 
 #![allow(clippy::unwrap_used)]
 
@@ -31,7 +31,8 @@ async fn open(dir: &std::path::Path, checkpoint_entries: u64) -> Arc<Odgm> {
         groups: 16,
         ..OdgmConfig::new(dir)
     };
-    // The aborted tasks of an earlier host keep the directory locked until the runtime has dropped them.
+    // The aborted tasks of an earlier host keep the directory locked until the runtime has dropped
+    // them.
     for _ in 0..1_000 {
         match Odgm::open(config.clone()).await {
             Err(OdgmError::Locked { .. }) => tokio::time::sleep(Duration::from_millis(10)).await,
@@ -248,7 +249,8 @@ async fn catalog_change_during_the_shutdown_starts_no_partition() {
     assert!(odgm.partitions().is_empty());
 }
 
-/// As if the leader before this one had proposed the split. The old group must not serve what the new one changes.
+/// As if the leader before this one had proposed the split. The old group must not serve what the
+/// new one changes.
 #[tokio::test(flavor = "multi_thread")]
 async fn partition_that_has_left_its_log_is_not_served_there() {
     let temp = tempfile::tempdir().unwrap();
@@ -269,7 +271,8 @@ async fn partition_that_has_left_its_log_is_not_served_there() {
     odgm.shutdown().await;
 }
 
-/// The state from after the split would replace the entries that the new group may need for its majority.
+/// The state from after the split would replace the entries that the new group may need for its
+/// majority.
 #[tokio::test(flavor = "multi_thread")]
 async fn quarantined_replica_gets_no_state_until_a_split_has_ended() {
     let temp = tempfile::tempdir().unwrap();

@@ -1,5 +1,5 @@
-//! Starts the object grid of a host: opens the data directory, starts the catalog's group, and then the
-//! background tasks.
+//! Starts the object grid of a host: opens the data directory, starts the catalog's group, and then
+//! the background tasks.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -41,7 +41,8 @@ use crate::storage::failure_latch::Poison;
 use crate::storage::log_writer::{CheckpointLimits, LogWriter};
 use crate::storage::{DataDir, Store, compaction};
 
-/// An opened data directory. It tells the host's id, which the mesh needs before the host can start.
+/// An opened data directory. It tells the host's id, which the mesh needs before the host can
+/// start.
 pub struct OpenedDataDir {
     config: OdgmConfig,
     node: NodeId,
@@ -52,11 +53,12 @@ pub struct OpenedDataDir {
 }
 
 impl Odgm {
-    /// Opens and locks the data directory. Creates it if it does not exist. Waits while its disk is full.
+    /// Opens and locks the data directory. Creates it if it does not exist. Waits while its disk is
+    /// full.
     ///
     /// # Errors
-    /// The directory cannot be written, another process uses it, a database is missing, or another version
-    /// has written it.
+    /// The directory cannot be written, another process uses it, a database is missing, or another
+    /// version has written it.
     pub async fn prepare(config: OdgmConfig) -> Result<OpenedDataDir, OdgmError> {
         let mut is_logged = false;
         loop {
@@ -73,8 +75,8 @@ impl Odgm {
         }
     }
 
-    /// Starts a host without a mesh. A new one founds a cluster with itself as the only host. Returns when it
-    /// leads all partitions.
+    /// Starts a host without a mesh. A new one founds a cluster with itself as the only host.
+    /// Returns when it leads all partitions.
     ///
     /// # Errors
     /// Those of [`Self::prepare`] and [`Self::ready`].
@@ -115,12 +117,12 @@ impl OpenedDataDir {
         self.node
     }
 
-    /// Starts the object grid. It serves the partitions that it leads from then on. A new host belongs to a
-    /// cluster only after [`Odgm::ready`].
+    /// Starts the object grid. It serves the partitions that it leads from then on. A new host
+    /// belongs to a cluster only after [`Odgm::ready`].
     ///
     /// # Errors
-    /// Storage fails, or stored data cannot be read. [`OdgmError::Restart`] after a full disk or a damaged file; for the latter,
-    /// this waits until the other hosts permit a rebuild.
+    /// Storage fails, or stored data cannot be read. [`OdgmError::Restart`] after a full disk or a
+    /// damaged file; for the latter, this waits until the other hosts permit a rebuild.
     pub async fn start(self, peers: Arc<dyn PeerNetwork>) -> Result<Arc<Odgm>, OdgmError> {
         let mut recovery = FaultRecovery {
             node: self.node,
@@ -266,7 +268,8 @@ fn spawn_catalog_leadership(
     );
 }
 
-/// Starts checkpoints, compactions, garbage collection, measurements of the disk, and the exchange of Raft messages.
+/// Starts checkpoints, compactions, garbage collection, measurements of the disk, and the exchange
+/// of Raft messages.
 fn spawn_storage_tasks(odgm: &Odgm) {
     let Odgm { tasks, context, .. } = odgm;
     let stop = || odgm.stop.clone();
@@ -287,8 +290,8 @@ fn spawn_storage_tasks(odgm: &Odgm) {
     ));
 }
 
-/// Starts the tasks that keep partitions, groups, members and leaders in line with the catalog, and those that look for
-/// replicas which differ or do not catch up.
+/// Starts the tasks that keep partitions, groups, members and leaders in line with the catalog, and
+/// those that look for replicas which differ or do not catch up.
 fn spawn_cluster_tasks(odgm: &Odgm) {
     let Odgm { tasks, context, .. } = odgm;
     let Bootstrap { config, peers, .. } = &odgm.bootstrap;
@@ -337,7 +340,8 @@ fn list_groups(odgm: &Odgm) -> impl Fn() -> Vec<Arc<Group>> + use<> {
     move || local.running_groups()
 }
 
-/// Delivers messages, fires timers, runs schedules, purges classes and builds indexes in the partitions that this host leads.
+/// Delivers messages, fires timers, runs schedules, purges classes and builds indexes in the
+/// partitions that this host leads.
 fn spawn_relays(odgm: &Odgm) {
     let partitions = odgm.partitions.clone();
     let context = Arc::new(RelayContext {

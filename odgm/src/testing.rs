@@ -1,4 +1,5 @@
-//! Shared parts of unit tests: temporary data directories, and commits that are applied without Raft.
+//! Shared parts of unit tests: temporary data directories, and commits that are applied without
+//! Raft.
 
 #![allow(clippy::unwrap_used)]
 
@@ -75,13 +76,14 @@ impl TestDataDir {
         }
     }
 
-    /// Opens a copy of the files as a crash would leave them now. (Closing the database would flush its
-    /// memory.)
+    /// Opens a copy of the files as a crash would leave them now. (Closing the database would flush
+    /// its memory.)
     pub(crate) fn crash(self) -> Self {
         Self::open(copy_dir(self.dir.path()), None)
     }
 
-    /// Opens the state of the only partition of a group. A new group gets it without an entry, so call this before the group is opened.
+    /// Opens the state of the only partition of a group. A new group gets it without an entry, so
+    /// call this before the group is opened.
     pub(crate) fn partition(&self, group: GroupId, partition: PartitionId) -> Arc<ReplicaState> {
         let partitions = &self.store.partitions;
         if !partitions.contains(partition) {
@@ -264,8 +266,8 @@ fn apply_entry(
     replies
 }
 
-/// Applies one commit, which must be accepted. Returns the object's new version; the default if it does not
-/// exist.
+/// Applies one commit, which must be accepted. Returns the object's new version; the default if it
+/// does not exist.
 pub(crate) fn applied(state: &ReplicaState, index: u64, commit: Commit) -> Tag {
     match apply_at(state, index, &[commit])[..] {
         [CommitReply::Committed(tag)] => tag.unwrap_or_default(),

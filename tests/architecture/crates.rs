@@ -105,7 +105,8 @@ const NOT_IN_THE_GATEWAY: &[&str] = &[
 struct Graph {
     /// Members of the workspace with their direct dependencies of any kind, optional ones included.
     members: BTreeMap<String, BTreeSet<String>>,
-    /// Every package by id: its name, and the ids of its resolved dependencies without those for tests.
+    /// Every package by id: its name, and the ids of its resolved dependencies without those for
+    /// tests.
     resolved: BTreeMap<String, (String, Vec<String>)>,
 }
 

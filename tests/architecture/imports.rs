@@ -112,7 +112,8 @@ impl Crate {
         self.modules.insert(path.to_vec(), module);
     }
 
-    /// The module that defines what `path` names in the module `at`; `None` if it is of another crate.
+    /// The module that defines what `path` names in the module `at`; `None` if it is of another
+    /// crate.
     fn resolve(&self, at: &[String], path: &[String], reexports: usize) -> Option<Segments> {
         if reexports > REEXPORTS_MAX {
             return None;

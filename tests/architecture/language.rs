@@ -1,7 +1,8 @@
-//! Keeps comments and pages in plain technical English: phrases that make a reader guess the subject are counted.
+//! Keeps comments and pages in plain technical English: phrases that make a reader guess the
+//! subject are counted.
 //!
-//! `CONTRIBUTING.md` says how the project writes. "The gateway rejects the request" names a component; a phrase from the
-//! list below hides it.
+//! `CONTRIBUTING.md` says how the project writes. "The gateway rejects the request" names a
+//! component; a phrase from the list below hides it.
 
 use std::fs;
 
@@ -59,7 +60,8 @@ fn comments_and_pages_use_plain_english() {
     );
 }
 
-/// The words of a page, or of the comments of a source file: in lower case, one space apart, without punctuation.
+/// The words of a page, or of the comments of a source file: in lower case, one space apart,
+/// without punctuation.
 fn prose(text: &str, is_page: bool) -> String {
     let lines = text
         .lines()

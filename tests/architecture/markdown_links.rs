@@ -1,5 +1,5 @@
-//! Relative links in Markdown files lead to a file, and their anchors to a heading. The paths that the pages for contributors name
-//! exist.
+//! Relative links in Markdown files lead to a file, and their anchors to a heading. The paths that
+//! the pages for contributors name exist.
 
 use std::collections::HashMap;
 use std::fs;
@@ -48,7 +48,8 @@ fn paths_in_pages_for_contributors_exist() {
     assert_none(&found);
 }
 
-/// The first words of code spans that begin with a top-level folder. Patterns such as `sdk/*/README.md` are left out.
+/// The first words of code spans that begin with a top-level folder. Patterns such as
+/// `sdk/*/README.md` are left out.
 fn repository_paths(text: &str) -> Vec<String> {
     const FOLDERS: [&str; 12] = [
         "cli",
@@ -130,7 +131,8 @@ fn relative_links(text: &str) -> Vec<String> {
         .collect()
 }
 
-/// The anchors that GitHub gives to the headings. A heading that is repeated gets `-1`, `-2` and so on.
+/// The anchors that GitHub gives to the headings. A heading that is repeated gets `-1`, `-2` and so
+/// on.
 fn anchors(text: &str) -> Vec<String> {
     let headings = prose_lines(text).filter(|line| line.starts_with('#'));
     let mut uses = HashMap::new();

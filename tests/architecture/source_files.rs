@@ -1,4 +1,5 @@
-//! Rules for single source files: their length, what they must not contain, and where `unsafe` is allowed.
+//! Rules for single source files: their length, what they must not contain, and where `unsafe` is
+//! allowed.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,8 +10,6 @@ use crate::assert_none;
 
 /// Lines of a source file, its tests included.
 const FILE_LINES_MAX: usize = 800;
-/// The width of rustfmt.
-const COLUMNS_MAX: usize = 100;
 
 #[test]
 fn source_files_have_at_most_800_lines() {
@@ -20,30 +19,6 @@ fn source_files_have_at_most_800_lines() {
             .then(|| format!("{} has {lines} lines of {FILE_LINES_MAX}", path.display()))
     });
     assert_none(&long.collect::<Vec<_>>());
-}
-
-/// rustfmt does not wrap comments. A row of a table and a single long word cannot be wrapped.
-#[test]
-fn comments_stay_within_100_columns() {
-    let mut found = Vec::new();
-    for path in ["rs", "wit", "proto"].into_iter().flat_map(with_extension) {
-        let text = fs::read_to_string(&path).unwrap();
-        for (index, line) in text.lines().enumerate() {
-            let Some(comment) = line.trim_start().strip_prefix("//") else {
-                continue;
-            };
-            let comment = comment.trim_start_matches(['/', '!', ' ']);
-            let can_wrap = comment.contains(' ') && !comment.starts_with('|');
-            if can_wrap && line.chars().count() > COLUMNS_MAX {
-                found.push(format!(
-                    "{}:{}: wrap this comment",
-                    path.display(),
-                    index + 1
-                ));
-            }
-        }
-    }
-    assert_none(&found);
 }
 
 #[test]
@@ -73,7 +48,8 @@ fn no_unfinished_work_is_marked() {
     assert_none(&found);
 }
 
-/// The program sets an environment variable before it has threads, a test counts allocations, and the host loads code that it compiled itself.
+/// The program sets an environment variable before it has threads, a test counts allocations, and
+/// the host loads code that it compiled itself.
 #[test]
 fn only_listed_files_may_use_unsafe() {
     let lint = ["unsafe", "_code"].concat();
@@ -123,7 +99,8 @@ pub(crate) fn is_in_workspace(path: &Path) -> bool {
         && !path.to_string_lossy().contains("/tests/guests/")
 }
 
-/// Every file of the repository with that extension, without build results and copies of dependencies.
+/// Every file of the repository with that extension, without build results and copies of
+/// dependencies.
 pub(crate) fn with_extension(extension: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let mut folders = vec![root().to_owned()];

@@ -1,5 +1,5 @@
-//! The leader dies right after it accepted asynchronous calls. The next leader runs each call once, and a waiting
-//! client gets the result.
+//! The leader dies right after it accepted asynchronous calls. The next leader runs each call once,
+//! and a waiting client gets the result.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The purge of a class with its own grid keeps the decisions of atomic methods until their branches have committed.
+//! The purge of a class with its own grid keeps the decisions of atomic methods until their
+//! branches have committed.
 
 use oprc_tests::{Call, Class, Party, Plan, eventually, guests, run};
 use serde_json::json;
@@ -11,7 +12,8 @@ fn purge(class: &Class, query: &str) -> Call {
     class.http.delete(path)
 }
 
-/// Repeats the purge until the class is gone. An attempt whose response was lost may have purged it.
+/// Repeats the purge until the class is gone. An attempt whose response was lost may have purged
+/// it.
 async fn purge_eventually(class: &Class, query: &str) {
     eventually("the class is purged", || async {
         let status = purge(class, query).send().await.status;

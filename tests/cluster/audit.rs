@@ -1,5 +1,5 @@
-//! The audit log is replicated with the catalog: after the death of its leader, the next one has every record, and
-//! continues their numbers.
+//! The audit log is replicated with the catalog: after the death of its leader, the next one has
+//! every record, and continues their numbers.
 
 use oprc_tests::{Class, Cluster, Ingress as _, Party, Plan, eventually, guests, run};
 use serde_json::{Value, json};
@@ -53,7 +53,8 @@ fn audit_log_is_complete_after_the_death_of_the_leader() {
             cluster.start_host(leader).await;
             cluster.settled(3).await;
         }
-        // Last, because a drained host gives up its vote for a while, and the catalog then cannot lose another host.
+        // Last, because a drained host gives up its vote for a while, and the catalog then cannot
+        // lose another host.
         let host = cluster.node_id(0).unwrap();
         for (action, operation) in [("drain", "drain-host"), ("undrain", "undrain-host")] {
             cluster.cli(&["cluster", action, &host]).await.ok();

@@ -1,5 +1,6 @@
-//! A backup of a busy cluster is one state, and a new cluster continues with it: no money is lost or made, although accounts in
-//! different partitions pay each other all the time. The same holds for a restore point of the archive.
+//! A backup of a busy cluster is one state, and a new cluster continues with it: no money is lost
+//! or made, although accounts in different partitions pay each other all the time. The same holds
+//! for a restore point of the archive.
 
 use oprc_tests::{Bank, Class, Cluster, Party, Plan, TransferKind, eventually, guests, run, seed};
 use oprc_types::id::Digest;

@@ -1,5 +1,5 @@
-//! Accounts pay each other on three hosts while clients disconnect, the class is deployed, and leaders are killed: no
-//! money is lost or made, and each transfer has one answer.
+//! Accounts pay each other on three hosts while clients disconnect, the class is deployed, and
+//! leaders are killed: no money is lost or made, and each transfer has one answer.
 
 use oprc_tests::metrics::Metrics;
 use oprc_tests::{Bank, Party, Plan, TransferKind, run, seed};

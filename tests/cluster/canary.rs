@@ -1,4 +1,5 @@
-//! A canary is the same objects' on every host and through every gateway, whichever host is down, cut off or lost meanwhile.
+//! A canary is the same objects' on every host and through every gateway, whichever host is down,
+//! cut off or lost meanwhile.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -40,8 +41,8 @@ fn of_canary(class: &Class, share: u32) -> BTreeSet<String> {
         .collect()
 }
 
-/// A host misses the deployment of a canary. After its return it leads objects of both versions, so it must fetch the
-/// component.
+/// A host misses the deployment of a canary. After its return it leads objects of both versions, so
+/// it must fetch the component.
 #[test]
 #[ignore = "slow"]
 fn restarted_host_runs_the_same_versions() {
@@ -115,7 +116,8 @@ fn partitioned_host_runs_the_same_versions() {
     });
 }
 
-/// The catalog's leader dies during the deployment of a canary. Afterwards all hosts have the canary, or none.
+/// The catalog's leader dies during the deployment of a canary. Afterwards all hosts have the
+/// canary, or none.
 #[test]
 #[ignore = "slow"]
 fn interrupted_canary_deployment_is_atomic() {

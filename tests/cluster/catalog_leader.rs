@@ -1,4 +1,5 @@
-//! The catalog's leader dies while replicas are being moved. The next leader completes the move, and no write is lost.
+//! The catalog's leader dies while replicas are being moved. The next leader completes the move,
+//! and no write is lost.
 
 use std::time::Duration;
 

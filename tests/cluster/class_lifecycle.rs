@@ -1,5 +1,5 @@
-//! A change of a class's code is atomic across the cluster: all hosts run the same code, even if one dies during the
-//! change. After a rollback, hosts that never had the old component fetch it.
+//! A change of a class's code is atomic across the cluster: all hosts run the same code, even if
+//! one dies during the change. After a rollback, hosts that never had the old component fetch it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! A host whose clock is a day ahead of the others leads nothing and says why, and the cluster works as usual.
+//! A host whose clock is a day ahead of the others leads nothing and says why, and the cluster
+//! works as usual.
 
 use oprc_tests::{Class, Cluster, Plan, guests, run, within};
 use serde_json::{Value, json};

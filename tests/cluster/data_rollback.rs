@@ -1,5 +1,5 @@
-//! A host whose data directory was rolled back ends with an error that says what to do. Nothing that was
-//! acknowledged is lost. With an empty directory it joins as a new host.
+//! A host whose data directory was rolled back ends with an error that says what to do. Nothing
+//! that was acknowledged is lost. With an empty directory it joins as a new host.
 
 use std::fs;
 use std::path::Path;

@@ -1,5 +1,6 @@
-//! With `--default-consistency linearizable`, a read needs a majority: a leader that has just lost it does not answer by its
-//! lease, in any protocol and also for a method that could write but does not.
+//! With `--default-consistency linearizable`, a read needs a majority: a leader that has just lost
+//! it does not answer by its lease, in any protocol and also for a method that could write but does
+//! not.
 
 use oprc_tests::{Class, Party, Plan, guests, run};
 use serde_json::json;

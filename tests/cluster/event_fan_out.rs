@@ -1,4 +1,5 @@
-//! Many readers of one gateway: each gets every event, in order, and one that reads nothing is disconnected and delays no other.
+//! Many readers of one gateway: each gets every event, in order, and one that reads nothing is
+//! disconnected and delays no other.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,8 +16,8 @@ use tokio::task::JoinSet;
 const READERS_MAX: usize = 10_000;
 const READER_PATIENCE: Duration = Duration::from_mins(2);
 
-/// The number of files that this process may open, minus a reserve. First raises the soft limit, which child processes
-/// inherit.
+/// The number of files that this process may open, minus a reserve. First raises the soft limit,
+/// which child processes inherit.
 fn open_files_available() -> usize {
     let pid = std::process::id().to_string();
     for files in ["20000", "12000"] {
@@ -134,7 +135,8 @@ fn stalled_subscriber_does_not_delay_the_others() {
     });
 }
 
-/// The gateway disconnects a stalled subscriber with a reason. Another subscriber gets every event meanwhile.
+/// The gateway disconnects a stalled subscriber with a reason. Another subscriber gets every event
+/// meanwhile.
 #[test]
 #[ignore = "slow"]
 fn slow_subscriber_is_disconnected_with_a_reason() {

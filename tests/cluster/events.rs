@@ -1,5 +1,5 @@
-//! A subscriber misses no event while leaders die, and sees the versions of each object in order and without gaps. Its
-//! connection stays open as long as its gateway runs.
+//! A subscriber misses no event while leaders die, and sees the versions of each object in order
+//! and without gaps. Its connection stays open as long as its gateway runs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

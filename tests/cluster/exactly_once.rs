@@ -1,5 +1,5 @@
-//! Leaders are killed at random while clients retry calls with idempotency keys until they succeed. Every call takes
-//! effect exactly once, and each retry gets the same result.
+//! Leaders are killed at random while clients retry calls with idempotency keys until they succeed.
+//! Every call takes effect exactly once, and each retry gets the same result.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,4 +1,5 @@
-//! Calls resume after the leader is killed, with the default times of elections. The killed host catches up after its restart.
+//! Calls resume after the leader is killed, with the default times of elections. The killed host
+//! catches up after its restart.
 
 use std::time::Instant;
 
@@ -18,8 +19,8 @@ fn calls_resume_after_a_kill_over_quic() {
     run(kill_leaders(Plan::of(3).quic()));
 }
 
-/// `OPRC_FAILOVER_KILLS` sets the number of kills. The test prints the median and the maximum failover time.
-/// `tests/bench/compare failover` measures them on an idle machine.
+/// `OPRC_FAILOVER_KILLS` sets the number of kills. The test prints the median and the maximum
+/// failover time. `tests/bench/compare failover` measures them on an idle machine.
 async fn kill_leaders(plan: Plan) {
     let kills =
         std::env::var("OPRC_FAILOVER_KILLS").map_or(3, |text| text.parse().expect("a number"));
@@ -61,7 +62,8 @@ async fn kill_leaders(plan: Plan) {
     println!("failover over {kills} kills: median {median:?}, worst {worst:?}");
 }
 
-/// A host that has just started may not have applied the deployment again. Clients retry `unavailable`, but not `not-found`.
+/// A host that has just started may not have applied the deployment again. Clients retry
+/// `unavailable`, but not `not-found`.
 #[test]
 fn class_is_never_missing_after_a_restart_of_all_processes() {
     run(async {

@@ -18,7 +18,8 @@ pub(crate) enum Fault {
     Alone(usize),
     /// One host is partitioned from the other hosts. Gateways reach all hosts.
     AloneAmongHosts(usize),
-    /// A partition with one host and the listed gateways on one side, and all other processes on the other.
+    /// A partition with one host and the listed gateways on one side, and all other processes on
+    /// the other.
     Split(usize, Vec<usize>),
     /// Packets from one host to the others are dropped. The opposite direction works.
     Mute(usize),
@@ -46,7 +47,8 @@ impl Fault {
         ]
     }
 
-    /// A random fault for a cluster whose links can be cut. Most faults leave a quorum of the hosts.
+    /// A random fault for a cluster whose links can be cut. Most faults leave a quorum of the
+    /// hosts.
     pub(crate) fn any(rng: &mut StdRng, hosts: usize, gateways: usize) -> Self {
         let all: Vec<usize> = (0..hosts).collect();
         let host = rng.random_range(0..hosts);
@@ -83,7 +85,8 @@ impl Fault {
         self.strike_with(None, cluster, hold).await;
     }
 
-    /// Like [`Self::strike`], with a second fault shortly after the first. Both are healed together.
+    /// Like [`Self::strike`], with a second fault shortly after the first. Both are healed
+    /// together.
     pub(crate) async fn strike_with(
         &self,
         second: Option<&Self>,
@@ -179,8 +182,8 @@ fn others(hosts: &[Party], host: usize) -> impl Iterator<Item = Party> {
         .filter(move |party| *party != Party::Host(host))
 }
 
-/// The duration of a fault in the short tests: long enough for the lease to expire and for an election. With the default lease, links
-/// time out too.
+/// The duration of a fault in the short tests: long enough for the lease to expire and for an
+/// election. With the default lease, links time out too.
 pub(crate) fn hold(cluster: &Cluster, rng: &mut StdRng) -> Duration {
     cluster.past_the_lease().mul_f64(rng.random_range(1.0..1.6))
 }

@@ -1,5 +1,5 @@
-//! The guest logs of several hosts can be listed and followed as one log, also while hosts restart. A call that crosses
-//! hosts has one trace.
+//! The guest logs of several hosts can be listed and followed as one log, also while hosts restart.
+//! A call that crosses hosts has one trace.
 
 use std::collections::BTreeSet;
 
@@ -36,7 +36,8 @@ fn texts(lines: &[Value]) -> BTreeSet<String> {
         .collect()
 }
 
-/// Follows until every object's line that begins so has come; a host that has forgotten its lines reports a gap.
+/// Follows until every object's line that begins so has come; a host that has forgotten its lines
+/// reports a gap.
 async fn take(events: &mut Events, beginning: &str) -> Vec<Value> {
     let mut lines = Vec::new();
     let mut texts = BTreeSet::new();

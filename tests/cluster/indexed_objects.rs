@@ -1,7 +1,9 @@
-//! A workload that moves objects in several indexes, and the comparison of each index with the objects.
+//! A workload that moves objects in several indexes, and the comparison of each index with the
+//! objects.
 //!
-//! The comparison reads every possible object by its id, so it does not depend on an index. Queries show only the
-//! leader's rows; `maintenance::check_replicas` compares the other replicas with them.
+//! The comparison reads every possible object by its id, so it does not depend on an index. Queries
+//! show only the leader's rows; `maintenance::check_replicas` compares the other replicas with
+//! them.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -211,7 +213,8 @@ impl IndexedObjects {
         })
     }
 
-    /// Reads a document below the class. `None` while an index is built, or if a late deployment has replaced it.
+    /// Reads a document below the class. `None` while an index is built, or if a late deployment
+    /// has replaced it.
     async fn read(&self, path: &str) -> Option<Value> {
         let reply = self
             .class
@@ -226,7 +229,8 @@ impl IndexedObjects {
     }
 }
 
-/// Two indexes stay for the whole run. Each deployment replaces the third one, so that faults also strike its build.
+/// Two indexes stay for the whole run. Each deployment replaces the third one, so that faults also
+/// strike its build.
 fn manifest(deployment: usize) -> String {
     let changing = [&["address#/city"][..], &["-address#/city", "n"]][deployment % 2];
     let indexes = [

@@ -1,5 +1,5 @@
-//! Every index agrees with its objects after a kill, the split of a log, and the rebuild of a host. The soak repeats this
-//! among random faults.
+//! Every index agrees with its objects after a kill, the split of a log, and the rebuild of a host.
+//! The soak repeats this among random faults.
 
 use oprc_tests::{Party, Plan, run, seed};
 

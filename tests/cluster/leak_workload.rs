@@ -1,5 +1,6 @@
-//! Clients whose work a leak would keep: timers, large values that are replaced and deleted, and an event stream that
-//! reconnects all the time. The data that they leave is bounded, so whatever grows is a leak.
+//! Clients whose work a leak would keep: timers, large values that are replaced and deleted, and an
+//! event stream that reconnects all the time. The data that they leave is bounded, so whatever
+//! grows is a leak.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -115,7 +116,8 @@ impl SlowLoad {
         }
     }
 
-    /// Reads events for a moment on a new connection. The versions of each object must continue without a hole.
+    /// Reads events for a moment on a new connection. The versions of each object must continue
+    /// without a hole.
     async fn read_events(&self) {
         let last_id = self.reader.lock().unwrap().last_id.clone();
         let since = if last_id.is_none() {
@@ -148,7 +150,8 @@ impl SlowLoad {
         reader.connections += 1;
     }
 
-    /// Checks, after the load was stopped, that each timer ran once, the reader got every event, and large values are whole.
+    /// Checks, after the load was stopped, that each timer ran once, the reader got every event,
+    /// and large values are whole.
     pub(crate) async fn check(&self) {
         let mut timers = 0;
         for number in 0..TIMER_OBJECTS {

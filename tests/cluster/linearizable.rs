@@ -1,5 +1,5 @@
-//! Concurrent reads, additions and compare-and-sets through several gateways are linearizable under host and network
-//! faults. Afterwards the cluster recovers without an operator.
+//! Concurrent reads, additions and compare-and-sets through several gateways are linearizable under
+//! host and network faults. Afterwards the cluster recovers without an operator.
 
 use oprc_tests::{Cluster, Consistency, Plan, Registers, run, seed};
 use rand::Rng as _;

@@ -1,5 +1,5 @@
-//! All partitions share one log, which is split while clients call: calls are only delayed. Each takes effect once, also if
-//! hosts are killed meanwhile, and the replicas stay equal.
+//! All partitions share one log, which is split while clients call: calls are only delayed. Each
+//! takes effect once, also if hosts are killed meanwhile, and the replicas stay equal.
 
 use std::time::Duration;
 
@@ -114,7 +114,8 @@ fn large_log_splits_by_itself() {
     });
 }
 
-/// The first entries of the old log name all partitions, also those that the host has in the new log by then.
+/// The first entries of the old log name all partitions, also those that the host has in the new
+/// log by then.
 #[test]
 #[ignore = "slow"]
 fn host_gets_the_old_log_after_the_new_one() {

@@ -1,5 +1,5 @@
-//! A method may run as long as its class allows, also if its partition has nothing else to do: it runs once, and its commit
-//! succeeds.
+//! A method may run as long as its class allows, also if its partition has nothing else to do: it
+//! runs once, and its commit succeeds.
 
 use std::time::Duration;
 

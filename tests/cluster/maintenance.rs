@@ -1,5 +1,5 @@
-//! What operators do to a running cluster, and what machines do to its hosts. Each function waits until its action has
-//! taken effect.
+//! What operators do to a running cluster, and what machines do to its hosts. Each function waits
+//! until its action has taken effect.
 
 use std::time::Duration;
 
@@ -43,7 +43,8 @@ pub(crate) async fn settled(cluster: &Cluster) {
     cluster.settled(cluster.hosts().len()).await;
 }
 
-/// Replaces the disk of a host by an empty one, as the guide describes. The other hosts send it all replicas.
+/// Replaces the disk of a host by an empty one, as the guide describes. The other hosts send it all
+/// replicas.
 pub(crate) async fn rebuild(cluster: &Cluster, host: usize) {
     settled(cluster).await;
     let old = cluster.node_id(host).unwrap();
@@ -97,8 +98,8 @@ async fn node_command(cluster: &Cluster, command: &str, id: &str) {
     .await;
 }
 
-/// Kills a host and starts it with these variables in its environment. Waits until `oprc status` shows `reason` for it,
-/// which may be empty.
+/// Kills a host and starts it with these variables in its environment. Waits until `oprc status`
+/// shows `reason` for it, which may be empty.
 pub(crate) async fn restart(cluster: &Cluster, host: usize, env: &[(&str, &str)], reason: &str) {
     let id = cluster.node_id(host).unwrap();
     cluster
@@ -127,7 +128,8 @@ pub(crate) async fn restart(cluster: &Cluster, host: usize, env: &[(&str, &str)]
     .await;
 }
 
-/// Compares the checksums of all replicas. The first difference fails the test, because the hosts would repair it.
+/// Compares the checksums of all replicas. The first difference fails the test, because the hosts
+/// would repair it.
 pub(crate) async fn check_replicas(cluster: &Cluster) {
     within(PATIENCE, "all replicas report their checksums", || async {
         let verified = cluster.cli(&["cluster", "verify"]).await;

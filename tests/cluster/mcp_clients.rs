@@ -1,5 +1,5 @@
-//! The official clients of the Model Context Protocol list and call tools through gateways with `--auth`. Each repeats a payment with
-//! its key at the other gateway, and pays once.
+//! The official clients of the Model Context Protocol list and call tools through gateways with
+//! `--auth`. Each repeats a payment with its key at the other gateway, and pays once.
 
 use std::process::Command;
 

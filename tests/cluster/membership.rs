@@ -1,5 +1,5 @@
-//! A cluster grows under load from 1 to 3 and 5 hosts, and shrinks to 3. The founder is among the removed hosts. No
-//! write is lost or duplicated, and reads stay in order.
+//! A cluster grows under load from 1 to 3 and 5 hosts, and shrinks to 3. The founder is among the
+//! removed hosts. No write is lost or duplicated, and reads stay in order.
 
 use oprc_tests::{Cluster, ClusterStatus, Ledger, Party, Plan, Registers, eventually, run, seed};
 

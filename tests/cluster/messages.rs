@@ -1,5 +1,5 @@
-//! Objects exchange messages while hosts are killed and restarted. Each message takes effect once, in order for each
-//! pair of sender and receiver.
+//! Objects exchange messages while hosts are killed and restarted. Each message takes effect once,
+//! in order for each pair of sender and receiver.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -90,8 +90,8 @@ async fn send(
     next
 }
 
-/// The numbers that an object has recorded, in order of arrival. They exceed the limit for reading the object as a
-/// whole.
+/// The numbers that an object has recorded, in order of arrival. They exceed the limit for reading
+/// the object as a whole.
 async fn notes(object: &Object) -> Option<Vec<u64>> {
     let mut notes = Vec::new();
     let mut cursor = String::new();

@@ -1,5 +1,5 @@
-//! Without two of three hosts, writes are rejected before their deadline with a reason, and none is falsely acknowledged.
-//! The cluster recovers when the hosts return.
+//! Without two of three hosts, writes are rejected before their deadline with a reason, and none is
+//! falsely acknowledged. The cluster recovers when the hosts return.
 
 use futures::future::join_all;
 use oprc_tests::{Cluster, Ledger, PATIENCE, Party, Plan, run};
@@ -8,8 +8,8 @@ use oprc_types::limits::DEADLINE_MS_MAX;
 use serde_json::json;
 use tokio::time::timeout;
 
-/// Checks that every write is rejected before its deadline, which outlasts the patience of the test, and that the error
-/// says whether it ran.
+/// Checks that every write is rejected before its deadline, which outlasts the patience of the
+/// test, and that the error says whether it ran.
 async fn writes_are_refused(ledger: &Ledger) {
     let writes = (0..12).map(async |number| {
         let object = ledger.class.object(format!("refused{number}"));
@@ -76,7 +76,8 @@ fn two_of_three_killed() {
     });
 }
 
-/// All three hosts run, but are partitioned from each other. No host has a quorum, not even a former leader.
+/// All three hosts run, but are partitioned from each other. No host has a quorum, not even a
+/// former leader.
 #[test]
 #[ignore = "slow"]
 fn all_three_partitioned() {

@@ -1,12 +1,13 @@
-//! Outgoing HTTP requests pass the same output gate as nested calls. No request leaves before the state that its turn
-//! read is committed.
+//! Outgoing HTTP requests pass the same output gate as nested calls. No request leaves before the
+//! state that its turn read is committed.
 
 use oprc_tests::{Class, HttpOrigin, Party, Plan, ReceivedRequest, eventually, guests, run};
 use serde_json::json;
 
 const DEADLINE_MS: u64 = 60_000;
 
-/// The isolated leader runs a turn that it cannot commit, and then a turn that would send a request.
+/// The isolated leader runs a turn that it cannot commit, and then a turn that would send a
+/// request.
 #[test]
 #[ignore = "slow"]
 fn no_request_is_sent_on_uncommitted_state() {

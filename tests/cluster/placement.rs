@@ -1,11 +1,13 @@
-//! Placement as an operator sees it. Hosts form one grid with a router and a gateway. A killed host catches up after its restart. A
-//! fourth host gets its share. The replicas of a partition are in different zones if there are enough zones.
+//! Placement as an operator sees it. Hosts form one grid with a router and a gateway. A killed host
+//! catches up after its restart. A fourth host gets its share. The replicas of a partition are in
+//! different zones if there are enough zones.
 
 use std::collections::BTreeSet;
 
 use oprc_tests::{ClusterStatus, Ledger, Party, Plan, run};
 
-/// Tolerated imbalance: a leadership is transferred back at the earliest 30 s after an election elsewhere.
+/// Tolerated imbalance: a leadership is transferred back at the earliest 30 s after an election
+/// elsewhere.
 const BALANCE_SLACK: usize = 2;
 
 #[test]

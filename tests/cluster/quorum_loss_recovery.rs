@@ -1,4 +1,5 @@
-//! If two of three disks are lost for good, the cluster says that it has no leader, and `oprc cluster recover` continues with the last host.
+//! If two of three disks are lost for good, the cluster says that it has no leader, and
+//! `oprc cluster recover` continues with the last host.
 
 use oprc_tests::{Cluster, Ledger, Party, Plan, run};
 

@@ -1,5 +1,5 @@
-//! Operators learn what the cluster can still lose: from `oprc status`, from metrics, and from one line in the logs for each
-//! change.
+//! Operators learn what the cluster can still lose: from `oprc status`, from metrics, and from one
+//! line in the logs for each change.
 
 use oprc_tests::metrics::Metrics;
 use oprc_tests::{Class, Cluster, Party, Plan, eventually, guests, run};
@@ -14,7 +14,8 @@ async fn logged(cluster: &Cluster, party: Party, text: &str) {
     .await;
 }
 
-/// Waits until the gateway's metrics have this number of spare hosts, and all partitions have `risk` and no other.
+/// Waits until the gateway's metrics have this number of spare hosts, and all partitions have
+/// `risk` and no other.
 async fn measured(cluster: &Cluster, spare_hosts: u64, risk: Option<&str>) {
     eventually(
         &format!("the metrics have {spare_hosts} spare hosts and the risk {risk:?}"),

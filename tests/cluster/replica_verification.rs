@@ -1,5 +1,6 @@
-//! A host whose memory flips a bit stores another value than the others. The hosts find its replicas, rebuild them, and
-//! lose no acknowledged write meanwhile. Replicas that were only killed and restarted do not differ.
+//! A host whose memory flips a bit stores another value than the others. The hosts find its
+//! replicas, rebuild them, and lose no acknowledged write meanwhile. Replicas that were only killed
+//! and restarted do not differ.
 
 use std::time::Duration;
 

@@ -1,7 +1,9 @@
-//! Days in minutes: what a cluster meets in days happens every minute, for `OPRC_SOAK_SECONDS`. Memory, descriptors, disk
-//! space and latency do not drift, and the replicas stay equal. The curves are written to `target/soak`.
+//! Days in minutes: what a cluster meets in days happens every minute, for `OPRC_SOAK_SECONDS`.
+//! Memory, descriptors, disk space and latency do not drift, and the replicas stay equal. The
+//! curves are written to `target/soak`.
 //!
-//! A restart hides a leak. So unlike in `soak`, one host and the gateway run from the beginning to the end.
+//! A restart hides a leak. So unlike in `soak`, one host and the gateway run from the beginning to
+//! the end.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -180,7 +182,8 @@ impl Run {
         }
     }
 
-    /// Lets a host run for a while with a variable in its environment. `oprc status` must show `reason` for it.
+    /// Lets a host run for a while with a variable in its environment. `oprc status` must show
+    /// `reason` for it.
     async fn run_with(&self, host: usize, variable: (&str, &str), reason: &str) {
         restart(&self.cluster, host, &[variable], reason).await;
         self.indexed.progress(WRITES).await;

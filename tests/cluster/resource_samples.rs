@@ -1,4 +1,5 @@
-//! Memory, descriptors, disk space and latency of a cluster over time: samples, their drift, and the CSV and SVG files.
+//! Memory, descriptors, disk space and latency of a cluster over time: samples, their drift, and
+//! the CSV and SVG files.
 
 #![allow(
     clippy::cast_precision_loss,
@@ -45,7 +46,8 @@ impl Quantity {
         }
     }
 
-    /// The highest level that may follow `level`. Databases grow and shrink in steps, and other programs change the latency.
+    /// The highest level that may follow `level`. Databases grow and shrink in steps, and other
+    /// programs change the latency.
     fn level_max(self, level: f64) -> f64 {
         match self {
             Self::Memory => level * 1.2 + 16.0,
@@ -61,7 +63,8 @@ impl Quantity {
 pub(crate) struct Curves(BTreeMap<(Quantity, String), BTreeMap<u32, f64>>);
 
 impl Curves {
-    /// Adds the present values of all processes, and the latencies since the last sample, which are in ascending order.
+    /// Adds the present values of all processes, and the latencies since the last sample, which are
+    /// in ascending order.
     pub(crate) fn sample(&mut self, second: u32, cluster: &Cluster, latencies_us: &[u64]) {
         for party in cluster.parties() {
             let source = source(party);
@@ -104,8 +107,9 @@ impl Curves {
             .insert(second, value);
     }
 
-    /// Compares the median of the last third of a curve with that of the second third; in the first one, caches fill. Prints
-    /// both for the latency and for the processes that `lasted` the whole run, and returns the lines of those that drift.
+    /// Compares the median of the last third of a curve with that of the second third; in the first
+    /// one, caches fill. Prints both for the latency and for the processes that `lasted` the whole
+    /// run, and returns the lines of those that drift.
     pub(crate) fn drifts(&self, lasted: &[Party]) -> Vec<String> {
         let judged: Vec<String> = lasted
             .iter()

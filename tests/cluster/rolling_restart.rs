@@ -1,4 +1,5 @@
-//! The hosts of a cluster are restarted one by one under load, with the steps of `docs/operate/upgrades.md`, and no call fails.
+//! The hosts of a cluster are restarted one by one under load, with the steps of
+//! `docs/operate/upgrades.md`, and no call fails.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -91,7 +92,8 @@ async fn start(cluster: &Cluster, host: usize) {
     .await;
 }
 
-/// Clients that send idempotency keys. Each one increments its own object, so it knows the result of each call.
+/// Clients that send idempotency keys. Each one increments its own object, so it knows the result
+/// of each call.
 #[derive(Clone)]
 struct Counters {
     class: Class,
@@ -135,7 +137,8 @@ impl Counters {
         }
     }
 
-    /// Sends call `number` of a client, which must return this number. Records each failure, and then repeats the call.
+    /// Sends call `number` of a client, which must return this number. Records each failure, and
+    /// then repeats the call.
     async fn add(&self, client: usize, number: u64) {
         let object = self.class.object(format!("o{client}"));
         within(PATIENCE, "a call is answered", || async {
@@ -173,7 +176,8 @@ impl Counters {
         .await;
     }
 
-    /// Checks that the key of each first call is still known, and that each call has taken effect once.
+    /// Checks that the key of each first call is still known, and that each call has taken effect
+    /// once.
     async fn check(&self) {
         self.class.known().await;
         for (client, count) in self.counts().into_iter().enumerate() {
@@ -185,7 +189,8 @@ impl Counters {
 
     /// Checks that no call has failed, of these clients or those of `ledger`, which send no keys.
     ///
-    /// On an overloaded machine, an election can take longer than [`LEADER_SEARCH`]. A call that has waited so long is excused.
+    /// On an overloaded machine, an election can take longer than [`LEADER_SEARCH`]. A call that
+    /// has waited so long is excused.
     fn check_failures(&self, ledger: &Ledger) {
         let Book {
             counts,

@@ -1,4 +1,5 @@
-//! Hosts and gateways work if they can reach only the router. Once they are connected directly, they no longer need it.
+//! Hosts and gateways work if they can reach only the router. Once they are connected directly,
+//! they no longer need it.
 
 use oprc_tests::{Ledger, Party, Plan, run};
 

@@ -1,5 +1,5 @@
-//! A host that lost its disk or lags behind the logs gets snapshots under write load, also if it dies during the
-//! transfer. Afterwards it has the same data as the other hosts.
+//! A host that lost its disk or lags behind the logs gets snapshots under write load, also if it
+//! dies during the transfer. Afterwards it has the same data as the other hosts.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -50,7 +50,8 @@ pub(crate) async fn fill(class: &Class, objects: Range<usize>) {
     writers.join_all().await;
 }
 
-/// Starts three hosts that can be cut off. They are not on loopback then, so their metrics need a key, which needs authentication.
+/// Starts three hosts that can be cut off. They are not on loopback then, so their metrics need a
+/// key, which needs authentication.
 async fn start(env: &[(&'static str, &'static str)]) -> Cluster {
     let place = tempfile::tempdir().unwrap();
     let token = Cli::run(&["key", "token"], place.path(), &[], None)
@@ -63,7 +64,8 @@ async fn start(env: &[(&'static str, &'static str)]) -> Cluster {
     plan.token(token.trim()).start().await
 }
 
-/// Writes until the running hosts have purged the start of their log, and with it all that a stopped host lacks first.
+/// Writes until the running hosts have purged the start of their log, and with it all that a
+/// stopped host lacks first.
 async fn outgrow_the_log(cluster: &Cluster, class: &Class) {
     let key = json!({ "name": "metrics", "scopes": ["metrics"] });
     let key = class.http.post("/api/v1/keys").json(&key).send().await;
@@ -73,7 +75,8 @@ async fn outgrow_the_log(cluster: &Cluster, class: &Class) {
         let put = class.object("small").field("PUT", "n");
         put_until_stored(put.octets(number.to_string())).await;
     }
-    // A checkpoint follows 24 MiB. It runs in the background, and a leader purges only while it sends nothing to the stopped host.
+    // A checkpoint follows 24 MiB. It runs in the background, and a leader purges only while it
+    // sends nothing to the stopped host.
     for _ in 0..3 {
         fill(class, 0..OBJECTS).await;
     }

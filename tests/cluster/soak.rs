@@ -1,7 +1,8 @@
-//! Everything that can go wrong, in random order and sometimes two at once, for `OPRC_SOAK_SECONDS`: at least 5
-//! minutes in `make soak`. Each round also splits a log during a fault, and rebuilds a host from an empty disk. All that
-//! clients saw is linearizable, no write is lost or doubled, transfers between accounts neither lose nor make money, every
-//! index agrees with its objects, and all replicas are equal.
+//! Everything that can go wrong, in random order and sometimes two at once, for
+//! `OPRC_SOAK_SECONDS`: at least 5 minutes in `make soak`. Each round also splits a log during a
+//! fault, and rebuilds a host from an empty disk. All that clients saw is linearizable, no write is
+//! lost or doubled, transfers between accounts neither lose nor make money, every index agrees with
+//! its objects, and all replicas are equal.
 
 use std::time::{Duration, Instant};
 

@@ -1,6 +1,6 @@
-//! A read that begins after a new leader acknowledged a write always sees that write. The old leader may be paused
-//! beyond its lease, partitioned, or restarted within its lease. Reads use a separate gateway, which does not know the
-//! new leader and so sends them to the old one.
+//! A read that begins after a new leader acknowledged a write always sees that write. The old
+//! leader may be paused beyond its lease, partitioned, or restarted within its lease. Reads use a
+//! separate gateway, which does not know the new leader and so sends them to the old one.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -61,7 +61,8 @@ impl Scene {
         .await;
     }
 
-    /// Starts reads of every kind through the gateway for reads, and records their results in the history.
+    /// Starts reads of every kind through the gateway for reads, and records their results in the
+    /// history.
     fn read(&self, readings: &mut JoinSet<()>) {
         for number in 0..READERS {
             let reader = self.reader.clone();
@@ -81,7 +82,8 @@ impl Scene {
     }
 }
 
-/// The old leader and its gateway are paused beyond the lease. Both resume with reads already in their queues.
+/// The old leader and its gateway are paused beyond the lease. Both resume with reads already in
+/// their queues.
 #[test]
 #[ignore = "slow"]
 fn paused_leader_serves_no_stale_read() {
@@ -137,8 +139,8 @@ fn partitioned_leader_serves_no_stale_read() {
     });
 }
 
-/// The followers restart within the lease of the partitioned leader. They must not elect another leader before the
-/// lease expires.
+/// The followers restart within the lease of the partitioned leader. They must not elect another
+/// leader before the lease expires.
 #[test]
 #[ignore = "slow"]
 fn restarted_followers_respect_the_lease() {
@@ -159,8 +161,8 @@ fn restarted_followers_respect_the_lease() {
         }
         let mut readings = JoinSet::new();
         let reading = scene.reader.clone();
-        // Read continuously. Reads fail only after the old leader is partitioned. Each successful read is checked
-        // against the writes that were acknowledged before it.
+        // Read continuously. Reads fail only after the old leader is partitioned. Each successful
+        // read is checked against the writes that were acknowledged before it.
         let over = Arc::new(AtomicBool::new(false));
         let seen = over.clone();
         let reads = tokio::spawn(async move {

@@ -1,5 +1,5 @@
-//! Under random kills, pauses and partitions, no acknowledged write is lost or duplicated. A write that was reported as
-//! not run has no effect. `Ledger` describes the comparison.
+//! Under random kills, pauses and partitions, no acknowledged write is lost or duplicated. A write
+//! that was reported as not run has no effect. `Ledger` describes the comparison.
 
 use oprc_tests::{Ledger, Plan, run, seed};
 

@@ -1,8 +1,8 @@
 //! Accounts that pay each other during faults, and the invariants that hold at the end.
 //!
-//! Clients send each transfer under a key of its own until it is answered. Some disconnect first. Meanwhile the class is
-//! deployed again and again. At the end the answers add up to the balances, a repeated key gets the same answer, and no
-//! turn has locked an account.
+//! Clients send each transfer under a key of its own until it is answered. Some disconnect first.
+//! Meanwhile the class is deployed again and again. At the end the answers add up to the balances,
+//! a repeated key gets the same answer, and no turn has locked an account.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -23,8 +23,9 @@ use crate::{
 
 /// Few, so that transfers often wait for each other.
 const ACCOUNTS: usize = 8;
-/// Prefixes of accounts. Atomic transfers within a branch stay in one partition, all others need two. These are the
-/// partitions 0, 13, 1 and 12: with two or three logs, some pairs share a log and others do not.
+/// Prefixes of accounts. Atomic transfers within a branch stay in one partition, all others need
+/// two. These are the partitions 0, 13, 1 and 12: with two or three logs, some pairs share a log
+/// and others do not.
 const BRANCHES: [&str; 4] = ["north", "south", "west", "center"];
 /// The balance at the beginning. Half of the transfers of a poor account fail.
 const BALANCE: i64 = 50;
@@ -114,7 +115,8 @@ impl Answer {
 }
 
 impl Bank {
-    /// Concurrent transfers of a test: more than there are accounts, so that each account has a queue.
+    /// Concurrent transfers of a test: more than there are accounts, so that each account has a
+    /// queue.
     pub const LANES: usize = 60;
 
     /// Deploys the class, and fills its accounts.
@@ -145,7 +147,8 @@ impl Bank {
         self.class.object(id(number))
     }
 
-    /// Starts clients that transfer, spread over `gateways`, and one that deploys, until the load is stopped.
+    /// Starts clients that transfer, spread over `gateways`, and one that deploys, until the load
+    /// is stopped.
     pub async fn load(&self, gateways: &[Http], lanes: usize, rng: &mut StdRng) -> BackgroundLoad {
         let banks: Vec<Self> = gateways
             .iter()
@@ -218,7 +221,8 @@ impl Bank {
                 .class
                 .redeploy(component, &manifest(self.kind, number))
                 .await;
-            // Without a leader of the catalog the outcome is unknown. The next deployment is another one.
+            // Without a leader of the catalog the outcome is unknown. The next deployment is
+            // another one.
             assert!([201, 429, 503, 504].contains(&reply.status), "{reply:?}");
             self.deployments
                 .fetch_add(usize::from(reply.status == 201), Ordering::Relaxed);
@@ -251,7 +255,8 @@ impl Bank {
                 tokio::select! {
                     _ = &mut answer => break,
                     sums = sums(&sender, &receiver) => {
-                        // Half of a transfer would be missing in the first sum, or twice in the second one.
+                        // Half of a transfer would be missing in the first sum, or twice in the
+                        // second one.
                         let is_whole = sums.is_none_or(|[first, second]| first >= WATCHED && second <= WATCHED);
                         assert!(is_whole, "half a transfer was visible: {sums:?} of {WATCHED}");
                     }
@@ -268,7 +273,8 @@ impl Bank {
         self.deployments.load(Ordering::Relaxed)
     }
 
-    /// Waits until this number of further transfers were answered, and the class was deployed again.
+    /// Waits until this number of further transfers were answered, and the class was deployed
+    /// again.
     ///
     /// # Panics
     /// If that does not happen.
@@ -284,8 +290,8 @@ impl Bank {
     /// Checks the whole history, after the load was stopped.
     ///
     /// # Panics
-    /// If a repeated key gets another answer, a turn still locks an account, or the balances are not what the answers
-    /// say.
+    /// If a repeated key gets another answer, a turn still locks an account, or the balances are
+    /// not what the answers say.
     pub async fn check(&self) {
         let answers = self.answers.lock().unwrap().clone();
         let made = answers
@@ -316,7 +322,8 @@ impl Bank {
         );
     }
 
-    /// Waits until no turn has locked an account, and checks the balances. Returns balance and number of transfers of each account.
+    /// Waits until no turn has locked an account, and checks the balances. Returns balance and
+    /// number of transfers of each account.
     ///
     /// # Panics
     /// If money was lost or made.
@@ -377,8 +384,9 @@ async fn answered(what: &str, call: &Call) -> Answer {
     .await
 }
 
-/// Reads the sender, the receiver, and the sender again. Returns what the receiver and the sender have together, with the first
-/// balance of the sender and with the second one. `None` if a read failed.
+/// Reads the sender, the receiver, and the sender again. Returns what the receiver and the sender
+/// have together, with the first balance of the sender and with the second one. `None` if a read
+/// failed.
 async fn sums(sender: &Object, receiver: &Object) -> Option<[i64; 2]> {
     let mut balances = Vec::new();
     for account in [sender, receiver, sender] {
@@ -405,7 +413,8 @@ fn manifest(kind: TransferKind, deployment: usize) -> String {
     )
 }
 
-/// The component with one more custom section: other code, which does the same. The hosts compile only two of them.
+/// The component with one more custom section: other code, which does the same. The hosts compile
+/// only two of them.
 fn other_code(component: &Bytes, deployment: usize) -> Bytes {
     /// Kind 0, the size of the rest, then the size of the name and the name. The content follows.
     const SECTION: &[u8] = b"\x00\x09\x07edition";

@@ -90,7 +90,8 @@ fn profile() -> String {
     }
 }
 
-/// `program` as a user would run it: without the variables that Cargo and the test runner set for this test.
+/// `program` as a user would run it: without the variables that Cargo and the test runner set for
+/// this test.
 pub(crate) fn as_user(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     for (name, _) in env::vars_os() {

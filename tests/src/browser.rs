@@ -21,15 +21,16 @@ const NAMES: [&str; 4] = [
     "google-chrome-stable",
 ];
 
-/// A running browser with an empty profile. Dropping it kills it, and shows what it printed if the test fails.
+/// A running browser with an empty profile. Dropping it kills it, and shows what it printed if the
+/// test fails.
 pub struct Browser {
     child: Child,
     profile: TempDir,
 }
 
 impl Browser {
-    /// Opens a page. `hosts` says where host names lead, in the syntax of Chromium's `--host-resolver-rules`. Fails the test
-    /// if Chromium is not installed.
+    /// Opens a page. `hosts` says where host names lead, in the syntax of Chromium's
+    /// `--host-resolver-rules`. Fails the test if Chromium is not installed.
     ///
     /// # Panics
     /// If the browser cannot be started.
@@ -39,7 +40,8 @@ impl Browser {
         Self::start(command, url, hosts)
     }
 
-    /// Opens a page of a server on 127.0.0.1. The pipes are for commands of the `DevTools` protocol and their replies.
+    /// Opens a page of a server on 127.0.0.1. The pipes are for commands of the `DevTools` protocol
+    /// and their replies.
     pub(crate) fn open_controlled(url: &str) -> (Self, ChildStdin, ChildStdout) {
         // the browser expects the pipes as the file descriptors 3 and 4
         let mut command = tied("sh");
@@ -97,7 +99,8 @@ impl Drop for Browser {
     }
 }
 
-/// The browser that the variable `CHROMIUM` names, or one in `PATH`. Fails the test if there is none.
+/// The browser that the variable `CHROMIUM` names, or one in `PATH`. Fails the test if there is
+/// none.
 fn program() -> PathBuf {
     let named = env::var_os("CHROMIUM").map(PathBuf::from);
     require("Chromium", named.or_else(program_in_path))

@@ -25,8 +25,8 @@ pub struct Class {
 }
 
 impl Class {
-    /// Deploys `component` under a unique name that begins with `stem`. `manifest` is the TOML below the line `name =
-    /// ...` of the table `[class]`, and may be empty.
+    /// Deploys `component` under a unique name that begins with `stem`. `manifest` is the TOML
+    /// below the line `name = ...` of the table `[class]`, and may be empty.
     pub async fn deploy(at: &impl Ingress, stem: &str, component: Bytes, manifest: &str) -> Self {
         let class = Self {
             http: at.http(),
@@ -35,7 +35,8 @@ impl Class {
         let is_repeated = AtomicBool::new(false);
         eventually("a class is deployed", || async {
             let reply = class.redeploy(component.clone(), manifest).await;
-            // a deployment is not retried automatically, and the catalog's leader may have gone before it answered
+            // a deployment is not retried automatically, and the catalog's leader may have gone
+            // before it answered
             if reply.status >= 500 && reply.json()["outcome"] == "unknown" {
                 is_repeated.store(true, Ordering::Relaxed);
                 return None;
@@ -95,7 +96,8 @@ impl Class {
             .await
     }
 
-    /// Deploys a canary for `share` percent of the objects, even if that breaks callers, and returns the response.
+    /// Deploys a canary for `share` percent of the objects, even if that breaks callers, and
+    /// returns the response.
     #[must_use]
     pub async fn canary(&self, component: Bytes, manifest: &str, share: u32) -> Reply {
         let path = format!("{}?canary={share}&force=true", self.path());
@@ -296,7 +298,8 @@ impl Object {
     }
 }
 
-/// Percent-encodes all but letters, digits, `-` and `_`. Dots too, since clients resolve the segments `.` and `..`.
+/// Percent-encodes all but letters, digits, `-` and `_`. Dots too, since clients resolve the
+/// segments `.` and `..`.
 pub fn encode(text: &str) -> String {
     text.bytes()
         .map(|byte| match byte {

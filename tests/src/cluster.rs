@@ -1,5 +1,5 @@
-//! Hosts, gateways and an optional router, each in its own process. A test can kill, stop, isolate and restart
-//! them.
+//! Hosts, gateways and an optional router, each in its own process. A test can kill, stop, isolate
+//! and restart them.
 
 use std::fs::DirBuilder;
 use std::os::unix::fs::{DirBuilderExt as _, symlink};
@@ -52,7 +52,8 @@ fn link_compiled_code(data_dir: &Path) {
         .expect("the directories are writable");
 }
 
-/// A running cluster. Clones share it. Dropping the last one kills its processes and removes their data.
+/// A running cluster. Clones share it. Dropping the last one kills its processes and removes their
+/// data.
 #[derive(Clone)]
 pub struct Cluster(Arc<Inner>);
 
@@ -137,7 +138,8 @@ impl Cluster {
         self.spawn(party, args).await;
     }
 
-    /// Starts a host unless it runs. The hosts of the plan expect each other; any other joins the running cluster.
+    /// Starts a host unless it runs. The hosts of the plan expect each other; any other joins the
+    /// running cluster.
     pub async fn start_host(&self, number: usize) {
         let party = Party::Host(number);
         let Inner { plan, links, .. } = &*self.0;
@@ -321,7 +323,8 @@ impl Cluster {
         }
     }
 
-    /// A time that is longer than a leader's lease and the election after it, which takes at most another lease.
+    /// A time that is longer than a leader's lease and the election after it, which takes at most
+    /// another lease.
     pub fn past_the_lease(&self) -> Duration {
         self.0.plan.lease.unwrap_or(DEFAULT_LEASE) * 5 / 2
     }

@@ -8,7 +8,8 @@ use crate::failure_output::ShowOnPanic;
 use crate::http::Ingress as _;
 use crate::{ClusterStatus, PATIENCE, within};
 
-/// How long a cluster may take to settle. It elects leaders, catches up and moves replicas for a few groups at a time.
+/// How long a cluster may take to settle. It elects leaders, catches up and moves replicas for a
+/// few groups at a time.
 const SETTLE_PATIENCE: Duration = Duration::from_mins(3);
 
 impl Cluster {
@@ -18,7 +19,8 @@ impl Cluster {
         (reply.status == 200).then(|| ClusterStatus::read(&reply.json()))
     }
 
-    /// Waits until `hosts` hosts are alive, and every partition has a leader and all possible replicas up to date.
+    /// Waits until `hosts` hosts are alive, and every partition has a leader and all possible
+    /// replicas up to date.
     pub async fn settled(&self, hosts: usize) -> ClusterStatus {
         let replicas = replicas_on(hosts);
         self.wait_for_status(
@@ -38,7 +40,8 @@ impl Cluster {
         .await
     }
 
-    /// Waits until a gateway has its own link to every host. It calls a host that has started after it through another one at first.
+    /// Waits until a gateway has its own link to every host. It calls a host that has started after
+    /// it through another one at first.
     pub(crate) async fn linked(&self, gateway: usize) {
         within(PATIENCE, "a gateway has a link to every host", || async {
             let status = self.gateway(gateway).get("/api/v1/cluster");

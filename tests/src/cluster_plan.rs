@@ -33,7 +33,8 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// A number of hosts and one gateway, with default settings. All partitions share one log, so one host leads them.
+    /// A number of hosts and one gateway, with default settings. All partitions share one log, so
+    /// one host leads them.
     pub fn of(hosts: usize) -> Self {
         Self {
             hosts,
@@ -83,7 +84,8 @@ impl Plan {
         }
     }
 
-    /// Lets all hosts use the compiled code of `oprc test-server`, so that not each of them compiles an interpreter.
+    /// Lets all hosts use the compiled code of `oprc test-server`, so that not each of them
+    /// compiles an interpreter.
     pub fn shared_compiled_code(self) -> Self {
         Self {
             shares_compiled_code: true,
@@ -99,8 +101,8 @@ impl Plan {
         }
     }
 
-    /// With half of the default lease, so that elections take half the time. It is for tests that replace many leaders, and that
-    /// tolerate an unplanned election on a busy machine.
+    /// With half of the default lease, so that elections take half the time. It is for tests that
+    /// replace many leaders, and that tolerate an unplanned election on a busy machine.
     pub fn short_lease(self) -> Self {
         Self {
             lease: Some(DEFAULT_LEASE / 2),
@@ -108,7 +110,8 @@ impl Plan {
         }
     }
 
-    /// With four times the default lease. It is for tests that an unplanned election on a busy machine would fail.
+    /// With four times the default lease. It is for tests that an unplanned election on a busy
+    /// machine would fail.
     pub fn long_lease(self) -> Self {
         Self {
             lease: Some(DEFAULT_LEASE * 4),
@@ -116,7 +119,8 @@ impl Plan {
         }
     }
 
-    /// With a number of logs that the partitions share, as in a cluster that has grown. It is for tests that need several leaders.
+    /// With a number of logs that the partitions share, as in a cluster that has grown. It is for
+    /// tests that need several leaders.
     pub fn logs(self, count: &'static str) -> Self {
         Self {
             logs: Some(count),

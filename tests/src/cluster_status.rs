@@ -6,7 +6,8 @@ use oprc_types::id::{ClassName, ObjectId, slot};
 use oprc_types::limits::SLOTS;
 use serde_json::Value;
 
-/// The lag in entries up to which a replica counts as up to date. Under load, it always lags a little.
+/// The lag in entries up to which a replica counts as up to date. Under load, it always lags a
+/// little.
 const LAG_MAX: u64 = 50;
 
 /// Hosts, partitions, replicas and leaders.
@@ -106,7 +107,8 @@ impl ClusterStatus {
             .collect()
     }
 
-    /// Whether every partition has a leader and `replicas` replicas, all on live hosts and nearly up to date.
+    /// Whether every partition has a leader and `replicas` replicas, all on live hosts and nearly
+    /// up to date.
     pub fn is_settled(&self, replicas: usize) -> bool {
         self.is_settled_but(LAG_MAX, replicas)
     }
@@ -152,7 +154,8 @@ impl ClusterStatus {
             .collect()
     }
 
-    /// Whether the numbers of replicas of the hosts differ by at most one, and their leaderships by at most `slack`.
+    /// Whether the numbers of replicas of the hosts differ by at most one, and their leaderships by
+    /// at most `slack`.
     pub fn is_balanced(&self, slack: usize) -> bool {
         let shares = self.shares();
         let spread = |of: fn(&(usize, usize)) -> usize| {

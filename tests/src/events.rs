@@ -46,7 +46,8 @@ impl Drop for Events {
 }
 
 impl Events {
-    /// Subscribes to `path` (below `/api/v1`), after the event `last` if given. No event is missed after it returns.
+    /// Subscribes to `path` (below `/api/v1`), after the event `last` if given. No event is missed
+    /// after it returns.
     ///
     /// # Panics
     /// If the request is rejected.

@@ -19,7 +19,8 @@ use tokio::task::JoinHandle;
 pub enum ServedFile {
     /// A body.
     Content(Bytes),
-    /// A body for requests with this header `Authorization`. Others get 401 with this `WWW-Authenticate`.
+    /// A body for requests with this header `Authorization`. Others get 401 with this
+    /// `WWW-Authenticate`.
     Protected {
         /// The expected header.
         authorization: String,

@@ -36,7 +36,8 @@ pub fn copy(from: &Path, to: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Writes a line to a new file that only its owner can access: `oprc` reads secrets from no other file.
+/// Writes a line to a new file that only its owner can access: `oprc` reads secrets from no other
+/// file.
 ///
 /// # Panics
 /// If it cannot be written.

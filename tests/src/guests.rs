@@ -1,4 +1,5 @@
-//! The components under test. `scripts/guests` builds them from source, in a target folder that outlives the clone.
+//! The components under test. `scripts/guests` builds them from source, in a target folder that
+//! outlives the clone.
 
 use std::collections::HashMap;
 use std::env;
@@ -138,7 +139,8 @@ pub fn generation(number: u32) -> String {
     format!("test-generation-{number:06}")
 }
 
-/// Builds the guest in `folder` (relative to the repository), unless this run did, and returns its component.
+/// Builds the guest in `folder` (relative to the repository), unless this run did, and returns its
+/// component.
 ///
 /// A build can take minutes. Running tests get the other guests meanwhile.
 fn built(folder: &str) -> Bytes {
@@ -165,7 +167,8 @@ pub fn counter_by_cargo_component() -> Bytes {
     require_program("cargo-component", &["--version"]);
     let (target, _lock) = locked_target();
     let folder = root().join("guest-examples/counter");
-    // Cargo does not tell clones apart, so it would reuse what another clone has built from other source.
+    // Cargo does not tell clones apart, so it would reuse what another clone has built from other
+    // source.
     let source = File::options().append(true).open(folder.join("src/lib.rs"));
     source
         .and_then(|source| source.set_modified(SystemTime::now()))
@@ -188,12 +191,14 @@ pub fn counter_by_cargo_component() -> Bytes {
     output_of(cargo, &target.join("wasm32-wasip1/release/counter.wasm"))
 }
 
-/// The sysroot of `scripts/wasm-targets`. It exists only if rustup could not add the WebAssembly targets.
+/// The sysroot of `scripts/wasm-targets`. It exists only if rustup could not add the WebAssembly
+/// targets.
 fn wasm_sysroot() -> PathBuf {
     root().join(".cargo/wasm-sysroot")
 }
 
-/// Lets Cargo find the WebAssembly targets for the projects in `folder`, which is outside the repository.
+/// Lets Cargo find the WebAssembly targets for the projects in `folder`, which is outside the
+/// repository.
 ///
 /// # Panics
 /// If the folder is not writable.
@@ -205,8 +210,8 @@ pub fn provide_wasm_targets(folder: &Path) {
     }
 }
 
-/// A project elsewhere that uses the `target` folder of all guests, so its dependencies are built once. No other guest
-/// is built while this value lives.
+/// A project elsewhere that uses the `target` folder of all guests, so its dependencies are built
+/// once. No other guest is built while this value lives.
 pub struct Project<'f> {
     folder: &'f Path,
     _lock: File,
@@ -248,8 +253,9 @@ impl<'f> Project<'f> {
     }
 }
 
-/// The target folder of all guests, and a lock on it: another clone may build its own counter.wasm at the same path.
-/// The caller holds the lock from the build until the read, as scripts/guests does.
+/// The target folder of all guests, and a lock on it: another clone may build its own counter.wasm
+/// at the same path. The caller holds the lock from the build until the read, as scripts/guests
+/// does.
 fn locked_target() -> (PathBuf, File) {
     let target = tool_dir("guests").expect("the user has a home directory");
     fs::create_dir_all(&target).expect("the guests' target folder can be made");
@@ -258,7 +264,8 @@ fn locked_target() -> (PathBuf, File) {
     (target, lock)
 }
 
-/// Copies the target folder of all guests, for a test that builds guests in another place. Their dependencies are then compiled.
+/// Copies the target folder of all guests, for a test that builds guests in another place. Their
+/// dependencies are then compiled.
 ///
 /// # Panics
 /// If the copy fails.

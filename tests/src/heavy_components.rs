@@ -1,4 +1,5 @@
-//! Components that are expensive to compile. They export the function `run`, which does nothing useful.
+//! Components that are expensive to compile. They export the function `run`, which does nothing
+//! useful.
 
 use bytes::Bytes;
 
@@ -12,8 +13,8 @@ struct Code {
     functions: u32,
 }
 
-/// A component of 20 KB that keeps a compiler busy for hours: 1,900 locals are live in 200 nested loops. Each `variant` is
-/// another component.
+/// A component of 20 KB that keeps a compiler busy for hours: 1,900 locals are live in 200 nested
+/// loops. Each `variant` is another component.
 pub fn endless(variant: u32) -> Bytes {
     component(&Code {
         loops: 200,
@@ -64,7 +65,8 @@ fn module(code: &Code) -> Vec<u8> {
     ])
 }
 
-/// Encodes `loop { loop { x0 += x1; x1 += x2; ... if x0 != 0 { continue } } if x0 != 0 { continue } }`.
+/// Encodes `loop { loop { x0 += x1; x1 += x2; ... if x0 != 0 { continue } } if x0 != 0 { continue }
+/// }`.
 fn function(code: &Code) -> Vec<u8> {
     const LOOP: [u8; 2] = [0x03, 0x40];
     const CONTINUE_IF_FIRST: [u8; 4] = [0x20, 0, 0x0d, 0];

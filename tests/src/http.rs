@@ -1,4 +1,5 @@
-//! An HTTP client without retries of sent requests, without redirects, and without rewriting of paths.
+//! An HTTP client without retries of sent requests, without redirects, and without rewriting of
+//! paths.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -44,7 +45,8 @@ impl Ingress for Http {
     }
 }
 
-/// Longer than any deadline that a request may carry, and than a compilation with low priority on a busy machine.
+/// Longer than any deadline that a request may carry, and than a compilation with low priority on a
+/// busy machine.
 const ANSWER_PATIENCE: Duration = Duration::from_mins(5);
 
 impl Http {

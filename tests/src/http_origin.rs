@@ -1,5 +1,5 @@
-//! A server outside the cluster, to which classes send requests. The path selects its behaviour, such as a stall or a
-//! redirect. It records the requests.
+//! A server outside the cluster, to which classes send requests. The path selects its behaviour,
+//! such as a stall or a redirect. It records the requests.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;

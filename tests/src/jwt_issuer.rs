@@ -53,7 +53,8 @@ impl JwtIssuer {
     }
 }
 
-/// The claims of a token for `sub` that expires after a number of seconds; a negative number means expired.
+/// The claims of a token for `sub` that expires after a number of seconds; a negative number means
+/// expired.
 pub fn claims(sub: &str, scope: &str, seconds: i64) -> Value {
     let now = SystemTime::now()
         .duration_since(UNIX_EPOCH)

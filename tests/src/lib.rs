@@ -1,14 +1,19 @@
-//! The harness of the end-to-end tests. It runs the real `oprc` binary, and uses only its public interfaces.
+//! The harness of the end-to-end tests. It runs the real `oprc` binary, and uses only its public
+//! interfaces.
 //!
-//! - [`embedded!`] generates a test against `oprc up`, and [`both!`] one for each [`Kind`] of server.
-//! - [`Server`] runs the processes, and prints their logs if the test fails. [`guests`] builds the components.
-//! - [`Http`] sends requests, and [`Reply`] checks responses. [`Class`] and [`Object`] build the paths.
+//! - [`embedded!`] generates a test against `oprc up`, and [`both!`] one for each [`Kind`] of
+//!   server.
+//! - [`Server`] runs the processes, and prints their logs if the test fails. [`guests`] builds the
+//!   components.
+//! - [`Http`] sends requests, and [`Reply`] checks responses. [`Class`] and [`Object`] build the
+//!   paths.
 //! - [`Cluster`] runs several hosts, whose links can be cut.
-//! - [`Ledger`] finds lost and duplicated writes, [`Registers`] checks linearizability, and [`Bank`] checks calls
-//!   between objects.
+//! - [`Ledger`] finds lost and duplicated writes, [`Registers`] checks linearizability, and
+//!   [`Bank`] checks calls between objects.
 //!
-//! Tests wait for conditions ([`eventually`]), never for a time. They use [`seed::rng`], which prints its seed. A test
-//! that needs more than the build tools has `#[ignore]`, and calls [`require`].
+//! Tests wait for conditions ([`eventually`]), never for a time. They use [`seed::rng`], which
+//! prints its seed. A test that needs more than the build tools has `#[ignore]`, and calls
+//! [`require`].
 
 #![allow(
     clippy::unwrap_used,

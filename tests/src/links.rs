@@ -1,9 +1,10 @@
 //! The links between the processes of a cluster, and how a test cuts them.
 //!
-//! Cuttable links use network namespaces if the machine allows them (root, iproute2). Otherwise each pair of processes
-//! talks through its own TCP proxy, and gossip is disabled so that no process bypasses it. A cut proxy delays data
-//! instead of dropping it, which the product must tolerate too. `OPRC_TEST_LINKS` selects `namespaces` or `proxies`.
-//! The proxies cannot carry QUIC, so a test that cuts such links has `#[ignore = "needs root"]`.
+//! Cuttable links use network namespaces if the machine allows them (root, iproute2). Otherwise
+//! each pair of processes talks through its own TCP proxy, and gossip is disabled so that no
+//! process bypasses it. A cut proxy delays data instead of dropping it, which the product must
+//! tolerate too. `OPRC_TEST_LINKS` selects `namespaces` or `proxies`. The proxies cannot carry
+//! QUIC, so a test that cuts such links has `#[ignore = "needs root"]`.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

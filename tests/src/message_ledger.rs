@@ -1,9 +1,10 @@
-//! Records the writes of clients during faults: attempted, acknowledged, or rejected as `not-run`. Then compares them
-//! with the stored objects.
+//! Records the writes of clients during faults: attempted, acknowledged, or rejected as `not-run`.
+//! Then compares them with the stored objects.
 //!
-//! Each attempt has a unique token. `append` stores the token as a field and increments a count in the same turn. If
-//! count, version and number of tokens agree, the object has each token once. The check detects tokens that no client
-//! sent, acknowledged tokens that are missing, and stored tokens whose sender got `not-run`.
+//! Each attempt has a unique token. `append` stores the token as a field and increments a count in
+//! the same turn. If count, version and number of tokens agree, the object has each token once. The
+//! check detects tokens that no client sent, acknowledged tokens that are missing, and stored
+//! tokens whose sender got `not-run`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -160,7 +161,8 @@ impl Ledger {
         self.cluster = cluster(&self.class).await;
     }
 
-    /// Compares every object with the records. The cluster must be the one in which the ledger was opened.
+    /// Compares every object with the records. The cluster must be the one in which the ledger was
+    /// opened.
     ///
     /// # Panics
     /// If they differ.

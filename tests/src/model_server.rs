@@ -1,4 +1,5 @@
-//! A stand-in for a language model. It answers each request with the lines that the test gives it, one by one.
+//! A stand-in for a language model. It answers each request with the lines that the test gives it,
+//! one by one.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};

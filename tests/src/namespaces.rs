@@ -1,8 +1,9 @@
-//! Network namespaces: each party of a cluster gets its own network on a common bridge. A test can silently drop the
-//! packets between two parties, also in one direction only.
+//! Network namespaces: each party of a cluster gets its own network on a common bridge. A test can
+//! silently drop the packets between two parties, also in one direction only.
 //!
-//! A shell and the party's process keep each namespace alive. The kernel removes it with them, so nothing is left even
-//! if the test run is killed. To cut a link, the sender's neighbour table gets an address that no host has.
+//! A shell and the party's process keep each namespace alive. The kernel removes it with them, so
+//! nothing is left even if the test run is killed. To cut a link, the sender's neighbour table gets
+//! an address that no host has.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::Ipv4Addr;
@@ -11,7 +12,8 @@ use std::sync::{Mutex, PoisonError};
 
 use crate::process::{spawn, tied};
 
-/// The network of one cluster: 198.18.`net`.0/24, in the range reserved for network tests (RFC 2544).
+/// The network of one cluster: 198.18.`net`.0/24, in the range reserved for network tests (RFC
+/// 2544).
 pub(crate) struct Namespaces {
     net: u8,
     /// The namespace with the bridge.
@@ -243,8 +245,8 @@ mod tests {
         }));
     }
 
-    /// A closed port refuses connections at once while the link works. While either direction is cut, there is no
-    /// response.
+    /// A closed port refuses connections at once while the link works. While either direction is
+    /// cut, there is no response.
     #[test]
     #[ignore = "needs root"]
     fn links_are_cut_and_healed() {

@@ -1,5 +1,6 @@
-//! Checks what a page of the console looks like: on a desktop and a phone, in light and dark. axe-core checks its
-//! accessibility. If `OPRC_TEST_SCREENSHOTS` names a folder, pictures of the page are saved there.
+//! Checks what a page of the console looks like: on a desktop and a phone, in light and dark.
+//! axe-core checks its accessibility. If `OPRC_TEST_SCREENSHOTS` names a folder, pictures of the
+//! page are saved there.
 
 use std::path::Path;
 use std::sync::LazyLock;
@@ -56,7 +57,8 @@ impl Screen {
     }
 }
 
-/// A script whose value is a list of the defects of the page. It opens all collapsed parts meanwhile.
+/// A script whose value is a list of the defects of the page. It opens all collapsed parts
+/// meanwhile.
 const FIND_DEFECTS: &str = "(async () => {
     const collapsed = [...document.querySelectorAll('details:not([open])')].map((part) => [part, part.name]);
     for (const [part] of collapsed) Object.assign(part, { name: '', open: true });
@@ -81,8 +83,8 @@ static AXE: LazyLock<Option<String>> = LazyLock::new(|| {
 /// Checks the page as it is now. `name` is for messages and for the files of the pictures.
 ///
 /// # Panics
-/// If the page is wider than the screen, ignores the colour scheme, or violates a rule of axe. Also if axe is missing
-/// where all tests must run (`CI`).
+/// If the page is wider than the screen, ignores the colour scheme, or violates a rule of axe. Also
+/// if axe is missing where all tests must run (`CI`).
 pub async fn review_page(page: &mut WebPage, name: &str) {
     page.see_no("[aria-busy]", "").await;
     if let Some(folder) = env::var_os("OPRC_TEST_SCREENSHOTS") {

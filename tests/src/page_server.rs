@@ -1,5 +1,6 @@
-//! The web server of a page that attacks a gateway. It is also the network between them: requests for anything but the page
-//! reach the gateway unchanged. So a page can have its host name point to the gateway after it was loaded (DNS rebinding).
+//! The web server of a page that attacks a gateway. It is also the network between them: requests
+//! for anything but the page reach the gateway unchanged. So a page can have its host name point to
+//! the gateway after it was loaded (DNS rebinding).
 
 use std::collections::BTreeMap;
 use std::io;
@@ -26,8 +27,8 @@ struct Shared {
 }
 
 impl PageServer {
-    /// Serves `page` as `/page` of every host. In the page, `PAGE_PORT` and `GATEWAY_PORT` are replaced by the ports. A page
-    /// reports its results as JSON with a POST to `/report`.
+    /// Serves `page` as `/page` of every host. In the page, `PAGE_PORT` and `GATEWAY_PORT` are
+    /// replaced by the ports. A page reports its results as JSON with a POST to `/report`.
     ///
     /// # Panics
     /// If no port is free.

@@ -1,4 +1,5 @@
-//! The commands on a page of the documentation, as a test runs them. The first line of a block says how:
+//! The commands on a page of the documentation, as a test runs them. The first line of a block says
+//! how:
 //!
 //! | block | meaning |
 //! | --- | --- |
@@ -8,7 +9,8 @@
 //! | `sh` | each line is a command |
 //! | `LANGUAGE file=PATH` | the content of a file |
 //!
-//! A line `<!-- test: COMMAND -->`, which readers do not see, prepares what the text assumes. Other blocks do not run.
+//! A line `<!-- test: COMMAND -->`, which readers do not see, prepares what the text assumes. Other
+//! blocks do not run.
 //!
 //! - `...` in an output stands for any text, such as a path or an age;
 //! - a command without an output may print anything;

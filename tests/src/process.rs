@@ -48,9 +48,9 @@ impl Invocation {
             }
             None => tied("sh"),
         };
-        // With SIGXFSZ ignored, a write past the file size limit (see `Process::limit_files`) fails without killing the
-        // process.
-        // TEST_ULIMIT can be a command that limits the process from its start.
+        // With SIGXFSZ ignored, a write past the file size limit (see `Process::limit_files`) fails
+        // without killing the process. TEST_ULIMIT can be a command that limits the process from
+        // its start.
         command
             .args(["-c", "trap '' XFSZ; ${TEST_ULIMIT:-:}; exec \"$0\" \"$@\""])
             .arg(program)
@@ -150,7 +150,8 @@ impl Process {
         self.child.try_wait().expect("a child can be waited for")
     }
 
-    /// Sends SIGKILL, and waits until the process has exited. Its locks and ports are free afterwards.
+    /// Sends SIGKILL, and waits until the process has exited. Its locks and ports are free
+    /// afterwards.
     pub fn kill(&mut self) {
         // an error means that the process has exited already
         let _ = self.child.kill();
@@ -325,8 +326,8 @@ impl Cli {
     }
 }
 
-/// A command that inherits no settings from this process's environment. If `setpriv` (util-linux) is installed, it dies
-/// with this process.
+/// A command that inherits no settings from this process's environment. If `setpriv` (util-linux)
+/// is installed, it dies with this process.
 pub(crate) fn tied(program: impl AsRef<OsStr>) -> Command {
     static SETPRIV: LazyLock<bool> = LazyLock::new(|| {
         Command::new("setpriv")
@@ -354,15 +355,16 @@ pub(crate) fn tied(program: impl AsRef<OsStr>) -> Command {
     command
 }
 
-/// Starts a process from a thread that lives as long as the test run. The parent death signal is sent when the spawning
-/// thread ends, and a test's own thread ends with the test.
+/// Starts a process from a thread that lives as long as the test run. The parent death signal is
+/// sent when the spawning thread ends, and a test's own thread ends with the test.
 pub(crate) fn spawn(command: Command) -> io::Result<Child> {
     type Job = (Command, mpsc::Sender<io::Result<Child>>);
     static NANNY: LazyLock<Mutex<mpsc::Sender<Job>>> = LazyLock::new(|| {
         let (jobs, queue) = mpsc::channel::<Job>();
         std::thread::spawn(move || {
             for (mut command, reply) in queue {
-                // if the test has failed meanwhile, no receiver is left; then the child can be dropped
+                // if the test has failed meanwhile, no receiver is left; then the child can be
+                // dropped
                 let _ = reply.send(command.spawn());
             }
         });

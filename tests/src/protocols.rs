@@ -50,14 +50,16 @@ pub struct ProtocolCall {
     pub key: Option<String>,
     /// The deadline.
     pub timeout_ms: Option<u64>,
-    /// Requests a result of bytes unencoded. The command does not support this, because it would send bytes as well.
+    /// Requests a result of bytes unencoded. The command does not support this, because it would
+    /// send bytes as well.
     pub raw: bool,
 }
 
 /// The outcome of a call.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Outcome {
-    /// The result, as `{"$base64": ...}` if it is bytes, or the members of the problem that all protocols have.
+    /// The result, as `{"$base64": ...}` if it is bytes, or the members of the problem that all
+    /// protocols have.
     pub answer: Result<Value, Value>,
     /// The object's version afterwards, if the protocol reports it.
     pub version: Option<u64>,
@@ -228,7 +230,8 @@ impl Protocols {
         }
     }
 
-    /// The problem of a call that has a deadline and fails. The usual client has a timeout of its own, and would report that.
+    /// The problem of a call that has a deadline and fails. The usual client has a timeout of its
+    /// own, and would report that.
     async fn late(&self, message: &pb::InvokeRequest, ms: u64) -> Status {
         let message = message.encode_to_vec();
         let length = u32::try_from(message.len())

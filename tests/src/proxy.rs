@@ -23,7 +23,8 @@ pub struct Proxy {
 struct State {
     /// Connections of earlier generations are closed.
     generation: u64,
-    /// For each direction, whether bytes are delayed, also on new connections. Connections stay open.
+    /// For each direction, whether bytes are delayed, also on new connections. Connections stay
+    /// open.
     stalled: [bool; 2],
     /// New connections are refused.
     closed: bool,

@@ -8,7 +8,8 @@ use tokio::net::TcpStream;
 
 use crate::PATIENCE;
 
-/// Sends `request` unchanged, and returns the bytes received until the server closes or is silent for `quiet`.
+/// Sends `request` unchanged, and returns the bytes received until the server closes or is silent
+/// for `quiet`.
 ///
 /// # Panics
 /// If there is no connection.

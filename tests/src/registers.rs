@@ -1,5 +1,5 @@
-//! Clients that read, add and compare-and-set by every access path. They record their operations in a [`History`],
-//! which is then checked for linearizability.
+//! Clients that read, add and compare-and-set by every access path. They record their operations in
+//! a [`History`], which is then checked for linearizability.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -191,8 +191,8 @@ impl Registers {
         self.history.check(START);
     }
 
-    /// Reads an object, and returns its version if a response came. A stale read may return a state from before the
-    /// history began; such a read is not recorded.
+    /// Reads an object, and returns its version if a response came. A stale read may return a state
+    /// from before the history began; such a read is not recorded.
     pub async fn read(
         &self,
         client: u32,
@@ -245,7 +245,8 @@ impl Registers {
                 pending.end(Outcome::Failed);
                 None
             }
-            // the object was created before the history began and is never deleted, so it must exist
+            // the object was created before the history began and is never deleted, so it must
+            // exist
             Ok(reply) if reply.status == 404 => Some(done(pending, None, 0)),
             // a failed read adds no information
             answer => {

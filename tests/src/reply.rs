@@ -80,7 +80,8 @@ impl Reply {
         serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error} in {self:?}"))
     }
 
-    /// Checks that it is the problem `code`, complete in every member that all problems have, and returns the document.
+    /// Checks that it is the problem `code`, complete in every member that all problems have, and
+    /// returns the document.
     ///
     /// # Panics
     /// If it is not.

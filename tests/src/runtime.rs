@@ -15,8 +15,9 @@ static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
         .expect("a runtime can be made")
 });
 
-/// Panics of tasks that tests spawned. The test harness attributes the output of the runtime's threads to the test that
-/// created the runtime, and joining a task propagates its panic without the message.
+/// Panics of tasks that tests spawned. The test harness attributes the output of the runtime's
+/// threads to the test that created the runtime, and joining a task propagates its panic without
+/// the message.
 static TASK_PANICS: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
 fn task_panics() -> MutexGuard<'static, Vec<String>> {
@@ -64,8 +65,8 @@ pub fn run_on<F: Future<Output = ()>>(kind: Kind, test: impl FnOnce(Server) -> F
     });
 }
 
-/// What a test of [`embedded!`](crate::embedded) or [`both!`](crate::both) takes: the shared [`Server`], or the [`Kind`] of a server
-/// that the test starts itself.
+/// What a test of [`embedded!`](crate::embedded) or [`both!`](crate::both) takes: the shared
+/// [`Server`], or the [`Kind`] of a server that the test starts itself.
 pub trait TestArgument: Sized {
     /// Runs `test` for a server of `kind`.
     fn run<F: Future<Output = ()>>(kind: Kind, test: impl FnOnce(Self) -> F);
@@ -83,7 +84,8 @@ impl TestArgument for Kind {
     }
 }
 
-/// Makes the test `name::embedded` of each `async fn name(_: impl TestArgument)`. It runs against `oprc up`.
+/// Makes the test `name::embedded` of each `async fn name(_: impl TestArgument)`. It runs against
+/// `oprc up`.
 ///
 /// Attributes before a name, such as `#[ignore = "slow"]`, apply to its test.
 #[macro_export]
@@ -99,10 +101,12 @@ macro_rules! embedded {
     )+};
 }
 
-/// Like [`embedded!`](crate::embedded), and also makes `name::apart`, which runs against `oprc host` and `oprc gateway` joined over TCP.
+/// Like [`embedded!`](crate::embedded), and also makes `name::apart`, which runs against
+/// `oprc host` and `oprc gateway` joined over TCP.
 ///
-/// It is for tests in which the transport matters: deadlines, cancellation, streams, large messages and restarts. Each feature also has
-/// one such test, because only these encode its requests for the mesh.
+/// It is for tests in which the transport matters: deadlines, cancellation, streams, large messages
+/// and restarts. Each feature also has one such test, because only these encode its requests for
+/// the mesh.
 #[macro_export]
 macro_rules! both {
     ($($(#[$attribute:meta])* $name:ident),+ $(,)?) => {$(

@@ -12,7 +12,8 @@ use crate::waiting::{PATIENCE, within};
 /// While moto does not check signatures, it reads only the service and the region from this header.
 const UNSIGNED: &str = "AWS4-HMAC-SHA256 Credential=test/20260101/us-east-1/s3/aws4_request";
 
-/// A server with one bucket, and one key that may list, read, write and delete. It is killed when this is dropped.
+/// A server with one bucket, and one key that may list, read, write and delete. It is killed when
+/// this is dropped.
 pub struct S3Server {
     _process: Process,
     port: u16,
@@ -61,7 +62,8 @@ impl S3Server {
         ]
     }
 
-    /// Replaces the content of an object, or deletes the object. No client may use the server meanwhile.
+    /// Replaces the content of an object, or deletes the object. No client may use the server
+    /// meanwhile.
     pub async fn tamper(&self, key: &str, content: Option<&'static str>) {
         self.accept_unsigned_requests("inf").await;
         let path = format!("/{}/{key}", self.bucket);

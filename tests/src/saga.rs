@@ -1,6 +1,8 @@
-//! Deploys and calls the class Saga, which has tasks and workflows. `tests/guests/saga/wit/world.wit` describes it.
+//! Deploys and calls the class Saga, which has tasks and workflows.
+//! `tests/guests/saga/wit/world.wit` describes it.
 //!
-//! Requests are repeated while a partition has no leader. Calls have idempotency keys, so they take effect once.
+//! Requests are repeated while a partition has no leader. Calls have idempotency keys, so they take
+//! effect once.
 
 use serde_json::{Value, json};
 

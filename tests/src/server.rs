@@ -24,8 +24,8 @@ pub enum Kind {
     Apart,
 }
 
-/// A server with its own port and data directory, which outlive its processes. Clones share it. Dropping the last one
-/// kills its processes and removes its directory.
+/// A server with its own port and data directory, which outlive its processes. Clones share it.
+/// Dropping the last one kills its processes and removes its directory.
 #[derive(Clone)]
 pub struct Server(Arc<Inner>);
 
@@ -245,8 +245,8 @@ impl Server {
         proxy
     }
 
-    /// Waits until `/readyz` of each process says so. A gateway alone is not enough: it is ready while its host
-    /// still elects leaders, and for a moment after the host has gone.
+    /// Waits until `/readyz` of each process says so. A gateway alone is not enough: it is ready
+    /// while its host still elects leaders, and for a moment after the host has gone.
     ///
     /// # Panics
     /// If a process ends, or time runs out.

@@ -7,7 +7,8 @@ use crate::binary::oprc;
 use crate::process::{spawn, tied};
 use crate::requirements::require_program;
 
-/// Runs `oprc` with `args` in `dir`, and returns what appears on the terminal, without colors of `oprc` itself.
+/// Runs `oprc` with `args` in `dir`, and returns what appears on the terminal, without colors of
+/// `oprc` itself.
 ///
 /// # Panics
 /// If the command cannot be started, or `script` is missing, which makes the terminal.

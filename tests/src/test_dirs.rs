@@ -1,7 +1,8 @@
-//! Ports and directories of servers under test. No other test run uses them, even while the test has killed the server.
+//! Ports and directories of servers under test. No other test run uses them, even while the test
+//! has killed the server.
 //!
-//! A run reserves them with file locks. The system releases the locks however the run ends, and other runs see them
-//! from any process namespace.
+//! A run reserves them with file locks. The system releases the locks however the run ends, and
+//! other runs see them from any process namespace.
 
 use std::fs::{self, File};
 use std::io;
@@ -14,7 +15,8 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
 
-/// These ports are below the kernel's ephemeral range, so a port is still free when its server restarts.
+/// These ports are below the kernel's ephemeral range, so a port is still free when its server
+/// restarts.
 const PORT_FIRST: u16 = 12_000;
 /// The number of ports in a block; a run has a block of its own.
 const BLOCK_PORTS: u16 = 2_000;
@@ -40,8 +42,8 @@ pub fn free_port() -> u16 {
 
 /// Fails if a server uses the address.
 ///
-/// The TCP socket does not listen. A process that another thread is starting has a copy of it until its `exec`, and a listening copy
-/// would keep the caller from binding the port.
+/// The TCP socket does not listen. A process that another thread is starting has a copy of it until
+/// its `exec`, and a listening copy would keep the caller from binding the port.
 fn bind_briefly(address: SocketAddr) -> io::Result<()> {
     let socket = TcpSocket::new_v4()?;
     socket.set_reuseaddr(true)?;
@@ -78,8 +80,8 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    /// Creates a directory. The first call also removes those of finished runs, which cannot delete the directories of
-    /// their shared servers.
+    /// Creates a directory. The first call also removes those of finished runs, which cannot delete
+    /// the directories of their shared servers.
     ///
     /// # Panics
     /// If the directory cannot be created.

@@ -1,4 +1,5 @@
-//! An OpenTelemetry collector in the test process. It receives spans by OTLP over gRPC, and stores them.
+//! An OpenTelemetry collector in the test process. It receives spans by OTLP over gRPC, and stores
+//! them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -10,7 +10,8 @@ use serde_json::{Map, Number, Value, json};
 
 use crate::openapi::Schema;
 
-/// Fields with up to `bytes` of hexadecimal digits. The database compresses each of them apart, so they can be equal.
+/// Fields with up to `bytes` of hexadecimal digits. The database compresses each of them apart, so
+/// they can be equal.
 pub fn large_fields(bytes: usize) -> Value {
     let digests = (0..1_024_u32).map(|number| Digest::of(&number.to_be_bytes()).to_string());
     let text: String = digests.collect();

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-/// How long a test waits for a condition. It is generous, because the machine may be busy, and only failing tests wait
-/// this long.
+/// How long a test waits for a condition. It is generous, because the machine may be busy, and only
+/// failing tests wait this long.
 pub const PATIENCE: Duration = Duration::from_mins(1);
 
 /// Waits until `condition` returns a value.

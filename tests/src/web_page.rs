@@ -1,5 +1,6 @@
-//! A page in a real browser that a test uses as a person does: it finds elements by their texts, clicks and types.
-//! Commands and replies of the Chrome `DevTools` Protocol are JSON texts that end with a zero byte.
+//! A page in a real browser that a test uses as a person does: it finds elements by their texts,
+//! clicks and types. Commands and replies of the Chrome `DevTools` Protocol are JSON texts that end
+//! with a zero byte.
 
 use std::future::ready;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -13,7 +14,8 @@ use crate::{Browser, eventually};
 
 /// Presses of the tab key within which a control must get the focus.
 const TABS_MAX: usize = 50;
-/// A script whose value is the name of the control that has the focus. It is empty if the focus is not visible.
+/// A script whose value is the name of the control that has the focus. It is empty if the focus is
+/// not visible.
 const FOCUSED: &str = "(() => {
     const control = document.activeElement;
     const isVisible = getComputedStyle(control).outlineStyle !== 'none';
@@ -98,7 +100,8 @@ impl WebPage {
         .await;
     }
 
-    /// Goes to another fragment of the address, such as `#/classes`, and waits until no part of the page is loading.
+    /// Goes to another fragment of the address, such as `#/classes`, and waits until no part of the
+    /// page is loading.
     pub async fn visit(&mut self, fragment: &str) {
         // the listener of the page is older, so it has run when this one runs
         self.evaluate(&format!(
@@ -148,7 +151,8 @@ impl WebPage {
         self.call("Input.insertText", &json!({ "text": text }));
     }
 
-    /// Presses the tab key until a control whose name begins with `name` has the focus, and shows it.
+    /// Presses the tab key until a control whose name begins with `name` has the focus, and shows
+    /// it.
     ///
     /// # Panics
     /// If the keyboard does not reach such a control.
@@ -171,7 +175,8 @@ impl WebPage {
         .await;
     }
 
-    /// Runs a script in the page, and returns its value. If this is a promise, it waits for its result.
+    /// Runs a script in the page, and returns its value. If this is a promise, it waits for its
+    /// result.
     ///
     /// # Panics
     /// If the script throws an error.
@@ -196,8 +201,8 @@ impl WebPage {
         self.find(selector, "", &action).await;
     }
 
-    /// Takes a picture of the visible part of the page, as a PNG. The size is in CSS pixels; the picture has twice as
-    /// many in each direction.
+    /// Takes a picture of the visible part of the page, as a PNG. The size is in CSS pixels; the
+    /// picture has twice as many in each direction.
     pub fn screenshot(&mut self, width: u32, height: u32) -> Vec<u8> {
         let size =
             json!({ "width": width, "height": height, "deviceScaleFactor": 2, "mobile": false });
@@ -238,7 +243,8 @@ impl WebPage {
     /// Runs `script` until its value is true.
     async fn wait_for(&mut self, what: &str, script: &str) {
         eventually(what, || {
-            // the page can be replaced meanwhile, so a failure means that the condition does not hold yet
+            // the page can be replaced meanwhile, so a failure means that the condition does not
+            // hold yet
             let evaluated = self.call(
                 "Runtime.evaluate",
                 &json!({ "expression": script, "returnByValue": true }),

@@ -85,8 +85,8 @@ impl FromStr for ObjectAddress {
     }
 }
 
-/// `FIELD=VALUE`. The value `@FILE` reads a file, `@-` reads standard input, and `@@` stands for a leading
-/// `@`. The first `=` ends the field's key, so a key with a `=` cannot be written.
+/// `FIELD=VALUE`. The value `@FILE` reads a file, `@-` reads standard input, and `@@` stands for a
+/// leading `@`. The first `=` ends the field's key, so a key with a `=` cannot be written.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Assignment {
     pub(crate) field: FieldKey,

@@ -30,7 +30,8 @@ impl fmt::Display for Consistency {
 /// What a gateway can use for requests that name no consistency.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum DefaultConsistency {
-    /// The leader answers by its lease; if a hypervisor has paused its machine, reads can be old for 0.8 s afterwards
+    /// The leader answers by its lease; if a hypervisor has paused its machine, reads can be old
+    /// for 0.8 s afterwards
     Lease,
     /// The leader confirms with a majority first, which takes one round trip between hosts
     Linearizable,

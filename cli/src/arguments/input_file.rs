@@ -24,7 +24,8 @@ pub(crate) fn read(source: Source) -> Result<Bytes> {
     }
 }
 
-/// Reads a whole file of at most `bytes_max`. A file of a foreign project can be a link to a device that has no end.
+/// Reads a whole file of at most `bytes_max`. A file of a foreign project can be a link to a device
+/// that has no end.
 pub(crate) fn bounded_file(path: &Path, bytes_max: usize) -> Result<Bytes> {
     let what = path.display().to_string();
     let mut bytes = Vec::new();

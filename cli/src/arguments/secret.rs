@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-/// A text that is never printed. It is validated where it is used, because the parser of flags repeats
-/// invalid values in its errors.
+/// A text that is never printed. It is validated where it is used, because the parser of flags
+/// repeats invalid values in its errors.
 #[derive(Clone)]
 pub(crate) struct Secret(String);
 

@@ -6,7 +6,8 @@
 //! | `archive/entries/TO-DIGEST` | entries of that segment |
 //! | `archive/components/DIGEST` | a component |
 //!
-//! `FROM` and `TO` are times. So the names alone tell which times can be restored, and which files no backup needs.
+//! `FROM` and `TO` are times. So the names alone tell which times can be restored, and which files
+//! no backup needs.
 
 use std::io;
 
@@ -92,7 +93,8 @@ impl BackupStore {
         segment: &SegmentName,
         digests: &[String],
     ) -> Result<()> {
-        // After a step of the clock, an earlier attempt may have had the same name and files, and only its response was lost.
+        // After a step of the clock, an earlier attempt may have had the same name and files, and
+        // only its response was lost.
         if digests.is_empty()
             || self
                 .files
@@ -125,7 +127,8 @@ impl BackupStore {
         self.read_checked(&format!("{COMPONENTS}/"), digest).await
     }
 
-    /// Deletes the segments whose restore points are before a time, and their entries. Returns the number of these segments.
+    /// Deletes the segments whose restore points are before a time, and their entries. Returns the
+    /// number of these segments.
     pub(crate) async fn delete_segments(&self, before_ms: u64) -> Result<usize> {
         // The segments first, so that an interruption leaves none without its entries.
         let segments = self.delete_older(SEGMENTS, before_ms).await?;

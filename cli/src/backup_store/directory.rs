@@ -64,8 +64,8 @@ fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
-/// Writes a file that exists only as a whole. Only the owner can open it or a new folder, because backups have the data of all
-/// objects.
+/// Writes a file that exists only as a whole. Only the owner can open it or a new folder, because
+/// backups have the data of all objects.
 fn write_durably(path: &Path, content: &[u8]) -> io::Result<()> {
     let folder = path.parent().unwrap_or(path);
     DirBuilder::new()

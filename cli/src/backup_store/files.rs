@@ -28,7 +28,8 @@ impl Files {
         }
     }
 
-    /// Writes or replaces a file, and creates its folders. Readers see all of it or nothing. It is durable afterwards.
+    /// Writes or replaces a file, and creates its folders. Readers see all of it or nothing. It is
+    /// durable afterwards.
     pub(crate) async fn put(&self, file: &str, content: Bytes) -> Result<()> {
         let failed = cannot_create(self.full_name(file));
         match self {
@@ -46,7 +47,8 @@ impl Files {
         }
     }
 
-    /// The sorted names of the files and folders in a folder. A folder that does not exist has none.
+    /// The sorted names of the files and folders in a folder. A folder that does not exist has
+    /// none.
     pub(crate) async fn list(&self, folder: &str) -> Result<Vec<String>> {
         let failed = cannot_read(self.full_name(folder));
         let mut names = match self {

@@ -9,7 +9,8 @@ use crate::failure::{Failure, Result};
 /// What belongs to one backup.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Manifest {
-    /// That of the hosts. It decides the format of this manifest, and of the states and entries. 0 if the manifest names none.
+    /// That of the hosts. It decides the format of this manifest, and of the states and entries. 0
+    /// if the manifest names none.
     #[serde(default)]
     pub(crate) cluster_version: u32,
     /// When the hosts took the states, in milliseconds since the Unix epoch.

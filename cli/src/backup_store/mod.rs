@@ -1,7 +1,7 @@
 //! The place where backups are stored: a directory, or a bucket of an object store.
 //!
-//! [`BackupStore`] knows the layout: backups, manifests and pieces. [`files::Files`] below it only puts, gets, lists and deletes
-//! whole files.
+//! [`BackupStore`] knows the layout: backups, manifests and pieces. [`files::Files`] below it only
+//! puts, gets, lists and deletes whole files.
 
 mod archive;
 mod bucket;

@@ -1,11 +1,13 @@
-//! Which times can be restored, and from which backup and segments. Only their names and times decide this.
+//! Which times can be restored, and from which backup and segments. Only their names and times
+//! decide this.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use super::manifest::Origin;
 
-/// The name of a segment: it leads from one backup or restore point of a cluster to a later restore point.
+/// The name of a segment: it leads from one backup or restore point of a cluster to a later restore
+/// point.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct SegmentName {
     pub(crate) to_ms: u64,
@@ -86,8 +88,9 @@ impl Timeline {
         ranges
     }
 
-    /// The way to the last backup or restore point up to this time. `None` if the time is outside the [ranges](Self::ranges): the cluster
-    /// may then have had any number of later states before it.
+    /// The way to the last backup or restore point up to this time. `None` if the time is outside
+    /// the [ranges](Self::ranges): the cluster may then have had any number of later states before
+    /// it.
     pub(crate) fn plan(&self, time_ms: u64) -> Option<ReplayPlan<'_>> {
         let earlier = |base: &&Base| base.origin.time_ms <= time_ms;
         self.bases.iter().rev().filter(earlier).find_map(|base| {
@@ -121,7 +124,8 @@ impl Timeline {
         })
     }
 
-    /// The oldest backup that is needed to restore this time or a later one. `None` if all backups are later.
+    /// The oldest backup that is needed to restore this time or a later one. `None` if all backups
+    /// are later.
     pub(crate) fn first_needed(&self, time_ms: u64) -> Option<&Base> {
         let newest = || {
             self.bases
@@ -131,7 +135,8 @@ impl Timeline {
         self.plan(time_ms).map(|plan| plan.base).or_else(newest)
     }
 
-    /// The segments that follow a backup without a gap, by the times of their restore points. The first one may begin before the backup.
+    /// The segments that follow a backup without a gap, by the times of their restore points. The
+    /// first one may begin before the backup.
     fn restore_points_after(&self, base: &Base) -> BTreeMap<u64, &SegmentName> {
         let Origin { cluster, time_ms } = &base.origin;
         let earlier = self

@@ -5,8 +5,8 @@
 //! | `backups/NAME` | the digest of the backup's manifest |
 //! | `pieces/DIGEST` | a manifest, a component, or a part of a log's state |
 //!
-//! The name of a piece is the SHA-256 of its content. So backups share what has not changed between them, and damage is
-//! always noticed.
+//! The name of a piece is the SHA-256 of its content. So backups share what has not changed between
+//! them, and damage is always noticed.
 
 use std::collections::HashSet;
 use std::io;
@@ -23,7 +23,8 @@ use crate::failure::{Failure, Result};
 
 const BACKUPS: &str = "backups";
 pub(super) const PIECES: &str = "pieces";
-/// Pieces that are read or written at the same time. An object store is slow for one request, and fast for many.
+/// Pieces that are read or written at the same time. An object store is slow for one request, and
+/// fast for many.
 pub(crate) const TRANSFERS_MAX: usize = 8;
 
 /// The backups of one location.
@@ -95,7 +96,8 @@ impl BackupStore {
         Ok(manifest)
     }
 
-    /// Reads all pieces of a backup that are not in `intact`, and adds them to it. Fails with the first missing or damaged one.
+    /// Reads all pieces of a backup that are not in `intact`, and adds them to it. Fails with the
+    /// first missing or damaged one.
     pub(crate) async fn verify(&self, name: &str, intact: &mut HashSet<String>) -> Result<()> {
         let manifest = self.manifest(name).await?;
         let unchecked: Vec<&String> = manifest
@@ -120,7 +122,8 @@ impl BackupStore {
         self.files.put(&file, digest.into()).await
     }
 
-    /// Whether a piece is stored and intact. It is read for that. One that cannot be read counts as missing, so that it is written again.
+    /// Whether a piece is stored and intact. It is read for that. One that cannot be read counts as
+    /// missing, so that it is written again.
     pub(crate) async fn is_intact(&self, digest: &str) -> bool {
         self.read(digest).await.is_ok()
     }
@@ -148,7 +151,8 @@ impl BackupStore {
             .ok_or_else(|| damaged(&file))
     }
 
-    /// Reads pieces in order, each like [`Self::read`]. The next ones are read while the caller works.
+    /// Reads pieces in order, each like [`Self::read`]. The next ones are read while the caller
+    /// works.
     pub(crate) fn read_all<'d>(
         &self,
         digests: impl IntoIterator<Item = &'d String>,
@@ -165,7 +169,8 @@ impl BackupStore {
     }
 }
 
-/// The file of a piece. `None` if the text is not a digest: a manifest must not name other files, such as `/dev/zero`.
+/// The file of a piece. `None` if the text is not a digest: a manifest must not name other files,
+/// such as `/dev/zero`.
 fn piece_file(digest: &str) -> Option<String> {
     let is_digest = digest.parse::<Digest>().is_ok();
     is_digest.then(|| format!("{PIECES}/{digest}"))

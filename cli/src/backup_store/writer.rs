@@ -11,10 +11,12 @@ use super::manifest::Manifest;
 use super::store::{BackupStore, PIECES, TRANSFERS_MAX};
 use crate::failure::Result;
 
-/// A backup that is being written. If it is dropped, only pieces remain, which the next backup can use.
+/// A backup that is being written. If it is dropped, only pieces remain, which the next backup can
+/// use.
 pub(crate) struct BackupWriter {
     store: BackupStore,
-    /// The pieces that were there at the start, and may be damaged. One listing spares a request for each new piece.
+    /// The pieces that were there at the start, and may be damaged. One listing spares a request
+    /// for each new piece.
     unchecked: HashSet<String>,
     /// The pieces that are intact or being written.
     digests: HashSet<String>,
@@ -31,8 +33,8 @@ impl BackupWriter {
         })
     }
 
-    /// A writer for other pieces of the same backup, whose writes do not wait for these. It must be [flushed](Self::flush) before the
-    /// backup is finished.
+    /// A writer for other pieces of the same backup, whose writes do not wait for these. It must be
+    /// [flushed](Self::flush) before the backup is finished.
     pub(crate) fn fork(&self) -> Self {
         Self {
             store: self.store.clone(),
@@ -47,7 +49,8 @@ impl BackupWriter {
         self.wait_for_writes(0).await
     }
 
-    /// Whether the backup can refer to this piece without [`Self::put`]. A piece of an earlier backup is read once, to check it.
+    /// Whether the backup can refer to this piece without [`Self::put`]. A piece of an earlier
+    /// backup is read once, to check it.
     pub(crate) async fn can_reuse(&mut self, digest: &str) -> bool {
         if self.unchecked.remove(digest) && self.store.is_intact(digest).await {
             self.digests.insert(digest.to_owned());

@@ -34,7 +34,8 @@ pub(crate) async fn class_names(client: &Client) -> Result<Vec<String>> {
     Ok(classes.items.into_iter().map(|item| item.class).collect())
 }
 
-/// Adds the class that was probably meant to a problem of the server. JSON output gets the server's document unchanged.
+/// Adds the class that was probably meant to a problem of the server. JSON output gets the server's
+/// document unchanged.
 pub(crate) async fn with_suggestion(mut failure: Failure, client: &Client) -> Failure {
     if let Failure::Problem(problem) = &mut failure
         && !client.prints_json

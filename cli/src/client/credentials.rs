@@ -16,7 +16,8 @@ pub(super) fn with_certificates(
     args: &ClientArgs,
 ) -> Result<ClientBuilder> {
     if args.server.first().scheme() != "https" {
-        // Otherwise the client reads the authorities of the system, and fails on a machine without any.
+        // Otherwise the client reads the authorities of the system, and fails on a machine without
+        // any.
         return Ok(builder.tls_certs_only([]));
     }
     let read = |file: &Path| fs::read(file).map_err(cannot_read(file.display()));
@@ -38,7 +39,8 @@ pub(super) fn with_certificates(
 /// The value of the header `Authorization`, if the flags name a token.
 pub(super) fn credentials(args: &ClientArgs) -> Result<Option<HeaderValue>> {
     let (text, origin) = match (&args.key_file, &args.key) {
-        // The one that is left in the environment can have far more rights than the one that the user means.
+        // The one that is left in the environment can have far more rights than the one that the
+        // user means.
         (Some(_), Some(key)) if !key.reveal().is_empty() => {
             let detail = "there are two keys: one in OPRC_KEY or --key, and one in OPRC_KEY_FILE or --key-file; unset one of them";
             return Err(Failure::Usage(detail.into()));

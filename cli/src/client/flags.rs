@@ -23,7 +23,8 @@ pub(crate) struct ClientArgs {
     pub(crate) server: Servers,
     /// API key or JWT
     ///
-    /// Other users of this machine can read the command line: prefer the environment variable or --key-file.
+    /// Other users of this machine can read the command line: prefer the environment variable or
+    /// --key-file.
     #[arg(
         long,
         env = "OPRC_KEY",

@@ -1,4 +1,5 @@
-//! Sends a request to one of the servers of a cluster, and turns an unsuccessful response into a failure.
+//! Sends a request to one of the servers of a cluster, and turns an unsuccessful response into a
+//! failure.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -21,8 +22,8 @@ use crate::terminal::output::Format;
 const LEADER: &str = "oprc-leader";
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Longer than the longest deadline of a call, which the server enforces. It only ends a wait for a server
-/// that vanished.
+/// Longer than the longest deadline of a call, which the server enforces. It only ends a wait for a
+/// server that vanished.
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// The server sends a sign of life every 15 s on an event stream.
@@ -43,7 +44,8 @@ impl Response {
     }
 }
 
-/// A client of one cluster. It stays with a server until that fails or says that another host leads, and then takes the next one.
+/// A client of one cluster. It stays with a server until that fails or says that another host
+/// leads, and then takes the next one.
 #[derive(Clone)]
 pub(crate) struct Client {
     http: reqwest::Client,
@@ -134,8 +136,8 @@ impl Client {
         Err(Failure::Problem(Box::new(problem)))
     }
 
-    /// Opens a connection and sends the request that `build` returns. A server on this machine that refuses
-    /// connections may still be starting, so these are tried again for a short time.
+    /// Opens a connection and sends the request that `build` returns. A server on this machine that
+    /// refuses connections may still be starting, so these are tried again for a short time.
     async fn connect(
         &self,
         build: impl Fn() -> Result<RequestBuilder>,
@@ -211,7 +213,8 @@ pub(crate) fn parse_json<'t, T: Deserialize<'t>>(json: &'t [u8]) -> Result<T> {
     serde_json::from_slice(json).map_err(Failure::unexpected)
 }
 
-/// Whether a request takes effect only once if it arrives twice. Only objects store outcomes; functions do not.
+/// Whether a request takes effect only once if it arrives twice. Only objects store outcomes;
+/// functions do not.
 fn is_repeatable(request: &reqwest::Request) -> bool {
     let is_method_call = request.url().path().rsplit('/').nth(1) == Some("invoke");
     let has_key = request.headers().contains_key("idempotency-key");

@@ -1,5 +1,5 @@
-//! An HTTP client of a gateway's REST interface. It knows paths, credentials and problem documents, but no
-//! commands.
+//! An HTTP client of a gateway's REST interface. It knows paths, credentials and problem documents,
+//! but no commands.
 
 mod class_suggestion;
 mod credentials;

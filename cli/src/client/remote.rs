@@ -1,4 +1,5 @@
-//! Adds the flags that name a server to the arguments of a command, and runs the command with a client of that server.
+//! Adds the flags that name a server to the arguments of a command, and runs the command with a
+//! client of that server.
 
 use clap::{Args, Subcommand};
 

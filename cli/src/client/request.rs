@@ -1,4 +1,5 @@
-//! Builds a request, and reads or prints its response: a document, the pages of a listing, or a stream of events.
+//! Builds a request, and reads or prints its response: a document, the pages of a listing, or a
+//! stream of events.
 
 use std::future::Future;
 use std::mem;
@@ -45,7 +46,8 @@ pub(crate) struct Request<'c> {
 }
 
 impl Client {
-    /// A request to `/api/v1/` and `path`, whose segments are percent-encoded here. It accepts JSON.
+    /// A request to `/api/v1/` and `path`, whose segments are percent-encoded here. It accepts
+    /// JSON.
     pub(crate) fn request(&self, method: Method, path: &[&str]) -> Request<'_> {
         Request {
             client: self,
@@ -189,7 +191,8 @@ impl Request<'_> {
         self.client.show(&self.send().await?, text)
     }
 
-    /// Reads the pages of a listing from `cursor` on, until there are `items_max` items or [`SHOWN_BYTES_MAX`] bytes.
+    /// Reads the pages of a listing from `cursor` on, until there are `items_max` items or
+    /// [`SHOWN_BYTES_MAX`] bytes.
     pub(crate) async fn items<T: DeserializeOwned>(
         &self,
         cursor: Option<String>,
@@ -212,7 +215,8 @@ impl Request<'_> {
         }
     }
 
-    /// Prints the first items of a listing: as JSON, or as the text that `table` makes of them. `name` is the plural of an item.
+    /// Prints the first items of a listing: as JSON, or as the text that `table` makes of them.
+    /// `name` is the plural of an item.
     pub(crate) async fn list<T: DeserializeOwned + Serialize>(
         &self,
         name: &str,
@@ -234,10 +238,11 @@ impl Request<'_> {
     }
 }
 
-/// Passes the events of a stream to `receive` until that returns true, and connects again after an interruption.
+/// Passes the events of a stream to `receive` until that returns true, and connects again after an
+/// interruption.
 ///
-/// The argument of `request` says whether the stream was open before. `on_open` is called when the server has accepted the first request.
-/// `consequence` ends the message about an interruption.
+/// The argument of `request` says whether the stream was open before. `on_open` is called when the
+/// server has accepted the first request. `consequence` ends the message about an interruption.
 ///
 /// # Errors
 /// The first request fails, a later one fails for good, or `receive` fails.
@@ -269,7 +274,8 @@ pub(crate) async fn follow_events<'c>(
     }
 }
 
-/// Reads the events of one connection. Returns why it was interrupted, or `None` if the receiver has all that it wants.
+/// Reads the events of one connection. Returns why it was interrupted, or `None` if the receiver
+/// has all that it wants.
 async fn read_events(
     mut response: reqwest::Response,
     mut receive: impl FnMut(Event) -> Result<bool>,

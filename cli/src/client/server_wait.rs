@@ -12,8 +12,8 @@ use crate::failure::innermost;
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Decides whether a connection attempt is repeated. Only refused connections to this machine are: a remote
-/// server is not expected to start at this moment.
+/// Decides whether a connection attempt is repeated. Only refused connections to this machine are:
+/// a remote server is not expected to start at this moment.
 pub(super) struct Retry {
     /// `None` for a remote server.
     deadline: Option<Instant>,

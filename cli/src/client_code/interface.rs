@@ -1,5 +1,5 @@
-//! The methods of a deployed class with their types. Names of the server become part of the generated code. So only names are
-//! accepted that are valid.
+//! The methods of a deployed class with their types. Names of the server become part of the
+//! generated code. So only names are accepted that are valid.
 
 use oprc_types::id::{ClassName, MethodName};
 use oprc_types::printable::printable;
@@ -63,7 +63,8 @@ impl Method {
         }
     }
 
-    /// The number of parameters up to the last one that is not an option. Callers can omit the others.
+    /// The number of parameters up to the last one that is not an option. Callers can omit the
+    /// others.
     pub(super) fn required_params(&self) -> usize {
         self.params
             .iter()

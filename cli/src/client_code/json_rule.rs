@@ -2,11 +2,12 @@
 
 use oprc_types::wit_types::WitType;
 
-/// The rule by which a generated client converts a value of type `ty` from its JSON form, as a literal of Python and
-/// TypeScript. `None` if the JSON form is the value.
+/// The rule by which a generated client converts a value of type `ty` from its JSON form, as a
+/// literal of Python and TypeScript. `None` if the JSON form is the value.
 ///
-/// The rule is `"bytes"`, or `"integer"` for 64-bit integers if `has_big_integers`. For other types, it is an object with the
-/// rules of the members: by name, by position, or `each` for all items of a list.
+/// The rule is `"bytes"`, or `"integer"` for 64-bit integers if `has_big_integers`. For other
+/// types, it is an object with the rules of the members: by name, by position, or `each` for all
+/// items of a list.
 pub(super) fn json_rule(ty: &WitType, has_big_integers: bool) -> Option<String> {
     let rule = |ty: &WitType| json_rule(ty, has_big_integers);
     let named = |name: &str, ty: Option<&WitType>| Some(format!("\"{name}\": {}", rule(ty?)?));

@@ -1,7 +1,8 @@
-//! Source code of clients for the callers of a class: one file with a typed function for each exported method.
+//! Source code of clients for the callers of a class: one file with a typed function for each
+//! exported method.
 //!
-//! The files in `runtime` are clients of the class `MyClass` without types and methods. Each language inserts these, from
-//! the [`ClassInterface`] that the server describes.
+//! The files in `runtime` are clients of the class `MyClass` without types and methods. Each
+//! language inserts these, from the [`ClassInterface`] that the server describes.
 
 mod interface;
 mod json_rule;

@@ -7,9 +7,9 @@ use super::names::{Scope, pascal_case};
 
 /// The records, variants, enums and flags of a class.
 ///
-/// A component's interface has no names of types. So a type gets the name of the parameter, field or case where it occurs
-/// first. A type that no parameter has gets the name of the method with `Result` or `Error`. If the name is taken, the names
-/// around it come before it.
+/// A component's interface has no names of types. So a type gets the name of the parameter, field
+/// or case where it occurs first. A type that no parameter has gets the name of the method with
+/// `Result` or `Error`. If the name is taken, the names around it come before it.
 pub(super) struct NamedTypes {
     types: Vec<(WitType, String)>,
 }

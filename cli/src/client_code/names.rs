@@ -1,5 +1,5 @@
-//! Identifiers for the names of WIT, which consist of words with hyphens between them. A method's name can also have the name of
-//! its interface and a dot before it.
+//! Identifiers for the names of WIT, which consist of words with hyphens between them. A method's
+//! name can also have the name of its interface and a dot before it.
 
 use std::collections::HashSet;
 

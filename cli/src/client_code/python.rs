@@ -1,4 +1,5 @@
-//! Clients in Python. Values are the JSON forms as `json` returns them, but a `list<u8>` is `bytes`.
+//! Clients in Python. Values are the JSON forms as `json` returns them, but a `list<u8>` is
+//! `bytes`.
 
 use oprc_types::wit_types::WitType;
 

@@ -14,7 +14,8 @@ const TEMPLATE: Template = Template {
     escape: str::to_owned,
 };
 
-/// The standard library and `serde` implement traits for tuples up to this length. Longer ones are `serde_json::Value`.
+/// The standard library and `serde` implement traits for tuples up to this length. Longer ones are
+/// `serde_json::Value`.
 const TUPLE_LENGTH_MAX: usize = 12;
 
 /// Names of types that the module uses.

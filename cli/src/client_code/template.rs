@@ -47,7 +47,8 @@ pub(super) fn take_class_name(interface: &ClassInterface, scope: &mut Scope) -> 
     scope.take(pascal_case(&interface.class))
 }
 
-/// Users write this name, so it does not get the underscore of a class that is named like a type of the language.
+/// Users write this name, so it does not get the underscore of a class that is named like a type of
+/// the language.
 fn client_name(interface: &ClassInterface) -> String {
     format!("{}Client", pascal_case(&interface.class))
 }

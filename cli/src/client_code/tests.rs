@@ -27,7 +27,8 @@ fn interface(description: &str) -> ClassInterface {
     serde_json::from_str(description).unwrap()
 }
 
-/// Compares the text with a file in `expected`. As for snapshots, `INSTA_UPDATE=always` accepts a changed text.
+/// Compares the text with a file in `expected`. As for snapshots, `INSTA_UPDATE=always` accepts a
+/// changed text.
 fn assert_expected(name: &str, text: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("src/client_code/expected")
@@ -150,8 +151,8 @@ fn rust_types_have_the_json_forms_of_the_gateway() {
     assert_json_form::<PaintError>(&json!({ "code": -1, "note": 0.5 }));
 }
 
-/// Starts a server that sends these responses, one after the other. Returns a client of it, and the idempotency keys that the
-/// server receives.
+/// Starts a server that sends these responses, one after the other. Returns a client of it, and the
+/// idempotency keys that the server receives.
 async fn serve(
     responses: Vec<(StatusCode, &'static str)>,
 ) -> (EveryTypeClient, Arc<Mutex<Vec<String>>>) {

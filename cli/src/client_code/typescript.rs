@@ -1,4 +1,5 @@
-//! Clients in TypeScript. Values are the JSON forms, but a `list<u8>` is a `Uint8Array`, and a 64-bit integer a `bigint`.
+//! Clients in TypeScript. Values are the JSON forms, but a `list<u8>` is a `Uint8Array`, and a
+//! 64-bit integer a `bigint`.
 
 use oprc_types::wit_types::WitType;
 

@@ -1,4 +1,5 @@
-//! The command lines of the guide that no test can run are valid. They are in code blocks without a type.
+//! The command lines of the guide that no test can run are valid. They are in code blocks without a
+//! type.
 
 #![allow(clippy::unwrap_used)]
 

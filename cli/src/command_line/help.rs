@@ -1,4 +1,5 @@
-//! What helps a user to find a command: headings in the help, tips in errors, completions and manual pages.
+//! What helps a user to find a command: headings in the help, tips in errors, completions and
+//! manual pages.
 
 use std::path::PathBuf;
 
@@ -23,7 +24,8 @@ pub(crate) struct ManArgs {
     /// Print the page of this command, such as `deploy` or `key create` [default: the page of oprc]
     #[arg(value_name = "COMMAND", conflicts_with = "dir")]
     pub(crate) command: Vec<String>,
-    /// Write all pages to this existing directory, as oprc.1, oprc-deploy.1, oprc-key-create.1 and so on
+    /// Write all pages to this existing directory, as oprc.1, oprc-deploy.1, oprc-key-create.1 and
+    /// so on
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: Option<PathBuf>,
 }
@@ -49,7 +51,8 @@ pub(super) fn with_headings(root: Command) -> Command {
     root.help_template(lines.join("\n"))
 }
 
-/// Says where to find an unknown command that is in a group, or an unknown flag that is a key of the settings file.
+/// Says where to find an unknown command that is in a group, or an unknown flag that is a key of
+/// the settings file.
 pub(super) fn with_tip(mut error: clap::Error, root: &Command) -> clap::Error {
     let mut tips = Vec::new();
     if let Some(ContextValue::String(name)) = error.get(ContextKind::InvalidSubcommand)

@@ -1,5 +1,6 @@
-//! The commands at the top of `oprc`, and the global flags. Each command declares its own flags beside its code. Help texts,
-//! completions, manual pages and `docs/reference/cli.md` are generated from these declarations.
+//! The commands at the top of `oprc`, and the global flags. Each command declares its own flags
+//! beside its code. Help texts, completions, manual pages and `docs/reference/cli.md` are generated
+//! from these declarations.
 
 #[cfg(test)]
 mod documented_tests;
@@ -44,8 +45,8 @@ use crate::terminal::output::Format;
 
 /// A WebAssembly function host with a built-in object store
 ///
-/// Deploy a component; its exported functions become methods of durable objects. `oprc up` runs everything in
-/// one process; the client commands send requests to a running server.
+/// Deploy a component; its exported functions become methods of durable objects. `oprc up` runs
+/// everything in one process; the client commands send requests to a running server.
 #[derive(Debug, Parser)]
 #[command(name = "oprc", version = VERSION, max_term_width = 110)]
 #[command(disable_help_subcommand = true, next_help_heading = "Global options")]
@@ -56,8 +57,9 @@ pub(crate) struct Cli {
     pub(crate) config: Option<PathBuf>,
     /// Log filter, such as `debug` or `info,oprc_host=trace`
     ///
-    /// Logs go to standard error. `RUST_LOG` is read if this is not set. Servers log at `info` by default and
-    /// client commands at `warn`; `oprc up` on a terminal logs warnings and the output of guests.
+    /// Logs go to standard error. `RUST_LOG` is read if this is not set. Servers log at `info` by
+    /// default and client commands at `warn`; `oprc up` on a terminal logs warnings and the output
+    /// of guests.
     #[arg(long, env = "OPRC_LOG", value_name = "FILTER")]
     pub(crate) log: Option<String>,
     /// Format of log lines
@@ -87,9 +89,9 @@ enum Command {
     New(NewArgs),
     /// Build and deploy a project after each change, and call its methods from a prompt
     ///
-    /// Starts a server unless one answers, with its data in `.oprc` in the project. Shows what the methods print. Objects keep
-    /// their state. A version is deployed even if methods are missing or have other types. Ctrl-C ends everything that the
-    /// command has started.
+    /// Starts a server unless one answers, with its data in `.oprc` in the project. Shows what the
+    /// methods print. Objects keep their state. A version is deployed even if methods are missing
+    /// or have other types. Ctrl-C ends everything that the command has started.
     Dev(Remote<DevArgs>),
     /// Deploy a component as a class
     Deploy(Remote<DeployArgs>),
@@ -124,8 +126,9 @@ enum Command {
     Key(KeyCommand),
     /// Run a server in memory for the tests of classes
     ///
-    /// Builds and deploys the projects, prints a line of JSON with the addresses, and runs until its standard input ends. Its data
-    /// is removed then. Tests can advance its clock, restart it and make it crash. The SDKs start it for a test run.
+    /// Builds and deploys the projects, prints a line of JSON with the addresses, and runs until
+    /// its standard input ends. Its data is removed then. Tests can advance its clock, restart it
+    /// and make it crash. The SDKs start it for a test run.
     #[command(hide = true)]
     TestServer(TestServerArgs),
     /// Run the server that `test-server` controls
@@ -136,7 +139,8 @@ enum Command {
     Ready(ClientArgs),
     /// Print a shell completion script
     ///
-    /// For bash or zsh, add `source <(oprc completions SHELL)` to its start file; for fish, `oprc completions fish | source`.
+    /// For bash or zsh, add `source <(oprc completions SHELL)` to its start file; for fish,
+    /// `oprc completions fish | source`.
     #[command(hide = true)]
     Completions { shell: clap_complete::Shell },
     /// Print the manual page of oprc or of a command
@@ -145,8 +149,8 @@ enum Command {
 }
 
 impl Cli {
-    /// Parses the command line, with values from the environment and the settings file. Ends the process after wrong usage, or
-    /// after it has printed the help.
+    /// Parses the command line, with values from the environment and the settings file. Ends the
+    /// process after wrong usage, or after it has printed the help.
     ///
     /// # Errors
     /// The settings file is not valid.

@@ -1,4 +1,5 @@
-//! `docs/reference/cli.md` agrees with the declarations of the commands. `make cli-reference` writes it anew.
+//! `docs/reference/cli.md` agrees with the declarations of the commands. `make cli-reference`
+//! writes it anew.
 
 use std::fmt::Write as _;
 use std::{env, fs};

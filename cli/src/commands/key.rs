@@ -30,7 +30,8 @@ pub(crate) enum KeyCommand {
     Rotate(Remote<RotateKeyArgs>),
     /// Make a key valid that was created while the gateway ran without --auth
     ///
-    /// `oprc key ls` marks these keys as unconfirmed. Anyone who could reach the gateway can have created them.
+    /// `oprc key ls` marks these keys as unconfirmed. Anyone who could reach the gateway can have
+    /// created them.
     Confirm(Remote<KeyNameArgs>),
     /// Revoke a key; it stops working within a second
     Revoke(Remote<RevokeKeyArgs>),
@@ -47,8 +48,8 @@ pub(crate) struct CreateKeyArgs {
     ///
     /// `call` runs methods; `invoke` can also write objects directly.
     /// `read:Counter` is limited to one class, `read:Shop*` to the classes
-    /// whose names begin with Shop. `http:https://api.example.com` lets the classes that the key deploys send
-    /// requests there.
+    /// whose names begin with Shop. `http:https://api.example.com` lets the classes that the key
+    /// deploys send requests there.
     #[arg(long = "scope", value_name = "SCOPE", value_delimiter = ',', required = true, value_parser = scope)]
     pub(crate) scopes: Vec<String>,
     /// Time after which the key expires, such as 12h or 90d [default: never]
@@ -85,8 +86,8 @@ pub(crate) struct RevokeKeyArgs {
     pub(crate) name: KeyName,
     /// Also stop the code of a stolen key: remove all classes that the key can deploy
     ///
-    /// Their objects stay, and return when you deploy the classes again. These are then read-only, until
-    /// `oprc class read-only CLASS off`. Not for a key that can deploy all classes.
+    /// Their objects stay, and return when you deploy the classes again. These are then read-only,
+    /// until `oprc class read-only CLASS off`. Not for a key that can deploy all classes.
     #[arg(long)]
     pub(crate) remove_classes: bool,
 }
@@ -130,7 +131,8 @@ async fn rotate(client: &Client, args: RotateKeyArgs) -> Result<()> {
     request.json(&body).show(show_token).await
 }
 
-/// Standard output gets only the token, so that it can be redirected to a file or assigned to a variable.
+/// Standard output gets only the token, so that it can be redirected to a file or assigned to a
+/// variable.
 fn show_token(key: KeyDocument) -> String {
     message::print(
         "this token is shown only once; pass it as OPRC_KEY or in the header `Authorization: Bearer`:",

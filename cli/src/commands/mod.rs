@@ -1,5 +1,6 @@
-//! The commands that are not servers, with a folder for each group. A file has the flags of a command, its requests, and the text
-//! that it makes of the responses. The responses are the types of [`oprc_gateway::documents`].
+//! The commands that are not servers, with a folder for each group. A file has the flags of a
+//! command, its requests, and the text that it makes of the responses. The responses are the types
+//! of [`oprc_gateway::documents`].
 
 pub(crate) mod backup;
 pub(crate) mod call;

@@ -16,8 +16,8 @@ const DIGEST: &str = "a digest is sha256: and 64 lower-case hexadecimal digits";
 const CONTROL: &str = "control characters are not allowed";
 const USER_INFO: &str = "a URL with a user name or password is not allowed";
 
-/// `https://HOST/PATH.wasm` or `oci://HOST/REPOSITORY:TAG`, each optionally followed by `@sha256:DIGEST`. With a digest, an
-/// image needs no tag.
+/// `https://HOST/PATH.wasm` or `oci://HOST/REPOSITORY:TAG`, each optionally followed by
+/// `@sha256:DIGEST`. With a digest, an image needs no tag.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Reference {
     /// The text without the digest.
@@ -52,8 +52,8 @@ pub(crate) struct ReferenceError {
 }
 
 impl Reference {
-    /// The last name in the path, without the extension of a file: `counter` of `https://example.com/counter.wasm` and of
-    /// `oci://example.com/acme/counter:1.2`.
+    /// The last name in the path, without the extension of a file: `counter` of
+    /// `https://example.com/counter.wasm` and of `oci://example.com/acme/counter:1.2`.
     pub(crate) fn name(&self) -> &str {
         match &self.location {
             Location::File(url) => Path::new(url.path())

@@ -7,7 +7,8 @@ use crate::arguments::secret::Secret;
 /// Flags of commands that download a component.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct DownloadArgs {
-    /// The only registry that gets the user name and password, such as `ghcr.io` or `localhost:5000`
+    /// The only registry that gets the user name and password, such as `ghcr.io` or
+    /// `localhost:5000`
     #[arg(
         long,
         env = "OPRC_REGISTRY_HOST",
@@ -15,7 +16,8 @@ pub(crate) struct DownloadArgs {
         hide_short_help = true
     )]
     pub(crate) registry_host: Option<String>,
-    /// User name for the registry of the component [default: the login that `docker login` has stored]
+    /// User name for the registry of the component [default: the login that `docker login` has
+    /// stored]
     #[arg(
         long,
         env = "OPRC_REGISTRY_USER",
@@ -35,7 +37,8 @@ pub(crate) struct DownloadArgs {
         hide_short_help = true
     )]
     pub(crate) registry_password: Option<Secret>,
-    /// Allow downloads over HTTP: of `http://` URLs, and from registries, which are then not addressed over HTTPS
+    /// Allow downloads over HTTP: of `http://` URLs, and from registries, which are then not
+    /// addressed over HTTPS
     ///
     /// Downloads from this machine need no flag.
     #[arg(long, hide_short_help = true)]

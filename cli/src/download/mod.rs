@@ -1,8 +1,8 @@
-//! Downloads a component from a web server or an OCI registry. The server of oprc never does: it gets components only from
-//! its clients.
+//! Downloads a component from a web server or an OCI registry. The server of oprc never does: it
+//! gets components only from its clients.
 //!
-//! A [`Reference`] names the component. [`web_file`] and [`oci_registry`] fetch it, and [`registry_login`] finds the user name and
-//! password.
+//! A [`Reference`] names the component. [`web_file`] and [`oci_registry`] fetch it, and
+//! [`registry_login`] finds the user name and password.
 
 mod component_reference;
 mod download_error;
@@ -31,7 +31,8 @@ pub(crate) struct Download {
 /// Downloads a component.
 ///
 /// # Errors
-/// It cannot be read, has more than [`oprc_types::limits::COMPONENT_BYTES_MAX`] bytes, or another digest than the reference.
+/// It cannot be read, has more than [`oprc_types::limits::COMPONENT_BYTES_MAX`] bytes, or another
+/// digest than the reference.
 pub(crate) async fn download(reference: &Reference, args: &DownloadArgs) -> Result<Download> {
     let login = [
         args.registry_host.is_some(),

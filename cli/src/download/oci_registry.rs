@@ -25,8 +25,9 @@ const SHOWN_CHARS_MAX: usize = 250;
 /// Media types of components: the one that is registered, and that of older tools.
 const COMPONENT_TYPES: [&str; 2] = ["application/wasm", WASM_LAYER_MEDIA_TYPE];
 
-/// Downloads the component of an image. Returns the digest of its manifest, too, which is `expected` if that is given. The library
-/// verifies the digests of the manifest and of the component.
+/// Downloads the component of an image. Returns the digest of its manifest, too, which is
+/// `expected` if that is given. The library verifies the digests of the manifest and of the
+/// component.
 pub(super) async fn pull(
     image: &Image,
     expected: Option<Digest>,
@@ -121,7 +122,8 @@ fn supported_digest(text: &str) -> Result<Digest, DownloadError> {
     })
 }
 
-/// Leaves out the URLs that the messages of the library have. After a redirect, they can contain the signature of a storage service.
+/// Leaves out the URLs that the messages of the library have. After a redirect, they can contain
+/// the signature of a storage service.
 fn registry_error(host: &str, error: OciDistributionError) -> DownloadError {
     let denied = || DownloadError::Denied {
         host: host.to_owned(),

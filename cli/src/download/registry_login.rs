@@ -12,7 +12,8 @@ use serde::Deserialize;
 use super::download_error::DownloadError;
 use super::flags::DownloadArgs;
 
-/// The part of Docker's configuration with the logins. A login in a credential store has no text here.
+/// The part of Docker's configuration with the logins. A login in a credential store has no text
+/// here.
 #[derive(Deserialize)]
 struct DockerConfig {
     #[serde(default)]
@@ -25,9 +26,11 @@ struct DockerLogin {
     auth: String,
 }
 
-/// The login for a host: from the flags, otherwise from Docker's configuration. Anonymous if neither has one.
+/// The login for a host: from the flags, otherwise from Docker's configuration. Anonymous if
+/// neither has one.
 pub(super) fn find(args: &DownloadArgs, host: &str) -> Result<RegistryAuth, DownloadError> {
-    // The manifest of a project names the host, and its author need not be the owner of the password.
+    // The manifest of a project names the host, and its author need not be the owner of the
+    // password.
     let is_own_host = args
         .registry_host
         .as_ref()
@@ -87,7 +90,8 @@ fn decode(auth: &str) -> Option<RegistryAuth> {
     Some(RegistryAuth::Basic(user.to_owned(), password.to_owned()))
 }
 
-/// The host of a key: `ghcr.io`, or a URL such as `https://index.docker.io/v1/`, the key of Docker Hub.
+/// The host of a key: `ghcr.io`, or a URL such as `https://index.docker.io/v1/`, the key of Docker
+/// Hub.
 fn host_of(key: &str) -> &str {
     let address = key.split_once("://").map_or(key, |(_, address)| address);
     match address.split('/').next().unwrap_or_default() {

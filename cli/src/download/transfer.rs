@@ -1,4 +1,5 @@
-//! What downloads from web servers and registries have in common: timeouts, the size limit and the progress bar.
+//! What downloads from web servers and registries have in common: timeouts, the size limit and the
+//! progress bar.
 
 use std::pin::pin;
 use std::time::Duration;

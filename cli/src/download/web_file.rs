@@ -13,7 +13,8 @@ use super::transfer::{self, CONNECT_TIMEOUT, READ_TIMEOUT, USER_AGENT};
 /// Returns the file and its digest.
 ///
 /// # Errors
-/// It cannot be read, is too large, has not the `expected` digest, or a URL is [not allowed](check_next).
+/// It cannot be read, is too large, has not the `expected` digest, or a URL is [not
+/// allowed](check_next).
 pub(super) async fn download(
     url: &Url,
     expected: Option<Digest>,
@@ -49,7 +50,8 @@ pub(super) async fn download(
     }
 }
 
-/// Checks a URL that the server at `previous` has named: HTTPS never leads to HTTP, and HTTP to another machine needs the flag.
+/// Checks a URL that the server at `previous` has named: HTTPS never leads to HTTP, and HTTP to
+/// another machine needs the flag.
 fn check_next(previous: &Url, next: &Url, plain_http: bool) -> Result<(), DownloadError> {
     let host = |url: &Url| url.host_str().unwrap_or_default().to_owned();
     match (previous.scheme(), next.scheme()) {

@@ -9,8 +9,8 @@ use serde_json::{Map, Value};
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Problem {
     document: Map<String, Value>,
-    /// Id of the object that the request was for. The subject's text does not say where an id ends, because both ids and
-    /// names of methods can contain dots.
+    /// Id of the object that the request was for. The subject's text does not say where an id ends,
+    /// because both ids and names of methods can contain dots.
     pub(crate) object: Option<String>,
     /// Id of the call, from the header of the response.
     pub(crate) invocation: Option<String>,
@@ -19,8 +19,8 @@ pub(crate) struct Problem {
 }
 
 impl Problem {
-    /// Parses a problem document. Returns `None` if there is no member `code`: then the document is not from
-    /// oprc.
+    /// Parses a problem document. Returns `None` if there is no member `code`: then the document is
+    /// not from oprc.
     pub(crate) fn parse(body: &[u8]) -> Option<Self> {
         let Ok(PlainJson(Value::Object(document))) = serde_json::from_slice(body) else {
             return None;

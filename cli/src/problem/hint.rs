@@ -1,5 +1,5 @@
-//! Hints in terms of the command line. The server's own hints name paths, headers and members of the REST
-//! interface.
+//! Hints in terms of the command line. The server's own hints name paths, headers and members of
+//! the REST interface.
 
 use super::document::Problem;
 use crate::quoting::shell_word;

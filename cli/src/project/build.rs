@@ -13,8 +13,8 @@ use super::source_files::SourceFiles;
 use crate::failure::{Failure, Result};
 use crate::terminal::message;
 
-/// The process group of a build. Dropping it kills the processes that still run: tools start others, which a signal to the
-/// shell alone does not reach.
+/// The process group of a build. Dropping it kills the processes that still run: tools start
+/// others, which a signal to the shell alone does not reach.
 struct BuildProcesses(Option<Pid>);
 
 impl Drop for BuildProcesses {
@@ -26,7 +26,8 @@ impl Drop for BuildProcesses {
     }
 }
 
-/// Builds the components of the project in `dir`, except those that are newer than all source files there.
+/// Builds the components of the project in `dir`, except those that are newer than all source files
+/// there.
 ///
 /// # Errors
 /// A build command fails.
@@ -37,7 +38,8 @@ pub(crate) async fn build_if_changed(dir: &Path, classes: &[Manifest]) -> Result
     Ok(())
 }
 
-/// Builds all components of the project in `dir`. `OPRC_DEV=1` tells the commands to prefer a quick build.
+/// Builds all components of the project in `dir`. `OPRC_DEV=1` tells the commands to prefer a quick
+/// build.
 ///
 /// # Errors
 /// A build command fails.
@@ -56,8 +58,8 @@ fn build_commands<'a>(classes: impl Iterator<Item = &'a Manifest>) -> Vec<&'a st
     commands.filter(|command| seen.insert(*command)).collect()
 }
 
-/// Whether a build with `OPRC_DEV=1` has traded the speed of calls for its own. It then ends the component with the empty custom
-/// section `oprc:development`.
+/// Whether a build with `OPRC_DEV=1` has traded the speed of calls for its own. It then ends the
+/// component with the empty custom section `oprc:development`.
 pub(crate) fn is_development_build(component: &[u8]) -> bool {
     component.ends_with(b"\0\x11\x10oprc:development")
 }

@@ -1,7 +1,8 @@
 //! Guest projects: new ones with their names and files, and the builds of existing ones.
 //!
-//! Each template in `cli/templates` is a complete project named `my-class`. The binary includes the templates, the SDKs and the
-//! WIT package `oprc:odgm`, so `oprc new` works without this repository.
+//! Each template in `cli/templates` is a complete project named `my-class`. The binary includes the
+//! templates, the SDKs and the WIT package `oprc:odgm`, so `oprc new` works without this
+//! repository.
 
 mod build;
 mod name;

@@ -1,4 +1,5 @@
-//! Names of projects. A name is valid as a directory, as a Cargo package and, in camel case, as a class.
+//! Names of projects. A name is valid as a directory, as a Cargo package and, in camel case, as a
+//! class.
 
 use std::fmt;
 use std::str::FromStr;
@@ -6,7 +7,8 @@ use std::str::FromStr;
 /// Class names have the same limit.
 const CHARS_MAX: usize = 64;
 
-/// Names that Rust or Cargo reserve. A package with such a name does not build, or hides the original.
+/// Names that Rust or Cargo reserve. A package with such a name does not build, or hides the
+/// original.
 const RESERVED: &[&str] = &[
     "abstract",
     "alloc",
@@ -71,7 +73,8 @@ const RESERVED: &[&str] = &[
     "yield",
 ];
 
-/// A project name: words of lowercase letters and digits with hyphens between them, beginning with a letter.
+/// A project name: words of lowercase letters and digits with hyphens between them, beginning with
+/// a letter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ProjectName(String);
 

@@ -1,6 +1,7 @@
 //! The files of a project with their modification times. Two readings show what has changed.
 //!
-//! They are read again and again, which works on every file system, also on those that containers share with their host.
+//! They are read again and again, which works on every file system, also on those that containers
+//! share with their host.
 
 use std::collections::{BTreeMap, HashSet};
 use std::fs;
@@ -93,8 +94,8 @@ impl SourceFiles {
     }
 }
 
-/// What is not watched: hidden files, components, [`OUTPUT_DIRS`], and the entries of the project's `.gitignore`. Entries with
-/// wildcards have no effect.
+/// What is not watched: hidden files, components, [`OUTPUT_DIRS`], and the entries of the project's
+/// `.gitignore`. Entries with wildcards have no effect.
 struct IgnoredPaths {
     /// Names that are ignored in every directory.
     names: HashSet<String>,

@@ -16,8 +16,8 @@ pub(crate) struct ProjectFile {
 pub(crate) struct Template {
     /// The copy of a folder in `cli/templates` that `build.rs` has made.
     folder: Dir<'static>,
-    /// The commands that prepare, test and build the project. The last one builds it, also for `oprc dev`: see `build` in the
-    /// template's `oprc.toml`.
+    /// The commands that prepare, test and build the project. The last one builds it, also for
+    /// `oprc dev`: see `build` in the template's `oprc.toml`.
     pub(crate) commands: &'static [&'static str],
 }
 

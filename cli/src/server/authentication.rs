@@ -27,8 +27,9 @@ pub(crate) struct AccessArgs {
     pub(crate) auth: bool,
     /// File with the root token, which allows everything
     ///
-    /// It is needed to create the first keys. `oprc key token` prints a new one. Only its owner may have access to
-    /// it. With `oprc up` the default is the file root-key in the data directory, which is created at the first start.
+    /// It is needed to create the first keys. `oprc key token` prints a new one. Only its owner may
+    /// have access to it. With `oprc up` the default is the file root-key in the data directory,
+    /// which is created at the first start.
     #[arg(long, value_name = "FILE")]
     pub(crate) root_key_file: Option<PathBuf>,
     /// Serve other machines without --auth
@@ -45,20 +46,22 @@ pub(crate) struct AccessArgs {
 pub(crate) struct TlsArgs {
     /// PEM file with the certificate chain; enables HTTPS
     ///
-    /// The files are checked for changes every second, so they can be replaced while the server runs.
+    /// The files are checked for changes every second, so they can be replaced while the server
+    /// runs.
     #[arg(long, value_name = "FILE")]
     pub(crate) tls_cert: Option<PathBuf>,
     /// PEM file with the private key
     #[arg(long, value_name = "FILE")]
     pub(crate) tls_key: Option<PathBuf>,
-    /// PEM file with the authorities that must have signed the clients' certificates; enables mutual TLS
+    /// PEM file with the authorities that must have signed the clients' certificates; enables
+    /// mutual TLS
     #[arg(long, value_name = "FILE")]
     pub(crate) tls_client_ca: Option<PathBuf>,
 }
 
 impl TlsArgs {
-    /// The files to serve TLS with, or `None` for plain HTTP. Checked here because the parser of flags does
-    /// not see values from the settings file.
+    /// The files to serve TLS with, or `None` for plain HTTP. Checked here because the parser of
+    /// flags does not see values from the settings file.
     ///
     /// # Errors
     /// A flag is given without the ones that it needs.
@@ -78,11 +81,12 @@ impl TlsArgs {
     }
 }
 
-/// The gateway's access rules. Without --root-key-file, the root token is read from `data_dir`, or created
-/// there.
+/// The gateway's access rules. Without --root-key-file, the root token is read from `data_dir`, or
+/// created there.
 ///
 /// # Errors
-/// See [`check`]; or the file with the root token is missing or has no token, or other users can access it.
+/// See [`check`]; or the file with the root token is missing or has no token, or other users can
+/// access it.
 pub(super) fn access(
     args: &AccessArgs,
     listen: SocketAddr,
@@ -103,7 +107,8 @@ pub(super) fn access(
     })
 }
 
-/// The file with the root token; `None` without --auth, or if neither flag nor data directory names one.
+/// The file with the root token; `None` without --auth, or if neither flag nor data directory names
+/// one.
 pub(super) fn root_key_file(args: &AccessArgs, data_dir: Option<&Path>) -> Option<PathBuf> {
     let file = || {
         args.root_key_file

@@ -53,7 +53,8 @@ impl ServerCommand {
     }
 }
 
-/// Reads the settings of a server as its own process would: from flags, environment and settings file.
+/// Reads the settings of a server as its own process would: from flags, environment and settings
+/// file.
 pub(crate) struct ServerSettings {
     /// All commands of this program, since the settings file can have keys for each of them.
     pub(crate) declaration: fn() -> clap::Command,

@@ -1,4 +1,5 @@
-//! Finds the program of this process, which a host starts again to compile components, and after a storage fault.
+//! Finds the program of this process, which a host starts again to compile components, and after a
+//! storage fault.
 
 use std::env;
 use std::ffi::OsStr;
@@ -21,7 +22,8 @@ pub(super) fn program() -> CompilerProgram {
 
 /// Runs the program anew in this process, with the same arguments. Returns only if that fails.
 pub(crate) fn restart() -> Failure {
-    // The process is named after the file. On Linux, the path does not exist if another version has replaced the file.
+    // The process is named after the file. On Linux, the path does not exist if another version has
+    // replaced the file.
     let file = Some(program_file()).filter(|file| file.exists());
     let mut args = env::args_os();
     let error = Command::new(file.or_else(running_program).unwrap_or_else(program_file))
@@ -31,7 +33,8 @@ pub(crate) fn restart() -> Failure {
     Failure::operation("starting the host again", error)
 }
 
-/// The file of this process's program, for systems without `/proc`. If it is not found, compilations fail with its name.
+/// The file of this process's program, for systems without `/proc`. If it is not found,
+/// compilations fail with its name.
 fn program_file() -> PathBuf {
     let started_as = || {
         let name = env::args_os().next().unwrap_or_else(|| "oprc".into());
@@ -40,7 +43,8 @@ fn program_file() -> PathBuf {
     env::current_exe().unwrap_or_else(|_| started_as())
 }
 
-/// Finds a program as a shell does: a name without a folder in `search_path`, and any other in the working directory.
+/// Finds a program as a shell does: a name without a folder in `search_path`, and any other in the
+/// working directory.
 fn find(name: &Path, search_path: Option<&OsStr>) -> PathBuf {
     let in_search_path = || {
         let folders = search_path.map(env::split_paths).into_iter().flatten();

@@ -1,7 +1,8 @@
 //! Checks that the default data directory is the user's own, and did not come with a project.
 //!
-//! A host runs the machine code in its data directory, and follows the links there. Git stores neither the owner nor the mode
-//! of a directory, so a cloned one is open to other users, unless the umask prevents that.
+//! A host runs the machine code in its data directory, and follows the links there. Git stores
+//! neither the owner nor the mode of a directory, so a cloned one is open to other users, unless
+//! the umask prevents that.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -14,7 +15,8 @@ use crate::failure::{Failure, Result};
 /// The data directory of a host, by default.
 pub(crate) const DEFAULT_DATA_DIR: &str = ".oprc";
 
-/// As [`check`], if `dir` is the default of `--data-dir`. The user has chosen every other directory.
+/// As [`check`], if `dir` is the default of `--data-dir`. The user has chosen every other
+/// directory.
 pub(crate) fn check_if_default(dir: &Path) -> Result<()> {
     if dir == Path::new(DEFAULT_DATA_DIR) {
         check(dir)?;

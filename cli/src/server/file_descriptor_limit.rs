@@ -1,5 +1,5 @@
-//! Divides the files that this process can open: without files for the databases a host cannot store anything, so
-//! connections of clients get the rest.
+//! Divides the files that this process can open: without files for the databases a host cannot
+//! store anything, so connections of clients get the rest.
 
 use oprc_gateway::GatewayConfig;
 use oprc_odgm::OdgmConfig;
@@ -9,8 +9,8 @@ use crate::failure::{Failure, Result};
 
 /// A server does not start with fewer.
 const FILES_MIN: u64 = 256;
-/// For the databases, their logs, HTTP requests of turns and tasks, connections of the mesh and compilers. With a small limit, half of
-/// the files.
+/// For the databases, their logs, HTTP requests of turns and tasks, connections of the mesh and
+/// compilers. With a small limit, half of the files.
 const RESERVED_FILES_MAX: u64 = 3_584;
 /// The part of all files that one of the two databases can open.
 const DATABASE_DIVISOR: u64 = 8;

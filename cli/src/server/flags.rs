@@ -1,6 +1,7 @@
 //! The flags of the commands that run a server.
 //!
-//! The first paragraph of a flag's comment is its help text in `-h` and in the reference; `--help` adds the others.
+//! The first paragraph of a flag's comment is its help text in `-h` and in the reference; `--help`
+//! adds the others.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -31,7 +32,8 @@ const COMMON_FLAGS: [&str; 9] = [
     "bootstrap-expect",
 ];
 
-/// Completes a flag of a server: each has an environment variable that is named after it, unless a standard gives it another name.
+/// Completes a flag of a server: each has an environment variable that is named after it, unless a
+/// standard gives it another name.
 pub(super) fn server_flag(mut flag: Arg) -> Arg {
     let name = flag.get_long().unwrap_or_default().to_owned();
     if flag.get_env().is_none() {
@@ -81,7 +83,8 @@ pub(crate) struct GatewayArgs {
     pub(crate) requests: RequestArgs,
     #[command(flatten)]
     pub(crate) traces: TraceArgs,
-    /// Mesh endpoint on which this process accepts connections, from other hosts or Zenoh clients [default: none]
+    /// Mesh endpoint on which this process accepts connections, from other hosts or Zenoh clients
+    /// [default: none]
     #[arg(
         long,
         value_name = "ENDPOINT",
@@ -120,16 +123,17 @@ pub(crate) struct NodeArgs {
     #[arg(long, value_name = "DIR", default_value = DEFAULT_DATA_DIR)]
     pub(crate) data_dir: PathBuf,
 
-    /// File with the keys that encrypt the secrets of classes, outside the data directory; all hosts need the same one
+    /// File with the keys that encrypt the secrets of classes, outside the data directory; all
+    /// hosts need the same one
     ///
-    /// Each line is a key, as `openssl rand -hex 32` prints. The first one encrypts new secrets. Only the owner may have access
-    /// to the file.
+    /// Each line is a key, as `openssl rand -hex 32` prints. The first one encrypts new secrets.
+    /// Only the owner may have access to the file.
     #[arg(long, value_name = "FILE")]
     pub(crate) secrets_key_file: Option<PathBuf>,
     /// Create a cluster once this number of hosts is present, unless one already exists
     ///
-    /// The number includes this host. By default a host with --join waits for an existing cluster, and a host
-    /// without it creates a cluster of its own.
+    /// The number includes this host. By default a host with --join waits for an existing cluster,
+    /// and a host without it creates a cluster of its own.
     #[arg(long, value_name = "HOSTS", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) bootstrap_expect: Option<u32>,
     /// Replicas of each partition of the shared grid; takes effect when the cluster is created
@@ -140,14 +144,17 @@ pub(crate) struct NodeArgs {
     pub(crate) zone: String,
     /// Partitions of the shared grid; at most this many hosts can share its calls [default: 16]
     ///
-    /// The number is fixed when the cluster is created. A host that is given another number logs a warning.
+    /// The number is fixed when the cluster is created. A host that is given another number logs a
+    /// warning.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=i64::from(GRID_PARTITIONS_MAX)))]
     pub(crate) partitions: Option<u32>,
 
-    /// Let classes that were deployed with a key for only some classes use async functions and WASI 0.3; set it on all hosts
+    /// Let classes that were deployed with a key for only some classes use async functions and WASI
+    /// 0.3; set it on all hosts
     #[arg(long)]
     pub(crate) allow_team_async: bool,
-    /// Run no code of these classes, such as `Order,Shop*` or `*`, so that you can remove one that crashes its host
+    /// Run no code of these classes, such as `Order,Shop*` or `*`, so that you can remove one that
+    /// crashes its host
     ///
     /// Their calls fail, and their messages wait.
     #[arg(long, value_name = "CLASS", value_delimiter = ',', value_parser = class_pattern)]
@@ -158,24 +165,28 @@ pub(crate) struct NodeArgs {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Requests")]
 pub(crate) struct RequestArgs {
-    /// Web origin that may use the API (CORS), such as `https://app.example`, or * for all; can be repeated
+    /// Web origin that may use the API (CORS), such as `https://app.example`, or * for all; can be
+    /// repeated
     #[arg(long, value_name = "ORIGIN", value_delimiter = ',')]
     pub(crate) cors_origin: Vec<String>,
-    /// Host name by which clients may address a gateway without --auth, such as `oprc.example`; can be repeated
+    /// Host name by which clients may address a gateway without --auth, such as `oprc.example`; can
+    /// be repeated
     ///
-    /// IP addresses and localhost are always allowed. The owner of any other name could let it point to this gateway, and
-    /// web pages under that name would have full access (DNS rebinding).
+    /// IP addresses and localhost are always allowed. The owner of any other name could let it
+    /// point to this gateway, and web pages under that name would have full access (DNS rebinding).
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub(crate) allowed_host: Vec<String>,
     /// Class whose web pages run without a sandbox, such as `Shop` or `Shop*`; can be repeated
     ///
-    /// Such pages have the origin of the gateway. They can do everything that the browser of their user can do there.
+    /// Such pages have the origin of the gateway. They can do everything that the browser of their
+    /// user can do there.
     #[arg(long, value_name = "CLASS", value_delimiter = ',', value_parser = class_pattern)]
     pub(crate) trusted_pages: Vec<ClassPattern>,
-    /// Network of the reverse proxies in front of the gateway, such as `10.0.0.0/8`; can be repeated
+    /// Network of the reverse proxies in front of the gateway, such as `10.0.0.0/8`; can be
+    /// repeated
     ///
-    /// For requests from this network, the gateway takes the address of the client from `X-Forwarded-For`.
-    /// The audit log records this address.
+    /// For requests from this network, the gateway takes the address of the client from
+    /// `X-Forwarded-For`. The audit log records this address.
     #[arg(long, value_name = "NETWORK", value_delimiter = ',')]
     pub(crate) trusted_proxy: Vec<String>,
     /// Consistency of requests that name none

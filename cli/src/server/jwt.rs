@@ -31,7 +31,8 @@ pub(crate) struct JwtArgs {
     /// Dots select a nested claim, such as `realm_access.roles`.
     #[arg(long, value_name = "CLAIM")]
     pub(crate) jwt_scopes_claim: Option<String>,
-    /// Prefix of the scopes for this service, such as `oprc:` in oprc:read:Counter; other scopes are ignored
+    /// Prefix of the scopes for this service, such as `oprc:` in oprc:read:Counter; other scopes
+    /// are ignored
     #[arg(long, value_name = "PREFIX")]
     pub(crate) jwt_scope_prefix: Option<String>,
     /// Claim with the name of the caller [default: sub]
@@ -40,8 +41,8 @@ pub(crate) struct JwtArgs {
 }
 
 impl JwtArgs {
-    /// The gateway's settings, or `None` if it accepts no JWTs. Checked here because the parser of flags does
-    /// not see values from the settings file.
+    /// The gateway's settings, or `None` if it accepts no JWTs. Checked here because the parser of
+    /// flags does not see values from the settings file.
     ///
     /// # Errors
     /// A flag is given without the ones that it needs.

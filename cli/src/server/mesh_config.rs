@@ -30,7 +30,8 @@ pub(crate) struct LinkArgs {
     /// Mesh endpoint of another process to connect to, such as quic/10.0.0.1:7447; can be repeated
     #[arg(long, value_name = "ENDPOINT", value_delimiter = ',')]
     pub(crate) join: Vec<String>,
-    /// Further host name or IP address by which others reach the quic/ endpoints of this process; can be repeated
+    /// Further host name or IP address by which others reach the quic/ endpoints of this process;
+    /// can be repeated
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub(crate) mesh_name: Vec<String>,
     /// Zenoh configuration file, for your own certificates on the mesh
@@ -54,7 +55,8 @@ pub(crate) struct MeshSecretArgs {
 /// The configuration of a process with a gateway.
 ///
 /// # Errors
-/// See [`of_links`]. Or API clients have certificates, and a certificate is enough to join the mesh.
+/// See [`of_links`]. Or API clients have certificates, and a certificate is enough to join the
+/// mesh.
 pub(super) fn of_gateway(
     args: MeshArgs,
     listen: Vec<String>,
@@ -84,12 +86,14 @@ pub(super) fn of_node(args: MeshArgs, listen: Vec<String>, auth: bool) -> Result
     })
 }
 
-/// The configuration of a process that belongs to no cluster. `auth` is whether this process requires API keys.
+/// The configuration of a process that belongs to no cluster. `auth` is whether this process
+/// requires API keys.
 ///
 /// # Errors
-/// The secret is not valid, or other users can read its file. Or a QUIC endpoint has no certificate. Or an
-/// endpoint accepts connections without a secret, and either other machines can reach it, or clients could use
-/// it to avoid the authentication. The flag --allow-anonymous-mesh permits both.
+/// The secret is not valid, or other users can read its file. Or a QUIC endpoint has no
+/// certificate. Or an endpoint accepts connections without a secret, and either other machines can
+/// reach it, or clients could use it to avoid the authentication. The flag --allow-anonymous-mesh
+/// permits both.
 pub(super) fn of_links(links: LinkArgs, listen: Vec<String>, auth: bool) -> Result<MeshConfig> {
     let secret = secret(&links.secret)?;
     if links.zenoh_config.is_none() && secret.is_none() {
@@ -127,7 +131,8 @@ pub(super) fn of_links(links: LinkArgs, listen: Vec<String>, auth: bool) -> Resu
     )))
 }
 
-/// Checks the endpoints to listen on if there is no secret and no Zenoh configuration. Zenoh would only report a TLS error.
+/// Checks the endpoints to listen on if there is no secret and no Zenoh configuration. Zenoh would
+/// only report a TLS error.
 fn check_certificates(listen: &[String]) -> Result<()> {
     // settings after `#` can name the certificate of a single endpoint
     let has_none = |endpoint: &&String| endpoint.starts_with("quic/") && !endpoint.contains('#');
@@ -139,8 +144,9 @@ fn check_certificates(listen: &[String]) -> Result<()> {
     }
 }
 
-/// The endpoints of a host or router: those of the flag, or the default. With a Zenoh configuration file
-/// there is no default, because it would be open in addition to the endpoints that the file secures.
+/// The endpoints of a host or router: those of the flag, or the default. With a Zenoh configuration
+/// file there is no default, because it would be open in addition to the endpoints that the file
+/// secures.
 pub(super) fn listen_endpoints(flag: Vec<String>, links: &LinkArgs) -> Vec<String> {
     if flag.is_empty() && links.zenoh_config.is_none() {
         vec![DEFAULT_ENDPOINT.to_owned()]
@@ -155,7 +161,8 @@ pub(super) async fn open(config: MeshConfig) -> Result<Mesh> {
     Mesh::open(config).await.map_err(during("joining the mesh"))
 }
 
-/// Warns if the secret suggests more protection than the endpoints give. Opening the mesh reports errors in the configuration.
+/// Warns if the secret suggests more protection than the endpoints give. Opening the mesh reports
+/// errors in the configuration.
 pub(super) fn warn_if_unencrypted(config: &MeshConfig) {
     if config.secret.is_none() {
         return;
@@ -169,7 +176,8 @@ pub(super) fn warn_if_unencrypted(config: &MeshConfig) {
     }
 }
 
-/// Reads the secret from its file, or else from the environment. It has no flag, because other users can read a command line.
+/// Reads the secret from its file, or else from the environment. It has no flag, because other
+/// users can read a command line.
 fn secret(args: &MeshSecretArgs) -> Result<Option<MeshSecret>> {
     const VARIABLE: &str = "OPRC_MESH_SECRET";
     let (source, text) = match (&args.mesh_secret_file, std::env::var_os(VARIABLE)) {

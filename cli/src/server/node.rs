@@ -33,8 +33,8 @@ pub(super) struct Node {
 }
 
 impl Node {
-    /// Opens the data directory, joins the mesh under its node id, starts the object store and serves
-    /// requests of the mesh. The host belongs to its cluster only after [`Self::join`].
+    /// Opens the data directory, joins the mesh under its node id, starts the object store and
+    /// serves requests of the mesh. The host belongs to its cluster only after [`Self::join`].
     pub(super) async fn start(
         config: NodeConfig,
         mesh: MeshConfig,
@@ -82,8 +82,8 @@ impl Node {
         })
     }
 
-    /// Waits until a host has started and belongs to its cluster. Closes it after an error, or if a signal arrives first: then the
-    /// result is `None`.
+    /// Waits until a host has started and belongs to its cluster. Closes it after an error, or if a
+    /// signal arrives first: then the result is `None`.
     pub(super) async fn join(
         start: impl Future<Output = Result<Self>>,
         signals: &mut Signals,
@@ -124,8 +124,8 @@ impl Node {
         }
     }
 
-    /// Transfers the host's leaderships, finishes the running calls, stops the host and closes the object
-    /// store.
+    /// Transfers the host's leaderships, finishes the running calls, stops the host and closes the
+    /// object store.
     pub(super) async fn close(self) {
         self.host.drain().await;
         self.mesh.close().await;

@@ -1,13 +1,13 @@
-//! Aborts the process when a thread of the mesh panics. The panic ends all tasks of that thread, and the
-//! process would look alive to its peers without receiving their messages.
+//! Aborts the process when a thread of the mesh panics. The panic ends all tasks of that thread,
+//! and the process would look alive to its peers without receiving their messages.
 
 use std::process::abort;
 
 /// Name prefixes of the threads of Zenoh's runtimes, and of those that pass messages to Zenoh.
 const MESH_THREADS: [&str; 6] = ["acc-", "app-", "net-", "rx-", "tx-", "mesh-send"];
 
-/// Installs a panic hook that prints the usual message, and aborts the process if the thread belongs to the
-/// mesh.
+/// Installs a panic hook that prints the usual message, and aborts the process if the thread
+/// belongs to the mesh.
 pub(crate) fn abort_on_mesh_panic() {
     let default_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {

@@ -1,4 +1,5 @@
-//! The threads of Raft and the mesh. They run no guest code, so that no class can delay a heartbeat and cause an election.
+//! The threads of Raft and the mesh. They run no guest code, so that no class can delay a heartbeat
+//! and cause an election.
 
 use std::future::{Future, poll_fn};
 
@@ -21,8 +22,8 @@ impl RaftThreads {
         Ok(Self(Some(runtime)))
     }
 
-    /// Uses the threads of the requests, which saves each commit two switches of threads. For a host without peers: it can lose
-    /// no election.
+    /// Uses the threads of the requests, which saves each commit two switches of threads. For a
+    /// host without peers: it can lose no election.
     pub(super) const fn of_requests() -> Self {
         Self(None)
     }

@@ -37,8 +37,9 @@ pub(super) fn read(file: &Path) -> Result<String> {
     Ok(text.trim().to_owned())
 }
 
-/// The access that a secret file must not give. If the file belongs to root and the server runs as another user, the group
-/// may read it: Kubernetes and systemd hand secrets to a service in this way.
+/// The access that a secret file must not give. If the file belongs to root and the server runs as
+/// another user, the group may read it: Kubernetes and systemd hand secrets to a service in this
+/// way.
 fn forbidden_mode(owner: u32, user: u32) -> u32 {
     if owner == 0 && user != 0 {
         0o037

@@ -9,8 +9,8 @@ use super::flags::{GatewayArgs, NodeArgs};
 use super::{mesh_config, roles, secret_keys};
 use crate::failure::{Failure, Result, during};
 
-/// Returns the errors that would keep a server with these settings from starting. Unlike a start, it does not end at the
-/// first one.
+/// Returns the errors that would keep a server with these settings from starting. Unlike a start,
+/// it does not end at the first one.
 pub(crate) fn settings_errors(command: ServerCommand) -> Vec<Failure> {
     let keys =
         |node: &NodeArgs| secret_keys::read(node.secrets_key_file.as_deref(), &node.data_dir);

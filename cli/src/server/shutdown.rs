@@ -1,5 +1,6 @@
-//! Serving until SIGTERM, SIGINT or a request of the caller, and draining afterwards: the gateway finishes its requests, the mesh
-//! its calls, and the host closes last. A second signal ends the process at once.
+//! Serving until SIGTERM, SIGINT or a request of the caller, and draining afterwards: the gateway
+//! finishes its requests, the mesh its calls, and the host closes last. A second signal ends the
+//! process at once.
 
 use std::future::Future;
 
@@ -8,8 +9,8 @@ use tokio_util::sync::CancellationToken;
 use super::signals::Signals;
 use crate::failure::{Failure, Result};
 
-/// Serves until a signal arrives, the caller cancels `stop` or the server fails, then drains and closes. `stop` is cancelled when
-/// draining begins. `failed` gives the reason of a failure.
+/// Serves until a signal arrives, the caller cancels `stop` or the server fails, then drains and
+/// closes. `stop` is cancelled when draining begins. `failed` gives the reason of a failure.
 pub(super) async fn serve(
     signals: &mut Signals,
     stop: CancellationToken,

@@ -23,7 +23,8 @@ use crate::client::DEFAULT_SERVER;
 use crate::failure::{Result, during};
 use crate::settings::tuning::Tuning;
 
-/// The kernel releases the port of a killed process within milliseconds, or later if it had much memory.
+/// The kernel releases the port of a killed process within milliseconds, or later if it had much
+/// memory.
 const PORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A server that accepts requests.
@@ -40,8 +41,8 @@ pub(crate) fn run(args: UpArgs, tuning: Tuning) -> impl Future<Output = Result<(
     run_until(args, tuning, CancellationToken::new(), announce)
 }
 
-/// Runs the server until a signal arrives or the caller cancels `stop`, which is also cancelled when the server begins to drain.
-/// Calls `on_ready` when it accepts requests.
+/// Runs the server until a signal arrives or the caller cancels `stop`, which is also cancelled
+/// when the server begins to drain. Calls `on_ready` when it accepts requests.
 ///
 /// # Errors
 /// The server cannot start, or it fails later.
@@ -103,8 +104,8 @@ pub(crate) async fn run_until(
     serve(&mut signals, stop, serving, failed, node.close()).await
 }
 
-/// Fails if another process listens on the address, before a data directory is created. A server that was killed
-/// just before has [`PORT_TIMEOUT`] to release it.
+/// Fails if another process listens on the address, before a data directory is created. A server
+/// that was killed just before has [`PORT_TIMEOUT`] to release it.
 async fn check_port(listen: SocketAddr) -> Result<()> {
     let deadline = Instant::now() + PORT_TIMEOUT;
     loop {

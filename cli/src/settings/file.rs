@@ -1,8 +1,9 @@
-//! The settings file. Its values become the defaults of the declared flags, so a flag has precedence over its
-//! environment variable, that over the file, and the file over the built-in default.
+//! The settings file. Its values become the defaults of the declared flags, so a flag has
+//! precedence over its environment variable, that over the file, and the file over the built-in
+//! default.
 //!
-//! A key is the long name of a flag. At the top level it applies to every command that has the flag, and in a
-//! table named after a command to that command only:
+//! A key is the long name of a flag. At the top level it applies to every command that has the
+//! flag, and in a table named after a command to that command only:
 //!
 //! ```toml
 //! server = "http://10.0.0.1:8080"
@@ -23,8 +24,8 @@ use toml::{Table, Value};
 use super::tuning::{Tuning, text_of};
 use crate::failure::{Failure, Result};
 
-/// Reads the settings file that the command line `args` or the environment names. Returns `command` with its values as defaults,
-/// and the table `[tuning]`.
+/// Reads the settings file that the command line `args` or the environment names. Returns `command`
+/// with its values as defaults, and the table `[tuning]`.
 ///
 /// # Errors
 /// The file cannot be read, is not TOML, or has a key that no command knows.
@@ -44,7 +45,8 @@ pub(crate) fn with_settings_file(command: Command, args: &[OsString]) -> Result<
     Ok((command, tuning.unwrap_or_default()))
 }
 
-/// The path of the settings file. It is searched without the parser, which would stop at an error in another flag.
+/// The path of the settings file. It is searched without the parser, which would stop at an error
+/// in another flag.
 fn config_path(args: &[OsString]) -> Option<PathBuf> {
     let mut args = args.iter().skip(1).take_while(|arg| *arg != "--");
     while let Some(arg) = args.next() {
@@ -58,7 +60,8 @@ fn config_path(args: &[OsString]) -> Option<PathBuf> {
     path.filter(|path| !path.is_empty()).map(PathBuf::from)
 }
 
-/// Applies the keys for all commands first, so that the tables of single commands override them. An error begins with the key.
+/// Applies the keys for all commands first, so that the tables of single commands override them. An
+/// error begins with the key.
 fn with_table(mut command: Command, table: &Table) -> Result<Command, String> {
     for (key, value) in table.iter().filter(|(_, value)| !value.is_table()) {
         let values = defaults(&command, key, value).map_err(|why| format!("{key}: {why}"))?;
@@ -76,7 +79,8 @@ fn with_table(mut command: Command, table: &Table) -> Result<Command, String> {
     Ok(command)
 }
 
-/// The texts of a value for the flag `key`. They are leaked, because clap needs defaults with a static lifetime.
+/// The texts of a value for the flag `key`. They are leaked, because clap needs defaults with a
+/// static lifetime.
 fn defaults(
     command: &Command,
     key: &str,

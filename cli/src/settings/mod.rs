@@ -1,4 +1,5 @@
-//! The settings that the command line does not give: they come from the environment and from the settings file.
+//! The settings that the command line does not give: they come from the environment and from the
+//! settings file.
 
 pub(crate) mod file;
 pub(crate) mod tuning;

@@ -1,5 +1,6 @@
-//! The sizes, limits and timeouts of a server. They have no flags: each is a key in the table `[tuning]` of the settings file, and
-//! an environment variable, which has precedence. `docs/reference/settings.md` explains them.
+//! The sizes, limits and timeouts of a server. They have no flags: each is a key in the table
+//! `[tuning]` of the settings file, and an environment variable, which has precedence.
+//! `docs/reference/settings.md` explains them.
 
 use std::path::PathBuf;
 

@@ -1,6 +1,7 @@
 //! Logs when the export of spans begins to fail, and when it works again.
 //!
-//! The SDK has logs of its own behind the feature `internal-logs`. They would have a line for each batch, and so for each second.
+//! The SDK has logs of its own behind the feature `internal-logs`. They would have a line for each
+//! batch, and so for each second.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;

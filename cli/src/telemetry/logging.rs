@@ -1,10 +1,10 @@
 //! Logs go to standard error; standard output is for results.
 //!
-//! The thread of `tracing-appender` writes the lines, so that a slow reader of standard error does not block the server. When its
-//! queue is full, lines are dropped.
+//! The thread of `tracing-appender` writes the lines, so that a slow reader of standard error does
+//! not block the server. When its queue is full, lines are dropped.
 //!
-//! Fields can contain text of clients and components. Their control characters are escaped, so that they can neither forge
-//! lines nor control a terminal.
+//! Fields can contain text of clients and components. Their control characters are escaped, so that
+//! they can neither forge lines nor control a terminal.
 
 use std::fmt::{self, Write as _};
 use std::io::{self, IsTerminal as _};
@@ -26,11 +26,12 @@ pub(crate) const SERVER_FILTER: &str =
     "info,zenoh=warn,zenoh_transport=warn,zenoh_link=warn,openraft=error";
 /// For `oprc up` on a terminal, where routine messages would disturb the prompt.
 pub(crate) const TERMINAL_FILTER: &str = "warn,guest=info,openraft=error";
-/// `oprc dev` runs a server, too, and reads the output of guests from the API. The output of tests is not for routine messages.
+/// `oprc dev` runs a server, too, and reads the output of guests from the API. The output of tests
+/// is not for routine messages.
 pub(crate) const DEV_FILTER: &str = "warn,openraft=error";
 pub(crate) const CLIENT_FILTER: &str = "warn";
-/// Precedes every filter, which can name these libraries again. They warn about each bad message of a stranger or a guest, without
-/// a limit, and can repeat it in full.
+/// Precedes every filter, which can name these libraries again. They warn about each bad message of
+/// a stranger or a guest, without a limit, and can repeat it in full.
 const PROTOCOL_FILTER: &str =
     "rustls=off,h2=off,rmcp=off,tungstenite=off,wasmtime_wasi=off,wasmtime_wasi_http=off";
 
@@ -46,7 +47,8 @@ pub(crate) enum LogFormat {
     Json,
 }
 
-/// Formats the fields of events and spans, including the message. The default escapes nothing in `%` fields.
+/// Formats the fields of events and spans, including the message. The default escapes nothing in
+/// `%` fields.
 struct EscapedFields;
 
 impl<'w> FormatFields<'w> for EscapedFields {
@@ -68,7 +70,8 @@ impl<W: fmt::Write> fmt::Write for Escaper<W> {
     }
 }
 
-/// Escapes what JSON permits in its strings, but a terminal would execute. The values stay the same.
+/// Escapes what JSON permits in its strings, but a terminal would execute. The values stay the
+/// same.
 fn escape_json(line: &[u8]) -> Vec<u8> {
     let mut escaped = Escaper(String::with_capacity(line.len()));
     let _ = escaped.write_str(String::from_utf8_lossy(line).trim_end()); // writing to a String cannot fail
@@ -96,8 +99,8 @@ impl io::Write for LineWriter {
     }
 }
 
-/// Starts logging with the filter of `--log`, of `RUST_LOG`, or the default of the command. Dropping the guard writes the queued
-/// lines, for about a second at most.
+/// Starts logging with the filter of `--log`, of `RUST_LOG`, or the default of the command.
+/// Dropping the guard writes the queued lines, for about a second at most.
 pub(crate) fn init(given: Option<String>, default: &str, format: LogFormat) -> Result<WorkerGuard> {
     let given = given.or_else(|| std::env::var(EnvFilter::DEFAULT_ENV).ok());
     let is_terminal = io::stderr().is_terminal();

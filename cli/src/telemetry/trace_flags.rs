@@ -7,7 +7,8 @@ use reqwest::Url;
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Traces")]
 pub(crate) struct TraceArgs {
-    /// OpenTelemetry collector that receives spans by OTLP over gRPC, such as `http://127.0.0.1:4317`
+    /// OpenTelemetry collector that receives spans by OTLP over gRPC, such as
+    /// `http://127.0.0.1:4317`
     #[arg(long, env = "OTEL_EXPORTER_OTLP_ENDPOINT", value_name = "URL", value_parser = endpoint)]
     pub(crate) otlp_endpoint: Option<Url>,
     /// Part of the calls to trace, from 0 to 1

@@ -1,7 +1,8 @@
 //! Exports the spans of a server to an OpenTelemetry collector, by OTLP over gRPC.
 //!
-//! Calls do not wait for the export: finished spans go into the bounded queue of the SDK's batch processor, whose thread sends
-//! them. When the collector is unavailable or slow, spans are dropped.
+//! Calls do not wait for the export: finished spans go into the bounded queue of the SDK's batch
+//! processor, whose thread sends them. When the collector is unavailable or slow, spans are
+//! dropped.
 
 use std::future::Future;
 use std::time::Duration;
@@ -23,14 +24,16 @@ use crate::failure::{Failure, Result};
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time between two batches, unless a batch is full earlier.
 const BATCH_INTERVAL: Duration = Duration::from_secs(1);
-/// Collectors reject requests above 4 MiB by default. A batch reaches that only if its spans have about the most text that they may.
+/// Collectors reject requests above 4 MiB by default. A batch reaches that only if its spans have
+/// about the most text that they may.
 const BATCH_SPANS_MAX: usize = 128;
 /// Capacity of the queue.
 const QUEUE_SPANS_MAX: usize = 8_192;
 /// Time to export the remaining spans when the process ends.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Runs a server and exports its spans if the flags name a collector. `command` is an attribute of the spans.
+/// Runs a server and exports its spans if the flags name a collector. `command` is an attribute of
+/// the spans.
 ///
 /// # Errors
 /// The server fails, or the address of the collector is not valid.

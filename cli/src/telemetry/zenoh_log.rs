@@ -1,6 +1,8 @@
-//! Adapts Zenoh's log lines for operators: hides those with the mesh secret and those that a healthy mesh causes, and explains a refusal.
+//! Adapts Zenoh's log lines for operators: hides those with the mesh secret and those that a
+//! healthy mesh causes, and explains a refusal.
 //!
-//! Zenoh's events have only a text, and the same targets also report real faults. So no filter directive can do this.
+//! Zenoh's events have only a text, and the same targets also report real faults. So no filter
+//! directive can do this.
 
 use std::fmt::Debug;
 
@@ -12,12 +14,14 @@ use tracing_subscriber::layer::{Context, Layer};
 const HIDDEN_EVENTS: [(&str, &str); 4] = [
     // It contains the mesh secret.
     ("zenoh::api::session", "Config: "),
-    // A stranger has sent a wrong message, or has given up. The line would repeat the message, a hundred times as long.
+    // A stranger has sent a wrong message, or has given up. The line would repeat the message, a
+    // hundred times as long.
     (
         "zenoh_transport::unicast::establishment::accept",
         " instead of an ",
     ),
-    // If two hosts join each other with a mesh secret, one link is enough. Zenoh tries the other one every four seconds.
+    // If two hosts join each other with a mesh secret, one link is enough. Zenoh tries the other
+    // one every four seconds.
     (
         "zenoh_transport::unicast::establishment::open",
         "(reason INVALID) in response to an OpenSyn",
@@ -26,7 +30,8 @@ const HIDDEN_EVENTS: [(&str, &str); 4] = [
     ("zenoh_codec::common::extension", "Unknown"),
 ];
 
-/// Zenoh's errors if the other side refuses the credentials of this process: wrong ones, and missing ones.
+/// Zenoh's errors if the other side refuses the credentials of this process: wrong ones, and
+/// missing ones.
 const REFUSALS: [&str; 2] = [
     "Received a close message (reason GENERIC) in response to an OpenSyn",
     "Received a close message (reason 0) in response to an InitSyn",

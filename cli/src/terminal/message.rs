@@ -1,4 +1,5 @@
-//! Errors, hints and notes on standard error. Text of users, guests and servers is made safe for a terminal here.
+//! Errors, hints and notes on standard error. Text of users, guests and servers is made safe for a
+//! terminal here.
 #![allow(
     clippy::print_stderr,
     reason = "all other files print through this one"
@@ -12,8 +13,8 @@ use serde_json::Value;
 
 use crate::failure::Failure;
 
-/// Prints a message. On a terminal, the labels `error:`, `warning:`, `hint:` and `note:` at the beginning of a line are
-/// colored, like those of errors about wrong usage.
+/// Prints a message. On a terminal, the labels `error:`, `warning:`, `hint:` and `note:` at the
+/// beginning of a line are colored, like those of errors about wrong usage.
 pub(crate) fn print(text: &str) {
     let text = printable(text);
     let no_color = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());

@@ -1,5 +1,6 @@
-//! Output of client commands: text and tables, or one JSON document. Everything that commands print on standard output
-//! passes here, where text of users, guests and servers is made safe for a terminal.
+//! Output of client commands: text and tables, or one JSON document. Everything that commands print
+//! on standard output passes here, where text of users, guests and servers is made safe for a
+//! terminal.
 
 use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;
@@ -21,7 +22,8 @@ const PADDED_WIDTH_MAX: usize = 2 * KIB;
 const PADDED_BYTES_MAX: usize = 256 * KIB;
 /// In a larger table, only lines of up to this many characters widen their column.
 const ALIGNED_CHARS_MAX: usize = 40;
-/// Deeper levels of JSON are not indented further. Otherwise the output would grow with the square of the depth.
+/// Deeper levels of JSON are not indented further. Otherwise the output would grow with the square
+/// of the depth.
 const INDENT_LEVELS_MAX: usize = 32;
 
 /// Output format of client commands.
@@ -38,8 +40,8 @@ pub(crate) fn json(document: &impl Serialize) -> Result<()> {
     json_text(&serde_json::to_vec(document).map_err(io::Error::from)?)
 }
 
-/// Prints JSON text, indented on a terminal. It is not parsed, so members keep their order and numbers all
-/// their digits. An empty text is printed as null.
+/// Prints JSON text, indented on a terminal. It is not parsed, so members keep their order and
+/// numbers all their digits. An empty text is printed as null.
 pub(crate) fn json_text(text: &[u8]) -> Result<()> {
     let text = String::from_utf8_lossy(text);
     match text.trim() {
@@ -109,7 +111,8 @@ pub(crate) fn exact_line(text: &str) -> Result<()> {
     raw(format!("{text}\n").as_bytes())
 }
 
-/// Prints bytes unchanged. A terminal gets text without control characters, and a missing line end is added.
+/// Prints bytes unchanged. A terminal gets text without control characters, and a missing line end
+/// is added.
 pub(crate) fn raw(bytes: &[u8]) -> Result<()> {
     let mut stdout = io::stdout().lock();
     if stdout.is_terminal() {
@@ -124,7 +127,8 @@ pub(crate) fn raw(bytes: &[u8]) -> Result<()> {
     Ok(())
 }
 
-/// A table without borders. On a terminal, long cells are wrapped to its width. No text is left out.
+/// A table without borders. On a terminal, long cells are wrapped to its width. No text is left
+/// out.
 pub(crate) fn table<const N: usize>(
     header: [&str; N],
     rows: impl IntoIterator<Item = [String; N]>,
@@ -149,7 +153,8 @@ pub(crate) fn table_without_header<const N: usize>(
     }
 }
 
-/// Pads every line to the widest one of its column, so it needs memory for the width times the height.
+/// Pads every line to the widest one of its column, so it needs memory for the width times the
+/// height.
 fn padded_table<const N: usize>(rows: Vec<[String; N]>) -> String {
     let mut table = Table::new();
     // Unit tests inherit the terminal of `cargo test`, and must not depend on its width.
@@ -170,7 +175,8 @@ fn padded_table<const N: usize>(rows: Vec<[String; N]>) -> String {
     lines.join("\n")
 }
 
-/// Takes time and memory linear in the size of `rows`. It wraps nothing, and a wide cell shifts only the rest of its own line.
+/// Takes time and memory linear in the size of `rows`. It wraps nothing, and a wide cell shifts
+/// only the rest of its own line.
 fn large_table<const N: usize>(rows: &[[String; N]]) -> String {
     let widths = column_widths(rows, |line| {
         Some(line.chars().count()).filter(|chars| *chars <= ALIGNED_CHARS_MAX)

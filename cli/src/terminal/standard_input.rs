@@ -1,4 +1,5 @@
-//! Reads standard input in a thread of its own. The runtime would wait for a blocked read before the process ends.
+//! Reads standard input in a thread of its own. The runtime would wait for a blocked read before
+//! the process ends.
 
 use std::io::{self, BufRead as _};
 use std::thread;
@@ -31,8 +32,8 @@ pub(crate) fn lines() -> Result<mpsc::Receiver<String>> {
     Ok(lines)
 }
 
-/// Waits until standard input ends, and ignores what it contains. A process that another one has started ends with it this way,
-/// also if that one was killed.
+/// Waits until standard input ends, and ignores what it contains. A process that another one has
+/// started ends with it this way, also if that one was killed.
 ///
 /// # Errors
 /// The thread cannot be started.

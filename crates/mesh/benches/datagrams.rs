@@ -1,5 +1,5 @@
-//! Measures small datagrams between two sessions over loopback TCP: combined into frames by the mesh, and as
-//! a baseline one Zenoh publication for each.
+//! Measures small datagrams between two sessions over loopback TCP: combined into frames by the
+//! mesh, and as a baseline one Zenoh publication for each.
 
 #![allow(clippy::unwrap_used, missing_docs)]
 

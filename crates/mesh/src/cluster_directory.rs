@@ -1,9 +1,11 @@
-//! What this process knows of the cluster: the catalog, the leaders of partitions, and the live hosts.
+//! What this process knows of the cluster: the catalog, the leaders of partitions, and the live
+//! hosts.
 //!
-//! The local host updates it directly, other hosts through announcements. All of it may be out of date; the
-//! host that receives an operation decides whether it can serve it.
+//! The local host updates it directly, other hosts through announcements. All of it may be out of
+//! date; the host that receives an operation decides whether it can serve it.
 //!
-//! Hosts of another cluster may be on the same mesh. Their partitions have the same numbers, so the directory ignores them.
+//! Hosts of another cluster may be on the same mesh. Their partitions have the same numbers, so the
+//! directory ignores them.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -18,9 +20,11 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{NodeId, PartitionId};
 use oprc_types::wire::{LeaderAnnouncement, Leadership};
 
-/// Interval at which a leader repeats which replicas are stalled, for processes that have started since.
+/// Interval at which a leader repeats which replicas are stalled, for processes that have started
+/// since.
 pub(crate) const STALLED_REPEAT: Duration = Duration::from_secs(10);
-/// Without a repetition in this time, they no longer count as stalled: the announcement of the end may be lost.
+/// Without a repetition in this time, they no longer count as stalled: the announcement of the end
+/// may be lost.
 const STALLED_AGE_MAX: Duration = STALLED_REPEAT.saturating_mul(3);
 
 /// The hosts whose replicas of a partition do not catch up.
@@ -65,8 +69,9 @@ impl Directory {
         self.catalog.borrow().clone()
     }
 
-    /// As [`Self::catalog`], or else the newest one of the hosts that have not caught up since their start. That one is only for
-    /// reports on a cluster without a majority: it may lack acknowledged changes.
+    /// As [`Self::catalog`], or else the newest one of the hosts that have not caught up since
+    /// their start. That one is only for reports on a cluster without a majority: it may lack
+    /// acknowledged changes.
     pub fn last_known_catalog(&self) -> Arc<CatalogView> {
         let confirmed = self.catalog();
         if confirmed.revision > 0 {
@@ -93,13 +98,14 @@ impl Directory {
         cluster_of(&self.catalog.borrow())
     }
 
-    /// Stores the catalog of another host if it is newer than the known one. Returns `false` if it belongs to another
-    /// cluster.
+    /// Stores the catalog of another host if it is newer than the known one. Returns `false` if it
+    /// belongs to another cluster.
     pub fn update_catalog(&self, view: Arc<CatalogView>) -> bool {
         self.update_catalog_and_leaders(view, &[])
     }
 
-    /// As [`Self::update_catalog`], with the leaders that the other host knows. A task that sees the catalog also sees these.
+    /// As [`Self::update_catalog`], with the leaders that the other host knows. A task that sees
+    /// the catalog also sees these.
     pub(crate) fn update_catalog_and_leaders(
         &self,
         view: Arc<CatalogView>,
@@ -124,8 +130,8 @@ impl Directory {
         is_own
     }
 
-    /// Stores the catalog of the host in this process. It replaces that of another cluster, which the process may have
-    /// received before.
+    /// Stores the catalog of the host in this process. It replaces that of another cluster, which
+    /// the process may have received before.
     pub fn update_local_catalog(&self, view: Arc<CatalogView>) {
         if !self.update_catalog(view.clone()) {
             self.leaders.write().clear();
@@ -159,8 +165,9 @@ impl Directory {
         }
     }
 
-    /// Stores an announced leader, unless it belongs to another cluster or a later term is known. While the own cluster is not
-    /// known, announcements that name theirs are ignored: the leaders are read together with the catalog.
+    /// Stores an announced leader, unless it belongs to another cluster or a later term is known.
+    /// While the own cluster is not known, announcements that name theirs are ignored: the leaders
+    /// are read together with the catalog.
     pub(crate) fn update_announced_leader(&self, announced: LeaderAnnouncement) {
         if announced.cluster == 0 || announced.cluster == self.cluster() {
             self.store_announcement(announced);
@@ -190,7 +197,8 @@ impl Directory {
             self.stalled.write().remove(&partition);
             return;
         }
-        // A leader without a majority repeats this too. It must not count as the leader again after it was forgotten.
+        // A leader without a majority repeats this too. It must not count as the leader again after
+        // it was forgotten.
         let hosts = StalledHosts {
             nodes: stalled,
             term,
@@ -199,7 +207,8 @@ impl Directory {
         self.stalled.write().insert(partition, hosts);
     }
 
-    /// What the partitions can lose, by the reachable hosts and the replicas that their leaders have announced as stalled.
+    /// What the partitions can lose, by the reachable hosts and the replicas that their leaders
+    /// have announced as stalled.
     pub(crate) fn redundancy(&self) -> Redundancy {
         self.redundancy_at(Instant::now())
     }
@@ -230,8 +239,8 @@ impl Directory {
         }
     }
 
-    /// Records that `node` served `partition` as its leader. If no leader is known, this one counts until a
-    /// leader announces its term.
+    /// Records that `node` served `partition` as its leader. If no leader is known, this one counts
+    /// until a leader announces its term.
     pub fn record_success(&self, partition: PartitionId, node: NodeId) {
         if self.leader(partition).is_none() {
             self.update_leader(Leadership {
@@ -242,8 +251,8 @@ impl Directory {
         }
     }
 
-    /// Records the error of `node` as the assumed leader of `partition`. If it does not lead, cannot commit or is
-    /// unreachable, it no longer counts as the leader.
+    /// Records the error of `node` as the assumed leader of `partition`. If it does not lead,
+    /// cannot commit or is unreachable, it no longer counts as the leader.
     pub fn record_failure(&self, partition: PartitionId, node: NodeId, problem: &Problem) {
         let leads_no_more = match problem.kind() {
             Code::NotLeader => true,

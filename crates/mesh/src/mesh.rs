@@ -34,7 +34,8 @@ const CLOSE_MS_MAX: u64 = 5_000;
 
 /// How long [`Mesh::is_id_in_use`] waits to see any other host.
 const FIRST_HOST_WAIT: Duration = Duration::from_secs(1);
-/// The pings of [`Mesh::is_id_in_use`], and how long each waits. Zenoh drops the first ones if it has no route yet.
+/// The pings of [`Mesh::is_id_in_use`], and how long each waits. Zenoh drops the first ones if it
+/// has no route yet.
 const SAME_ID_PINGS: usize = 4;
 const SAME_ID_PING_WAIT: Duration = Duration::from_millis(500);
 
@@ -58,7 +59,8 @@ impl Mesh {
     /// Joins the mesh. Returns when the session is open; it may find other processes later.
     ///
     /// # Errors
-    /// [`MeshError::Setting`], [`MeshError::Endpoint`], [`MeshError::Open`] or [`MeshError::Declare`].
+    /// [`MeshError::Setting`], [`MeshError::Endpoint`], [`MeshError::Open`] or
+    /// [`MeshError::Declare`].
     pub async fn open(config: MeshConfig) -> Result<Self, MeshError> {
         let has_network = !config.listen.is_empty()
             || !config.connect.is_empty()
@@ -101,17 +103,19 @@ impl Mesh {
         Ok(Self { node })
     }
 
-    /// Whether another process answers as the host `config.node`. Call it before [`Mesh::serve`]. A process that
-    /// cannot be reached within a second is not found.
+    /// Whether another process answers as the host `config.node`. Call it before [`Mesh::serve`]. A
+    /// process that cannot be reached within a second is not found.
     pub async fn is_id_in_use(&self) -> bool {
         let Some(id) = self.node.id else {
             return false;
         };
-        // A host counts as alive after a ping. By then, the tokens of all connected processes have arrived.
+        // A host counts as alive after a ping. By then, the tokens of all connected processes have
+        // arrived.
         let mut hosts = self.node.directory.watch_live_nodes();
         let first_host = hosts.wait_for(|hosts| !hosts.is_empty());
         drop(tokio::time::timeout(FIRST_HOST_WAIT, first_host).await);
-        // The token alone proves nothing: it can be that of this host's last process, which has crashed.
+        // The token alone proves nothing: it can be that of this host's last process, which has
+        // crashed.
         let Some(route) = *self.node.route_to_same_id.read() else {
             return false;
         };
@@ -132,7 +136,8 @@ impl Mesh {
         let node = self.node.id.ok_or(MeshError::NoNode)?;
         *self.node.handler.write() = Some(handler.clone());
         if let Some(session) = &self.node.session {
-            // subscribe before the liveliness token, so that others can call this node as soon as they see it
+            // subscribe before the liveliness token, so that others can call this node as soon as
+            // they see it
             let server = RequestServer::new(Arc::downgrade(&self.node), handler);
             let accept = move |sender, message| server.accept(sender, message);
             session
@@ -146,8 +151,8 @@ impl Mesh {
         Ok(())
     }
 
-    /// Passes datagrams of other hosts to `receiver`. Call it before [`Mesh::serve`], which makes this host
-    /// visible: datagrams without a receiver are lost.
+    /// Passes datagrams of other hosts to `receiver`. Call it before [`Mesh::serve`], which makes
+    /// this host visible: datagrams without a receiver are lost.
     ///
     /// # Errors
     /// [`MeshError::NoNode`] or [`MeshError::Declare`].
@@ -163,14 +168,14 @@ impl Mesh {
         }
     }
 
-    /// Sends `op` to `node` and waits for the result until `deadline`. If the future is dropped or the
-    /// deadline passes, the node cancels the operation, unless it has taken effect. If this process has no link
-    /// to `node`, another host forwards the operation.
+    /// Sends `op` to `node` and waits for the result until `deadline`. If the future is dropped or
+    /// the deadline passes, the node cancels the operation, unless it has taken effect. If this
+    /// process has no link to `node`, another host forwards the operation.
     ///
     /// # Errors
-    /// The problem that the node answered with; `unavailable` with execution `not-run` if the node is
-    /// unreachable, or `unknown` if the connection was lost during the call; `deadline` with execution
-    /// `unknown`.
+    /// The problem that the node answered with; `unavailable` with execution `not-run` if the node
+    /// is unreachable, or `unknown` if the connection was lost during the call; `deadline` with
+    /// execution `unknown`.
     pub fn call(
         &self,
         node: NodeId,
@@ -194,8 +199,8 @@ impl Mesh {
         O::parse_answer(self.call(node, op.into_op(), deadline).await?)
     }
 
-    /// Pings `node`. Returns whether it answered before `deadline`. The time that this takes shows how busy
-    /// the node and this process are.
+    /// Pings `node`. Returns whether it answered before `deadline`. The time that this takes shows
+    /// how busy the node and this process are.
     pub async fn ping(&self, node: NodeId, deadline: Instant) -> bool {
         // a call would wait for other tasks too; on another host, the ping waits there
         for _ in 0..PING_YIELDS {
@@ -208,9 +213,10 @@ impl Mesh {
                 .await
     }
 
-    /// Whether this process reaches no majority of [available](OperationHandler::is_available) hosts in any partition, not even by
-    /// detours. It then reaches no leader that can commit, because such a leader would be a detour to its majority. An election does
-    /// not change the result.
+    /// Whether this process reaches no majority of [available](OperationHandler::is_available)
+    /// hosts in any partition, not even by detours. It then reaches no leader that can commit,
+    /// because such a leader would be a detour to its majority. An election does not change the
+    /// result.
     pub fn is_cut_off(&self) -> bool {
         // A process does not ping its own host.
         if let (Some(own), Some(handler)) = (self.node.id, &*self.node.handler.read()) {
@@ -239,10 +245,12 @@ impl Mesh {
         self.announce_stalled(leadership, Vec::new());
     }
 
-    /// Interval at which [`Self::announce_stalled`] must be repeated. Otherwise the processes forget these replicas.
+    /// Interval at which [`Self::announce_stalled`] must be repeated. Otherwise the processes
+    /// forget these replicas.
     pub const STALLED_REPEAT: Duration = crate::cluster_directory::STALLED_REPEAT;
 
-    /// Announces to all processes on which hosts the replicas of a partition do not catch up with this leader.
+    /// Announces to all processes on which hosts the replicas of a partition do not catch up with
+    /// this leader.
     pub fn announce_stalled(&self, leadership: Leadership, stalled: Vec<u64>) {
         let Leadership {
             partition,
@@ -287,8 +295,8 @@ impl Mesh {
         self.node.zenoh()
     }
 
-    /// Reads the catalog and the known leaders from `node`. Returns false if it did not answer, belongs to another
-    /// cluster, or is still catching up with the catalog.
+    /// Reads the catalog and the known leaders from `node`. Returns false if it did not answer,
+    /// belongs to another cluster, or is still catching up with the catalog.
     pub(crate) async fn read_catalog_from(&self, node: NodeId, deadline: Instant) -> bool {
         self.node
             .read_catalog_from(node, self.directory().detour(node), deadline)
@@ -306,8 +314,8 @@ impl Mesh {
         }
     }
 
-    /// Leaves the mesh. Rejects new requests, waits up to 5 s for running ones, and closes the session.
-    /// Datagrams are still sent and received during the wait.
+    /// Leaves the mesh. Rejects new requests, waits up to 5 s for running ones, and closes the
+    /// session. Datagrams are still sent and received during the wait.
     pub async fn close(&self) {
         self.node.shutdown.cancel();
         self.node.tasks.close();

@@ -1,8 +1,8 @@
 //! The mesh secret. Only processes that have it can connect.
 //!
-//! Zenoh's authentication by user name and password carries it. The connecting side answers a challenge, so
-//! eavesdroppers do not see the secret. With `tcp/` endpoints, the accepting side proves nothing. With `quic/`, both sides
-//! have certificates that are derived from the secret.
+//! Zenoh's authentication by user name and password carries it. The connecting side answers a
+//! challenge, so eavesdroppers do not see the secret. With `tcp/` endpoints, the accepting side
+//! proves nothing. With `quic/`, both sides have certificates that are derived from the secret.
 
 use std::fmt;
 use std::io::{self, PipeReader, Write as _};
@@ -10,8 +10,8 @@ use std::os::fd::AsRawFd as _;
 
 /// The user name that all processes use.
 pub(crate) const USER_NAME: &str = "oprc";
-/// Strangers can test guesses offline, against a derived certificate or an overheard handshake. So the secret must be too
-/// long to guess.
+/// Strangers can test guesses offline, against a derived certificate or an overheard handshake. So
+/// the secret must be too long to guess.
 const CHARS_MIN: usize = 32;
 /// The secret is written to a pipe at once, which has space for at least 4 KiB.
 const CHARS_MAX: usize = 512;
@@ -33,7 +33,8 @@ impl MeshSecret {
     /// Checks `text`.
     ///
     /// # Errors
-    /// [`SecretError`] if it is too short or too long, or contains anything but visible ASCII characters.
+    /// [`SecretError`] if it is too short or too long, or contains anything but visible ASCII
+    /// characters.
     pub fn parse(text: &str) -> Result<Self, SecretError> {
         let is_valid = (CHARS_MIN..=CHARS_MAX).contains(&text.len())
             && text.bytes().all(|b| b.is_ascii_graphic());

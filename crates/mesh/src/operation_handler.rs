@@ -13,8 +13,8 @@ pub trait OperationHandler: Send + Sync + 'static {
     /// The [`Problem`] that the caller gets.
     fn handle(&self, op: Op, deadline: Instant) -> BoxFuture<'_, Result<Answer, Problem>>;
 
-    /// False while the host can commit nothing, for example after a failure of its disk. The answer to each ping carries this, so it
-    /// must not block.
+    /// False while the host can commit nothing, for example after a failure of its disk. The answer
+    /// to each ping carries this, so it must not block.
     fn is_available(&self) -> bool {
         true
     }

@@ -32,19 +32,20 @@ impl Priority {
 
 /// Receives datagrams of other hosts.
 pub trait DatagramReceiver: Send + Sync + 'static {
-    /// Receives one datagram of `from`. Datagrams of one host and priority arrive in order. They may be lost,
-    /// or late after a reconnection. The thread that reads from the network calls this, so it must not block.
+    /// Receives one datagram of `from`. Datagrams of one host and priority arrive in order. They
+    /// may be lost, or late after a reconnection. The thread that reads from the network calls
+    /// this, so it must not block.
     fn receive(&self, from: NodeId, lane: Priority, message: Bytes);
 }
 
 /// Communication between hosts.
 pub trait PeerNetwork: Send + Sync + 'static {
-    /// Queues a datagram for `to`, and never blocks. There is no acknowledgement, and no error if the node
-    /// does not exist. A datagram to this host has been received when this returns.
+    /// Queues a datagram for `to`, and never blocks. There is no acknowledgement, and no error if
+    /// the node does not exist. A datagram to this host has been received when this returns.
     ///
     /// # Errors
-    /// [`MeshError::Congested`] if the queue is full, [`MeshError::Closed`], [`MeshError::NoNode`] or
-    /// [`MeshError::Thread`]. The datagram was not sent.
+    /// [`MeshError::Congested`] if the queue is full, [`MeshError::Closed`], [`MeshError::NoNode`]
+    /// or [`MeshError::Thread`]. The datagram was not sent.
     fn send_datagram(&self, to: NodeId, lane: Priority, message: Bytes) -> Result<(), MeshError>;
 
     /// Sends `op` to a host; see [`crate::Mesh::call`].

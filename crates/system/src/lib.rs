@@ -1,6 +1,8 @@
-//! The services of the operating system that a host uses beyond the standard library: clocks, disk space and blocking threads.
+//! The services of the operating system that a host uses beyond the standard library: clocks, disk
+//! space and blocking threads.
 //!
-//! The simulator in `tests/simulator` runs many hosts on one thread, and replaces these services with a [`Simulation`].
+//! The simulator in `tests/simulator` runs many hosts on one thread, and replaces these services
+//! with a [`Simulation`].
 
 pub mod linux;
 
@@ -29,12 +31,14 @@ pub fn simulate(simulation: &'static dyn Simulation) {
     SIMULATION.get_or_init(|| simulation);
 }
 
-/// Whether this process is a simulator. If so, a host must not start threads, because their timing would differ between runs.
+/// Whether this process is a simulator. If so, a host must not start threads, because their timing
+/// would differ between runs.
 pub fn is_simulated() -> bool {
     SIMULATION.get().is_some()
 }
 
-/// Runs `work` on a blocking thread, like [`tokio::task::spawn_blocking`]. A simulation runs it in a task, after a delay.
+/// Runs `work` on a blocking thread, like [`tokio::task::spawn_blocking`]. A simulation runs it in
+/// a task, after a delay.
 pub fn spawn_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> JoinHandle<T> {
@@ -76,7 +80,8 @@ pub fn uptime() -> Duration {
     }
 }
 
-/// The time that the machine was suspended since it booted. The result is too large if the thread is interrupted, but never too small.
+/// The time that the machine was suspended since it booted. The result is too large if the thread
+/// is interrupted, but never too small.
 pub fn suspended_time() -> Duration {
     if is_simulated() {
         return Duration::ZERO;

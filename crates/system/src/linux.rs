@@ -1,16 +1,19 @@
-//! All that oprc needs of Linux beyond POSIX. Each function says what it does on other systems, and in a sandbox without `/proc`.
+//! All that oprc needs of Linux beyond POSIX. Each function says what it does on other systems, and
+//! in a sandbox without `/proc`.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 pub(crate) use clocks::{awake_time, uptime};
 
-/// A path that runs this process's program, also after another version has replaced its file. `None` without `/proc`.
+/// A path that runs this process's program, also after another version has replaced its file.
+/// `None` without `/proc`.
 pub fn running_program() -> Option<PathBuf> {
     Some(PathBuf::from("/proc/self/exe")).filter(|path| path.exists())
 }
 
-/// Adds to the niceness of this thread. Does nothing on other systems, where that would change the whole process.
+/// Adds to the niceness of this thread. Does nothing on other systems, where that would change the
+/// whole process.
 pub fn lower_thread_priority(niceness: i32) -> io::Result<()> {
     if cfg!(target_os = "linux") {
         rustix::process::nice(niceness)?;
@@ -18,12 +21,14 @@ pub fn lower_thread_priority(niceness: i32) -> io::Result<()> {
     Ok(())
 }
 
-/// Makes this process the first one that the kernel kills if memory runs out. Does nothing without `/proc`.
+/// Makes this process the first one that the kernel kills if memory runs out. Does nothing without
+/// `/proc`.
 pub fn prefer_for_oom_kill() {
     let _ = fs::write("/proc/self/oom_score_adj", "1000");
 }
 
-/// Makes the next read of a file go to the disk, unless it has unwritten changes. Does nothing on other systems.
+/// Makes the next read of a file go to the disk, unless it has unwritten changes. Does nothing on
+/// other systems.
 pub fn evict_from_page_cache(file: &fs::File) {
     #[cfg(target_os = "linux")]
     let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
@@ -31,8 +36,8 @@ pub fn evict_from_page_cache(file: &fs::File) {
     let _ = file;
 }
 
-/// The value of `vm.overcommit_memory`: whether the kernel refuses allocations beyond a limit, even if the memory is never used.
-/// `None` without `/proc`.
+/// The value of `vm.overcommit_memory`: whether the kernel refuses allocations beyond a limit, even
+/// if the memory is never used. `None` without `/proc`.
 pub fn overcommit_policy() -> Option<String> {
     fs::read_to_string("/proc/sys/vm/overcommit_memory").ok()
 }
@@ -42,7 +47,8 @@ pub(crate) fn kernel_statistics() -> Option<String> {
     fs::read_to_string("/proc/stat").ok()
 }
 
-/// The memory of this machine, or the lowest limit of the control groups of this process. `None` without `/proc`.
+/// The memory of this machine, or the lowest limit of the control groups of this process. `None`
+/// without `/proc`.
 pub fn memory_bytes() -> Option<usize> {
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let limits = limit_files(&groups).into_iter().filter_map(|file| {
@@ -53,8 +59,8 @@ pub fn memory_bytes() -> Option<usize> {
     limits.chain(physical_bytes()).min()
 }
 
-/// Returns the files that can have a memory limit for a process in these `groups`; see cgroups(7). The limits of all ancestors
-/// apply too, and a container sees its own group as the root.
+/// Returns the files that can have a memory limit for a process in these `groups`; see cgroups(7).
+/// The limits of all ancestors apply too, and a container sees its own group as the root.
 fn limit_files(groups: &str) -> Vec<PathBuf> {
     let mut files = Vec::new();
     for (controller, root, name) in [
@@ -100,8 +106,8 @@ mod clocks {
     }
 }
 
-/// On macOS, `CLOCK_MONOTONIC` runs during a suspend, and the clock of `Instant` stops. Leases rely on the first one: check it for any
-/// further system.
+/// On macOS, `CLOCK_MONOTONIC` runs during a suspend, and the clock of `Instant` stops. Leases rely
+/// on the first one: check it for any further system.
 #[cfg(not(target_os = "linux"))]
 mod clocks {
     use std::sync::LazyLock;

@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 
-/// Whether a failpoint can be active. Builds with debug assertions must look into the environment to know.
+/// Whether a failpoint can be active. Builds with debug assertions must look into the environment
+/// to know.
 static CAN_BE_ACTIVE: AtomicBool = AtomicBool::new(cfg!(debug_assertions));
 
 /// At most one failpoint is active.
@@ -26,8 +27,8 @@ pub fn failpoint(name: &str) {
     }
 }
 
-/// From now on, the process ends when it reaches the failpoint `name` for the n-th time, with `passes` for n. For tests of
-/// classes, also in releases.
+/// From now on, the process ends when it reaches the failpoint `name` for the n-th time, with
+/// `passes` for n. For tests of classes, also in releases.
 pub fn activate_failpoint(name: &str, passes: u64) {
     *ACTIVE.lock() = Some(ActiveFailpoint {
         name: name.to_owned(),
@@ -46,8 +47,8 @@ fn pass(name: &str) {
     }
 }
 
-/// The failpoint that the environment variable `OPRC_TEST_CRASH` names, as `<name>` or `<name>:<n>`. Only in builds with
-/// debug assertions.
+/// The failpoint that the environment variable `OPRC_TEST_CRASH` names, as `<name>` or
+/// `<name>:<n>`. Only in builds with debug assertions.
 fn failpoint_of_environment() -> Option<ActiveFailpoint> {
     let setting = std::env::var("OPRC_TEST_CRASH")
         .ok()

@@ -1,8 +1,8 @@
 //! Limits the work that the certificate chain of a TLS peer can cause.
 //!
 //! The chain is input from a peer that is not authenticated yet, so its length and size have bounds
-//! like those of any other input. Its certificates must also have different subjects, as in the chain
-//! of a real authority.
+//! like those of any other input. Its certificates must also have different subjects, as in the
+//! chain of a real authority.
 
 use std::sync::Arc;
 
@@ -19,11 +19,12 @@ use tokio_rustls::rustls::{
 const SENT_INTERMEDIATES_MAX: usize = 10;
 /// The same for more bytes in these certificates together. Each path parses them again.
 const SENT_BYTES_MAX: usize = 16 * 1024;
-/// Only the first intermediate certificates can be part of the path. Each of them can lead to a trusted authority.
+/// Only the first intermediate certificates can be part of the path. Each of them can lead to a
+/// trusted authority.
 const USED_INTERMEDIATES_MAX: usize = 4;
 
-/// A verifier of servers or clients that rejects more than 10 intermediate certificates, or more than 16 KiB of them. It passes
-/// the first 4 with different subjects to the inner verifier.
+/// A verifier of servers or clients that rejects more than 10 intermediate certificates, or more
+/// than 16 KiB of them. It passes the first 4 with different subjects to the inner verifier.
 #[derive(Debug)]
 pub struct ChainLimit<V: ?Sized>(Arc<V>);
 
@@ -160,7 +161,8 @@ mod tests {
         params
     }
 
-    /// Whether a client and a server accept a valid chain that needs `needed` of its `sent` intermediate certificates.
+    /// Whether a client and a server accept a valid chain that needs `needed` of its `sent`
+    /// intermediate certificates.
     fn is_accepted(needed: usize, sent: usize) -> [bool; 2] {
         let key = || KeyPair::generate().unwrap();
         let mut issuer = CertifiedIssuer::self_signed(authority(0), key()).unwrap();

@@ -8,8 +8,8 @@ use tokio_rustls::rustls::{ClientConfig, Error, RootCertStore};
 
 use crate::ChainLimit;
 
-/// Returns the settings for HTTP/1.1, with a [`ChainLimit`]. Trusted are the system's root certificates, or those in
-/// `SSL_CERT_FILE` and `SSL_CERT_DIR`. Blocks on the file system.
+/// Returns the settings for HTTP/1.1, with a [`ChainLimit`]. Trusted are the system's root
+/// certificates, or those in `SSL_CERT_FILE` and `SSL_CERT_DIR`. Blocks on the file system.
 ///
 /// # Errors
 /// If there are no root certificates.

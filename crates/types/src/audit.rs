@@ -1,4 +1,5 @@
-//! Describes the operations of administrators and deployers for the audit log. A description contains no secret.
+//! Describes the operations of administrators and deployers for the audit log. A description
+//! contains no secret.
 
 use std::collections::BTreeSet;
 
@@ -15,8 +16,8 @@ use crate::wire::{
     TrustedReplica,
 };
 
-/// Describes an operation. Returns `None` if the audit log does not record it, because it reads, or calls or writes
-/// objects.
+/// Describes an operation. Returns `None` if the audit log does not record it, because it reads, or
+/// calls or writes objects.
 pub fn describe(op: &Op, initiator: Initiator) -> Option<AuditedOperation> {
     let operation = match op {
         Op::Deploy(deploy) => of_class("deploy", &deploy.class, deployment(deploy, None)),
@@ -107,7 +108,8 @@ pub fn describe(op: &Op, initiator: Initiator) -> Option<AuditedOperation> {
     })
 }
 
-/// Checks that a record has space for the description of an operation. A shortened one would hide what was changed.
+/// Checks that a record has space for the description of an operation. A shortened one would hide
+/// what was changed.
 ///
 /// # Errors
 /// `payload-too-large`.
@@ -139,8 +141,8 @@ fn of_class(name: &str, class: &str, details: Value) -> AuditedOperation {
     }
 }
 
-/// The settings that decide what a class can reach and what can reach it, the names in its configuration, and how it was
-/// deployed.
+/// The settings that decide what a class can reach and what can reach it, the names in its
+/// configuration, and how it was deployed.
 fn deployment(deploy: &Deploy, percent: Option<u32>) -> Value {
     let settings = &deploy.settings;
     let access = settings.access.clone().unwrap_or_default();
@@ -171,7 +173,8 @@ fn deployment(deploy: &Deploy, percent: Option<u32>) -> Value {
     })
 }
 
-/// A list whose absence allows all. [`text`] omits empty lists, so one that allows none becomes a word.
+/// A list whose absence allows all. [`text`] omits empty lists, so one that allows none becomes a
+/// word.
 fn allowed(list: Option<Vec<String>>) -> Value {
     match list {
         Some(list) if list.is_empty() => json!("(none)"),

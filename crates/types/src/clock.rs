@@ -14,18 +14,20 @@ pub fn now_ms() -> u64 {
     now_ms.saturating_add_signed(test_offset_ms()) + advanced_ms()
 }
 
-/// Time that a test of a class has added to the clocks of this process. Always 0, except in `oprc test-server`.
+/// Time that a test of a class has added to the clocks of this process. Always 0, except in
+/// `oprc test-server`.
 pub fn advanced_ms() -> u64 {
     ADVANCED_MS.load(Ordering::Relaxed)
 }
 
-/// Moves the clocks of this process forward. Tasks that sleep do not notice it: `oprc_odgm::advance_clock` wakes them up.
+/// Moves the clocks of this process forward. Tasks that sleep do not notice it:
+/// `oprc_odgm::advance_clock` wakes them up.
 pub fn advance(by: Duration) {
     ADVANCED_MS.fetch_add(by.as_millis() as u64, Ordering::Relaxed);
 }
 
-/// What a test adds to the clock with the environment variable `OPRC_TEST_CLOCK_OFFSET_MS`. Only in builds with
-/// debug assertions.
+/// What a test adds to the clock with the environment variable `OPRC_TEST_CLOCK_OFFSET_MS`. Only in
+/// builds with debug assertions.
 #[cfg(debug_assertions)]
 fn test_offset_ms() -> i64 {
     use std::sync::LazyLock;

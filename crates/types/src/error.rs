@@ -1,7 +1,7 @@
 //! Failed operations: one stable code per case, in one table with its HTTP and gRPC status.
 //!
-//! A [`Problem`] is sent over the mesh unchanged. The gateway turns it into `application/problem+json` (RFC
-//! 9457).
+//! A [`Problem`] is sent over the mesh unchanged. The gateway turns it into
+//! `application/problem+json` (RFC 9457).
 
 use std::borrow::Cow;
 use std::fmt;
@@ -18,7 +18,8 @@ const OMISSION: &str = "...";
 /// Declares [`Code`] with its table: variant, number, text, HTTP status, gRPC code, title.
 macro_rules! codes {
     ($($(#[$doc:meta])* $variant:ident = $tag:literal, $text:literal, $http:literal, $grpc:literal, $title:literal;)*) => {
-        /// The stable code of a problem. Clients may rely on its text and number, which never change.
+        /// The stable code of a problem. Clients may rely on its text and number, which never
+        /// change.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, prost::Enumeration)]
         #[repr(i32)]
         pub enum Code { $($(#[$doc])* $variant = $tag,)* }
@@ -97,8 +98,8 @@ codes! {
     WallLimit = 21, "wall-limit", 504, 4, "the function took too long";
     /// A nested call or an HTTP request did not respond in time.
     CallTimeout = 22, "call-timeout", 504, 4, "a nested call or request timed out";
-    /// Only within the mesh: this host does not lead the partition; `leader` may name the leader. Callers
-    /// retry.
+    /// Only within the mesh: this host does not lead the partition; `leader` may name the leader.
+    /// Callers retry.
     NotLeader = 23, "not-leader", 503, 14, "not the leader";
     /// Only within the mesh: this host does not know the class yet. Callers retry.
     StaleClass = 24, "stale-class", 503, 14, "the class is not known here yet";
@@ -106,9 +107,11 @@ codes! {
     CallDepth = 26, "call-depth", 500, 8, "the chain of calls is too deep";
     /// A replay of a turn made another nested call than the first run.
     NondeterministicReplay = 27, "nondeterministic-replay", 500, 9, "run again, the function called something else";
-    /// Only within the mesh: the called object waits for the caller, which must abort and run again.
+    /// Only within the mesh: the called object waits for the caller, which must abort and run
+    /// again.
     Yield = 28, "yield", 503, 14, "another turn goes first";
-    /// The host has too little disk space for new data, or the class has reached its storage quota. The host accepts only deletions.
+    /// The host has too little disk space for new data, or the class has reached its storage quota.
+    /// The host accepts only deletions.
     DiskFull = 32, "disk-full", 507, 8, "the disk is full";
     /// An administrator has made the class read-only, or has quarantined the method.
     Suspended = 33, "suspended", 503, 14, "suspended by an administrator";
@@ -162,11 +165,13 @@ pub struct Problem {
     /// The stored error of an earlier call with the same id. The call did not run again.
     #[prost(bool, tag = "11")]
     pub replayed: bool,
-    /// The call itself causes this failure, and not the load of others. A `call-timeout` then counts as an attempt of its message,
-    /// because the next one would not respond faster. It ends an asynchronous call from outside.
+    /// The call itself causes this failure, and not the load of others. A `call-timeout` then
+    /// counts as an attempt of its message, because the next one would not respond faster. It ends
+    /// an asynchronous call from outside.
     #[prost(bool, tag = "12")]
     pub counts_as_attempt: bool,
-    /// For `yield`: the object that another turn keeps. The caller waits until it is free, and runs again.
+    /// For `yield`: the object that another turn keeps. The caller waits until it is free, and runs
+    /// again.
     #[prost(message, optional, boxed, tag = "13")]
     pub busy: Option<Box<BusyObject>>,
 }
@@ -192,7 +197,8 @@ impl Problem {
         }
     }
 
-    /// Creates the problem of a request that has had no effect, so that its caller may send it again.
+    /// Creates the problem of a request that has had no effect, so that its caller may send it
+    /// again.
     pub fn not_run(code: Code, detail: impl Into<String>) -> Self {
         Self::new(code, detail).with_execution(Execution::NotRun)
     }
@@ -234,7 +240,8 @@ impl Problem {
     }
 }
 
-/// Limits a text to [`TEXT_BYTES_MAX`]. The end remains, because parsers put their reason after the input that they repeat.
+/// Limits a text to [`TEXT_BYTES_MAX`]. The end remains, because parsers put their reason after the
+/// input that they repeat.
 fn bounded(text: String) -> String {
     if text.len() <= TEXT_BYTES_MAX {
         return text;
@@ -245,7 +252,8 @@ fn bounded(text: String) -> String {
     [start, OMISSION, end].concat()
 }
 
-/// Returns the start of an unchecked text, for an error message. With `{:?}`, the whole text could grow to six times its size.
+/// Returns the start of an unchecked text, for an error message. With `{:?}`, the whole text could
+/// grow to six times its size.
 pub fn excerpt(text: &str) -> Cow<'_, str> {
     if text.len() <= EXCERPT_BYTES_MAX {
         return Cow::Borrowed(text);

@@ -4,13 +4,15 @@ use std::str::FromStr;
 
 use lexical_parse_float::FromLexical;
 
-/// The standard library parses longer texts. Its slow case matters little at that length, and it has its own results for
-/// exponents of six digits. Keys of indexes depend on them.
+/// The standard library parses longer texts. Its slow case matters little at that length, and it
+/// has its own results for exponents of six digits. Keys of indexes depend on them.
 const SHORT_BYTES_MAX: usize = 4_096;
 
-/// Parses a JSON number as `f32` or `f64`, with the same result as [`str::parse`]: the nearest value, or an infinity.
+/// Parses a JSON number as `f32` or `f64`, with the same result as [`str::parse`]: the nearest
+/// value, or an infinity.
 ///
-/// The standard library takes 30 µs for a number of 20 digits that is almost halfway between two doubles. This takes under 2 µs.
+/// The standard library takes 30 µs for a number of 20 digits that is almost halfway between two
+/// doubles. This takes under 2 µs.
 pub fn parse_float<F: FromLexical + FromStr>(text: &str) -> Option<F> {
     if text.len() <= SHORT_BYTES_MAX {
         F::from_lexical(text.as_bytes()).ok()

@@ -1,5 +1,5 @@
-//! Identifiers. They are parsed once, where a request enters, so that a value of these types is always valid.
-//! Nothing is normalized.
+//! Identifiers. They are parsed once, where a request enters, so that a value of these types is
+//! always valid. Nothing is normalized.
 
 use std::borrow::Borrow;
 use std::fmt;
@@ -102,16 +102,18 @@ text_id!(
     is_name
 );
 text_id!(
-    /// The name of a method or function: `[A-Za-z][A-Za-z0-9_-]{0,63}`. If several interfaces of a component export the same
-    /// name, it follows that of its interface and a dot, as in `stock.get`.
+    /// The name of a method or function: `[A-Za-z][A-Za-z0-9_-]{0,63}`. If several interfaces of a
+    /// component export the same name, it follows that of its interface and a dot, as in
+    /// `stock.get`.
     MethodName,
     "method name",
     "a letter, then up to 63 letters, digits, '_' or '-', or INTERFACE.FUNCTION with two such names",
     is_method_name
 );
 text_id!(
-    /// The id of an object within its class: 1 to 256 bytes of UTF-8 without control characters, so that ids of other systems
-    /// are valid. `.` and `..` are not, because clients resolve them in paths.
+    /// The id of an object within its class: 1 to 256 bytes of UTF-8 without control characters, so
+    /// that ids of other systems are valid. `.` and `..` are not, because clients resolve them in
+    /// paths.
     ObjectId,
     "object id",
     "1 to 256 bytes of UTF-8 without control characters, except '.' and '..'",
@@ -148,7 +150,8 @@ text_id!(
 );
 
 text_id!(
-    /// The name of a value or secret in the configuration of a class: `[A-Za-z_][A-Za-z0-9_.-]{0,127}`.
+    /// The name of a value or secret in the configuration of a class:
+    /// `[A-Za-z_][A-Za-z0-9_.-]{0,127}`.
     ConfigName,
     "configuration name",
     "a letter or '_', then up to 127 letters, digits or any of '_.-'",
@@ -346,8 +349,9 @@ impl fmt::Debug for Digest {
     }
 }
 
-/// The slot of an object, which determines its partition: `XXH3-64(class 0x00 id, seed 0) mod 4096`. Storage
-/// keys and catalogs depend on it, so it never changes.
+/// The slot of an object, which determines its partition:
+/// `XXH3-64(class 0x00 id, seed 0) mod 4096`. Storage keys and catalogs depend on it, so it never
+/// changes.
 pub fn slot(class: &ClassName, object: &ObjectId) -> u16 {
     let mut hash = xxhash_rust::xxh3::Xxh3::new();
     hash.update(class.as_str().as_bytes());
@@ -356,12 +360,13 @@ pub fn slot(class: &ClassName, object: &ObjectId) -> u16 {
     (hash.digest() % u64::from(SLOTS)) as u16
 }
 
-/// Ends the prefix of an object id that classes with [`crate::catalog::Colocation::Prefix`] are placed by.
+/// Ends the prefix of an object id that classes with [`crate::catalog::Colocation::Prefix`] are
+/// placed by.
 const PREFIX_END: char = ':';
 
-/// The slot of an object that is stored with all others whose ids have the same text before the first `:`, also
-/// those of other classes: `XXH3-64(0x00 prefix, seed 0) mod 4096`. `None` if the id has no such prefix. It never
-/// changes either.
+/// The slot of an object that is stored with all others whose ids have the same text before the
+/// first `:`, also those of other classes: `XXH3-64(0x00 prefix, seed 0) mod 4096`. `None` if the
+/// id has no such prefix. It never changes either.
 pub fn prefix_slot(object: &ObjectId) -> Option<u16> {
     let (prefix, _) = object.as_str().split_once(PREFIX_END)?;
     let mut hash = xxhash_rust::xxh3::Xxh3::new();
@@ -370,9 +375,9 @@ pub fn prefix_slot(object: &ObjectId) -> Option<u16> {
     Some((hash.digest() % u64::from(SLOTS)) as u16)
 }
 
-/// The slot of an asynchronous call of a function, which has no object. The id of the call determines it, so
-/// that the calls of a class are distributed. The second zero byte keeps it apart from object ids. It never
-/// changes either.
+/// The slot of an asynchronous call of a function, which has no object. The id of the call
+/// determines it, so that the calls of a class are distributed. The second zero byte keeps it apart
+/// from object ids. It never changes either.
 pub fn function_call_slot(class: &ClassName, invocation: &str) -> u16 {
     let mut hash = xxhash_rust::xxh3::Xxh3::new();
     hash.update(class.as_str().as_bytes());

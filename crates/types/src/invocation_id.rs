@@ -1,6 +1,6 @@
-//! Ids of calls. Clients choose idempotency keys, and two callers may choose the same one. So the id of an
-//! authenticated caller's call is `KEY CALLER`, and no caller can use or block the key of another one. The id
-//! of an anonymous call is the key alone. Neither part contains a space.
+//! Ids of calls. Clients choose idempotency keys, and two callers may choose the same one. So the
+//! id of an authenticated caller's call is `KEY CALLER`, and no caller can use or block the key of
+//! another one. The id of an anonymous call is the key alone. Neither part contains a space.
 
 const SEPARATOR: char = ' ';
 

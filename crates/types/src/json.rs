@@ -1,8 +1,8 @@
-//! Field values in JSON. JSON text is written as it is, other UTF-8 text as `{"$text": "..."}`, other bytes
-//! as `{"$base64": "..."}`.
+//! Field values in JSON. JSON text is written as it is, other UTF-8 text as `{"$text": "..."}`,
+//! other bytes as `{"$base64": "..."}`.
 //!
-//! JSON text that looks like one of these forms, an object with one key that starts with `$`, is written as
-//! `$text` too. So each value is read back unchanged.
+//! JSON text that looks like one of these forms, an object with one key that starts with `$`, is
+//! written as `$text` too. So each value is read back unchanged.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -73,16 +73,18 @@ pub fn string_bytes(text: &str) -> usize {
     text.bytes().map(escaped_bytes).sum::<usize>() + 2
 }
 
-/// [`parse_document`] does not check a document up to this size, because its errors are small enough.
+/// [`parse_document`] does not check a document up to this size, because its errors are small
+/// enough.
 const UNCHECKED_BYTES_MAX: usize = 64 * KIB;
-/// Size of a name or a string in a larger document. An id or a key fits, even if all its characters are escapes.
+/// Size of a name or a string in a larger document. An id or a key fits, even if all its characters
+/// are escapes.
 const SHORT_STRING_BYTES_MAX: usize = 4 * KIB;
 
-/// Parses a large object of a client. All members of `T` must be scalars, except for `large_member`. Its type must be
-/// [`RawValue`] or [`JsonMembers`].
+/// Parses a large object of a client. All members of `T` must be scalars, except for
+/// `large_member`. Its type must be [`RawValue`] or [`JsonMembers`].
 ///
-/// An error of serde contains an unexpected name or string in full, with escapes of up to six bytes for one. So long
-/// ones must not reach it.
+/// An error of serde contains an unexpected name or string in full, with escapes of up to six bytes
+/// for one. So long ones must not reach it.
 ///
 /// # Errors
 /// Those of [`serde_json::from_slice`], and for such a name or string.
@@ -107,22 +109,24 @@ pub fn parse_document<'a, T: Deserialize<'a>>(
     serde_json::from_slice(text)
 }
 
-/// The error of a visitor that expects no string. Unlike the default of serde, it repeats only the start of the string.
+/// The error of a visitor that expects no string. Unlike the default of serde, it repeats only the
+/// start of the string.
 pub(crate) fn unexpected_string<E: de::Error>(text: &str, expected: &dyn de::Expected) -> E {
     E::invalid_type(Unexpected::Str(&excerpt(text)), expected)
 }
 
-/// Returns a JSON text without the byte order mark that some editors and programs begin it with. A parser may ignore the mark
-/// (RFC 8259, 8.1).
+/// Returns a JSON text without the byte order mark that some editors and programs begin it with. A
+/// parser may ignore the mark (RFC 8259, 8.1).
 pub fn without_byte_order_mark(text: &[u8]) -> &[u8] {
     text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text)
 }
 
-/// Members that an object of fields may have: as many as one write may change. Each takes several times as much memory as text.
+/// Members that an object of fields may have: as many as one write may change. Each takes several
+/// times as much memory as text.
 const MEMBERS_MAX: usize = WRITE_KEYS.cap as usize;
 
-/// The members of a JSON object in their order, with unparsed values. An object with more members than one write may
-/// change is an error.
+/// The members of a JSON object in their order, with unparsed values. An object with more members
+/// than one write may change is an error.
 pub struct JsonMembers<'a>(pub Vec<(Cow<'a, str>, &'a RawValue)>);
 
 impl<'de: 'a, 'a> Deserialize<'de> for JsonMembers<'a> {
@@ -167,8 +171,8 @@ pub enum ReservedKey<'a> {
     None,
     /// It is, with this key.
     Single(Cow<'a, str>),
-    /// It has the same `$` key several times. Parsers differ in how they read it, so it is never written as
-    /// it is.
+    /// It has the same `$` key several times. Parsers differ in how they read it, so it is never
+    /// written as it is.
     Repeated,
 }
 

@@ -1,8 +1,8 @@
-//! The contract between all parts of oprc: identifiers, the catalog, the manifest, limits, errors and the
-//! messages that nodes exchange.
+//! The contract between all parts of oprc: identifiers, the catalog, the manifest, limits, errors
+//! and the messages that nodes exchange.
 //!
-//! Everything here is data and pure functions: no I/O, no async code, no dependency on other crates of the
-//! workspace. Where to look first:
+//! Everything here is data and pure functions: no I/O, no async code, no dependency on other crates
+//! of the workspace. Where to look first:
 //! - [`wire`] has the operations of a host and their results.
 //! - [`catalog`] has nodes, grids and classes, and finds the partition of an object.
 //! - [`error`] has the table of error codes with their HTTP and gRPC status.

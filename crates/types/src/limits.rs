@@ -1,7 +1,8 @@
-//! Limits that more than one crate uses. The unit is the last word of each name, and assertions at the end
-//! relate the limits to each other.
+//! Limits that more than one crate uses. The unit is the last word of each name, and assertions at
+//! the end relate the limits to each other.
 //!
-//! Each comment says what happens beyond the limit. A test checks each limit at its value and one past it.
+//! Each comment says what happens beyond the limit. A test checks each limit at its value and one
+//! past it.
 
 /// Bytes of a kibibyte.
 pub const KIB: usize = 1024;
@@ -27,7 +28,8 @@ pub const OBJECT_ID_BYTES_MAX: usize = 256;
 pub const FIELD_KEY_BYTES_MAX: usize = 256;
 /// Size of one field's value; more is `payload-too-large`.
 pub const FIELD_VALUE_BYTES_MAX: usize = MIB;
-/// Memory of a field or an id in a decoded list, besides its content. Its encoding can have as few as five bytes.
+/// Memory of a field or an id in a decoded list, besides its content. Its encoding can have as few
+/// as five bytes.
 pub const DECODED_ITEM_BYTES: usize = 128;
 /// Size of a component; more is `payload-too-large`.
 pub const COMPONENT_BYTES_MAX: usize = 64 * MIB;
@@ -42,21 +44,21 @@ pub const REQUEST_BYTES_MAX: usize = 32 * MIB;
 
 /// Waiting calls of one object; one more is `overloaded`.
 pub const MAILBOX_CALLS_MAX: usize = 1024;
-/// Waiting asynchronous calls of one object, or of one class's functions in one partition; one more is
-/// `overloaded`.
+/// Waiting asynchronous calls of one object, or of one class's functions in one partition; one more
+/// is `overloaded`.
 pub const PENDING_ASYNC_CALLS_MAX: u64 = MAILBOX_CALLS_MAX as u64;
 /// Total size of these calls; more is `overloaded`.
 pub const PENDING_ASYNC_BYTES_MAX: u64 = 64 * MIB_U64;
-/// Messages of one object that are not due yet; one more is `write-limit`. One log entry cancels them if the
-/// object is deleted.
+/// Messages of one object that are not due yet; one more is `write-limit`. One log entry cancels
+/// them if the object is deleted.
 pub const OBJECT_TIMERS_MAX: u64 = 32_768;
 /// Total size of these messages; more is `write-limit`.
 pub const OBJECT_TIMERS_BYTES_MAX: u64 = 64 * MIB_U64;
 /// How long a request can wait for the result of an asynchronous call; longer is `invalid`.
 pub const INVOCATION_WAIT_MS_MAX: u64 = 60_000;
 
-/// Fields of an object that can be read as a whole; more is `object-too-large`, and the fields must be listed
-/// instead.
+/// Fields of an object that can be read as a whole; more is `object-too-large`, and the fields must
+/// be listed instead.
 pub const OBJECT_READ_FIELDS_MAX: usize = 1000;
 /// Size of the keys and values of such an object; more is `object-too-large`.
 pub const OBJECT_READ_BYTES_MAX: usize = MIB;
@@ -73,8 +75,8 @@ pub const CLASS_INDEXES_MAX: usize = 16;
 pub const INDEX_FIELDS_MAX: usize = 4;
 /// Members in the JSON pointer of such a field; more is `invalid`.
 pub const INDEX_MEMBERS_MAX: usize = 32;
-/// Length of a text in a query; longer is `invalid`. Indexes compare no more of a field, and order longer texts
-/// with the same beginning by the ids of their objects.
+/// Length of a text in a query; longer is `invalid`. Indexes compare no more of a field, and order
+/// longer texts with the same beginning by the ids of their objects.
 pub const INDEX_TEXT_BYTES_MAX: usize = 256;
 /// Size of a field's value in an index. A larger one counts as missing.
 pub const INDEXED_VALUE_BYTES_MAX: usize = 64 * KIB;
@@ -82,18 +84,20 @@ pub const INDEXED_VALUE_BYTES_MAX: usize = 64 * KIB;
 pub const QUERY_CONDITIONS_MAX: usize = 16;
 /// Fields that a query returns with each object; more is `invalid`.
 pub const QUERY_FIELDS_MAX: usize = 8;
-/// Size of the values that a query returns with one object. It names the fields that do not fit. A host ends a
-/// page when it has read this much for each partition, or [`PAGE_BYTES_MAX`].
+/// Size of the values that a query returns with one object. It names the fields that do not fit. A
+/// host ends a page when it has read this much for each partition, or [`PAGE_BYTES_MAX`].
 pub const QUERY_VALUES_BYTES_MAX: usize = 64 * KIB;
 /// Length of a position in the result of a query; longer is `invalid`.
 pub const QUERY_POSITION_BYTES_MAX: usize = 4 * KIB;
-/// Objects of a class in one partition that a query without an index reads, which takes milliseconds; more is `invalid`.
+/// Objects of a class in one partition that a query without an index reads, which takes
+/// milliseconds; more is `invalid`.
 pub const SCAN_OBJECTS_MAX: usize = 1_000;
 /// Size of the values that such a query compares in one partition; more is `invalid`.
 pub const SCAN_BYTES_MAX: usize = MIB;
 /// Objects that a request counts. Beyond it, the response says that there are more.
 pub const QUERY_COUNT_MAX: u64 = 100_000;
-/// Objects that a host counts at once, which takes milliseconds. Larger numbers are reduced to this.
+/// Objects that a host counts at once, which takes milliseconds. Larger numbers are reduced to
+/// this.
 pub const COUNT_STEP_MAX: u32 = 10_000;
 
 /// Longest time after which a class can delete its objects; longer is `invalid`.
@@ -119,18 +123,19 @@ pub const EVENT_CHANGES_MAX: usize = 1000;
 pub const EVENT_LOG_EVENTS_MAX: u64 = 65_536;
 /// Size of the event log of a partition. Beyond it, the oldest events are deleted.
 pub const EVENT_LOG_BYTES_MAX: u64 = 8 * MIB_U64;
-/// Size of the keys and values that an event contains for readers that request values. It names the other
-/// changed fields.
+/// Size of the keys and values that an event contains for readers that request values. It names the
+/// other changed fields.
 pub const EVENT_VALUES_BYTES_MAX: usize = 256 * KIB;
-/// Size of one page of events, and of the values in it. A page ends early, but has at least one event.
+/// Size of one page of events, and of the values in it. A page ends early, but has at least one
+/// event.
 pub const EVENT_PAGE_BYTES_MAX: usize = 256 * KIB;
 /// How long a read can wait for an event. Longer times are reduced to this.
 pub const EVENT_WAIT_MS_MAX: u64 = 30_000;
 
 /// Length of the names of values and secrets in the configuration of a class; longer is `invalid`.
 pub const CONFIG_NAME_BYTES_MAX: usize = 128;
-/// Values in the manifest of a class, and values and secrets that are set without a deployment; one more is
-/// `payload-too-large`.
+/// Values in the manifest of a class, and values and secrets that are set without a deployment; one
+/// more is `payload-too-large`.
 pub const CONFIG_VALUES_MAX: usize = 100;
 /// Size of a value or secret; more is `payload-too-large`.
 pub const CONFIG_VALUE_BYTES_MAX: usize = 16 * KIB;
@@ -152,26 +157,28 @@ pub const HTTP_CONNECT_MS_MAX: u64 = 5_000;
 /// Size of the request body, and of the response body. Beyond it: `HTTP-request-body-size` or
 /// `HTTP-response-body-size`.
 pub const HTTP_BODY_BYTES_MAX: u64 = 16 * MIB_U64;
-/// Bytes that the host reads for one response, with interim responses and the framing of chunks and TLS. Beyond it:
-/// `HTTP-response-body-size`.
+/// Bytes that the host reads for one response, with interim responses and the framing of chunks and
+/// TLS. Beyond it: `HTTP-response-body-size`.
 pub const HTTP_RESPONSE_WIRE_BYTES_MAX: usize = 24 * MIB;
 /// Size of the request headers. Beyond it: `HTTP-request-header-section-size`.
 pub const HTTP_HEADERS_BYTES_MAX: usize = 32 * KIB;
 /// Size of the response headers. Beyond it: `HTTP-response-header-section-size`.
 pub const HTTP_RESPONSE_HEAD_BYTES_MAX: usize = 64 * KIB;
-/// Size of what a method that writes may get from other objects and from functions; more is `write-limit`. It is stored if the
-/// method has to run again.
+/// Size of what a method that writes may get from other objects and from functions; more is
+/// `write-limit`. It is stored if the method has to run again.
 pub const TURN_ANSWERS_BYTES_MAX: usize = 64 * MIB;
-/// Size of the responses that the journal of one turn records. Beyond it, only a digest of the body is recorded, and a replay
-/// sends the request again.
+/// Size of the responses that the journal of one turn records. Beyond it, only a digest of the body
+/// is recorded, and a replay sends the request again.
 pub const HTTP_RECORDED_BYTES_MAX: usize = MIB;
-/// Requests that a method that writes may send; one more is `write-limit`. Its journal has a record of each.
+/// Requests that a method that writes may send; one more is `write-limit`. Its journal has a record
+/// of each.
 pub const HTTP_RECORDED_REQUESTS_MAX: usize = 10_000;
 /// Length of path and query. Beyond it: `HTTP-request-URI-too-long`.
 pub const HTTP_PATH_BYTES_MAX: usize = 16 * KIB;
 /// Concurrent requests of one turn; one more is `connection-limit-reached`.
 pub const HTTP_REQUESTS_PER_TURN_MAX: usize = 32;
-/// Concurrent requests of all turns of a host; half of them can be of one class, and one more is `connection-limit-reached`.
+/// Concurrent requests of all turns of a host; half of them can be of one class, and one more is
+/// `connection-limit-reached`.
 pub const HTTP_REQUESTS_PER_HOST_MAX: usize = 1024;
 /// Headers of a request to a class's HTTP handler, and of its response. More is status 431, or
 /// `payload-too-large` for the response.
@@ -186,8 +193,8 @@ pub const UPLOAD_PIECE_BYTES_MAX: usize = 128 * KIB;
 pub const LOG_LINES_MAX: usize = 10_000;
 /// Size of these lines. Beyond it, the oldest lines are deleted.
 pub const LOG_BYTES_MAX: usize = 512 * KIB;
-/// Classes whose output a host stores. Beyond it, the host deletes the output of one class of the owner with the
-/// most classes: the one that was silent for longest.
+/// Classes whose output a host stores. Beyond it, the host deletes the output of one class of the
+/// owner with the most classes: the one that was silent for longest.
 pub const LOG_CLASSES_MAX: usize = 128;
 /// Size of one page of lines. A page ends early, but has at least one line.
 pub const LOG_PAGE_BYTES_MAX: usize = 256 * KIB;
@@ -198,15 +205,16 @@ pub const LOG_TAIL_DEFAULT: usize = 100;
 /// How long a read can wait for a line. Longer times are reduced to this.
 pub const LOG_WAIT_MS_MAX: u64 = 30_000;
 
-/// Length of the intervals for which hosts keep the number, errors and durations of each method's calls.
+/// Length of the intervals for which hosts keep the number, errors and durations of each method's
+/// calls.
 pub const STATISTICS_INTERVAL_MS: u64 = 5 * 60_000;
 /// The number of these intervals: those of one hour.
 pub const STATISTICS_INTERVALS: usize = 12;
 
 /// Classes of a cluster, including removed ones; one more is `conflict`.
 pub const CLASSES_MAX: usize = 20_000;
-/// Size of all versions of these classes in the catalog. Beyond it, old versions are deleted. If that is not
-/// enough, the deployment is `conflict`.
+/// Size of all versions of these classes in the catalog. Beyond it, old versions are deleted. If
+/// that is not enough, the deployment is `conflict`.
 pub const CLASSES_BYTES_MAX: u64 = 64 * MIB_U64;
 
 /// Records of the audit log. Beyond it, the oldest are deleted.
@@ -220,8 +228,8 @@ pub const AUDIT_DETAILS_BYTES_MAX: usize = 32 * KIB;
 pub const DEADLINE_MS_DEFAULT: u64 = 10_000;
 /// Longest deadline that a client can set; longer is `invalid`.
 pub const DEADLINE_MS_MAX: u64 = 120_000;
-/// How long a request waits for a deployment by default, after the upload. Beyond it, the response is `deadline`, and the
-/// deployment continues.
+/// How long a request waits for a deployment by default, after the upload. Beyond it, the response
+/// is `deadline`, and the deployment continues.
 pub const DEPLOY_MS_MAX: u64 = 15 * 60_000;
 
 /// A limit that a manifest can set.
@@ -259,19 +267,22 @@ pub const PAYLOAD_KIB: LimitSetting = LimitSetting {
     default: 1_024,
     cap: 16_384,
 };
-/// Size of an upload to a class's HTTP handler, and of its response; more is `payload-too-large`. 0 for no uploads.
+/// Size of an upload to a class's HTTP handler, and of its response; more is `payload-too-large`. 0
+/// for no uploads.
 pub const UPLOAD_MIB: LimitSetting = LimitSetting {
     key: "upload_mib",
     default: 0,
     cap: 4_096,
 };
-/// What a class stores on one host; more is `disk-full`. 0 for most of the disk, which is also the limit for larger values.
+/// What a class stores on one host; more is `disk-full`. 0 for most of the disk, which is also the
+/// limit for larger values.
 pub const STORAGE_MIB: LimitSetting = LimitSetting {
     key: "storage_mib",
     default: 0,
     cap: 1_000_000_000,
 };
-/// Size of the commits that a class has in flight in one log; further ones wait. 0 for [`IN_FLIGHT_KIB_DEFAULT`].
+/// Size of the commits that a class has in flight in one log; further ones wait. 0 for
+/// [`IN_FLIGHT_KIB_DEFAULT`].
 pub const IN_FLIGHT_KIB: LimitSetting = LimitSetting {
     key: "in_flight_kib",
     default: 0,
@@ -279,7 +290,8 @@ pub const IN_FLIGHT_KIB: LimitSetting = LimitSetting {
 };
 /// A log has about as much in its pending entries, so one class can keep it busy.
 pub const IN_FLIGHT_KIB_DEFAULT: u64 = 2_048;
-/// Messages from a class, and asynchronous calls of it, that wait on one host; more is `overloaded`. 0 for [`BACKLOG_DEFAULT`].
+/// Messages from a class, and asynchronous calls of it, that wait on one host; more is
+/// `overloaded`. 0 for [`BACKLOG_DEFAULT`].
 pub const BACKLOG_MAX: LimitSetting = LimitSetting {
     key: "backlog_max",
     default: 0,
@@ -287,7 +299,8 @@ pub const BACKLOG_MAX: LimitSetting = LimitSetting {
 };
 /// A host runs this many small messages in a few minutes.
 pub const BACKLOG_DEFAULT: u64 = 1_000_000;
-/// Outcomes that a class stores under the keys of clients on one host; more is `overloaded`. 0 for [`OUTCOMES_DEFAULT`].
+/// Outcomes that a class stores under the keys of clients on one host; more is `overloaded`. 0 for
+/// [`OUTCOMES_DEFAULT`].
 pub const OUTCOMES_MAX: LimitSetting = LimitSetting {
     key: "outcomes_max",
     default: 0,
@@ -313,8 +326,8 @@ pub const MESSAGES_MAX: LimitSetting = LimitSetting {
     default: 1_000,
     cap: 10_000,
 };
-/// Callers that can wait in one chain of nested calls; one more is `call-depth`. It also limits chains of
-/// triggers, where the message becomes a dead letter.
+/// Callers that can wait in one chain of nested calls; one more is `call-depth`. It also limits
+/// chains of triggers, where the message becomes a dead letter.
 pub const CALL_DEPTH: LimitSetting = LimitSetting {
     key: "call_depth",
     default: 16,
@@ -341,14 +354,18 @@ pub const TASKS_MAX: LimitSetting = LimitSetting {
 };
 /// Size of one piece of a task's output, and of a signal; more is `payload-too-large`.
 pub const OUTPUT_PIECE_BYTES_MAX: usize = 64 * KIB;
-/// Maximum number of steps in a workflow. Each turn replays them all. A further step fails with `write-limit`.
+/// Maximum number of steps in a workflow. Each turn replays them all. A further step fails with
+/// `write-limit`.
 pub const WORKFLOW_STEPS_MAX: usize = 2_000;
-/// Size of the steps, results and signals of a workflow. Beyond it, a further step or signal is `write-limit`.
+/// Size of the steps, results and signals of a workflow. Beyond it, a further step or signal is
+/// `write-limit`.
 pub const WORKFLOW_BYTES_MAX: u64 = 8 * MIB_U64;
 
-/// Objects that an atomic method changes or reads by its calls, besides its own; one more is `write-limit`.
+/// Objects that an atomic method changes or reads by its calls, besides its own; one more is
+/// `write-limit`.
 pub const ATOMIC_OBJECTS_MAX: usize = 256;
-/// Size of the keys, values and messages that an atomic method commits in one partition; more is `write-limit`.
+/// Size of the keys, values and messages that an atomic method commits in one partition; more is
+/// `write-limit`.
 pub const ATOMIC_WRITE_BYTES_MAX: usize = WRITE_KIB.cap as usize * KIB;
 /// Fields, timers, messages and events that an atomic method changes; one more is `write-limit`.
 pub const ATOMIC_ITEMS_MAX: usize = 65_536;
@@ -362,7 +379,8 @@ pub const IDEMPOTENCY_RETENTION_HOURS: LimitSetting = LimitSetting {
     default: 24,
     cap: 720,
 };
-/// Rate of calls that a gateway accepts for a class or from a caller; more is `overloaded`. 0 for no limit.
+/// Rate of calls that a gateway accepts for a class or from a caller; more is `overloaded`. 0 for
+/// no limit.
 pub const CALLS_PER_S: LimitSetting = LimitSetting {
     key: "calls_per_s",
     default: 0,
@@ -374,8 +392,8 @@ pub const BURST: LimitSetting = LimitSetting {
     default: 0,
     cap: 1_000_000,
 };
-/// Concurrent calls that a gateway accepts for a class or from a caller; one more is `overloaded`. 0 for no
-/// limit.
+/// Concurrent calls that a gateway accepts for a class or from a caller; one more is `overloaded`.
+/// 0 for no limit.
 pub const CONCURRENCY: LimitSetting = LimitSetting {
     key: "concurrency",
     default: 0,
@@ -410,23 +428,25 @@ pub const LIMIT_SETTINGS: [LimitSetting; 20] = [
     TASKS_MAX,
 ];
 
-/// The gateway retries a call under a generated id until its deadline. Its outcome is stored for this much
-/// longer, because the clocks of hosts differ.
+/// The gateway retries a call under a generated id until its deadline. Its outcome is stored for
+/// this much longer, because the clocks of hosts differ.
 pub const RETENTION_PAST_DEADLINE_MS: u64 = 30_000;
-/// How long the outcome of a nested call is stored. The turn that made the call may run again within this time:
-/// after an outage of all hosts, for example.
+/// How long the outcome of a nested call is stored. The turn that made the call may run again
+/// within this time: after an outage of all hosts, for example.
 pub const NESTED_CALL_RETENTION_MS: u64 = 30 * 60_000;
-/// Largest result that is stored for retries. For a larger one, a retry only gets an error that says that the
-/// call took effect.
+/// Largest result that is stored for retries. For a larger one, a retry only gets an error that
+/// says that the call took effect.
 pub const STORED_RESULT_BYTES_MAX: usize = MIB;
-/// Largest result of a nested call to a writing method; more is `payload-too-large`, and nothing is written.
+/// Largest result of a nested call to a writing method; more is `payload-too-large`, and nothing is
+/// written.
 pub const NESTED_RESULT_BYTES_MAX: usize = STORED_RESULT_BYTES_MAX - KIB;
 
 /// Effects that are listed for a durable turn. With one more, the list is incomplete.
 pub const LISTED_EFFECTS_MAX: usize = 64;
 /// Length of the target of a listed effect, and of its id; longer ones are cut.
 pub const LISTED_EFFECT_TEXT_BYTES_MAX: usize = 512;
-/// Size of the arguments in the dead letter of a released synchronous call; larger ones are left out.
+/// Size of the arguments in the dead letter of a released synchronous call; larger ones are left
+/// out.
 pub const RELEASED_ARGUMENTS_BYTES_MAX: usize = 64 * KIB;
 
 // Relations between the limits.
@@ -434,7 +454,8 @@ const _: () = {
     assert!(SLOTS as u32 >= GRID_PARTITIONS_MAX && GRID_PARTITIONS_MAX >= DEFAULT_GRID_PARTITIONS);
     // one field fits into the writes of a turn and into a payload
     assert!(FIELD_VALUE_BYTES_MAX + FIELD_KEY_BYTES_MAX <= WRITE_KIB.default as usize * KIB);
-    // An atomic method can do what one turn can: write fields with expiry, send, fire triggers, cancel all timers, and emit.
+    // An atomic method can do what one turn can: write fields with expiry, send, fire triggers,
+    // cancel all timers, and emit.
     let turn_items = 2 * WRITE_KEYS.default + 2 * MESSAGES_MAX.default + OBJECT_TIMERS_MAX;
     assert!(turn_items as usize + EMITTED_EVENTS_MAX <= ATOMIC_ITEMS_MAX);
     assert!(FIELD_VALUE_BYTES_MAX <= PAYLOAD_KIB.default as usize * KIB);

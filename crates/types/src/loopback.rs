@@ -2,16 +2,18 @@
 
 use std::net::IpAddr;
 
-/// Whether a host of a URL or endpoint is this machine: `localhost` or a loopback address. An IPv6 address can be in
-/// brackets.
+/// Whether a host of a URL or endpoint is this machine: `localhost` or a loopback address. An IPv6
+/// address can be in brackets.
 pub fn is_loopback(host: &str) -> bool {
     host == "localhost" || address(host).is_some_and(|address| address.is_loopback())
 }
 
-/// Whether a host of a URL is an IP address, `localhost` or a name below it (RFC 6761, section 6.3).
+/// Whether a host of a URL is an IP address, `localhost` or a name below it (RFC 6761, section
+/// 6.3).
 ///
-/// All other names belong to someone, who can let them point to any machine at any time. A web page under such a name
-/// can then send requests to that machine as if it were its own server (DNS rebinding).
+/// All other names belong to someone, who can let them point to any machine at any time. A web page
+/// under such a name can then send requests to that machine as if it were its own server (DNS
+/// rebinding).
 pub fn has_fixed_address(host: &str) -> bool {
     let name = host.strip_suffix('.').unwrap_or(host);
     let top_level = name.rsplit('.').next().unwrap_or_default();

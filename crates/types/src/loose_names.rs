@@ -1,5 +1,5 @@
-//! Compares names without regard to case, hyphens and underscores. WIT has `send-message` where the source of a class has
-//! `sendMessage` or `send_message`, and callers may use any of them.
+//! Compares names without regard to case, hyphens and underscores. WIT has `send-message` where the
+//! source of a class has `sendMessage` or `send_message`, and callers may use any of them.
 
 use std::cmp::Ordering;
 
@@ -12,7 +12,8 @@ pub fn compare(left: &str, right: &str) -> Ordering {
     letters(left).cmp(letters(right))
 }
 
-/// Returns the only item that `wanted` is a spelling of. `None` if there are several, such as `re-sign` and `resign`.
+/// Returns the only item that `wanted` is a spelling of. `None` if there are several, such as
+/// `re-sign` and `resign`.
 pub fn find<'a, T: Copy>(
     items: impl IntoIterator<Item = T>,
     name_of: impl Fn(T) -> &'a str,

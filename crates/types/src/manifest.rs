@@ -1,5 +1,5 @@
-//! Parses the manifest of a project (`oprc.toml`) into the [`ClassSettings`] of each class, with defaults filled in. Unknown keys
-//! are errors, so that a misspelled key is not ignored.
+//! Parses the manifest of a project (`oprc.toml`) into the [`ClassSettings`] of each class, with
+//! defaults filled in. Unknown keys are errors, so that a misspelled key is not ignored.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -42,9 +42,11 @@ const REPLICAS_MAX: u32 = 7;
 pub struct Manifest {
     /// The name of the class, if given.
     pub name: Option<ClassName>,
-    /// The path of the component relative to the manifest, or a reference such as `oci://HOST/REPOSITORY:TAG`, if given.
+    /// The path of the component relative to the manifest, or a reference such as
+    /// `oci://HOST/REPOSITORY:TAG`, if given.
     pub component: Option<PathBuf>,
-    /// The shell command that builds the component, if given. `oprc dev` runs it in the directory of the manifest.
+    /// The shell command that builds the component, if given. `oprc dev` runs it in the directory
+    /// of the manifest.
     pub build: Option<String>,
     /// The settings that the catalog stores.
     pub settings: ClassSettings,
@@ -145,7 +147,8 @@ fn instance_policy<'de, D: Deserializer<'de>>(
         .map_err(|_| D::Error::custom(r#"instances may be "fresh" or "reused""#))
 }
 
-/// What the class may reach, and which classes may use it. By default all classes, and nothing outside the cluster.
+/// What the class may reach, and which classes may use it. By default all classes, and nothing
+/// outside the cluster.
 #[derive(Deserialize, Default)]
 #[serde(deny_unknown_fields)]
 struct AllowTable {
@@ -211,8 +214,9 @@ impl Manifest {
         Ok(class)
     }
 
-    /// Parses the text of an `oprc.toml`, and returns its classes in their order: at least one. If there are several, each
-    /// has its own name, and `component` and `build` default to those of the first.
+    /// Parses the text of an `oprc.toml`, and returns its classes in their order: at least one. If
+    /// there are several, each has its own name, and `component` and `build` default to those of
+    /// the first.
     ///
     /// # Errors
     /// `invalid` with the position and what is allowed; `payload-too-large` for more than 64 KiB.
@@ -486,8 +490,9 @@ fn invalid_toml(error: &toml::de::Error) -> Problem {
     invalid(error.to_string().trim_end())
 }
 
-/// Checks the syntax and the levels of a manifest. The parser accepts over 6,000 levels, because it limits dotted keys and inline
-/// tables separately. Deserialization is recursive, and would overflow the stack.
+/// Checks the syntax and the levels of a manifest. The parser accepts over 6,000 levels, because it
+/// limits dotted keys and inline tables separately. Deserialization is recursive, and would
+/// overflow the stack.
 fn check_depth(text: &str) -> Result<(), Problem> {
     let parse = || DeTable::parse(text).map(|document| depth(document.into_inner()));
     let parsed = thread::scope(|scope| {

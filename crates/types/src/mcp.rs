@@ -1,5 +1,5 @@
-//! The methods that a class serves as tools of the Model Context Protocol: their form in the manifest (`[class.mcp]`), and the
-//! checks of a deployment.
+//! The methods that a class serves as tools of the Model Context Protocol: their form in the
+//! manifest (`[class.mcp]`), and the checks of a deployment.
 
 use serde::Deserialize;
 

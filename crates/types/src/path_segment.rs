@@ -1,7 +1,8 @@
-//! How the path of a URL spells an object id or field key that has `..` beside a slash, such as `../a`.
+//! How the path of a URL spells an object id or field key that has `..` beside a slash, such as
+//! `../a`.
 //!
-//! Proxies decode a path and resolve its dot segments, so no percent-encoding protects them. The character DEL after the dots
-//! does. No id or key contains it.
+//! Proxies decode a path and resolve its dot segments, so no percent-encoding protects them. The
+//! character DEL after the dots does. No id or key contains it.
 
 use std::borrow::Cow;
 
@@ -10,7 +11,8 @@ pub const SEPARATORS: [char; 2] = ['/', '\\'];
 const DOTS: &str = "..";
 const ESCAPED_DOTS: &str = "..\x7f";
 
-/// Whether proxies take this text between two [`SEPARATORS`] for `..`. Some remove its parameters first (RFC 3986, 3.3).
+/// Whether proxies take this text between two [`SEPARATORS`] for `..`. Some remove its parameters
+/// first (RFC 3986, 3.3).
 pub fn is_parent(part: &str) -> bool {
     part.split(';').next() == Some(DOTS)
 }

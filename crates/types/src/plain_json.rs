@@ -1,7 +1,8 @@
 //! A JSON value from outside, whose depth is limited by its parser.
 //!
-//! If the first key of an object is `$serde_json::private::RawValue`, [`Value`] parses the string in it as JSON, with a new
-//! limit on the depth. So 60 KB of nested strings overflow the stack of a thread.
+//! If the first key of an object is `$serde_json::private::RawValue`, [`Value`] parses the string
+//! in it as JSON, with a new limit on the depth. So 60 KB of nested strings overflow the stack of a
+//! thread.
 
 use std::fmt;
 

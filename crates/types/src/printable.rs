@@ -2,9 +2,10 @@
 
 use std::borrow::Cow;
 
-/// Replaces the characters that could change the state of a terminal, or make text look different from what it is:
-/// control characters except line breaks and tabs, those that change the direction of text (CVE-2021-42574), and those that are
-/// invisible in every language. Ids of objects that differ only in these would look the same.
+/// Replaces the characters that could change the state of a terminal, or make text look different
+/// from what it is: control characters except line breaks and tabs, those that change the direction
+/// of text (CVE-2021-42574), and those that are invisible in every language. Ids of objects that
+/// differ only in these would look the same.
 pub fn printable(text: &str) -> Cow<'_, str> {
     if text.chars().all(is_printable) {
         return Cow::Borrowed(text);
@@ -24,8 +25,8 @@ pub fn printable(text: &str) -> Cow<'_, str> {
 pub fn is_printable(c: char) -> bool {
     match c {
         '\n' | '\t' => true,
-        // Embeddings, overrides and isolates of UAX 9; line separators, and spaces and joiners without a width. Scripts and
-        // emojis need U+200C and U+200D.
+        // Embeddings, overrides and isolates of UAX 9; line separators, and spaces and joiners
+        // without a width. Scripts and emojis need U+200C and U+200D.
         '\u{202a}'..='\u{202e}'
         | '\u{2066}'..='\u{2069}'
         | '\u{200b}'

@@ -1,5 +1,5 @@
-//! Rate limits of callers and classes. Each gateway counts by itself: a common count would need coordination
-//! for every call.
+//! Rate limits of callers and classes. Each gateway counts by itself: a common count would need
+//! coordination for every call.
 
 use crate::error::{Code, Problem};
 use crate::limits::{BURST, CALLS_PER_S, CONCURRENCY, LimitSetting, PAYLOAD_KIB};

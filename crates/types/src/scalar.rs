@@ -1,7 +1,8 @@
-//! The values that objects can be compared by: those of fields, and of members of JSON documents in fields.
+//! The values that objects can be compared by: those of fields, and of members of JSON documents in
+//! fields.
 //!
-//! Replicas compute the rows of indexes from these values, so the same bytes must give the same value in every
-//! version.
+//! Replicas compute the rows of indexes from these values, so the same bytes must give the same
+//! value in every version.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -26,11 +27,11 @@ pub enum Scalar<'a> {
 }
 
 impl<'a> Scalar<'a> {
-    /// The value of a field. If `pointer` is not empty, the value that this JSON pointer (RFC 6901) leads to in
-    /// the field's document.
+    /// The value of a field. If `pointer` is not empty, the value that this JSON pointer (RFC 6901)
+    /// leads to in the field's document.
     ///
-    /// UTF-8 that is not JSON is a text. Arrays, objects, other bytes and members that do not exist are
-    /// [`Self::Null`].
+    /// UTF-8 that is not JSON is a text. Arrays, objects, other bytes and members that do not exist
+    /// are [`Self::Null`].
     pub fn of_field(value: &'a [u8], pointer: &str) -> Self {
         let Ok(text) = std::str::from_utf8(value) else {
             return Self::Null;
@@ -56,8 +57,8 @@ impl<'a> Scalar<'a> {
     }
 }
 
-/// Follows a JSON pointer. Reads the document once, however many members the pointer names: replicas do this for each
-/// commit.
+/// Follows a JSON pointer. Reads the document once, however many members the pointer names:
+/// replicas do this for each commit.
 ///
 /// # Errors
 /// The text is not JSON, or a member on the way is neither an object nor an array.

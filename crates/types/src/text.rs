@@ -8,8 +8,8 @@ use bytes::{Buf, BufMut};
 use prost::DecodeError;
 use prost::encoding::{self, DecodeContext, WireType};
 
-/// A text in a message that is cloned without a copy. So a call within one process has the same names from its gateway to its guest.
-/// It is encoded like `google.protobuf.StringValue`.
+/// A text in a message that is cloned without a copy. So a call within one process has the same
+/// names from its gateway to its guest. It is encoded like `google.protobuf.StringValue`.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SharedText(pub(crate) Arc<str>);
 
@@ -76,7 +76,8 @@ impl prost::Message for SharedText {
 
 /// Returns a copy of the first `bytes_max` bytes of a text, or fewer to end between characters.
 ///
-/// `String::truncate` would keep the allocation of the whole text, while all limits on memory count only the length.
+/// `String::truncate` would keep the allocation of the whole text, while all limits on memory count
+/// only the length.
 pub fn truncated(text: &str, bytes_max: usize) -> String {
     text[..text.floor_char_boundary(bytes_max)].to_owned()
 }

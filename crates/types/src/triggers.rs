@@ -1,5 +1,5 @@
-//! Triggers of a class: their form in the manifest (`[[class.trigger]]`), their validation, and the events
-//! that they match.
+//! Triggers of a class: their form in the manifest (`[[class.trigger]]`), their validation, and the
+//! events that they match.
 
 use serde::Deserialize;
 
@@ -103,10 +103,12 @@ fn check_trigger_table(table: TriggerTable) -> Result<Trigger, String> {
     })
 }
 
-/// Checks the triggers, the MCP tools and the lists of methods of a class against the methods of its component.
+/// Checks the triggers, the MCP tools and the lists of methods of a class against the methods of
+/// its component.
 ///
 /// # Errors
-/// `invalid-component` for a missing method, a trigger that can never fire, or a method that cannot be a tool.
+/// `invalid-component` for a missing method, a trigger that can never fire, or a method that cannot
+/// be a tool.
 pub fn check_against_methods(
     class: &ClassName,
     settings: &ClassSettings,

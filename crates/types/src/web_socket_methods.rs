@@ -1,5 +1,5 @@
-//! The methods that serve the WebSockets of a class's objects: their form in the manifest (`[class.socket]`), and their
-//! validation.
+//! The methods that serve the WebSockets of a class's objects: their form in the manifest
+//! (`[class.socket]`), and their validation.
 
 use serde::Deserialize;
 

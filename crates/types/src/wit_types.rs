@@ -1,5 +1,5 @@
-//! WIT types of methods as the catalog stores them: as WIT text, in which each named type is replaced by its
-//! definition.
+//! WIT types of methods as the catalog stores them: as WIT text, in which each named type is
+//! replaced by its definition.
 //!
 //! [`WitType::parse`] reads exactly what `Display` writes.
 
@@ -9,7 +9,8 @@ use std::fmt;
 
 pub use named_items::{Named, NamedItems};
 
-/// Maximum nesting depth of types. Parser and writer are recursive, so it limits their stack usage too.
+/// Maximum nesting depth of types. Parser and writer are recursive, so it limits their stack usage
+/// too.
 pub const DEPTH_MAX: usize = 32;
 
 /// The record in which a guest takes and gives the text of any JSON value.

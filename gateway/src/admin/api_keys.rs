@@ -1,8 +1,9 @@
-//! `/keys`: creates, lists, rotates, confirms and revokes API keys. A response contains the token only when it was
-//! just created; the catalog stores its hash.
+//! `/keys`: creates, lists, rotates, confirms and revokes API keys. A response contains the token
+//! only when it was just created; the catalog stores its hash.
 //!
-//! A gateway without authentication cannot know who creates a key. Tokens that it creates are therefore not valid
-//! until an administrator confirms the key, through a gateway with authentication.
+//! A gateway without authentication cannot know who creates a key. Tokens that it creates are
+//! therefore not valid until an administrator confirms the key, through a gateway with
+//! authentication.
 
 use axum::http::StatusCode;
 use axum::http::header::{CACHE_CONTROL, LOCATION};
@@ -33,8 +34,8 @@ const LIFETIME_S_MAX: u64 = 10 * 365 * 24 * 3_600;
 pub struct CreateKeyRequest {
     /// A letter, then up to 63 letters, digits, `_` or `-`.
     pub name: String,
-    /// Each scope is `admin`, or one of `read`, `invoke` and `deploy`. The latter can be restricted to a
-    /// class (`read:Counter`) or to classes with a common prefix (`read:Shop*`).
+    /// Each scope is `admin`, or one of `read`, `invoke` and `deploy`. The latter can be restricted
+    /// to a class (`read:Counter`) or to classes with a common prefix (`read:Shop*`).
     pub scopes: Vec<String>,
     /// Lifetime in seconds; by default the key does not expire.
     pub expires_in_s: Option<u64>,
@@ -81,7 +82,8 @@ impl LimitsDocument {
         }
     }
 
-    /// The limits as the catalog stores them: 0 stands for no limit, and `None` for no limits at all.
+    /// The limits as the catalog stores them: 0 stands for no limit, and `None` for no limits at
+    /// all.
     fn to_rate_limits(&self) -> Result<Option<RateLimits>> {
         let members = [
             ("calls_per_s", self.calls_per_s),
@@ -141,9 +143,11 @@ pub struct KeyDocument {
 pub struct TokenDocument {
     /// The first characters of the token.
     pub id: String,
-    /// When the token becomes invalid, in milliseconds since the Unix epoch; null for the current token.
+    /// When the token becomes invalid, in milliseconds since the Unix epoch; null for the current
+    /// token.
     pub until_ms: Option<u64>,
-    /// The token was created without authentication, and is not valid until an administrator confirms the key.
+    /// The token was created without authentication, and is not valid until an administrator
+    /// confirms the key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unconfirmed: bool,
 }

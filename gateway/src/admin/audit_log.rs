@@ -13,7 +13,8 @@ use crate::context::Context;
 use crate::error::Result;
 use crate::http::{Json, Listing, ListingKind, PageParams, Query, other_listing};
 
-/// An operation of an administrator or deployer that has changed the cluster. Members that do not apply are absent.
+/// An operation of an administrator or deployer that has changed the cluster. Members that do not
+/// apply are absent.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = AuditRecord)]
 pub struct AuditRecordDocument {
@@ -46,7 +47,8 @@ pub struct AuditRecordDocument {
     /// SHA-256 of its component.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
-    /// Further properties of the operation, such as the `scopes` of a key or the `percent` of a canary.
+    /// Further properties of the operation, such as the `scopes` of a key or the `percent` of a
+    /// canary.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
     pub details: Option<Box<RawValue>>,
@@ -114,8 +116,8 @@ impl AuditParams {
 
 /// Read the audit log
 ///
-/// Returns which operations of administrators and deployers have changed the cluster, who requested them, and from where. Calls and
-/// writes of objects are not recorded.
+/// Returns which operations of administrators and deployers have changed the cluster, who requested
+/// them, and from where. Calls and writes of objects are not recorded.
 #[utoipa::path(get, path = "/api/v1/audit", operation_id = "readAuditLog", params(PageParams, AuditParams),
     responses((status = 200, description = "A page.", body = Listing<AuditRecordDocument>)))]
 pub(crate) async fn list(
@@ -142,7 +144,8 @@ pub(crate) async fn list(
     }
 }
 
-/// Continues with the records that follow the one with the number `position`, in the order of the request.
+/// Continues with the records that follow the one with the number `position`, in the order of the
+/// request.
 fn continue_after(read: &mut ReadAuditLog, position: u64) {
     if read.newest_first {
         read.before = position;

@@ -25,7 +25,8 @@ pub(super) async fn send<O: Operation>(
     answer.await
 }
 
-/// Sends changes that can be repeated without harm, one after another, and returns their answers. The limits of classes do not apply.
+/// Sends changes that can be repeated without harm, one after another, and returns their answers.
+/// The limits of classes do not apply.
 ///
 /// # Errors
 /// That of the first change that fails. Its outcome is `unknown` if others have succeeded before.
@@ -47,7 +48,8 @@ pub(super) async fn send_changes<O: Operation>(
     Ok(answers)
 }
 
-/// Sends an operation to several hosts at the same time. Each has up to `timeout` for its answer, within the request's deadline.
+/// Sends an operation to several hosts at the same time. Each has up to `timeout` for its answer,
+/// within the request's deadline.
 pub(super) async fn ask_hosts<O: Operation>(
     context: &Context,
     hosts: BTreeSet<NodeId>,
@@ -60,7 +62,8 @@ pub(super) async fn ask_hosts<O: Operation>(
     join_all(hosts.into_iter().map(ask)).await
 }
 
-/// Waits until this gateway has a revision of the catalog, so that the client's next request sees the change.
+/// Waits until this gateway has a revision of the catalog, so that the client's next request sees
+/// the change.
 ///
 /// The change has taken effect in any case, so the deadline ends the wait without an error.
 pub(super) async fn await_revision(context: &Context, revision: u64, host: Option<NodeId>) {

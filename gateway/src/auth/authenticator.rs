@@ -1,5 +1,5 @@
-//! Identifies callers by the API keys in the catalog or by a JWT, and notices when credentials lose their
-//! validity.
+//! Identifies callers by the API keys in the catalog or by a JWT, and notices when credentials lose
+//! their validity.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -76,7 +76,8 @@ impl Authenticator {
         })
     }
 
-    /// Returns the task that keeps the keys of the JWT issuer up to date; `None` if JWTs are not accepted.
+    /// Returns the task that keeps the keys of the JWT issuer up to date; `None` if JWTs are not
+    /// accepted.
     pub(crate) fn refresh_keys(&self) -> Option<impl Future<Output = ()> + Send + use<>> {
         self.jwt.clone().map(JwtVerifier::refresh_keys)
     }
@@ -84,7 +85,8 @@ impl Authenticator {
     /// Identifies the owner of a token that is not a JWT.
     ///
     /// # Errors
-    /// `unauthenticated` for missing or invalid credentials; `unavailable` while the keys are not loaded.
+    /// `unauthenticated` for missing or invalid credentials; `unavailable` while the keys are not
+    /// loaded.
     pub(super) fn authenticate_token(
         &self,
         text: Option<&str>,
@@ -105,7 +107,8 @@ impl Authenticator {
     /// Identifies the sender of a request.
     ///
     /// # Errors
-    /// As [`Self::authenticate_token`]; `denied` for a JWT without scopes, which is meant for another service of the issuer.
+    /// As [`Self::authenticate_token`]; `denied` for a JWT without scopes, which is meant for
+    /// another service of the issuer.
     pub(crate) async fn authenticate(
         &self,
         headers: &HeaderMap,
@@ -208,8 +211,8 @@ impl Authenticator {
         new_index
     }
 
-    /// Checks that the credentials of a caller are still valid, and returns the caller with its present
-    /// permissions.
+    /// Checks that the credentials of a caller are still valid, and returns the caller with its
+    /// present permissions.
     ///
     /// # Errors
     /// `unauthenticated`.
@@ -228,8 +231,8 @@ impl Authenticator {
         }
     }
 
-    /// Waits until `caller` loses the permission for `action` in `class`, and returns the reason. Streams use
-    /// this to end when a key is revoked.
+    /// Waits until `caller` loses the permission for `action` in `class`, and returns the reason.
+    /// Streams use this to end when a key is revoked.
     pub(crate) async fn permission_lost(
         &self,
         caller: &Caller,

@@ -36,7 +36,8 @@ impl Caller {
         self.principal.is_some()
     }
 
-    /// Returns whether the caller has the scope `admin`. Without authentication, every caller has it.
+    /// Returns whether the caller has the scope `admin`. Without authentication, every caller has
+    /// it.
     pub(crate) fn is_admin(&self) -> bool {
         self.scopes.allow(Action::Admin, None)
     }
@@ -94,7 +95,8 @@ impl Caller {
         allows(Action::Read) || allows(Action::Deploy)
     }
 
-    /// Returns whether the caller is bound by the rules in the code of `class`: it can neither write its objects nor replace it.
+    /// Returns whether the caller is bound by the rules in the code of `class`: it can neither
+    /// write its objects nor replace it.
     pub(crate) fn is_outside_caller(&self, class: &ClassName) -> bool {
         let allows = |action| self.scopes.allow(action, Some(class));
         !allows(Action::Invoke) && !allows(Action::Deploy)

@@ -7,8 +7,8 @@ use super::caller::Caller;
 use crate::error::Result;
 
 impl Caller {
-    /// Checks that the caller may reach everything that the manifest allows to the class, and limits the class to what the
-    /// caller can reach.
+    /// Checks that the caller may reach everything that the manifest allows to the class, and
+    /// limits the class to what the caller can reach.
     ///
     /// # Errors
     /// `denied`, with the name of the missing scope.
@@ -22,8 +22,8 @@ impl Caller {
             .map_err(|MissingScope(scope)| self.missing_scope(&scope))
     }
 
-    /// The scopes that a version must not exceed if the caller restores, promotes or configures it; empty
-    /// if the caller can deploy any class.
+    /// The scopes that a version must not exceed if the caller restores, promotes or configures it;
+    /// empty if the caller can deploy any class.
     pub(crate) fn deployment_scopes(&self) -> Vec<String> {
         if self.scopes.class_reach().is_none() {
             Vec::new()

@@ -28,7 +28,8 @@ pub(super) fn malformed() -> ApiError {
     unauthenticated("the credentials are malformed, or of a kind that this gateway does not accept")
 }
 
-/// All invalid JWTs get the same response, which gives no hints to attackers. The reason is in the log.
+/// All invalid JWTs get the same response, which gives no hints to attackers. The reason is in the
+/// log.
 pub(super) fn jwt_rejected(rejection: &JwtRejection) -> ApiError {
     if *rejection == JwtRejection::NoKeys {
         return keys_not_loaded("the keys of the JWT issuer");

@@ -1,6 +1,7 @@
-//! Authentication and authorization. A request authenticates with an API key from the catalog, the operator's
-//! root key or a JWT, in `Authorization: Bearer ...`. The permission is checked before anything is looked up:
-//! an error names the missing scope, and reveals nothing about existing objects.
+//! Authentication and authorization. A request authenticates with an API key from the catalog, the
+//! operator's root key or a JWT, in `Authorization: Bearer ...`. The permission is checked before
+//! anything is looked up: an error names the missing scope, and reveals nothing about existing
+//! objects.
 
 mod authenticator;
 mod caller;

@@ -1,7 +1,7 @@
 //! Logs rejected credentials and denied requests with their sender, at a limited rate.
 //!
-//! Each sender has its own limit, so that a flood hides no other sender. Senders without valid credentials can have many
-//! addresses, so they are limited apart from known callers.
+//! Each sender has its own limit, so that a flood hides no other sender. Senders without valid
+//! credentials can have many addresses, so they are limited apart from known callers.
 
 use std::net::IpAddr;
 use std::time::Instant;
@@ -24,7 +24,8 @@ pub(crate) struct RejectionLog {
 }
 
 impl RejectionLog {
-    /// Logs a failed authentication, unless the request has no credentials or the gateway could not check them.
+    /// Logs a failed authentication, unless the request has no credentials or the gateway could not
+    /// check them.
     pub(crate) fn unauthenticated(
         &self,
         headers: &HeaderMap,
@@ -40,7 +41,8 @@ impl RejectionLog {
         };
         let values = headers.get_all(AUTHORIZATION).iter();
         let text = bearer_token(values.map(|value| value.to_str().ok()));
-        // only the public part of an API key: other text could be a secret, and the claims of an invalid JWT prove nothing
+        // only the public part of an API key: other text could be a secret, and the claims of an
+        // invalid JWT prove nothing
         let token = text.ok().flatten().and_then(Token::parse);
         tracing::info!(
             token = token.map(|token| token.hash().public_part()),

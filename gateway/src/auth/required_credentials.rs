@@ -12,8 +12,8 @@ pub enum Access {
     Open,
     /// An API key or a JWT; its scopes decide.
     Keys {
-        /// The operator's root key, which has every permission. It is not part of the catalog, so it can
-        /// create the first keys.
+        /// The operator's root key, which has every permission. It is not part of the catalog, so
+        /// it can create the first keys.
         root: Option<TokenHash>,
         /// The issuer whose JWTs are accepted; `None` rejects all JWTs.
         jwt: Option<Box<JwtConfig>>,

@@ -1,4 +1,5 @@
-//! Reports the API keys that were created without authentication, when a gateway with authentication starts.
+//! Reports the API keys that were created without authentication, when a gateway with
+//! authentication starts.
 
 use oprc_mesh::Mesh;
 use oprc_types::access::ApiKey;

@@ -1,4 +1,5 @@
-//! The web origins whose pages may use the gateway. No origin is allowed unless the operator configures it.
+//! The web origins whose pages may use the gateway. No origin is allowed unless the operator
+//! configures it.
 
 use axum::http::{HeaderValue, Uri};
 
@@ -11,8 +12,8 @@ pub enum CorsOrigins {
     /// No origin.
     #[default]
     None,
-    /// Every origin, but without credentials of the browser (cookies, client certificates). API keys are sent
-    /// as headers and work.
+    /// Every origin, but without credentials of the browser (cookies, client certificates). API
+    /// keys are sent as headers and work.
     Any,
     /// These origins, with credentials.
     Only(Vec<HeaderValue>),
@@ -59,8 +60,8 @@ impl CorsOrigins {
     }
 }
 
-/// Parses an origin in the form that browsers send: lower case, without a path and without the scheme's
-/// default port.
+/// Parses an origin in the form that browsers send: lower case, without a path and without the
+/// scheme's default port.
 fn parse_origin(text: &str) -> Result<HeaderValue, OriginError> {
     let form_error = || OriginError::Form(text.chars().take(80).collect());
     let uri: Uri = text.parse().map_err(|_| form_error())?;

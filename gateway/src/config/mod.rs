@@ -32,31 +32,36 @@ pub struct GatewayConfig {
     pub cors_origins: CorsOrigins,
     /// Host names by which clients may address the gateway if it requires no credentials.
     pub allowed_hosts: AllowedHosts,
-    /// Classes whose pages have the origin of the gateway. Browsers show those of others in a sandbox.
+    /// Classes whose pages have the origin of the gateway. Browsers show those of others in a
+    /// sandbox.
     pub trusted_pages: Vec<ClassPattern>,
     /// Reverse proxies that may name the client in `X-Forwarded-For`, for the audit log.
     pub trusted_proxies: TrustedProxies,
     /// The consistency of requests that name none.
     pub default_consistency: Consistency,
-    /// Maximum of concurrent calls of one class; beyond it, `overloaded` (429). The gateway admits a sixteenth more in total, so a
-    /// class that uses its maximum does not lock out the others.
+    /// Maximum of concurrent calls of one class; beyond it, `overloaded` (429). The gateway admits
+    /// a sixteenth more in total, so a class that uses its maximum does not lock out the others.
     pub concurrency_max: usize,
     /// Maximum of open connections; a further one is closed at once.
     pub connections_max: usize,
-    /// Maximum of open event streams, WebSockets and their subscriptions; beyond it, `overloaded` (429).
+    /// Maximum of open event streams, WebSockets and their subscriptions; beyond it, `overloaded`
+    /// (429).
     pub open_streams_max: usize,
     /// Memory for request bodies, without the first 64 KiB of each; beyond it, `overloaded` (429).
     pub request_buffer_bytes_max: usize,
-    /// Timeout for receiving a request body, unless the deadline of the request is sooner; then `deadline` (504).
+    /// Timeout for receiving a request body, unless the deadline of the request is sooner; then
+    /// `deadline` (504).
     pub body_ms: u64,
     /// Timeout for the upload of a component.
     pub upload_ms: u64,
-    /// The gateway closes a connection whose client has read nothing of a response, or has sent no request, for this long. With
-    /// HTTP/2 it can take twice as long.
+    /// The gateway closes a connection whose client has read nothing of a response, or has sent no
+    /// request, for this long. With HTTP/2 it can take twice as long.
     pub idle_ms: u64,
-    /// The gateway closes a new connection that has not sent the head of its first request in this time.
+    /// The gateway closes a new connection that has not sent the head of its first request in this
+    /// time.
     pub header_ms: u64,
-    /// Time that requests in progress have to finish at shutdown, before their connections are closed.
+    /// Time that requests in progress have to finish at shutdown, before their connections are
+    /// closed.
     pub drain_ms: u64,
     /// Further metrics of this process, for the metrics page of the gateway.
     pub metric_sources: MetricSources,

@@ -1,5 +1,5 @@
-//! The address of a client, for the logs. A reverse proxy names it in `X-Forwarded-For`. Clients can send this header too, so it counts
-//! only if it comes from a configured proxy.
+//! The address of a client, for the logs. A reverse proxy names it in `X-Forwarded-For`. Clients
+//! can send this header too, so it counts only if it comes from a configured proxy.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -55,7 +55,8 @@ impl TrustedProxies {
             return peer.ip();
         }
         let lists = headers.get_all(FORWARDED_FOR).iter().rev();
-        // the client writes the start of a list, and must not invalidate its end with a byte that is not text
+        // the client writes the start of a list, and must not invalidate its end with a byte that
+        // is not text
         let mut named = lists.flat_map(|list| list.as_bytes().rsplit(|&byte| byte == b','));
         let mut address = peer.ip();
         // Each proxy appends the address that it has received the request from.

@@ -1,7 +1,8 @@
-//! Selects what a new subscriber of an object gets from before its start: the output of the tasks that still run.
+//! Selects what a new subscriber of an object gets from before its start: the output of the tasks
+//! that still run.
 //!
-//! The subscriber joins its hub, and then asks the partition's leader where that output begins. It replays the log from there like
-//! one that resumes, so the ids are ordinary positions.
+//! The subscriber joins its hub, and then asks the partition's leader where that output begins. It
+//! replays the log from there like one that resumes, so the ids are ordinary positions.
 
 use std::sync::Arc;
 
@@ -56,7 +57,8 @@ impl EarlierOutput {
         EventCursor::single(joined.class, self.partition, first)
     }
 
-    /// Whether the subscriber gets an item. Items from its queue can be old too, because the hub is behind the leader.
+    /// Whether the subscriber gets an item. Items from its queue can be old too, because the hub is
+    /// behind the leader.
     pub(super) fn keeps(&self, item: &Item) -> bool {
         let Item::Commit(commit) = item else {
             return true;

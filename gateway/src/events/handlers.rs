@@ -1,4 +1,5 @@
-//! Subscriptions as Server-Sent Events (HTML standard, 9.2): blocks of lines, separated by empty lines.
+//! Subscriptions as Server-Sent Events (HTML standard, 9.2): blocks of lines, separated by empty
+//! lines.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -23,8 +24,8 @@ use crate::error::Result;
 use crate::http::{Path, Query};
 
 const EVENT_STREAM: &str = "text/event-stream";
-/// The id of the last event that the client received (HTML standard, 9.2.4). It takes precedence over the query,
-/// because a browser repeats the original query when it reconnects.
+/// The id of the last event that the client received (HTML standard, 9.2.4). It takes precedence
+/// over the query, because a browser repeats the original query when it reconnects.
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 /// Tells nginx not to hold back the response.
 const ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
@@ -85,7 +86,8 @@ pub(crate) struct PrefixParam {
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct LiveQueryParams {
-    /// Only objects that meet all these conditions, as in a listing of objects. The class needs an index for them.
+    /// Only objects that meet all these conditions, as in a listing of objects. The class needs an
+    /// index for them.
     #[serde(default, rename = "where")]
     #[param(required = true, min_items = 1, example = json!(["status=open"]))]
     conditions: Vec<String>,
@@ -93,8 +95,8 @@ pub(crate) struct LiveQueryParams {
 
 /// Stream the commits of an object
 ///
-/// Server-Sent Events. Blocks without a name contain an `Event`. `event: gap` reports that events are missing at this point.
-/// `event: end` is the last block. Comments keep the connection alive.
+/// Server-Sent Events. Blocks without a name contain an `Event`. `event: gap` reports that events
+/// are missing at this point. `event: end` is the last block. Comments keep the connection alive.
 #[utoipa::path(
     get, path = "/api/v1/classes/{class}/objects/{id}/events", operation_id = "watchObject", params(WatchParams, ResumeHeader),
     responses((status = 200, description = "The stream. It continues until the client closes it.",
@@ -135,9 +137,10 @@ pub(crate) async fn of_class(
 
 /// Stream the objects that a query finds, and how the result changes
 ///
-/// Server-Sent Events. `event: reset` begins a new result. `event: enter` adds an object, `event: change` reports a new version and
-/// `event: leave` removes it, each with an `ObjectSummary`. `event: ready` follows the objects that the query has found. `event: end`
-/// is the last block.
+/// Server-Sent Events. `event: reset` begins a new result. `event: enter` adds an object,
+/// `event: change` reports a new version and `event: leave` removes it, each with an
+/// `ObjectSummary`. `event: ready` follows the objects that the query has found. `event: end` is
+/// the last block.
 #[utoipa::path(
     get, path = "/api/v1/classes/{class}/live-query", operation_id = "watchQuery", params(LiveQueryParams),
     responses((status = 200, description = "The stream. It continues until the client closes it.",

@@ -1,9 +1,10 @@
 //! Distributes the events of one class to its subscribers. It does no I/O.
 //!
-//! A hub receives the events of each partition in order, and merges them into one sequence. The position in this
-//! sequence is the last event number of each partition. It is the id of an event for subscribers of several
-//! partitions. A client that resumes with it misses nothing, because each partition continues after its own number.
-//! For subscribers of one object, the id contains only the object's partition.
+//! A hub receives the events of each partition in order, and merges them into one sequence. The
+//! position in this sequence is the last event number of each partition. It is the id of an event
+//! for subscribers of several partitions. A client that resumes with it misses nothing, because
+//! each partition continues after its own number. For subscribers of one object, the id contains
+//! only the object's partition.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -182,7 +183,8 @@ impl Hub {
         state.position.positions.insert(partition, page.read_up_to);
     }
 
-    /// Adds events to the queues that want them. `position` returns the id that an event has for all of these.
+    /// Adds events to the queues that want them. `position` returns the id that an event has for
+    /// all of these.
     fn distribute<'a>(
         &self,
         queues: &[Arc<Queue>],

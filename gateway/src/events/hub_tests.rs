@@ -82,7 +82,8 @@ fn subscribe(hub: &Hub, filter: &Filter) -> Arc<Queue> {
     queue
 }
 
-/// The queued items: a description (object and version of an event, or name and reason) and the position.
+/// The queued items: a description (object and version of an event, or name and reason) and the
+/// position.
 fn blocks(queue: &Queue) -> Vec<(String, String)> {
     let mut blocks = Vec::new();
     while let Some(item) = queue.try_pop() {
@@ -340,8 +341,8 @@ fn each_content_has_a_hub_of_its_own() {
 }
 
 proptest! {
-    /// The id of an event contains the position in each partition. So a client that resumes after any event gets
-    /// exactly the events that it has not received.
+    /// The id of an event contains the position in each partition. So a client that resumes after
+    /// any event gets exactly the events that it has not received.
     #[test]
     fn every_event_id_is_a_position_to_resume_from(
         pages in proptest::collection::vec((1_u64..3, 1_usize..4), 1..12),

@@ -132,7 +132,8 @@ pub(crate) struct Gap {
     /// `None` in the stream of a class.
     pub(crate) object: Option<ObjectId>,
     pub(crate) reason: GapReason,
-    /// If the gap precedes the start of the subscription: the running tasks whose output so far is incomplete.
+    /// If the gap precedes the start of the subscription: the running tasks whose output so far is
+    /// incomplete.
     pub(crate) tasks: Vec<TaskRun>,
 }
 

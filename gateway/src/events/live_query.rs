@@ -1,8 +1,10 @@
-//! Live queries: the objects that a query finds, and then which objects enter its result, change, and leave.
+//! Live queries: the objects that a query finds, and then which objects enter its result, change,
+//! and leave.
 //!
-//! A live query subscribes to the class first, and then finds the matching objects. Each event says whether its object meets the
-//! conditions, in a version that is at least as new as the event. So an object that changes while the query runs is in its result, or
-//! its event arrives afterwards. Versions tell which of both is newer.
+//! A live query subscribes to the class first, and then finds the matching objects. Each event says
+//! whether its object meets the conditions, in a version that is at least as new as the event. So
+//! an object that changes while the query runs is in its result, or its event arrives afterwards.
+//! Versions tell which of both is newer.
 
 use std::collections::HashMap;
 use std::future::ready;
@@ -25,14 +27,16 @@ use crate::rest::objects::query::ClassQuery;
 
 /// Objects in the result of a live query; one more ends the stream.
 pub(super) const OBJECTS_MAX: usize = 10_000;
-/// A live query counts as at least this many partitions, because it also needs memory for its result.
+/// A live query counts as at least this many partitions, because it also needs memory for its
+/// result.
 const PARTITIONS_MIN: usize = 16;
 
 /// Opens a stream with the result of a query and its changes.
 ///
 /// # Errors
-/// `invalid` without conditions or a fitting index; `payload-too-large` if the query finds too many objects; `overloaded` if the
-/// gateway has the maximum of live queries; those of [`subscribe`] and [`ClassQuery::read_page`].
+/// `invalid` without conditions or a fitting index; `payload-too-large` if the query finds too many
+/// objects; `overloaded` if the gateway has the maximum of live queries; those of [`subscribe`] and
+/// [`ClassQuery::read_page`].
 pub(crate) async fn open(
     context: &Context,
     hubs: &Hubs,
@@ -136,8 +140,8 @@ impl QueryResult {
         )
     }
 
-    /// Takes a state of an object into account. `seen` is its version, or zeros if it does not exist. `shown` is the version for the
-    /// client.
+    /// Takes a state of an object into account. `seen` is its version, or zeros if it does not
+    /// exist. `shown` is the version for the client.
     fn observe(
         &mut self,
         id: &str,

@@ -1,4 +1,5 @@
-//! The client's picture of a live query, after changes that overlap with the query, and at its limits.
+//! The client's picture of a live query, after changes that overlap with the query, and at its
+//! limits.
 #![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeMap;
@@ -51,7 +52,8 @@ impl TestClient {
     }
 }
 
-/// The states of all objects after each commit. A commit creates or changes an object, or deletes it.
+/// The states of all objects after each commit. A commit creates or changes an object, or deletes
+/// it.
 fn history(commits: &[(usize, Option<bool>)]) -> (Vec<[State; 3]>, Vec<Tag>) {
     let mut states: Vec<[State; 3]> = vec![[None; 3]];
     let mut tags = Vec::new();

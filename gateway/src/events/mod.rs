@@ -1,11 +1,13 @@
-//! Streams of events. [`subscribe`] opens a [`Subscription`] to the commits of one object, or of all objects of a class. It is a
-//! stream of [`Item`]s, which [`handlers`] send as Server-Sent Events, and which WebSockets and gRPC encode in their own ways.
+//! Streams of events. [`subscribe`] opens a [`Subscription`] to the commits of one object, or of
+//! all objects of a class. It is a stream of [`Item`]s, which [`handlers`] send as Server-Sent
+//! Events, and which WebSockets and gRPC encode in their own ways.
 //!
-//! Each class with subscribers has a [`hub`]. For each partition that has subscribers, one task reads the events from the partition's
-//! leader ([`partition_reader`]), and the hub passes them to the bounded [`queue`] of each subscriber. The events come from the
-//! partition's log, so a new leader or a lost connection delays them but loses none. A subscriber that resumes after an earlier event
-//! first gets the missed events from the same log ([`replay`]), and then joins the hub. A new subscriber of an object first gets
-//! the [`earlier_output`] of its running tasks.
+//! Each class with subscribers has a [`hub`]. For each partition that has subscribers, one task
+//! reads the events from the partition's leader ([`partition_reader`]), and the hub passes them to
+//! the bounded [`queue`] of each subscriber. The events come from the partition's log, so a new
+//! leader or a lost connection delays them but loses none. A subscriber that resumes after an
+//! earlier event first gets the missed events from the same log ([`replay`]), and then joins the
+//! hub. A new subscriber of an object first gets the [`earlier_output`] of its running tasks.
 //!
 //! [`live_query`] converts a subscription to the changes of a query's result.
 

@@ -1,5 +1,5 @@
-//! Reads events from the leaders of partitions into a hub: one task for each partition, and one that ends the
-//! hub.
+//! Reads events from the leaders of partitions into a hub: one task for each partition, and one
+//! that ends the hub.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,8 +25,8 @@ use crate::state::GatewayState;
 const WAIT_MS: u64 = 15_000;
 /// Time for the response after that, and for requests that do not wait.
 const RESPONSE_MS: u64 = 10_000;
-/// Minimum interval between two pages of a partition, so that events in quick succession share a page. A
-/// single event is not delayed.
+/// Minimum interval between two pages of a partition, so that events in quick succession share a
+/// page. A single event is not delayed.
 const PAGE_INTERVAL_MS: u64 = 2;
 /// Pause before a failed request is repeated.
 const RETRY_PAUSE_MS: u64 = 250;

@@ -1,4 +1,5 @@
-//! The queue between a hub and one subscriber. It is bounded and the hub never waits, so a slow client cannot delay the others.
+//! The queue between a hub and one subscriber. It is bounded and the hub never waits, so a slow
+//! client cannot delay the others.
 
 use std::collections::VecDeque;
 
@@ -37,8 +38,9 @@ impl Queue {
         }
     }
 
-    /// Adds the items of one page. Beyond the limits, it drops all items and ends the stream instead; the client can resume after
-    /// the last event that it received. An empty queue accepts any page, because its client is not behind.
+    /// Adds the items of one page. Beyond the limits, it drops all items and ends the stream
+    /// instead; the client can resume after the last event that it received. An empty queue accepts
+    /// any page, because its client is not behind.
     pub(super) fn push(&self, page: impl IntoIterator<Item = Item>) {
         let mut state = self.state.lock();
         if state.end.is_some() {

@@ -1,4 +1,5 @@
-//! The hubs of a gateway: one for each class that has subscribers, and for each content that they want.
+//! The hubs of a gateway: one for each class that has subscribers, and for each content that they
+//! want.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -8,7 +9,8 @@ use parking_lot::Mutex;
 use super::hub::{Hub, HubKey};
 use crate::limits::Pool;
 
-/// Partitions that all live queries together may read. Each query with other conditions has its own hub, with its own readers.
+/// Partitions that all live queries together may read. Each query with other conditions has its own
+/// hub, with its own readers.
 const LIVE_QUERY_PARTITIONS_MAX: usize = 1_024;
 
 /// All hubs of a gateway.
@@ -17,7 +19,8 @@ pub(crate) struct Hubs {
     pub(super) live_queries: Pool,
 }
 
-/// The subscribers of a hub share this, and the hub stops with the last of them. Its own tasks hold only the hub.
+/// The subscribers of a hub share this, and the hub stops with the last of them. Its own tasks hold
+/// only the hub.
 pub(super) struct HubLease {
     pub(super) hub: Arc<Hub>,
 }
@@ -38,7 +41,8 @@ impl Default for Hubs {
 }
 
 impl Hubs {
-    /// Leases the hub for `key`. If there is none, or it has ended, this creates one and passes it to `start`.
+    /// Leases the hub for `key`. If there is none, or it has ended, this creates one and passes it
+    /// to `start`.
     pub(super) fn lease(&self, key: HubKey, start: impl FnOnce(Arc<Hub>)) -> Arc<HubLease> {
         let mut leases = self.leases.lock();
         let existing = leases.get(&key).and_then(Weak::upgrade);

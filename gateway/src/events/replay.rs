@@ -1,7 +1,8 @@
-//! Replays missed events to a subscriber that resumes after an earlier one. It reads them from the logs of the partitions, page by
-//! page, as fast as the client receives them.
+//! Replays missed events to a subscriber that resumes after an earlier one. It reads them from the
+//! logs of the partitions, page by page, as fast as the client receives them.
 //!
-//! A replay never goes beyond the position of the hub, because the hub's next event must be new to the client.
+//! A replay never goes beyond the position of the hub, because the hub's next event must be new to
+//! the client.
 
 use oprc_types::events::EventCursor;
 use oprc_types::id::PartitionId;
@@ -14,21 +15,24 @@ use super::item::{Commit, GapReason, Item};
 use super::partition_reader::{read_page, retry_pause};
 use crate::state::GatewayState;
 
-/// A page ends after the event with which it reaches this size; the next page has the other events. The hosts limit the events of a
-/// page, but each also gets its position, which is several KiB long in a class with many partitions.
+/// A page ends after the event with which it reaches this size; the next page has the other events.
+/// The hosts limit the events of a page, but each also gets its position, which is several KiB long
+/// in a class with many partitions.
 const PAGE_BYTES_MAX: usize = MIB;
 
 /// The progress of a replay.
 pub(super) struct Replay {
     /// The position after the last replayed event.
     position: EventCursor,
-    /// The position that the hub had at some time. Not its newest one: in a busy partition, that advances during each page.
+    /// The position that the hub had at some time. Not its newest one: in a busy partition, that
+    /// advances during each page.
     pub(super) target: EventCursor,
 }
 
 impl Replay {
-    /// A replay from `position` to the present position of the hub. Partitions that the position lacks begin at the hub's, and so do
-    /// all if it belongs to an earlier class with this name. Then this also returns the gap for the client.
+    /// A replay from `position` to the present position of the hub. Partitions that the position
+    /// lacks begin at the hub's, and so do all if it belongs to an earlier class with this name.
+    /// Then this also returns the gap for the client.
     pub(super) fn new(
         mut position: EventCursor,
         hub: &Hub,
@@ -67,7 +71,8 @@ impl Replay {
         let (&partition, &last) =
             targets.find(|(partition, last)| position_in(&self.position, **partition) != **last)?;
         let after = position_in(&self.position, partition);
-        // The target follows the hub up to a client that is ahead of it, and back if the partition has lost its log.
+        // The target follows the hub up to a client that is ahead of it, and back if the partition
+        // has lost its log.
         let target = last.max(after).min(position_in(&hub.position(), partition));
         if target != last {
             self.target.positions.insert(partition, target);
@@ -98,14 +103,16 @@ impl Replay {
         if after < last {
             items.extend(self.take_events(page, partition, hub, filter));
         } else if page.gap.is_none() {
-            // The client is ahead of the hub. If the partition had lost its log, the leader would report a gap. So the client has
-            // received its last event from another gateway, and the hub will follow in a moment.
+            // The client is ahead of the hub. If the partition had lost its log, the leader would
+            // report a gap. So the client has received its last event from another gateway, and the
+            // hub will follow in a moment.
             retry_pause().await;
         }
         Some(items)
     }
 
-    /// Returns the wanted events up to the target or [`PAGE_BYTES_MAX`], and advances the position past them.
+    /// Returns the wanted events up to the target or [`PAGE_BYTES_MAX`], and advances the position
+    /// past them.
     fn take_events(
         &mut self,
         page: EventPage,

@@ -50,8 +50,8 @@ struct FieldChange {
     action: String,
 }
 
-/// The values of the changed fields, with `values=true`. They are those of this commit if version and incarnation are the same;
-/// otherwise a newer version was read.
+/// The values of the changed fields, with `values=true`. They are those of this commit if version
+/// and incarnation are the same; otherwise a newer version was read.
 #[derive(ToSchema)]
 struct EventValues {
     /// 0 if the object no longer exists.

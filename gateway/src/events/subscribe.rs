@@ -1,10 +1,12 @@
 //! Opens a subscription, and supplies its items.
 //!
-//! A subscriber that begins now is `Live` at once, or `Joined` while it gets the earlier output of tasks. One that resumes passes
-//! through all three states:
+//! A subscriber that begins now is `Live` at once, or `Joined` while it gets the earlier output of
+//! tasks. One that resumes passes through all three states:
 //!
-//! 1. `Approaching`: it replays events up to the position that the hub had at the start. Then it joins the hub.
-//! 2. `Joined`: it replays the events that the hub has delivered meanwhile. Newer ones wait in its queue.
+//! 1. `Approaching`: it replays events up to the position that the hub had at the start. Then it
+//!    joins the hub.
+//! 2. `Joined`: it replays the events that the hub has delivered meanwhile. Newer ones wait in its
+//!    queue.
 //! 3. `Live`: it reads its queue.
 //!
 //! Joining at the start would fill the queue during a long replay.
@@ -33,12 +35,14 @@ use crate::error::{ApiError, Result};
 use crate::limits::Permit;
 use crate::state::GatewayState;
 
-/// Subscribes to the events of an object, or of the class if `object` is `None`. Returns once the stream is certain to contain every
-/// later commit. The stream ends when the caller loses its permission.
+/// Subscribes to the events of an object, or of the class if `object` is `None`. Returns once the
+/// stream is certain to contain every later commit. The stream ends when the caller loses its
+/// permission.
 ///
 /// # Errors
-/// `not-found` if the class does not exist; `overloaded` if the gateway has the maximum number of streams; `unavailable` if the
-/// gateway shuts down or the class changes at the moment; `deadline` if a partition does not respond in time.
+/// `not-found` if the class does not exist; `overloaded` if the gateway has the maximum number of
+/// streams; `unavailable` if the gateway shuts down or the class changes at the moment; `deadline`
+/// if a partition does not respond in time.
 pub(crate) async fn subscribe(
     context: &Context,
     hubs: &Hubs,
@@ -151,7 +155,8 @@ impl Subscriber {
         self.ready_items.extend(gap);
     }
 
-    /// Begins without a position, and returns the one before the first event. `has_tasks` says whether the class declares any.
+    /// Begins without a position, and returns the one before the first event. `has_tasks` says
+    /// whether the class declares any.
     async fn begin(&mut self, context: &Context, has_tasks: bool) -> Result<EventCursor> {
         let hub = &self.lease.hub;
         let filter = &self.queue.filter;

@@ -54,7 +54,8 @@ impl SubscriptionRequest {
         })
     }
 
-    /// A subscription for the WebSocket of an object, which passes on only the messages for its client.
+    /// A subscription for the WebSocket of an object, which passes on only the messages for its
+    /// client.
     pub(crate) const fn for_socket() -> Self {
         Self {
             prefix: String::new(),
@@ -75,8 +76,8 @@ impl SubscriptionRequest {
         Self { content, ..self }
     }
 
-    /// A subscription that begins now, and only contains which objects changed and whether they meet the
-    /// conditions.
+    /// A subscription that begins now, and only contains which objects changed and whether they
+    /// meet the conditions.
     pub(super) fn for_query(conditions: Vec<Condition>) -> Self {
         let content = EventContent::Matches(conditions);
         Self {

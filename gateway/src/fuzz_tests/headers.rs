@@ -117,7 +117,8 @@ proptest! {
         }
     }
 
-    /// A gateway without authentication rejects the page of a stranger, whatever the other headers are.
+    /// A gateway without authentication rejects the page of a stranger, whatever the other headers
+    /// are.
     #[test]
     fn page_of_another_origin_is_rejected(
         host in host(),

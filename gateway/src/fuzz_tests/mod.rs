@@ -1,5 +1,5 @@
-//! Requests with any content are rejected, or parsed as what they say. Parsers that are private to a folder have their fuzz
-//! tests there.
+//! Requests with any content are rejected, or parsed as what they say. Parsers that are private to
+//! a folder have their fuzz tests there.
 
 mod documents;
 mod headers;

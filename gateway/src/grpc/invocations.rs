@@ -126,7 +126,8 @@ impl ParsedCall {
         })
     }
 
-    /// Checks that the caller may make the call, and parses the rest of it. The request takes the arguments out of the message.
+    /// Checks that the caller may make the call, and parses the rest of it. The request takes the
+    /// arguments out of the message.
     fn authorize<'a>(
         &'a mut self,
         headers: &HeaderMap,

@@ -1,5 +1,6 @@
-//! Listings as streams of pages. The gateway fetches a page when the client has received the previous one. So a client that
-//! stops reading occupies the memory of one page, and no capacity for calls.
+//! Listings as streams of pages. The gateway fetches a page when the client has received the
+//! previous one. So a client that stops reading occupies the memory of one page, and no capacity
+//! for calls.
 
 use std::future::ready;
 use std::time::Duration;
@@ -93,7 +94,8 @@ pub(super) async fn list_objects(
 
 /// Streams the pages from `cursor` on. `fetch` returns a page and the cursor of the next one.
 ///
-/// The first page is part of the request, which the layers have admitted. Each further one counts as a call of its own.
+/// The first page is part of the request, which the layers have admitted. Each further one counts
+/// as a call of its own.
 async fn pages<T, F>(
     cursor: Cursor,
     fetch: impl Fn(Cursor) -> F + Clone + Send + 'static,
@@ -154,8 +156,9 @@ impl Cursor {
         self
     }
 
-    /// Checks the permission again, and admits a further page. It waits for the rate of the caller, because a rejection would end the
-    /// stream. A deadline of the client is for the whole stream, the default for each page.
+    /// Checks the permission again, and admits a further page. It waits for the rate of the caller,
+    /// because a rejection would end the stream. A deadline of the client is for the whole stream,
+    /// the default for each page.
     async fn admit_page(&mut self) -> Result<RequestPermit> {
         let context = &mut self.context;
         while !context.state.shutdown.is_cancelled() {

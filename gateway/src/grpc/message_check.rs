@@ -1,5 +1,6 @@
-//! Bounds the decoding of a request, which its size alone does not: an empty element of a list has two bytes in a message but takes
-//! about fifty in memory, and tonic decodes any number of further messages.
+//! Bounds the decoding of a request, which its size alone does not: an empty element of a list has
+//! two bytes in a message but takes about fifty in memory, and tonic decodes any number of further
+//! messages.
 
 use std::cmp::Ordering;
 
@@ -13,10 +14,12 @@ use prost::encoding::{DecodeContext, decode_key, skip_field};
 
 use crate::error::{ApiError, Result};
 
-/// Fields of a message: as many as one write may change, and the other members of its request. Nested messages have no lists.
+/// Fields of a message: as many as one write may change, and the other members of its request.
+/// Nested messages have no lists.
 const FIELDS_MAX: usize = WRITE_KEYS.cap as usize + 16;
 
-/// The layer before the services whose request is one message. The outer layers have read the body within its limit.
+/// The layer before the services whose request is one message. The outer layers have read the body
+/// within its limit.
 pub(super) async fn check_message(request: Request, next: Next) -> Result<Response> {
     let (parts, body) = request.into_parts();
     let body = to_bytes(body, usize::MAX).await;
@@ -25,7 +28,8 @@ pub(super) async fn check_message(request: Request, next: Next) -> Result<Respon
     Ok(next.run(Request::from_parts(parts, body.into())).await)
 }
 
-/// A message follows a byte for its compression and four for its length. tonic rejects a compressed or incomplete one.
+/// A message follows a byte for its compression and four for its length. tonic rejects a compressed
+/// or incomplete one.
 fn check(body: &[u8]) -> Result<()> {
     let Some(([0, length @ ..], mut message)) = body.split_first_chunk::<5>() else {
         return Ok(());

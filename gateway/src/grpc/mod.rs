@@ -1,8 +1,10 @@
 //! The gRPC services, on the same port as REST; the media type distinguishes their requests.
 //!
-//! They are tonic's servers, behind the same layers as the REST handlers. The layers authenticate and limit a request, read its body,
-//! and add its [`crate::context::Context`]. A service checks the permission for the class that the message names, converts the message
-//! to the types of the REST handlers, and calls the same functions. An error becomes a status with details ([`status`]).
+//! They are tonic's servers, behind the same layers as the REST handlers. The layers authenticate
+//! and limit a request, read its body, and add its [`crate::context::Context`]. A service checks
+//! the permission for the class that the message names, converts the message to the types of the
+//! REST handlers, and calls the same functions. An error becomes a status with details
+//! ([`status`]).
 
 mod events;
 #[cfg(test)]

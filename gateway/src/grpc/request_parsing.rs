@@ -21,7 +21,8 @@ use crate::http::{IdempotencyKey, Page};
 
 const TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 
-/// Whether the request uses gRPC. The gateway does not support gRPC-Web, whose media types begin in the same way.
+/// Whether the request uses gRPC. The gateway does not support gRPC-Web, whose media types begin in
+/// the same way.
 pub(crate) fn is_grpc<B>(request: &axum::http::Request<B>) -> bool {
     let media_type = request
         .headers()
@@ -33,7 +34,8 @@ pub(crate) fn is_grpc<B>(request: &axum::http::Request<B>) -> bool {
         && suffix.is_some_and(|suffix| matches!(suffix.first(), None | Some(b'+' | b';')))
 }
 
-/// Checks that the caller of a request may do `action` in the class that its message names. Returns the context and the class.
+/// Checks that the caller of a request may do `action` in the class that its message names. Returns
+/// the context and the class.
 ///
 /// # Errors
 /// `invalid` for a malformed name; `unauthenticated`, `denied`.
@@ -48,8 +50,8 @@ pub(super) fn authorize<'a>(
     Ok((context, class))
 }
 
-/// The deadline from the header `grpc-timeout`. A timeout past the maximum is shortened, not rejected,
-/// because gRPC clients often send the remainder of a longer deadline.
+/// The deadline from the header `grpc-timeout`. A timeout past the maximum is shortened, not
+/// rejected, because gRPC clients often send the remainder of a longer deadline.
 ///
 /// # Errors
 /// `invalid` for a malformed timeout.

@@ -87,7 +87,8 @@ const METHODS: [(&str, &str, &str, Load, Option<usize>); 19] = [
     ),
 ];
 
-/// The operations of all methods. Those of oprc check their permission themselves, because the message names the class.
+/// The operations of all methods. Those of oprc check their permission themselves, because the
+/// message names the class.
 pub(crate) fn operations() -> impl Iterator<Item = Operation> {
     METHODS
         .into_iter()
@@ -150,12 +151,14 @@ async fn end_request(State(state): State<Arc<GatewayState>>, request: Request) -
     request.map(|body| Body::from_stream(body.into_data_stream().take_until(shutdown)))
 }
 
-/// Ends a response with `UNAVAILABLE` when the gateway shuts down. A watch of the health has no end of its own.
+/// Ends a response with `UNAVAILABLE` when the gateway shuts down. A watch of the health has no end
+/// of its own.
 async fn end_response(State(state): State<Arc<GatewayState>>, response: Response) -> Response {
     if status_code(response.headers()) != tonic::Code::Ok {
         return response; // it must not get a body
     }
-    // A response that ends by itself has its own trailers, after which hyper reads no further frame.
+    // A response that ends by itself has its own trailers, after which hyper reads no further
+    // frame.
     let stopping = stream::once(async {
         let mut trailers = HeaderMap::new();
         let added = Status::unavailable("the gateway is shutting down").add_header(&mut trailers);
@@ -170,7 +173,8 @@ async fn end_response(State(state): State<Arc<GatewayState>>, response: Response
     })
 }
 
-/// Reports the state of `/readyz` for the whole server, which has the empty name, and for each service.
+/// Reports the state of `/readyz` for the whole server, which has the empty name, and for each
+/// service.
 async fn report_health(state: Arc<GatewayState>, reporter: HealthReporter) {
     let mut catalogs = state.mesh.directory().watch_catalog();
     let mut hosts = state.mesh.directory().watch_live_nodes();

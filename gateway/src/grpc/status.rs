@@ -1,5 +1,6 @@
 //! Converts errors to gRPC statuses. The status code comes from the same table as the HTTP status
-//! (`oprc_types::error`). The details (google.rpc, AIP-193) contain the members of the REST problem document.
+//! (`oprc_types::error`). The details (google.rpc, AIP-193) contain the members of the REST problem
+//! document.
 
 use std::collections::HashMap;
 
@@ -16,8 +17,8 @@ use crate::log_budget::log_if_internal;
 
 /// The domain of the error codes in `ErrorInfo`.
 const DOMAIN: &str = "oprc";
-/// Maximum size of each text in a status. Statuses are sent as headers, and clients accept headers of up to
-/// 8 KiB in total.
+/// Maximum size of each text in a status. Statuses are sent as headers, and clients accept headers
+/// of up to 8 KiB in total.
 const TEXT_BYTES_MAX: usize = 384;
 /// Maximum size of a function's own error or backtrace in a status.
 const FUNCTION_ERROR_BYTES_MAX: usize = 1_536;
@@ -78,7 +79,8 @@ pub(super) fn subject(parts: &[&str]) -> String {
     shortened.collect()
 }
 
-/// The status in the head of a response. Only a call that has failed before its first message has one there.
+/// The status in the head of a response. Only a call that has failed before its first message has
+/// one there.
 pub(crate) fn status_code(headers: &HeaderMap) -> Code {
     let status = headers.get("grpc-status");
     status.map_or(Code::Ok, |status| Code::from_bytes(status.as_bytes()))

@@ -8,11 +8,12 @@ use oprc_types::error::Execution;
 
 use crate::error::{ApiError, Result};
 
-/// The authority of a request: that of its target, which is `:authority` in HTTP/2, otherwise the header `Host`.
-/// `None` for a request of HTTP/1.0 without this header.
+/// The authority of a request: that of its target, which is `:authority` in HTTP/2, otherwise the
+/// header `Host`. `None` for a request of HTTP/1.0 without this header.
 ///
 /// # Errors
-/// `invalid` if the request names no host, or more than one. Proxies and servers could understand it differently.
+/// `invalid` if the request names no host, or more than one. Proxies and servers could understand
+/// it differently.
 pub(crate) fn authority(parts: &Parts) -> Result<Option<&str>> {
     let target = parts.uri.authority().map(Authority::as_str);
     let mut headers = parts.headers.get_all(HOST).iter();

@@ -12,7 +12,8 @@ use crate::context::Context;
 use crate::error::{ApiError, Result};
 use crate::limits::Permit;
 
-/// The first bytes of a body do not count in the memory for bodies. The limits on requests bound them.
+/// The first bytes of a body do not count in the memory for bodies. The limits on requests bound
+/// them.
 pub(crate) const UNCOUNTED_BYTES: usize = 64 * KIB;
 
 /// Returns the next chunk of a body, or `None` at its end. A cancelled read loses nothing.
@@ -31,12 +32,12 @@ pub(crate) async fn next_chunk(body: &mut Body, deadline: Instant) -> Result<Opt
     Ok(None)
 }
 
-/// Reads a whole body, within the deadline of the request and the gateway's timeout for bodies. Keep the permits for its memory as long
-/// as the bytes are in use.
+/// Reads a whole body, within the deadline of the request and the gateway's timeout for bodies.
+/// Keep the permits for its memory as long as the bytes are in use.
 ///
 /// # Errors
-/// `payload-too-large` beyond `bytes_max` or the caller's own limit, at once if the request declares its size; `overloaded` without free
-/// memory; those of [`next_chunk`].
+/// `payload-too-large` beyond `bytes_max` or the caller's own limit, at once if the request
+/// declares its size; `overloaded` without free memory; those of [`next_chunk`].
 pub(crate) async fn read_to_end(
     context: &Context,
     mut body: Body,
@@ -48,7 +49,8 @@ pub(crate) async fn read_to_end(
     }
     let timeout = Duration::from_millis(context.state.config.body_ms);
     let deadline = context.deadline.at.min(Instant::now() + timeout);
-    // Memory is reserved for received bytes, not for declared ones: a client that sends nothing occupies nothing.
+    // Memory is reserved for received bytes, not for declared ones: a client that sends nothing
+    // occupies nothing.
     let mut bytes = Vec::new();
     let mut memory = Vec::new();
     let mut reserved = UNCOUNTED_BYTES;

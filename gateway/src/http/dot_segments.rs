@@ -1,14 +1,16 @@
 //! Rejects paths that a proxy takes for another resource than the gateway does.
 //!
-//! The gateway does not resolve `..`. Proxies and caches decode a path and resolve it to choose a rule, and can then forward the
-//! original. A client could so reach any class through a proxy that publishes only one, or store a page as a file of the console.
+//! The gateway does not resolve `..`. Proxies and caches decode a path and resolve it to choose a
+//! rule, and can then forward the original. A client could so reach any class through a proxy that
+//! publishes only one, or store a page as a file of the console.
 
 use oprc_types::path_segment::{SEPARATORS, is_parent};
 use percent_encoding::percent_decode_str;
 
 use crate::error::{ApiError, Result};
 
-/// Checks that no `..` in the decoded path is followed by a further segment. At the end, it names only an ancestor of the resource.
+/// Checks that no `..` in the decoded path is followed by a further segment. At the end, it names
+/// only an ancestor of the resource.
 ///
 /// # Errors
 /// `invalid`.

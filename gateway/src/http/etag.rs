@@ -64,10 +64,12 @@ pub(crate) fn render(tag: Tag) -> Result<HeaderValue> {
     header_value(format!("\"{}.{}\"", tag.incarnation, tag.version))
 }
 
-/// Reads the condition of a write from `If-Match` and `If-None-Match`; `None` without these headers.
+/// Reads the condition of a write from `If-Match` and `If-None-Match`; `None` without these
+/// headers.
 ///
 /// # Errors
-/// `invalid` for a malformed list of tags; `version-mismatch` if no object can have any of the tags.
+/// `invalid` for a malformed list of tags; `version-mismatch` if no object can have any of the
+/// tags.
 pub(crate) fn for_write(headers: &HeaderMap) -> Result<Option<Precondition>> {
     let if_match = TagList::from_headers(headers, &IF_MATCH)?;
     let if_none_match = TagList::from_headers(headers, &IF_NONE_MATCH)?;
@@ -149,8 +151,8 @@ enum TagList {
     Tags(Vec<ListedTag>),
 }
 
-/// A tag in a list. `tag` is `None` if it is well-formed but not a tag of this gateway; it then equals no
-/// object's tag.
+/// A tag in a list. `tag` is `None` if it is well-formed but not a tag of this gateway; it then
+/// equals no object's tag.
 #[derive(Debug, PartialEq, Eq)]
 struct ListedTag {
     weak: bool,

@@ -1,7 +1,7 @@
-//! The id of a call. A client that sends an `Idempotency-Key` can retry the call at any time, and it takes
-//! effect once. Without a key the gateway generates an id, with which it retries within the deadline of the
-//! call. The id of an authenticated caller's call contains the caller, so that callers cannot block each other's
-//! keys.
+//! The id of a call. A client that sends an `Idempotency-Key` can retry the call at any time, and
+//! it takes effect once. Without a key the gateway generates an id, with which it retries within
+//! the deadline of the call. The id of an authenticated caller's call contains the caller, so that
+//! callers cannot block each other's keys.
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
@@ -88,7 +88,8 @@ impl IdempotencyKey {
         )
     }
 
-    /// Adds the caller to a generated id, too. The id then says who may read the result of an asynchronous call.
+    /// Adds the caller to a generated id, too. The id then says who may read the result of an
+    /// asynchronous call.
     pub(crate) fn add_caller(&mut self, caller: &str) {
         if !self.from_client {
             self.invocation = invocation_id(&self.invocation, caller);
@@ -116,8 +117,8 @@ pub(crate) fn is_valid_id(id: &str) -> bool {
     is_valid_key(key) && caller.bytes().all(|byte| byte.is_ascii_graphic()) && !id.ends_with(' ')
 }
 
-/// Removes the quotes of a string as in RFC 9651, which the draft standard of the header requires. Clients
-/// also send the key without quotes.
+/// Removes the quotes of a string as in RFC 9651, which the draft standard of the header requires.
+/// Clients also send the key without quotes.
 fn unquote(key: &str) -> &str {
     let inner = key.strip_prefix('"').and_then(|key| key.strip_suffix('"'));
     inner
@@ -125,8 +126,8 @@ fn unquote(key: &str) -> &str {
         .unwrap_or(key)
 }
 
-/// Generates a UUID version 7, which sorts by time. The random part comes from the generator of the thread: a
-/// system call for each request would cost more than routing it.
+/// Generates a UUID version 7, which sorts by time. The random part comes from the generator of the
+/// thread: a system call for each request would cost more than routing it.
 fn new_id() -> String {
     Builder::from_unix_timestamp_millis(now_ms(), &rand::random())
         .into_uuid()

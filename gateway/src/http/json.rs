@@ -13,7 +13,8 @@ use super::media_type::{expect_json, json_text};
 use super::response::{JSON, bytes};
 use crate::error::{ApiError, Result};
 
-/// As axum's `Json`, with the errors of the gateway. It also accepts the media types that `curl -d` and `fetch` send by default.
+/// As axum's `Json`, with the errors of the gateway. It also accepts the media types that `curl -d`
+/// and `fetch` send by default.
 ///
 /// `Option<Json<T>>` is `None` for an empty body.
 pub(crate) struct Json<T>(pub(crate) T);

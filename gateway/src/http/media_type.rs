@@ -16,7 +16,8 @@ const TEXT: &str = "text/plain";
 /// Characters of a form's first name that an error message shows.
 const NAME_CHARS_SHOWN_MAX: usize = 40;
 
-/// Returns the media type of the body, in lower case and without parameters; empty if there is none.
+/// Returns the media type of the body, in lower case and without parameters; empty if there is
+/// none.
 ///
 /// No parameter matters, so this also accepts malformed ones, such as in `application/json; utf-8`.
 /// `headers::ContentType` would reject them.
@@ -32,8 +33,8 @@ pub(crate) fn content_type(headers: &HeaderMap) -> String {
         .to_ascii_lowercase()
 }
 
-/// Returns the form of a call's body. No media type counts as JSON, and so do the types that `curl -d` and `fetch` send by
-/// default.
+/// Returns the form of a call's body. No media type counts as JSON, and so do the types that
+/// `curl -d` and `fetch` send by default.
 ///
 /// # Errors
 /// 415 for any other type.
@@ -94,7 +95,8 @@ pub(crate) fn json_text(headers: &HeaderMap, body: &Bytes) -> Result<Bytes> {
     }
 }
 
-/// Returns the first name in a body that is an HTML form. Its values may be secrets, so no error shows them.
+/// Returns the first name in a body that is an HTML form. Its values may be secrets, so no error
+/// shows them.
 fn form_name(headers: &HeaderMap, body: &[u8]) -> Option<String> {
     let begins_as_json = matches!(
         body.trim_ascii_start().first(),
@@ -137,8 +139,8 @@ fn is_json(media_type: &str) -> bool {
         })
 }
 
-/// Returns the form that the client prefers for the result (RFC 9110, 12.5.1). It is raw if the client
-/// prefers `application/octet-stream`, or accepts it and not JSON; otherwise JSON.
+/// Returns the form that the client prefers for the result (RFC 9110, 12.5.1). It is raw if the
+/// client prefers `application/octet-stream`, or accepts it and not JSON; otherwise JSON.
 pub(crate) fn accepted_form(headers: &HeaderMap) -> PayloadForm {
     let mut json = AcceptPreference::default();
     let mut raw = AcceptPreference::default();

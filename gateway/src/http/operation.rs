@@ -1,4 +1,5 @@
-//! What the layers need to know of a route: its name, the scope that it needs, its limits and its parameters.
+//! What the layers need to know of a route: its name, the scope that it needs, its limits and its
+//! parameters.
 
 use std::collections::HashMap;
 use std::fmt::Write;
@@ -27,7 +28,8 @@ pub(crate) const CLASS_HTTP_ROUTE: &str = "/api/v1/classes/{class}/http/{path}";
 pub(crate) enum Scope {
     /// No credentials.
     Public,
-    /// Valid credentials. The response depends on the caller, or the handler checks the class that the request names.
+    /// Valid credentials. The response depends on the caller, or the handler checks the class that
+    /// the request names.
     Authenticated,
     /// Any action in the class.
     AnyInClass,
@@ -59,10 +61,11 @@ pub(crate) struct Operation {
     pub(crate) method: Option<Method>,
     pub(crate) scope: Scope,
     pub(crate) load: Load,
-    /// The layers read a body of up to this size. With `None`, the handler gets it as it arrives, limits it, and
-    /// takes the permit for its `load` itself.
+    /// The layers read a body of up to this size. With `None`, the handler gets it as it arrives,
+    /// limits it, and takes the permit for its `load` itself.
     pub(crate) body_bytes_max: Option<usize>,
-    /// All parameters that the query may have, from the OpenAPI document. `None` if the handler decides.
+    /// All parameters that the query may have, from the OpenAPI document. `None` if the handler
+    /// decides.
     pub(crate) query: Option<Vec<QueryParameter>>,
     pub(crate) is_web_socket: bool,
 }
@@ -100,7 +103,8 @@ impl Operation {
         }
     }
 
-    /// As [`Self::authorize`], with the present state of the credentials. They can be revoked while a body arrives.
+    /// As [`Self::authorize`], with the present state of the credentials. They can be revoked while
+    /// a body arrives.
     ///
     /// # Errors
     /// `unauthenticated`, `denied`.
@@ -143,7 +147,8 @@ impl Operations {
         of_route.push(operation);
     }
 
-    /// The operations of the route that the router has matched. It has one route for all methods of a gRPC service.
+    /// The operations of the route that the router has matched. It has one route for all methods of
+    /// a gRPC service.
     pub(crate) fn of_route(&self, request: &Request) -> &[Operation] {
         let matched = request.extensions().get::<MatchedPath>();
         let found = matched.and_then(|route| {

@@ -1,4 +1,5 @@
-//! What all listings share: the parameters that select a page, and the JSON of a page with the cursor of the next one.
+//! What all listings share: the parameters that select a page, and the JSON of a page with the
+//! cursor of the next one.
 
 use oprc_types::limits::{PAGE_ITEMS_DEFAULT, PAGE_ITEMS_MAX};
 use oprc_types::wire::Consistency;
@@ -69,8 +70,8 @@ pub(crate) struct Page {
 }
 
 impl Page {
-    /// Checks the length of the name that the page begins after. The gateway sends it to all partitions at once, and gRPC clients
-    /// can choose any text.
+    /// Checks the length of the name that the page begins after. The gateway sends it to all
+    /// partitions at once, and gRPC clients can choose any text.
     ///
     /// # Errors
     /// `invalid` if no name is so long.
@@ -101,8 +102,8 @@ impl<T> Listing<T> {
         Self::with_cursor(items, None)
     }
 
-    /// A page of the listing `kind`. If `more` items follow, the cursor contains the `position` of the last
-    /// item.
+    /// A page of the listing `kind`. If `more` items follow, the cursor contains the `position` of
+    /// the last item.
     pub(crate) fn page(
         kind: ListingKind,
         items: Vec<T>,

@@ -1,6 +1,6 @@
-//! Cursors of listings: opaque tokens for the position after the last item of a page. A cursor is the
-//! base64url form of a version, the kind of listing and the last name. It names a position, so it stays valid
-//! when items are added or removed.
+//! Cursors of listings: opaque tokens for the position after the last item of a page. A cursor is
+//! the base64url form of a version, the kind of listing and the last name. It names a position, so
+//! it stays valid when items are added or removed.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

@@ -1,7 +1,8 @@
-//! The extractor of the identifiers in a path. A segment is percent-decoded exactly once and not normalized. A field key may therefore
-//! contain a slash (`%2F`), a percent sign (`%25`) or a plus.
+//! The extractor of the identifiers in a path. A segment is percent-decoded exactly once and not
+//! normalized. A field key may therefore contain a slash (`%2F`), a percent sign (`%25`) or a plus.
 //!
-//! It is used like axum's `Path`, which would accept malformed percent-encoding, and lose the errors of the identifiers.
+//! It is used like axum's `Path`, which would accept malformed percent-encoding, and lose the
+//! errors of the identifiers.
 
 use std::borrow::Cow;
 
@@ -99,7 +100,8 @@ impl Segment for FieldKey {
     }
 }
 
-/// The key of a task. That of a step begins with the id of its workflow, so it can be longer than a [`FieldKey`].
+/// The key of a task. That of a step begins with the id of its workflow, so it can be longer than a
+/// [`FieldKey`].
 impl Segment for String {
     fn from_text(text: &str) -> Result<Self> {
         Ok(unescape(text).into_owned())

@@ -1,4 +1,5 @@
-//! The preference `respond-async` (RFC 7240): the response comes before the work is done, with the URL of its state.
+//! The preference `respond-async` (RFC 7240): the response comes before the work is done, with the
+//! URL of its state.
 
 use axum::http::header::LOCATION;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};

@@ -1,8 +1,9 @@
-//! Query parameters. An unknown parameter is an error, and so is one that occurs twice unless it is a list. Otherwise a typo would
-//! silently select a default.
+//! Query parameters. An unknown parameter is an error, and so is one that occurs twice unless it is
+//! a list. Otherwise a typo would silently select a default.
 //!
-//! The layers [`check`] a query against the parameters that the handler documents. So a handler can take several [`Query`] extractors.
-//! Each extractor reads its own parameters, and ignores the rest.
+//! The layers [`check`] a query against the parameters that the handler documents. So a handler can
+//! take several [`Query`] extractors. Each extractor reads its own parameters, and ignores the
+//! rest.
 
 use axum::extract::FromRequestParts;
 use axum::http::Uri;
@@ -20,7 +21,8 @@ use crate::error::{ApiError, Result};
 /// Maximum of parameters in one query.
 const PARAMETERS_MAX: usize = 2_048;
 
-/// As the `Query` of `axum_extra`, with the errors of the gateway. A member of type `Vec` takes a parameter that is repeated.
+/// As the `Query` of `axum_extra`, with the errors of the gateway. A member of type `Vec` takes a
+/// parameter that is repeated.
 pub(crate) struct Query<T>(pub(crate) T);
 
 impl<S: Sync, T: DeserializeOwned> FromRequestParts<S> for Query<T> {
@@ -96,8 +98,9 @@ pub(crate) fn check(pairs: &[(String, String)], known: &[QueryParameter]) -> Res
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct ConsistencyParam {
-    /// `lease` and `linearizable` include every acknowledged write; only `linearizable` does not depend on clocks. With `stale`, any
-    /// replica responds, possibly with older data. The gateway's configuration has the default, usually `lease`.
+    /// `lease` and `linearizable` include every acknowledged write; only `linearizable` does not
+    /// depend on clocks. With `stale`, any replica responds, possibly with older data. The
+    /// gateway's configuration has the default, usually `lease`.
     #[param(inline)]
     consistency: Option<ConsistencyName>,
 }

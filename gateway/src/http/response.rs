@@ -28,7 +28,8 @@ pub(crate) fn bytes(content_type: &'static str, body: impl Into<Body>) -> Respon
     let mut response = Response::new(body.into());
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
-    // Clients choose the values of fields. A browser must not run one as a script or page of the gateway's origin.
+    // Clients choose the values of fields. A browser must not run one as a script or page of the
+    // gateway's origin.
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     response
 }

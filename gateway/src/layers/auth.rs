@@ -81,8 +81,8 @@ fn denial(response: &Response) -> Option<String> {
     (status.code() == tonic::Code::PermissionDenied).then(|| status.message().to_owned())
 }
 
-/// Returns the headers of a handshake with its credentials. Browsers cannot add the header `Authorization`, so web pages
-/// send their token as a subprotocol.
+/// Returns the headers of a handshake with its credentials. Browsers cannot add the header
+/// `Authorization`, so web pages send their token as a subprotocol.
 fn with_credentials(headers: &HeaderMap) -> Cow<'_, HeaderMap> {
     if headers.contains_key(AUTHORIZATION) {
         return Cow::Borrowed(headers);

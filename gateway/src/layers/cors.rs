@@ -1,5 +1,5 @@
-//! Cross-origin requests of browsers (CORS, part of the Fetch standard). `tower_http` applies the rules and answers preflight requests,
-//! which carry no credentials.
+//! Cross-origin requests of browsers (CORS, part of the Fetch standard). `tower_http` applies the
+//! rules and answers preflight requests, which carry no credentials.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -71,7 +71,8 @@ fn respond(result: Result<Response>) -> Result<Response, Infallible> {
     Ok(result.into_response())
 }
 
-/// The rules would take every OPTIONS for a preflight request, but the HTTP handler of a class must get the others.
+/// The rules would take every OPTIONS for a preflight request, but the HTTP handler of a class must
+/// get the others.
 pub(super) fn is_plain_options<B>(request: &Request<B>) -> bool {
     let has_header = |name| request.headers().contains_key(name);
     request.method() == Method::OPTIONS

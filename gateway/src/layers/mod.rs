@@ -1,7 +1,9 @@
-//! What every request passes, REST or gRPC, from the outside in: [`observe`], [`cors`], [`origin`], [`auth`], and the limits.
+//! What every request passes, REST or gRPC, from the outside in: [`observe`], [`cors`], [`origin`],
+//! [`auth`], and the limits.
 //!
-//! These are plain functions inside one axum middleware. A middleware for each would clone and box all inner ones for every request.
-//! A plain call passes the same functions without the router; see [`Layers::plain_call`].
+//! These are plain functions inside one axum middleware. A middleware for each would clone and box
+//! all inner ones for every request. A plain call passes the same functions without the router; see
+//! [`Layers::plain_call`].
 
 pub(crate) mod auth;
 mod cors;
@@ -77,8 +79,9 @@ impl Layers {
         layers.serve(to, request).await
     }
 
-    /// Recognises a POST to a method or function that has no query. Most requests are such calls, and the router and its extractors
-    /// would copy their names and headers, and box them several times.
+    /// Recognises a POST to a method or function that has no query. Most requests are such calls,
+    /// and the router and its extractors would copy their names and headers, and box them several
+    /// times.
     pub(crate) fn plain_call(&self, request: &Request, ends: Addresses) -> Option<Destination<'_>> {
         let uri = request.uri();
         if request.method() != Method::POST || uri.query().is_some() || grpc::is_grpc(request) {
@@ -136,8 +139,9 @@ impl Layers {
     }
 }
 
-/// Checks the form of the request, applies the limits of the caller, reads the body, applies the limits of the gateway, and runs the
-/// handler. The permits last until the head of the response is ready.
+/// Checks the form of the request, applies the limits of the caller, reads the body, applies the
+/// limits of the gateway, and runs the handler. The permits last until the head of the response is
+/// ready.
 async fn admit(
     operation: &Operation,
     context: &Context,

@@ -92,7 +92,8 @@ fn traced(operation: Option<&Operation>) -> Option<&Operation> {
     operation.filter(|operation| operation.load != Load::Probe)
 }
 
-/// Turns the response that has carried `error` into its document or its gRPC status. The headers of the inner layers stay.
+/// Turns the response that has carried `error` into its document or its gRPC status. The headers of
+/// the inner layers stay.
 fn render(error: ApiError, is_grpc: bool, is_known: bool, response: &mut Response) {
     let mut rendered = if !is_grpc {
         log_if_internal(error.problem());
@@ -108,7 +109,8 @@ fn render(error: ApiError, is_grpc: bool, is_known: bool, response: &mut Respons
     *response = rendered;
 }
 
-/// Starts a span if the request is sampled. It has the route, because the path contains identifiers, which may be confidential.
+/// Starts a span if the request is sampled. It has the route, because the path contains
+/// identifiers, which may be confidential.
 fn begin_span(request: &Request, operation: &Operation) -> Span {
     let method = request.method();
     let route = operation.span_route();

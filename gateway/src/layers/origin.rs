@@ -1,16 +1,19 @@
 //! Rejects requests that web pages of others send to a gateway that requires no credentials.
 //!
-//! Each page that a browser shows can send requests to servers on the same machine and in the same network, and a gateway
-//! without `--auth` serves every request. Two rules keep pages out:
-//! - The host must be an IP address, `localhost` or a configured name. The owner of any other name can let it point to this
-//!   gateway, and then the browser takes the gateway for the page's own server (DNS rebinding).
-//! - The browser must not say that a page of another origin sent the request, unless `--cors-origin` allows this origin.
+//! Each page that a browser shows can send requests to servers on the same machine and in the same
+//! network, and a gateway without `--auth` serves every request. Two rules keep pages out:
+//! - The host must be an IP address, `localhost` or a configured name. The owner of any other name
+//!   can let it point to this gateway, and then the browser takes the gateway for the page's own
+//!   server (DNS rebinding).
+//! - The browser must not say that a page of another origin sent the request, unless
+//!   `--cors-origin` allows this origin.
 //!
-//! With `--auth`, requests need a token that browsers do not add by themselves, so neither rule applies. But a proxy can add
-//! one. So the gateway still rejects requests that are foreign whatever their host is, which a proxy may have changed.
+//! With `--auth`, requests need a token that browsers do not add by themselves, so neither rule
+//! applies. But a proxy can add one. So the gateway still rejects requests that are foreign
+//! whatever their host is, which a proxy may have changed.
 //!
-//! A page in a sandbox has no origin, and looks like a page of any other site. So there is no exception for its requests to its
-//! own class.
+//! A page in a sandbox has no origin, and looks like a page of any other site. So there is no
+//! exception for its requests to its own class.
 
 use axum::http::header::ORIGIN;
 use axum::http::request::Parts;
@@ -23,10 +26,11 @@ use crate::config::cors_origins::CorsOrigins;
 use crate::error::{ApiError, Result};
 use crate::http::authority::authority;
 
-/// How the page that sent the request is related to the gateway (Fetch Metadata). Pages cannot change it. Browsers send it
-/// only to HTTPS URLs and to this machine.
+/// How the page that sent the request is related to the gateway (Fetch Metadata). Pages cannot
+/// change it. Browsers send it only to HTTPS URLs and to this machine.
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
-/// Marks a request that the browser sends in advance, such as for the speculation rules of a page. Pages cannot change it.
+/// Marks a request that the browser sends in advance, such as for the speculation rules of a page.
+/// Pages cannot change it.
 const SEC_PURPOSE: HeaderName = HeaderName::from_static("sec-purpose");
 /// Error messages show this much of an unknown host.
 const HOST_CHARS_SHOWN_MAX: usize = 80;
@@ -34,7 +38,8 @@ const HOST_CHARS_SHOWN_MAX: usize = 80;
 /// Checks where a request comes from, before anything else is done with it.
 ///
 /// # Errors
-/// - `invalid` if the request does not name exactly one host; with status 421 if the gateway does not serve this host;
+/// - `invalid` if the request does not name exactly one host; with status 421 if the gateway does
+///   not serve this host;
 /// - `denied` if a page of another origin sent it.
 pub(crate) fn check(config: &GatewayConfig, parts: &Parts) -> Result<()> {
     let authority = authority(parts)?;
@@ -60,8 +65,8 @@ pub(crate) fn check(config: &GatewayConfig, parts: &Parts) -> Result<()> {
     ))
 }
 
-/// Checks the origin of a WebSocket handshake, also with `--auth`. Browsers hide other responses from pages of other
-/// origins, unless CORS allows them. But they let each page read a WebSocket.
+/// Checks the origin of a WebSocket handshake, also with `--auth`. Browsers hide other responses
+/// from pages of other origins, unless CORS allows them. But they let each page read a WebSocket.
 ///
 /// # Errors
 /// As [`check`].
@@ -77,8 +82,8 @@ pub(super) fn check_web_socket(config: &GatewayConfig, parts: &Parts) -> Result<
     .execution(Execution::NotRun))
 }
 
-/// Whether the browser says that a script or form of another origin sent the request, and this origin is not allowed. Links,
-/// images and classic scripts have no header `Origin`.
+/// Whether the browser says that a script or form of another origin sent the request, and this
+/// origin is not allowed. Links, images and classic scripts have no header `Origin`.
 fn is_foreign(allowed: &CorsOrigins, headers: &HeaderMap) -> bool {
     let Some(origin) = headers.get(ORIGIN) else {
         return false;
@@ -97,7 +102,8 @@ fn is_own_or_allowed(allowed: &CorsOrigins, headers: &HeaderMap, authority: Opti
     let site = headers.get(SEC_FETCH_SITE).map(HeaderValue::as_bytes);
     let is_own_site = match site {
         Some(b"same-origin") => true,
-        // `none`: the user has entered the address, or opened a bookmark. Chromium also says so for the prefetches of any page.
+        // `none`: the user has entered the address, or opened a bookmark. Chromium also says so for
+        // the prefetches of any page.
         None | Some(b"none") => !headers.contains_key(SEC_PURPOSE),
         Some(_) => false,
     };
@@ -114,8 +120,8 @@ fn is_own_or_allowed(allowed: &CorsOrigins, headers: &HeaderMap, authority: Opti
     }
 }
 
-/// Whether a page of `origin` was loaded from `authority`. The scheme does not matter, because a proxy in front of the gateway
-/// may speak HTTPS.
+/// Whether a page of `origin` was loaded from `authority`. The scheme does not matter, because a
+/// proxy in front of the gateway may speak HTTPS.
 fn is_origin_of(origin: &HeaderValue, authority: &str) -> bool {
     let Some((scheme, origin)) = origin
         .to_str()

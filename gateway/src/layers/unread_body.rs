@@ -1,5 +1,5 @@
-//! Reads the rest of a body that was rejected early. hyper would close the connection, and a client that is still sending would see
-//! that instead of the response.
+//! Reads the rest of a body that was rejected early. hyper would close the connection, and a client
+//! that is still sending would see that instead of the response.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};

@@ -14,12 +14,14 @@ use crate::error::ApiError;
 
 /// Lines that an error has.
 const LINES_MAX: usize = 10;
-/// The newest lines of the object, or of the class for a function, in which those of the call are searched.
+/// The newest lines of the object, or of the class for a function, in which those of the call are
+/// searched.
 const SEARCHED_LINES: usize = 100;
 /// Timeout for the lines of a host. The error is sent without them after this time.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Adds the last lines that the call printed on standard error to the error of a trap, if the caller may read the logs of the class.
+/// Adds the last lines that the call printed on standard error to the error of a trap, if the
+/// caller may read the logs of the class.
 pub(crate) async fn add_output(
     context: &Context,
     class: &ClassName,

@@ -1,8 +1,10 @@
-//! Streams log lines as Server-Sent Events: first the newest lines, then further ones as guests print them.
+//! Streams log lines as Server-Sent Events: first the newest lines, then further ones as guests
+//! print them.
 //!
-//! Each host waits for lines after the last one that it returned. The gateway requests the next lines only after the client read the
-//! previous ones. So the lines for a slow client remain on the hosts. If a host drops lines that the client has not received, the stream
-//! contains a `gap` event.
+//! Each host waits for lines after the last one that it returned. The gateway requests the next
+//! lines only after the client read the previous ones. So the lines for a slow client remain on the
+//! hosts. If a host drops lines that the client has not received, the stream contains a `gap`
+//! event.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -63,7 +65,8 @@ pub(super) fn follow(context: Context, class: ClassName, mut read: ReadLogs) -> 
     Ok((headers, events).into_response())
 }
 
-/// Waits until the caller loses its permission, the class is removed, or the gateway shuts down. Returns the last event.
+/// Waits until the caller loses its permission, the class is removed, or the gateway shuts down.
+/// Returns the last event.
 async fn wait_for_end(context: Context, class: ClassName) -> Event {
     let mut views = context.state.mesh.directory().watch_catalog();
     let removal = views.wait_for(|view| view.class(class.as_str()).is_none());
@@ -98,7 +101,8 @@ struct HostLines {
 }
 
 impl HostLines {
-    /// Waits for the next lines, also while the host is lost, because it may return. `None` once the mesh is closed.
+    /// Waits for the next lines, also while the host is lost, because it may return. `None` once
+    /// the mesh is closed.
     async fn next_page(mut self) -> Option<(Vec<Event>, Self)> {
         let node = self.node;
         let mut live = self.context.state.mesh.directory().watch_live_nodes();

@@ -56,12 +56,13 @@ pub struct LogLineList {
 
 /// Read the output of a class
 ///
-/// Returns the newest lines that the hosts have in memory. Requires the permission `deploy` for the class, because the output may contain
-/// data that callers must not see.
+/// Returns the newest lines that the hosts have in memory. Requires the permission `deploy` for the
+/// class, because the output may contain data that callers must not see.
 ///
-/// With `Accept: text/event-stream`, further lines follow as Server-Sent Events while the class prints them. Blocks without a name contain
-/// a `LogLine`. `event: gap` reports that lines of a host are missing at this point. `event: end` is the last block. Comments keep the
-/// connection alive.
+/// With `Accept: text/event-stream`, further lines follow as Server-Sent Events while the class
+/// prints them. Blocks without a name contain a `LogLine`. `event: gap` reports that lines of a
+/// host are missing at this point. `event: end` is the last block. Comments keep the connection
+/// alive.
 #[utoipa::path(get, path = "/api/v1/classes/{class}/logs", operation_id = "readLogs", params(LogParams),
     responses((status = 200, description = "The lines, oldest first.", headers(("Cache-Control")),
         content((LogLineList = "application/json"), (String = "text/event-stream")))))]

@@ -1,5 +1,6 @@
-//! Parses JSON without changing its numbers. `rmcp` needs arguments and results as [`Value`]s, but the parser of `serde_json` can get
-//! the last digit of a double wrong, and rounds integers beyond 64 bits.
+//! Parses JSON without changing its numbers. `rmcp` needs arguments and results as [`Value`]s, but
+//! the parser of `serde_json` can get the last digit of a double wrong, and rounds integers beyond
+//! 64 bits.
 
 use std::collections::BTreeMap;
 
@@ -8,15 +9,18 @@ use serde::de::Error as _;
 use serde_json::value::RawValue;
 use serde_json::{Error, Number, Result, Value};
 
-/// Levels of arrays and objects. Each level reads its text once more, and takes a frame of the stack.
+/// Levels of arrays and objects. Each level reads its text once more, and takes a frame of the
+/// stack.
 const LEVELS_MAX: usize = 64;
-/// `rmcp` parses with `serde_json`, which takes the string in a member of this name for JSON, without a limit on such nesting.
+/// `rmcp` parses with `serde_json`, which takes the string in a member of this name for JSON,
+/// without a limit on such nesting.
 const RESERVED_NAME: &str = "$serde_json::private::RawValue";
 
 /// Returns the value of a JSON text. The members of its objects are sorted.
 ///
 /// # Errors
-/// For malformed JSON, too many levels, a reserved name, and a number that is neither an integer of 64 bits nor a double.
+/// For malformed JSON, too many levels, a reserved name, and a number that is neither an integer of
+/// 64 bits nor a double.
 pub(super) fn parse(json: &[u8]) -> Result<Value> {
     parse_at(serde_json::from_slice::<&RawValue>(json)?.get(), 0)
 }

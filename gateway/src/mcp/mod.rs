@@ -1,7 +1,9 @@
-//! A class as a server of the Model Context Protocol (MCP): the methods in `[class.mcp]` are its tools.
+//! A class as a server of the Model Context Protocol (MCP): the methods in `[class.mcp]` are its
+//! tools.
 //!
-//! The route passes the same layers as every other, and a tool runs as the same request as a call over REST. The crate `rmcp` speaks
-//! the protocol, without sessions: each request gets a new server, so that any gateway can answer it.
+//! The route passes the same layers as every other, and a tool runs as the same request as a call
+//! over REST. The crate `rmcp` speaks the protocol, without sessions: each request gets a new
+//! server, so that any gateway can answer it.
 
 mod exact_json;
 mod results;

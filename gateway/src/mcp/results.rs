@@ -1,4 +1,5 @@
-//! What a model reads after a call. Failures are results with `isError`, because clients do not show it errors of the protocol.
+//! What a model reads after a call. Failures are results with `isError`, because clients do not
+//! show it errors of the protocol.
 
 use oprc_types::error::{Code, Execution};
 use oprc_types::limits::STORED_RESULT_BYTES_MAX;
@@ -22,7 +23,8 @@ pub(super) enum Repetition {
     Unsafe,
 }
 
-/// `{"result": VALUE}`, or `{}` for a method without a result. Revision 2025-11-25 allows only objects.
+/// `{"result": VALUE}`, or `{}` for a method without a result. Revision 2025-11-25 allows only
+/// objects.
 pub(super) fn success(invoked: &Invoked) -> CallToolResult {
     let Some(payload) = &invoked.payload else {
         return CallToolResult::structured(json!({}));
@@ -73,8 +75,8 @@ pub(super) fn running(key: &str) -> CallToolResult {
     CallToolResult::structured(json!({ "running": { KEY_ARGUMENT: key, "next": next } }))
 }
 
-/// The members of the problem document that help a model, as text. Clients would check structured content against the schema of
-/// a success.
+/// The members of the problem document that help a model, as text. Clients would check structured
+/// content against the schema of a success.
 pub(super) fn failure(error: &ApiError, retry: Option<String>) -> CallToolResult {
     log_if_internal(error.problem());
     let document = error.document();

@@ -43,8 +43,9 @@ pub(crate) const BODY_BYTES_MAX: usize = MIB;
 
 /// Send a message of the Model Context Protocol
 ///
-/// The methods in `[class.mcp]` of the manifest are the tools. The transport is Streamable HTTP without sessions. Its specification
-/// defines further headers, and the errors for malformed messages, which are no problem documents.
+/// The methods in `[class.mcp]` of the manifest are the tools. The transport is Streamable HTTP
+/// without sessions. Its specification defines further headers, and the errors for malformed
+/// messages, which are no problem documents.
 #[utoipa::path(post, path = "/api/v1/classes/{class}/mcp", operation_id = "sendMcpMessage", request_body = Object,
     responses(
         (status = 200, description = "The JSON-RPC response.", body = Object),
@@ -104,8 +105,9 @@ struct ClassServer {
 }
 
 impl ClassServer {
-    /// Runs `work` as part of the HTTP request, although `rmcp` has spawned it: in its span, and only as long as the client is
-    /// connected, because the permits of the caller end with the request.
+    /// Runs `work` as part of the HTTP request, although `rmcp` has spawned it: in its span, and
+    /// only as long as the client is connected, because the permits of the caller end with the
+    /// request.
     async fn within_request<T>(
         &self,
         request: &RequestContext<RoleServer>,
@@ -199,7 +201,8 @@ impl ServerHandler for ClassServer {
         Ok(GetTaskResult::new(id.task(&self.class, &invocation)))
     }
 
-    /// A workflow never asks the client for input, and the protocol ignores answers without a question.
+    /// A workflow never asks the client for input, and the protocol ignores answers without a
+    /// question.
     async fn update_task(
         &self,
         params: UpdateTaskParams,

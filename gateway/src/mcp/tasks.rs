@@ -1,4 +1,5 @@
-//! The asynchronous call of a workflow as a task of MCP (the extension `io.modelcontextprotocol/tasks`, SEP-2663).
+//! The asynchronous call of a workflow as a task of MCP (the extension
+//! `io.modelcontextprotocol/tasks`, SEP-2663).
 //!
 //! ```text
 //! working -> completed    the workflow has a result or an error
@@ -26,7 +27,8 @@ const HOUR_MS: u64 = 3_600_000;
 /// A cancellation has no code of its own. This detail of the host tells it from other conflicts.
 const CANCELLED_DETAIL: &str = "the call was cancelled";
 
-/// The id of a task: `CALL.TIME`. Each state of a task must have the time of its creation, which the outcome of a call does not store.
+/// The id of a task: `CALL.TIME`. Each state of a task must have the time of its creation, which
+/// the outcome of a call does not store.
 pub(super) struct TaskId {
     pub(super) call: AsyncInvocationId,
     created_ms: u64,
@@ -43,7 +45,8 @@ impl TaskId {
     /// Parses the id of a task of `class`.
     ///
     /// # Errors
-    /// `not-found`; also for a call of another class, because the route has checked the caller's scope only for this one.
+    /// `not-found`; also for a call of another class, because the route has checked the caller's
+    /// scope only for this one.
     pub(super) fn parse(text: &str, class: &Class) -> Result<Self> {
         let id = text.split_once('.').and_then(|(call, created_ms)| {
             Some(Self {

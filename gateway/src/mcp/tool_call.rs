@@ -20,9 +20,11 @@ use crate::metrics::Protocol;
 use crate::rest::calls::asynchronous::{submit, wait_until_finished};
 use crate::rest::calls::request::{InvocationRequest, MethodAddress};
 
-/// With `object = "caller"`, the object of all callers of a gateway without `--auth`. The names of other callers have a colon.
+/// With `object = "caller"`, the object of all callers of a gateway without `--auth`. The names of
+/// other callers have a colon.
 const ANONYMOUS_OBJECT: &str = "anonymous";
-/// How long a client without tasks waits for a workflow. Clients commonly give up a request after 30 or 60 s.
+/// How long a client without tasks waits for a workflow. Clients commonly give up a request after
+/// 30 or 60 s.
 const WORKFLOW_WAIT: Duration = Duration::from_secs(10);
 
 /// A request `tools/call` for a listed method.
@@ -62,7 +64,8 @@ impl ToolCall<'_> {
         };
         let request = InvocationRequest {
             address,
-            // Members are sorted, so a repeated call has the same payload even if the model has changed their order.
+            // Members are sorted, so a repeated call has the same payload even if the model has
+            // changed their order.
             payload: Value::from(arguments).to_string().into(),
             form: PayloadForm::Json,
             accept: PayloadForm::Json,
@@ -127,7 +130,8 @@ impl ToolCall<'_> {
             let state = TaskId::new(id).task(self.class, &invocation);
             return Ok(CreateTaskResult::new(state.task).into());
         }
-        // If the wait fails, the workflow runs all the same. An error would invite the model to start another.
+        // If the wait fails, the workflow runs all the same. An error would invite the model to
+        // start another.
         let waited = wait_until_finished(self.context, &id, WORKFLOW_WAIT).await;
         let outcome = waited.ok().as_ref().and_then(results::outcome);
         Ok(outcome.unwrap_or_else(|| results::running(key)).into())

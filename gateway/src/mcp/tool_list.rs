@@ -75,7 +75,8 @@ fn input_schema(class: &Class, target: McpObject, method: &Method) -> Value {
     schema
 }
 
-/// The schema of [`super::results::success`], and for a workflow also of [`super::results::running`].
+/// The schema of [`super::results::success`], and for a workflow also of
+/// [`super::results::running`].
 fn output_schema(method: &Method, kind: MethodKind) -> Value {
     let result = match WitType::parse(&method.result) {
         Ok(WitType::Result(ok, _)) => ok.map(|ty| *ty),

@@ -1,6 +1,7 @@
-//! The document of a class. Each method has two paths: one for calls on an object, and one for calls as a function. Their operations are
-//! those of the gateway's document, with schemas that are derived from the WIT types of the component.
-//! A workflow has only the first path, and a task has none.
+//! The document of a class. Each method has two paths: one for calls on an object, and one for
+//! calls as a function. Their operations are those of the gateway's document, with schemas that are
+//! derived from the WIT types of the component. A workflow has only the first path, and a task has
+//! none.
 
 use oprc_types::catalog::{Class, Method, MethodKind};
 use oprc_types::error::Code;
@@ -133,7 +134,8 @@ struct MethodTypes {
 }
 
 impl MethodTypes {
-    /// Adds the schemas of `method` to `schemas`. If the result type is a WIT `result`, its `err` case becomes an error response.
+    /// Adds the schemas of `method` to `schemas`. If the result type is a WIT `result`, its `err`
+    /// case becomes an error response.
     fn new(method: &Method, schemas: &mut Map<String, Value>) -> Self {
         let name = format!("{}.arguments", method.name);
         let schema = SchemaCollector::new(name.clone(), SchemaDirection::In, schemas)

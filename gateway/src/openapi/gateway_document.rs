@@ -63,7 +63,8 @@ impl Document {
                 match &own_verb {
                     Some(own) if own != verb => continue,
                     Some(_) => {}
-                    // one handler for all methods and several routes: `serveGet`, `servePut` and so on
+                    // one handler for all methods and several routes: `serveGet`, `servePut` and so
+                    // on
                     None if !operation.route.ends_with("path}") => continue,
                     None => {
                         described["operationId"] =
@@ -82,13 +83,15 @@ impl Document {
             "bearerFormat": "oprc_... or JWT",
             "description": "An API key, or a JWT of the issuer that the gateway trusts.",
         });
-        // a gateway without access control requires no token; the document does not depend on the configuration
+        // a gateway without access control requires no token; the document does not depend on the
+        // configuration
         document["security"] = json!([{}, { "token": [] }]);
         Self(document.to_string().into())
     }
 }
 
-/// Adds the parameters of the path, the timeout, the descriptions of response headers, and the errors.
+/// Adds the parameters of the path, the timeout, the descriptions of response headers, and the
+/// errors.
 fn complete(described: &mut Value, operation: &Operation, tag: &str) {
     let route = operation.span_route();
     let mut all: Vec<_> = parameters(route, route)

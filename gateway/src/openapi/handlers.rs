@@ -16,7 +16,8 @@ use crate::http::{JSON, Json, Path, bytes};
 
 /// Maximum size of all method signatures of a class.
 const SIGNATURES_BYTES_MAX: usize = 256 * 1024;
-/// Maximum of types and cases in these signatures, as written out. Each needs up to 4 KiB while the document is built.
+/// Maximum of types and cases in these signatures, as written out. Each needs up to 4 KiB while the
+/// document is built.
 const TYPE_PARTS_MAX: usize = 20_000;
 
 /// Read this document

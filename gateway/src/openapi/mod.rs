@@ -1,5 +1,6 @@
-//! The OpenAPI 3.1 documents. That of the gateway comes from the `#[utoipa::path]` of the handlers, and [`gateway_document`] adds what
-//! all operations share. Each class has one with the types of its methods ([`class_document`]).
+//! The OpenAPI 3.1 documents. That of the gateway comes from the `#[utoipa::path]` of the handlers,
+//! and [`gateway_document`] adds what all operations share. Each class has one with the types of
+//! its methods ([`class_document`]).
 
 mod class_document;
 mod gateway_document;

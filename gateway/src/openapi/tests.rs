@@ -362,7 +362,8 @@ fn arguments_are_an_object_or_an_array() {
 }
 
 thread_local! {
-    /// The schemas of the parameters that are names. Compiling one takes far longer than a validation.
+    /// The schemas of the parameters that are names. Compiling one takes far longer than a
+    /// validation.
     static NAME_PATTERNS: std::collections::BTreeMap<&'static str, Validator> = {
         let pattern = |name| (name, Validator::of_schema(&super::parameters::in_path(name)["schema"]));
         ["class", "method", "id", "key"].map(pattern).into()

@@ -1,8 +1,8 @@
-//! Converts WIT types to JSON Schema. Arguments and results have different schemas, because arguments may
-//! have more forms.
+//! Converts WIT types to JSON Schema. Arguments and results have different schemas, because
+//! arguments may have more forms.
 //!
-//! One rule cannot be expressed: JSON Schema accepts `1.0` as an integer, but the gateway requires integers
-//! without fraction and exponent.
+//! One rule cannot be expressed: JSON Schema accepts `1.0` as an integer, but the gateway requires
+//! integers without fraction and exponent.
 
 use oprc_types::catalog::{Method, Param};
 use oprc_types::wit_types::WitType;
@@ -12,7 +12,8 @@ use serde_json::{Map, Value, json};
 /// documents.
 const LEVELS_PER_COMPONENT: usize = 8;
 
-/// The largest `f32` in its shortest decimal form. As an `f64` it is slightly larger than `f32::MAX`.
+/// The largest `f32` in its shortest decimal form. As an `f64` it is slightly larger than
+/// `f32::MAX`.
 const F32_MAX: f64 = 3.402_823_5e38;
 
 /// Standard base64 with padding (RFC 4648). The unused bits of the last character are zero.
@@ -69,8 +70,8 @@ pub(super) fn shared_schemas() -> Map<String, Value> {
         .collect()
 }
 
-/// A regular expression for the decimal digits of all numbers from 0 to `maximum`, which has at least two
-/// digits.
+/// A regular expression for the decimal digits of all numbers from 0 to `maximum`, which has at
+/// least two digits.
 fn digits_up_to(maximum: u64) -> String {
     let digits = maximum.to_string();
     let shorter = digits.len() - 2;
@@ -102,7 +103,8 @@ impl<'a> SchemaCollector<'a> {
         }
     }
 
-    /// For schemas that language models read. They have no references, which not all models support, and integers are only numbers.
+    /// For schemas that language models read. They have no references, which not all models
+    /// support, and integers are only numbers.
     pub(crate) fn inline(direction: SchemaDirection) -> Self {
         Self {
             prefix: String::new(),
@@ -111,8 +113,8 @@ impl<'a> SchemaCollector<'a> {
         }
     }
 
-    /// The schema of a call's arguments: an object by parameter name, or an array by position. Options may be
-    /// omitted; in an array only at the end.
+    /// The schema of a call's arguments: an object by parameter name, or an array by position.
+    /// Options may be omitted; in an array only at the end.
     pub(crate) fn arguments(&mut self, params: &[Param]) -> Value {
         let types: Vec<Option<WitType>> = params
             .iter()
@@ -146,8 +148,8 @@ impl<'a> SchemaCollector<'a> {
         any_of(vec![by_name, by_position])
     }
 
-    /// The schema of a type in WIT syntax. A type that cannot be parsed comes from a newer host; its schema
-    /// accepts everything.
+    /// The schema of a type in WIT syntax. A type that cannot be parsed comes from a newer host;
+    /// its schema accepts everything.
     pub(super) fn schema_of_text(&mut self, text: &str) -> Value {
         match WitType::parse(text) {
             Ok(ty) => self.schema(&ty),
@@ -296,8 +298,8 @@ fn integer(minimum: i64, maximum: u64, format: Option<&str>) -> Value {
     schema
 }
 
-/// A floating-point number. The bounds exclude numbers that would become infinite, which JSON cannot
-/// represent.
+/// A floating-point number. The bounds exclude numbers that would become infinite, which JSON
+/// cannot represent.
 fn number(maximum: f64, format: &str) -> Value {
     json!({ "type": "number", "minimum": -maximum, "maximum": maximum, "format": format })
 }

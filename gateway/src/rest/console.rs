@@ -1,5 +1,5 @@
-//! `/console`: the files of the web console. They are part of the binary and contain no data. The page reads
-//! everything from the public interface, with the key of its user.
+//! `/console`: the files of the web console. They are part of the binary and contain no data. The
+//! page reads everything from the public interface, with the key of its user.
 
 use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, REFERRER_POLICY};
 use axum::http::{HeaderName, HeaderValue, Uri};
@@ -12,7 +12,8 @@ use crate::http::bytes;
 /// The routes of the page and of its files.
 pub(crate) const ROUTES: [&str; 3] = ["/console", "/console/", "/console/{file}"];
 
-/// The page loads nothing from other origins, is not part of other pages, and can insert text only as text.
+/// The page loads nothing from other origins, is not part of other pages, and can insert text only
+/// as text.
 const POLICY: HeaderValue = HeaderValue::from_static(
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
      base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \

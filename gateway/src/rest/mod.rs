@@ -1,4 +1,5 @@
-//! The REST handlers of calls and objects. The gRPC services and the Zenoh API call the same functions.
+//! The REST handlers of calls and objects. The gRPC services and the Zenoh API call the same
+//! functions.
 
 pub(crate) mod calls;
 pub(crate) mod class_http;

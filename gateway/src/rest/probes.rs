@@ -26,7 +26,8 @@ pub(crate) async fn health() -> Json<Health> {
 
 /// Check that the gateway can serve calls
 ///
-/// It can if it has a current catalog and reaches a majority of working hosts in some partition, until it shuts down.
+/// It can if it has a current catalog and reaches a majority of working hosts in some partition,
+/// until it shuts down.
 #[utoipa::path(get, path = "/readyz", operation_id = "readiness",
     responses((status = 200, description = "The gateway can serve calls.", body = Health)))]
 pub(crate) async fn ready(context: Context) -> Result<Json<Health>> {

@@ -1,5 +1,5 @@
-//! Every route of the gateway, with the name of its operation and the scope that it needs. Path, method and parameters stand at the
-//! handler, in its `#[utoipa::path]`.
+//! Every route of the gateway, with the name of its operation and the scope that it needs. Path,
+//! method and parameters stand at the handler, in its `#[utoipa::path]`.
 
 mod table;
 #[cfg(test)]

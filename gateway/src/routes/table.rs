@@ -1,4 +1,5 @@
-//! Collects routes. Each becomes a route of the axum router, an [`Operation`] for the layers, and a part of the OpenAPI document.
+//! Collects routes. Each becomes a route of the axum router, an [`Operation`] for the layers, and a
+//! part of the OpenAPI document.
 
 use std::sync::Arc;
 
@@ -79,7 +80,8 @@ impl Table {
         self
     }
 
-    /// Adds the HTTP handlers of classes, which get any request below their path as it arrives. `described` is only for the document.
+    /// Adds the HTTP handlers of classes, which get any request below their path as it arrives.
+    /// `described` is only for the document.
     pub(super) fn class_http(
         mut self,
         name: &'static str,

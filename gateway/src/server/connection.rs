@@ -1,4 +1,5 @@
-//! The limits of connections that hyper does not have: their number, and the time for which a client may do nothing.
+//! The limits of connections that hyper does not have: their number, and the time for which a
+//! client may do nothing.
 
 use std::convert::Infallible;
 use std::future::{Ready, ready};
@@ -43,8 +44,8 @@ impl Accept<TcpStream, Router> for Acceptor {
     }
 }
 
-/// Serves the requests of one connection. The server clones it for each, so it has a reference count of its own, which no other thread
-/// contends for.
+/// Serves the requests of one connection. The server clones it for each, so it has a reference
+/// count of its own, which no other thread contends for.
 #[derive(Clone)]
 pub(super) struct Requests(Arc<(Arc<Layers>, Router, Arc<Activity>)>, Addresses);
 
@@ -102,8 +103,8 @@ impl Acceptor {
     }
 }
 
-/// A socket that fails if a write makes no progress for `timeout`, or if it has had no [`Activity`] for that long. It keeps its permit
-/// also as a WebSocket.
+/// A socket that fails if a write makes no progress for `timeout`, or if it has had no [`Activity`]
+/// for that long. It keeps its permit also as a WebSocket.
 pub(super) struct Connection {
     stream: TcpStream,
     timeout: Duration,

@@ -1,5 +1,6 @@
-//! Notices an HTTP/2 connection on which nothing happens: its client sends no requests, or takes no responses. hyper would keep it as long
-//! as the client answers pings. For HTTP/1.1 it has a timeout of its own.
+//! Notices an HTTP/2 connection on which nothing happens: its client sends no requests, or takes no
+//! responses. hyper would keep it as long as the client answers pings. For HTTP/1.1 it has a
+//! timeout of its own.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -27,7 +28,8 @@ pub(super) struct Activity {
 }
 
 impl Activity {
-    /// Serves a request of HTTP/2. The gateway works until the head of the response is ready, and while the body waits for data.
+    /// Serves a request of HTTP/2. The gateway works until the head of the response is ready, and
+    /// while the body waits for data.
     pub(super) async fn serve(self: Arc<Self>, router: Router, request: Request) -> Response {
         self.is_http2.store(true, Relaxed);
         let _working = Working::new(&self);

@@ -1,4 +1,5 @@
-//! The gateway as a process component: binds its address, serves the router with hyper, and drains at shutdown.
+//! The gateway as a process component: binds its address, serves the router with hyper, and drains
+//! at shutdown.
 
 mod connection;
 mod http2_idle;
@@ -25,7 +26,8 @@ use crate::state::GatewayState;
 use crate::tls::{Tls, TlsError};
 use crate::{routes, zenoh_api};
 
-/// Connections that wait in the operating system, which can have a lower limit (`net.core.somaxconn` on Linux).
+/// Connections that wait in the operating system, which can have a lower limit
+/// (`net.core.somaxconn` on Linux).
 const BACKLOG_MAX: u32 = 4_096;
 /// Largest request head (request line and headers). A larger one gets 431.
 const HEAD_BYTES_MAX: usize = 64 * KIB;
@@ -68,8 +70,8 @@ pub struct Gateway {
 }
 
 impl Gateway {
-    /// Binds the address and starts to answer queries on the mesh. Connections wait in the backlog of the
-    /// operating system until [`Gateway::run`].
+    /// Binds the address and starts to answer queries on the mesh. Connections wait in the backlog
+    /// of the operating system until [`Gateway::run`].
     ///
     /// # Errors
     /// [`GatewayError`].
@@ -96,8 +98,9 @@ impl Gateway {
         self.local_addr
     }
 
-    /// Serves until `shutdown` completes. Then the gateway accepts no more connections, waits up to [`GatewayConfig::drain_ms`] for the
-    /// requests in progress, and closes the remaining connections.
+    /// Serves until `shutdown` completes. Then the gateway accepts no more connections, waits up to
+    /// [`GatewayConfig::drain_ms`] for the requests in progress, and closes the remaining
+    /// connections.
     pub async fn run(self, shutdown: impl Future<Output = ()> + Send + 'static) {
         let Self {
             listener,

@@ -1,4 +1,5 @@
-//! The connection to the client of a WebSocket. It notices clients that have left, or whose credentials are no longer valid.
+//! The connection to the client of a WebSocket. It notices clients that have left, or whose
+//! credentials are no longer valid.
 //!
 //! Sending needs no timeout here: the connection below fails a write that makes no progress.
 
@@ -14,7 +15,8 @@ use crate::context::Context;
 
 /// How long the gateway waits until the client has read why the socket is closed.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The pings and pongs that a client may send between two heartbeats. No rate limit of its key counts them.
+/// The pings and pongs that a client may send between two heartbeats. No rate limit of its key
+/// counts them.
 const CONTROL_FRAMES_MAX: u32 = 300;
 
 /// Why the exchange of messages ends.
@@ -82,7 +84,8 @@ impl ClientSocket {
         }
     }
 
-    /// Waits for a text or binary message. The library answers pings, and ends after a close frame. Cancel safe.
+    /// Waits for a text or binary message. The library answers pings, and ends after a close frame.
+    /// Cancel safe.
     pub(super) async fn receive(&mut self) -> Result<Message, Ending> {
         loop {
             let message = self.socket.next().await.ok_or(Ending::Disconnected)?;
@@ -112,8 +115,8 @@ impl ClientSocket {
         Ok(self.socket.flush().await?)
     }
 
-    /// Checks the client and its credentials, and sends a ping. Call this at each heartbeat. `is_reading` is false while the gateway
-    /// receives no messages, and so no pongs.
+    /// Checks the client and its credentials, and sends a ping. Call this at each heartbeat.
+    /// `is_reading` is false while the gateway receives no messages, and so no pongs.
     pub(super) async fn ping(&mut self, context: &Context, is_reading: bool) -> Result<(), Ending> {
         self.control_frames = 0;
         // a client that has not even answered the last ping has left
@@ -126,8 +129,8 @@ impl ClientSocket {
         self.send([Message::Ping(Bytes::new())]).await
     }
 
-    /// Closes the socket, and reads until the client has done so too. With unread messages, the operating system could discard the
-    /// reason.
+    /// Closes the socket, and reads until the client has done so too. With unread messages, the
+    /// operating system could discard the reason.
     pub(super) async fn close(mut self, ending: Ending) {
         if let Ending::Close(reason) = ending
             && self.send([Message::Close(Some(reason))]).await.is_ok()

@@ -1,4 +1,5 @@
-//! The handlers that open WebSockets. The layers have checked the origin of the page, and the token in the subprotocol.
+//! The handlers that open WebSockets. The layers have checked the origin of the page, and the token
+//! in the subprotocol.
 
 use std::sync::Arc;
 
@@ -33,8 +34,8 @@ const BUFFER_BYTES: usize = 4 * KIB;
 
 /// Open a WebSocket for many subscriptions and calls
 ///
-/// The client sends messages with `id` and one of `subscribe`, `unsubscribe` and `call`; see `docs/call/websockets.md`. Browsers can
-/// send the token as the subprotocol `oprc.bearer.TOKEN`.
+/// The client sends messages with `id` and one of `subscribe`, `unsubscribe` and `call`; see
+/// `docs/call/websockets.md`. Browsers can send the token as the subprotocol `oprc.bearer.TOKEN`.
 #[utoipa::path(
     get, path = "/api/v1/ws", operation_id = "openWebSocket",
     responses((status = 101, description = "The connection is a WebSocket."))
@@ -50,8 +51,8 @@ pub(crate) async fn open(State(hubs): State<Arc<Hubs>>, handshake: Handshake) ->
 
 /// Open a WebSocket that methods of the object serve
 ///
-/// The class declares the methods in its manifest; see `docs/build/object-websockets.md`. Needs the scopes `call` and `read`. Browsers
-/// can send the token as the subprotocol `oprc.bearer.TOKEN`.
+/// The class declares the methods in its manifest; see `docs/build/object-websockets.md`. Needs the
+/// scopes `call` and `read`. Browsers can send the token as the subprotocol `oprc.bearer.TOKEN`.
 #[utoipa::path(
     get, path = "/api/v1/classes/{class}/objects/{id}/socket", operation_id = "openObjectSocket",
     responses((status = 101, description = "The connection is a WebSocket."))
@@ -112,7 +113,8 @@ impl<S: Sync> FromRequestParts<S> for Handshake {
 }
 
 impl Handshake {
-    /// Opens the WebSocket. `serve` then runs until its end, and the shutdown of the gateway waits for it.
+    /// Opens the WebSocket. `serve` then runs until its end, and the shutdown of the gateway waits
+    /// for it.
     fn accept<F>(self, serve: impl FnOnce(Client, ClientSocket) -> F + Send + 'static) -> Response
     where
         F: Future<Output = ()> + Send + 'static,

@@ -1,10 +1,12 @@
-//! WebSockets (RFC 6455). One task serves a socket, and sends one message at a time ([`client_socket`]). What the client does not read
-//! waits in the bounded queues of its subscriptions. All calls and subscriptions have the permissions and limits of REST.
+//! WebSockets (RFC 6455). One task serves a socket, and sends one message at a time
+//! ([`client_socket`]). What the client does not read waits in the bounded queues of its
+//! subscriptions. All calls and subscriptions have the permissions and limits of REST.
 //!
-//! - `GET /ws`: one WebSocket for many subscriptions and calls ([`session`]). Each message is a JSON document with an `id` that
-//!   the client chooses.
-//! - `GET /classes/{class}/objects/{id}/socket`: a WebSocket that methods of the object serve ([`object_session`]). The gateway
-//!   holds it, so the object uses no resources between two messages.
+//! - `GET /ws`: one WebSocket for many subscriptions and calls ([`session`]). Each message is a
+//!   JSON document with an `id` that the client chooses.
+//! - `GET /classes/{class}/objects/{id}/socket`: a WebSocket that methods of the object serve
+//!   ([`object_session`]). The gateway holds it, so the object uses no resources between two
+//!   messages.
 //!
 //! See `docs/call/websockets.md` and `docs/build/object-websockets.md`.
 

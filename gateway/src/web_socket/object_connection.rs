@@ -1,4 +1,5 @@
-//! The calls that a WebSocket of an object makes: one method of the class for each kind of event on the connection.
+//! The calls that a WebSocket of an object makes: one method of the class for each kind of event on
+//! the connection.
 
 use std::time::Duration;
 
@@ -26,7 +27,8 @@ use crate::rest::calls::request::MethodAddress;
 pub(super) struct ObjectConnection {
     pub(super) client: Client,
     class: ClassName,
-    /// The number of the class at the handshake. After a purge, the next class with its name has not accepted this client.
+    /// The number of the class at the handshake. After a purge, the next class with its name has
+    /// not accepted this client.
     class_id: ClassId,
     object: ObjectId,
     /// By which the object knows the connection. No other connection has it.
@@ -69,8 +71,9 @@ impl ObjectConnection {
         }
     }
 
-    /// Calls the class's method for `event`, if it has one. While the gateway or the class is overloaded, the call waits and is
-    /// tried again, until its deadline. For [`ConnectionEvent::Close`] it waits as long as other calls can keep their slots.
+    /// Calls the class's method for `event`, if it has one. While the gateway or the class is
+    /// overloaded, the call waits and is tried again, until its deadline. For
+    /// [`ConnectionEvent::Close`] it waits as long as other calls can keep their slots.
     ///
     /// # Errors
     /// Those of the call; `not-found` for a message without a method.
@@ -157,8 +160,8 @@ impl ObjectConnection {
 }
 
 impl ConnectionEvent {
-    /// For how long an overload postpones the deadline of its call. No client can repeat `Close`, and slow calls can use all slots of the
-    /// class.
+    /// For how long an overload postpones the deadline of its call. No client can repeat `Close`,
+    /// and slow calls can use all slots of the class.
     fn overload_wait(&self) -> Duration {
         match self {
             Self::Close => Duration::from_millis(DEADLINE_MS_MAX),

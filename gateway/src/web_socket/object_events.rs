@@ -7,17 +7,19 @@ use serde_json::json;
 
 use super::client_socket::Ending;
 
-/// The topic of events for all connections of the object. `socket/ID` is for the connection with this id.
+/// The topic of events for all connections of the object. `socket/ID` is for the connection with
+/// this id.
 const TOPIC: &str = "socket";
 /// The same for messages that are binary even if their bytes are UTF-8.
 const BINARY_TOPIC: &str = "socket-binary";
-/// The same for events that close connections. It is no suffix, because guests can take the ID from the arguments of a client.
+/// The same for events that close connections. It is no suffix, because guests can take the ID from
+/// the arguments of a client.
 const CLOSE_TOPIC: &str = "socket-close";
 /// Size of the reason in a close frame (RFC 6455, 5.5).
 pub(super) const REASON_BYTES_MAX: usize = 123;
 
-/// The messages for `connection` in the events of a commit, and whether the object closes the connection after them. `task` is set
-/// if they are its output.
+/// The messages for `connection` in the events of a commit, and whether the object closes the
+/// connection after them. `task` is set if they are its output.
 pub(super) fn messages(
     emitted: &[Emitted],
     task: Option<&TaskRun>,

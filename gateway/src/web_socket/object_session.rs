@@ -1,4 +1,5 @@
-//! Serves one WebSocket of an object. Each message of the client is a call, and the client gets what the object emits for it.
+//! Serves one WebSocket of an object. Each message of the client is a call, and the client gets
+//! what the object emits for it.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -15,11 +16,13 @@ use super::object_events;
 use crate::error::{Result, public};
 use crate::events::{Item, Subscription, heartbeat_interval};
 
-/// The call in progress, if there is one. The gateway reads the next message after it, so that calls run in order. It is a task,
-/// because it must end and free its permits also while the client does not read.
+/// The call in progress, if there is one. The gateway reads the next message after it, so that
+/// calls run in order. It is a task, because it must end and free its permits also while the client
+/// does not read.
 type CurrentCall = JoinSet<Result<()>>;
 
-/// Serves the socket until one side closes it. `events` are those of the object; they also end when the gateway shuts down.
+/// Serves the socket until one side closes it. `events` are those of the object; they also end when
+/// the gateway shuts down.
 pub(super) async fn serve(
     connection: ObjectConnection,
     mut events: Subscription,
@@ -115,7 +118,8 @@ async fn forward(
     })
 }
 
-/// Why a failed call ends the connection: the error that the method returned, or the code of the problem.
+/// Why a failed call ends the connection: the error that the method returned, or the code of the
+/// problem.
 fn ending_of(problem: &Problem) -> Ending {
     match problem.kind() {
         Code::FunctionError => object_events::closed_by_object(&problem.error),

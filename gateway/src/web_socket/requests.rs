@@ -1,4 +1,5 @@
-//! Carries out the requests of a WebSocket, each with the checks and the errors of the same request in REST.
+//! Carries out the requests of a WebSocket, each with the checks and the errors of the same request
+//! in REST.
 
 use bytes::Bytes;
 use oprc_types::access::Action;

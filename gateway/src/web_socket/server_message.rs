@@ -1,4 +1,5 @@
-//! Writes the messages of the gateway: events, results and errors, each with the id of the client's message.
+//! Writes the messages of the gateway: events, results and errors, each with the id of the client's
+//! message.
 
 use oprc_types::wire::Invoked;
 use serde::Serialize;
@@ -60,8 +61,8 @@ pub(super) fn unsubscribed(id: &str) -> String {
     event(id, "end", None, Some(r#"{"reason":"unsubscribed"}"#))
 }
 
-/// An item of the subscription `id`. A commit is a `message`, as in browsers. A heartbeat only has the position to resume from, and
-/// so there is no message for that of a live query.
+/// An item of the subscription `id`. A commit is a `message`, as in browsers. A heartbeat only has
+/// the position to resume from, and so there is no message for that of a live query.
 pub(super) fn item(id: &str, item: &Item) -> Option<String> {
     let position = item.position();
     let data = item.json();

@@ -1,4 +1,5 @@
-//! Serves a WebSocket for many subscriptions and calls, until the client leaves or the gateway shuts down.
+//! Serves a WebSocket for many subscriptions and calls, until the client leaves or the gateway
+//! shuts down.
 
 use std::collections::HashSet;
 use std::convert::Infallible;
@@ -22,7 +23,8 @@ use crate::events::{Hubs, Item, Subscription, heartbeat_interval};
 
 /// Subscriptions of one WebSocket; one more is `overloaded`.
 const SUBSCRIPTIONS_MAX: usize = 256;
-/// Requests in progress, or whose replies are not sent yet. Beyond it, the gateway reads no further messages.
+/// Requests in progress, or whose replies are not sent yet. Beyond it, the gateway reads no further
+/// messages.
 const REQUESTS_MAX: usize = 64;
 
 /// A request that is complete.
@@ -65,7 +67,8 @@ impl Session {
         }
     }
 
-    /// Serves the socket until one side closes it. If the gateway does, the client first gets the replies to its requests.
+    /// Serves the socket until one side closes it. If the gateway does, the client first gets the
+    /// replies to its requests.
     pub(super) async fn run(mut self, mut socket: ClientSocket) {
         let Err(ending) = self.exchange(&mut socket).await;
         while matches!(ending, Ending::Close(_))

@@ -1,6 +1,6 @@
-//! Parses the keys of Zenoh queries into the resources that they name. Segments are percent-decoded, because
-//! ids and keys of fields may contain characters that key expressions do not allow: `*`, `$`, `?`, `#`, `/`, and `@`
-//! as the first one.
+//! Parses the keys of Zenoh queries into the resources that they name. Segments are
+//! percent-decoded, because ids and keys of fields may contain characters that key expressions do
+//! not allow: `*`, `$`, `?`, `#`, `/`, and `@` as the first one.
 
 use std::fmt;
 

@@ -1,5 +1,6 @@
-//! The options of a Zenoh query: a JSON object in the attachment, and the encoding of the payload. They are
-//! converted to the headers that a REST request would have, so that the same code parses both.
+//! The options of a Zenoh query: a JSON object in the attachment, and the encoding of the payload.
+//! They are converted to the headers that a REST request would have, so that the same code parses
+//! both.
 
 use axum::http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use oprc_types::wire::Consistency;
@@ -34,8 +35,8 @@ impl QueryAttachment {
     /// Parses the attachment and the encoding of a query.
     ///
     /// # Errors
-    /// `invalid` for a malformed attachment. The message never contains values of the attachment, because
-    /// they may be secret.
+    /// `invalid` for a malformed attachment. The message never contains values of the attachment,
+    /// because they may be secret.
     pub(super) fn parse(attachment: &[u8], encoding: &str) -> Result<Self> {
         let attachment = AttachmentDocument::parse(attachment)?;
         let mut headers = HeaderMap::new();
@@ -102,7 +103,8 @@ impl AttachmentDocument {
     }
 }
 
-/// The reason for an error, without the value: serde repeats values of a wrong type, and they may be tokens.
+/// The reason for an error, without the value: serde repeats values of a wrong type, and they may
+/// be tokens.
 fn reason(error: &serde_json::Error) -> String {
     match error.classify() {
         serde_json::error::Category::Data if !error.to_string().starts_with("invalid") => {

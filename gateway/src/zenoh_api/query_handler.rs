@@ -1,5 +1,5 @@
-//! Answers Zenoh queries. It converts each query to the types of the REST handlers, applies the access control and the limits that
-//! the layers apply to HTTP, and calls the same functions.
+//! Answers Zenoh queries. It converts each query to the types of the REST handlers, applies the
+//! access control and the limits that the layers apply to HTTP, and calls the same functions.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Replies to Zenoh queries: the payload is the result with its encoding, the attachment a JSON object with
-//! metadata.
+//! Replies to Zenoh queries: the payload is the result with its encoding, the attachment a JSON
+//! object with metadata.
 
 use bytes::Bytes;
 use oprc_mesh::ClientReply;

@@ -6,7 +6,8 @@ use crate::test_gateway::{problem, start};
 
 const OBJECT: &str = "/classes/Counter/objects/alice";
 
-/// The details are shorter than the limit of a problem, so the parser has not built a long text either.
+/// The details are shorter than the limit of a problem, so the parser has not built a long text
+/// either.
 #[tokio::test]
 async fn error_repeats_only_the_start_of_a_long_string() {
     let server = start().await;

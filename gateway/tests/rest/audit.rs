@@ -1,4 +1,5 @@
-//! The audit log: what the gateway records of administrators and deployers, and how it lists the records.
+//! The audit log: what the gateway records of administrators and deployers, and how it lists the
+//! records.
 
 use oprc_gateway::{Access, GatewayConfig, TrustedProxies};
 use oprc_types::access::Token;

@@ -1,4 +1,5 @@
-//! The files of the web console and their headers. A browser uses the console in `tests/e2e/console`.
+//! The files of the web console and their headers. A browser uses the console in
+//! `tests/e2e/console`.
 
 use oprc_gateway::{Access, GatewayConfig};
 

@@ -158,7 +158,8 @@ async fn component_past_64_mib_is_rejected() {
         "payload-too-large",
     )
     .await;
-    // with a declared length, the gateway responds before it reads the body; the client still receives the response
+    // with a declared length, the gateway responds before it reads the body; the client still
+    // receives the response
     let declared = vec![b'w'; COMPONENT_BYTES_MAX + 1];
     problem(
         server.put("/classes/Large", declared),

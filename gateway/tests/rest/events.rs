@@ -254,7 +254,8 @@ async fn connection_with_an_open_stream_is_not_idle() {
     stream.expect(r#""version":1,"#).await;
 }
 
-/// The gateway first ends the stream of a client that does not read, and then closes its connection.
+/// The gateway first ends the stream of a client that does not read, and then closes its
+/// connection.
 #[tokio::test]
 async fn connection_of_a_stalled_client_is_closed() {
     let server = start_with(GatewayConfig {
@@ -271,7 +272,8 @@ async fn connection_of_a_stalled_client_is_closed() {
         fast.expect(&format!(r#""version":{version},"#)).await;
         fast.text.clear();
     }
-    // after two idle periods the gateway closes the connection, and the client never receives the rest
+    // after two idle periods the gateway closes the connection, and the client never receives the
+    // rest
     tokio::time::sleep(Duration::from_millis(1_500)).await;
     assert!(
         !slow.reads("text that no event contains").await,
@@ -282,7 +284,8 @@ async fn connection_of_a_stalled_client_is_closed() {
     fast.expect(r#""version":121,"#).await;
 }
 
-/// Starts a gateway whose drain timeout outlasts the test, so that it stops only if its streams end by themselves.
+/// Starts a gateway whose drain timeout outlasts the test, so that it stops only if its streams end
+/// by themselves.
 async fn start_with_endless_drain() -> TestGateway {
     start_with(GatewayConfig {
         drain_ms: 3_600_000,

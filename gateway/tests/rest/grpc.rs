@@ -1,5 +1,5 @@
-//! gRPC requests have the same limits as REST requests. These tests encode the messages by hand; the tests in `tests/e2e`
-//! use generated clients.
+//! gRPC requests have the same limits as REST requests. These tests encode the messages by hand;
+//! the tests in `tests/e2e` use generated clients.
 
 use std::time::Duration;
 

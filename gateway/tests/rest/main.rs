@@ -1,5 +1,5 @@
-//! Tests of the gateway with a fake host in the same process. They cover its HTTP interface and how it calls the
-//! cluster. The tests in `tests/e2e` cover the same interface with real hosts.
+//! Tests of the gateway with a fake host in the same process. They cover its HTTP interface and how
+//! it calls the cluster. The tests in `tests/e2e` cover the same interface with real hosts.
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 

@@ -30,7 +30,8 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Three hosts with replicas of all partitions and the class `Counter`. The first one leads all partitions.
+    /// Three hosts with replicas of all partitions and the class `Counter`. The first one leads all
+    /// partitions.
     async fn start() -> Self {
         let mut hosts = Vec::new();
         let mut endpoints: Vec<String> = Vec::new();

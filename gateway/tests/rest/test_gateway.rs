@@ -132,7 +132,8 @@ async fn send(request: RequestBuilder) -> (StatusCode, String) {
     (response.status(), response.text().await.unwrap())
 }
 
-/// Sends a request, and checks that the response is a problem document with this code and all members.
+/// Sends a request, and checks that the response is a problem document with this code and all
+/// members.
 pub(crate) async fn problem(request: RequestBuilder, status: u16, code: &str) -> Value {
     check_problem(request.send().await.unwrap(), status, code).await
 }

@@ -1,5 +1,5 @@
-//! Measures the gateway's throughput relative to a bare axum handler. The host is fake, so this is the gateway's own cost.
-//! Run it with `--ignored --nocapture`.
+//! Measures the gateway's throughput relative to a bare axum handler. The host is fake, so this is
+//! the gateway's own cost. Run it with `--ignored --nocapture`.
 
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;

@@ -36,8 +36,8 @@ impl Guest for Account {
 
     fn withdraw(amount: u64) -> Result<u64, Error> {
         let before = balance();
-        // Write first, check afterwards: a turn that returns an error writes nothing, so there is nothing to
-        // undo.
+        // Write first, check afterwards: a turn that returns an error writes nothing, so there is
+        // nothing to undo.
         fields::increment(TRANSFERS, 1);
         let after = fields::increment(BALANCE, -signed(amount)?);
         if after < 0 {

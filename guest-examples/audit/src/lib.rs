@@ -1,5 +1,5 @@
-//! One log per object. Each event from a trigger becomes one field: `entry/00000001`, `entry/00000002` and so
-//! on.
+//! One log per object. Each event from a trigger becomes one field: `entry/00000001`,
+//! `entry/00000002` and so on.
 
 use oprc::odgm::fields;
 

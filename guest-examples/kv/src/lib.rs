@@ -1,5 +1,5 @@
-//! One key-value map per object, with the generic handler: one function receives every call with the method
-//! name. The payload can have any format; this example uses JSON.
+//! One key-value map per object, with the generic handler: one function receives every call with
+//! the method name. The payload can have any format; this example uses JSON.
 
 use exports::oprc::odgm::handler::{Error, Guest};
 use oprc::odgm::fields;

@@ -1,5 +1,5 @@
-//! One order per object. Its field `status` changes from `placed` to `paid`, or to `expired` if the buyer
-//! does not pay in time. The reserved items belong to another object, the stock of the item.
+//! One order per object. Its field `status` changes from `placed` to `paid`, or to `expired` if the
+//! buyer does not pay in time. The reserved items belong to another object, the stock of the item.
 
 use oprc::odgm::messages::{self, Due, Options};
 use oprc::odgm::objects::{self, ObjectRef};
@@ -46,9 +46,9 @@ impl Guest for Order {
         if let Some(status) = Self::status() {
             return Err(format!("the order is already {status}"));
         }
-        // A nested call: the stock's turn is committed when `invoke` returns. Nothing after it can fail, so
-        // nothing needs to be undone. If this turn runs again after a crash, `invoke` returns the same result
-        // and reserves nothing more.
+        // A nested call: the stock's turn is committed when `invoke` returns. Nothing after it can
+        // fail, so nothing needs to be undone. If this turn runs again after a crash, `invoke`
+        // returns the same result and reserves nothing more.
         let payload = count_json(&count.to_string());
         match objects::invoke(&stock_of(&item), "reserve", payload.as_bytes()) {
             Ok(_) => {}
@@ -89,13 +89,14 @@ impl Guest for Order {
     }
 
     fn expire() {
-        // The timer can fire just before `pay` cancels it. Then this turn runs after `pay` and changes
-        // nothing.
+        // The timer can fire just before `pay` cancels it. Then this turn runs after `pay` and
+        // changes nothing.
         if !is("placed") {
             return;
         }
         fields::set(STATUS, b"expired");
-        // The compensation. The message is sent only if this turn commits, and it takes effect once.
+        // The compensation. The message is sent only if this turn commits, and it takes effect
+        // once.
         let item = text(ITEM).unwrap_or_default();
         let count = text(COUNT).unwrap_or_default();
         let now = Options {

@@ -1,9 +1,9 @@
-//! A webhook receiver: `POST .../http/{source}` with a header `x-delivery-id` stores the delivery in the
-//! object of that source.
+//! A webhook receiver: `POST .../http/{source}` with a header `x-delivery-id` stores the delivery
+//! in the object of that source.
 //!
-//! The HTTP handler is a function without an object. It can run more than once per delivery, and senders
-//! repeat a delivery if they get no response. The method `receive` runs as a turn of the object and stores
-//! the id of each delivery, so each one counts once.
+//! The HTTP handler is a function without an object. It can run more than once per delivery, and
+//! senders repeat a delivery if they get no response. The method `receive` runs as a turn of the
+//! object and stores the id of each delivery, so each one counts once.
 
 use oprc::odgm::fields;
 use oprc::odgm::objects::{self, Error, ObjectRef};

@@ -1,5 +1,6 @@
-//! The branches on this host: the objects that transactions have locked in the partitions that it leads, with their buffered
-//! changes, and the limits on these. [`super`] describes the states of a branch.
+//! The branches on this host: the objects that transactions have locked in the partitions that it
+//! leads, with their buffered changes, and the limits on these. [`super`] describes the states of a
+//! branch.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
@@ -133,7 +134,8 @@ impl LocalBranches {
             .remove(&(transaction.to_owned(), partition))
     }
 
-    /// Like [`Self::remove`], but only if the objects of the branch can commit in one entry with those of `partition`.
+    /// Like [`Self::remove`], but only if the objects of the branch can commit in one entry with
+    /// those of `partition`.
     pub(super) fn remove_if_in_group(
         &self,
         transaction: &str,
@@ -149,7 +151,8 @@ impl LocalBranches {
         }
     }
 
-    /// Removes a branch that is not prepared, and unlocks its objects. Returns whether there was one.
+    /// Removes a branch that is not prepared, and unlocks its objects. Returns whether there was
+    /// one.
     pub(super) fn roll_back_open(&self, transaction: &str, partition: PartitionId) -> bool {
         let key = (transaction.to_owned(), partition);
         let mut by_key = self.by_key.lock();
@@ -183,8 +186,8 @@ impl LocalBranches {
             .collect()
     }
 
-    /// The open branches that have existed for a while since this was last called. Their transactions may have ended
-    /// without them, if an answer was lost.
+    /// The open branches that have existed for a while since this was last called. Their
+    /// transactions may have ended without them, if an answer was lost.
     pub(super) fn take_unconfirmed(&self) -> Vec<(Transaction, PartitionId)> {
         let now = Instant::now();
         let by_key = self.by_key.lock();
@@ -199,8 +202,8 @@ impl LocalBranches {
     }
 }
 
-/// An id of a transaction or a branch. The first is random, so that ids differ between hosts and starts. Counting saves a system
-/// call for the others.
+/// An id of a transaction or a branch. The first is random, so that ids differ between hosts and
+/// starts. Counting saves a system call for the others.
 pub(super) fn unique_id() -> u128 {
     static FIRST: LazyLock<u128> = LazyLock::new(|| Uuid::new_v4().as_u128());
     static COUNT: AtomicU64 = AtomicU64::new(0);
@@ -295,7 +298,8 @@ impl LocalBranch {
         }
     }
 
-    /// Takes the objects that wait for the decision. Objects without one are unlocked, and their changes are lost.
+    /// Takes the objects that wait for the decision. Objects without one are unlocked, and their
+    /// changes are lost.
     pub(crate) fn take_prepared(&self) -> Vec<PreparedObject> {
         match self.end() {
             BranchState::Prepared { objects, .. } => objects,
@@ -307,7 +311,8 @@ impl LocalBranch {
         std::mem::replace(&mut *self.state.lock(), BranchState::Ended)
     }
 
-    /// Checks each object, because the branch's partition may have moved to another group between two calls.
+    /// Checks each object, because the branch's partition may have moved to another group between
+    /// two calls.
     fn can_commit_with(&self, partition: &Partition) -> bool {
         let BranchState::Open { objects, .. } = &*self.state.lock() else {
             return false;
@@ -358,7 +363,8 @@ pub(crate) struct LockedObject {
     pub(crate) changes: BufferedChanges,
     /// Events of the methods that ran, for triggers.
     pub(crate) events: Vec<TriggeringEvent>,
-    /// The call that locked the object, without its payload. Operators see it while the object is prepared.
+    /// The call that locked the object, without its payload. Operators see it while the object is
+    /// prepared.
     pub(crate) call: Invoke,
 }
 
@@ -374,7 +380,8 @@ impl LockedObject {
         self.changes.items() + self.events.len()
     }
 
-    /// What the transaction changes of the object. If it `reads_only`, that is nothing. It counts for the `budget` of its entry.
+    /// What the transaction changes of the object. If it `reads_only`, that is nothing. It counts
+    /// for the `budget` of its entry.
     ///
     /// # Errors
     /// `write-limit` if triggers would read or send too much, or the entry is too large.
@@ -402,14 +409,15 @@ impl LockedObject {
     }
 }
 
-/// Limits what an atomic method commits with one log entry. Each object counts before the messages of the next one are built:
-/// triggers can turn a small change into megabytes.
+/// Limits what an atomic method commits with one log entry. Each object counts before the messages
+/// of the next one are built: triggers can turn a small change into megabytes.
 #[derive(Default)]
 pub(super) struct EntryBudget {
     written: usize,
     /// What replicas read for the indexes of the objects.
     indexed: usize,
-    /// Unlike the count after each call, this includes the method's own object and the messages of triggers.
+    /// Unlike the count after each call, this includes the method's own object and the messages of
+    /// triggers.
     items: usize,
     old_values: ReadBudget,
 }
@@ -466,7 +474,8 @@ pub(crate) fn check_bytes(bytes: usize) -> Result<(), Problem> {
     Err(Problem::new(Code::WriteLimit, detail).hint("write less per call"))
 }
 
-/// Checks how many messages of these objects are not due yet. The log entry of an atomic method may cancel or send all of them.
+/// Checks how many messages of these objects are not due yet. The log entry of an atomic method may
+/// cancel or send all of them.
 ///
 /// # Errors
 /// `write-limit`
@@ -508,8 +517,8 @@ pub(super) fn too_many_objects() -> Problem {
     Problem::new(Code::WriteLimit, detail).hint("call fewer objects, or send them messages")
 }
 
-/// Checks the number of items that an atomic method changes. Replicas need time for each, however small
-/// it is.
+/// Checks the number of items that an atomic method changes. Replicas need time for each, however
+/// small it is.
 ///
 /// # Errors
 /// `write-limit`

@@ -26,7 +26,8 @@ use crate::mailbox::MailboxTicket;
 use crate::turn::request::TurnRequest;
 use crate::turn::snapshot::TurnSnapshot;
 
-/// A commit of an atomic method until it is decided. Then the branches follow, also if the method's client is gone.
+/// A commit of an atomic method until it is decided. Then the branches follow, also if the method's
+/// client is gone.
 struct UndecidedCommit {
     _running: Option<Arc<RunningTransaction>>,
     /// The record of the decision. `None` if no branch waits for it.
@@ -47,7 +48,8 @@ impl Drop for UndecidedCommit {
 pub(super) const NO_CLASS: ClassId = ClassId::NONE;
 
 impl Transactions {
-    /// The transaction of a run of an atomic method. It costs nothing until the method calls others.
+    /// The transaction of a run of an atomic method. It costs nothing until the method calls
+    /// others.
     pub(crate) fn begin(
         self: &Arc<Self>,
         snapshot: &TurnSnapshot,
@@ -70,8 +72,8 @@ impl Transactions {
 }
 
 impl TransactionScope {
-    /// Commits what an atomic method and everything that it called have changed. If the method `has_failed`, nothing that it called
-    /// is changed, but what it read must be current.
+    /// Commits what an atomic method and everything that it called have changed. If the method
+    /// `has_failed`, nothing that it called is changed, but what it read must be current.
     ///
     /// # Errors
     /// Those of [`crate::commit::proposal::commit_together`]; `write-limit`; `overloaded`.
@@ -121,7 +123,8 @@ impl TransactionScope {
             objects.extend(local.take_objects()?);
         }
 
-        // A split can have moved the method's own partition to another group before one of its calls.
+        // A split can have moved the method's own partition to another group before one of its
+        // calls.
         let own = &snapshot.location.partition;
         let mut snapshots = objects.iter().map(|locked| &locked.snapshot);
         if !snapshots.all(|other| own.can_commit_with(&other.location.partition)) {
@@ -129,7 +132,8 @@ impl TransactionScope {
         }
 
         match participant_turns(snapshot, &write_set, objects, has_failed) {
-            // Each partition may still be within the limits. They must not depend on which partitions share a group.
+            // Each partition may still be within the limits. They must not depend on which
+            // partitions share a group.
             Err(problem) if is_cross_partition && problem.kind() == Code::WriteLimit => {
                 ticket.needs_two_phases = true;
                 return Ok(run_again(snapshot));
@@ -163,7 +167,8 @@ impl TransactionScope {
             durable: host.durable.clone(),
         }));
 
-        // If this future is dropped after the commit was proposed, the branches must not be rolled back.
+        // If this future is dropped after the commit was proposed, the branches must not be rolled
+        // back.
         self.take_branches();
         let tasks = &host.durable.tasks;
         let result = commit_together(tasks, ticket, snapshot, write_set, key, participants).await;
@@ -178,7 +183,8 @@ impl TransactionScope {
         result
     }
 
-    /// Prepares the branches that need entries of their own. Returns those that wait for the decision.
+    /// Prepares the branches that need entries of their own. Returns those that wait for the
+    /// decision.
     async fn prepare_all(
         &self,
         branches: Vec<Branch>,
@@ -219,7 +225,8 @@ fn participant_turns(
 
     let participants = turns.iter().map(|turn| (&turn.snapshot, &turn.write_set));
     let all = participants.chain([(snapshot, write_set)]);
-    // Counting reads the database. These objects have no stored lock, so the entry sends none of their other timers.
+    // Counting reads the database. These objects have no stored lock, so the entry sends none of
+    // their other timers.
     let with_timers = all.filter(|(_, write_set)| write_set.changes_timers());
     check_timers(with_timers.map(|(snapshot, _)| snapshot))?;
     Ok(turns)
@@ -237,7 +244,8 @@ fn may_run_again(problem: &Problem) -> bool {
     )
 }
 
-/// The commit of the record that says that the transaction has committed, until all branches have followed.
+/// The commit of the record that says that the transaction has committed, until all branches have
+/// followed.
 fn decision(
     transaction: &Transaction,
     snapshot: &TurnSnapshot,
@@ -258,7 +266,8 @@ fn decision(
     })
 }
 
-/// Stores the record of a transaction as an object lock with this `id`. Operators see `call` as its cause.
+/// Stores the record of a transaction as an object lock with this `id`. Operators see `call` as its
+/// cause.
 pub(super) fn begin_lock(
     id: u64,
     class: &ClassName,

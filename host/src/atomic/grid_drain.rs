@@ -1,7 +1,7 @@
 //! Drains the own grid of a removed class, so that a purge can delete it.
 //!
-//! Branches take a deleted coordinator for "rolled back". So each partition must first reject new decisions, and finish the stored
-//! ones. It also delivers its messages to other classes.
+//! Branches take a deleted coordinator for "rolled back". So each partition must first reject new
+//! decisions, and finish the stored ones. It also delivers its messages to other classes.
 
 use std::time::Duration;
 
@@ -69,8 +69,8 @@ pub(crate) async fn drain_partition(
     Ok(())
 }
 
-/// Commits nothing with the revision of the removal. The revision fence then rejects the methods that still run, also on later
-/// leaders whose catalog lags.
+/// Commits nothing with the revision of the removal. The revision fence then rejects the methods
+/// that still run, also on later leaders whose catalog lags.
 async fn fence(partition: &Partition, request: DrainPartition) -> Result<(), Problem> {
     // No turn has locked an object with a random id.
     let object = ObjectId::parse(&Uuid::new_v4().simple().to_string())?;

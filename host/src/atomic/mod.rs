@@ -1,7 +1,8 @@
 //! Atomic methods: everything that such a method calls commits with it, or not at all.
 //!
-//! The objects that the method calls, directly or through others, stay locked until its transaction ends. Their changes
-//! are buffered, like its own. The objects of each partition are a [`branch`], which its leader keeps:
+//! The objects that the method calls, directly or through others, stay locked until its transaction
+//! ends. Their changes are buffered, like its own. The objects of each partition are a [`branch`],
+//! which its leader keeps:
 //!
 //! | State | Event | Next state |
 //! | --- | --- | --- |
@@ -12,9 +13,10 @@
 //! | `Prepared` | the decision arrives ([`two_phase::finish_branch`]) | `Ended`: one entry applies or drops its changes |
 //! | `Prepared` | timeout, or loss of either host | `Ended` in memory; the stored locks stay until [`recovery`] has the decision |
 //!
-//! The method's own commit is the decision. It includes a record of the prepared branches, which is deleted when all have
-//! committed. A branch that hears nothing asks the coordinator's partition. If that has no record and does not run the method
-//! any longer, the transaction has rolled back (presumed abort, Mohan and Lindsay 1983).
+//! The method's own commit is the decision. It includes a record of the prepared branches, which is
+//! deleted when all have committed. A branch that hears nothing asks the coordinator's partition.
+//! If that has no record and does not run the method any longer, the transaction has rolled back
+//! (presumed abort, Mohan and Lindsay 1983).
 
 pub(crate) mod branch;
 mod coordinator;

@@ -1,5 +1,5 @@
-//! Ends the transactions whose coordinator or branch was lost. [`watch_branches`] finds those in memory, and
-//! [`crate::recovery`] finds their stored records.
+//! Ends the transactions whose coordinator or branch was lost. [`watch_branches`] finds those in
+//! memory, and [`crate::recovery`] finds their stored records.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +26,8 @@ const REQUEST_MAX: Duration = Duration::from_secs(10);
 /// Interval at which branches are checked while there are any.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Finishes what a transaction has left at an object: its stored change, or its record of the decision.
+/// Finishes what a transaction has left at an object: its stored change, or its record of the
+/// decision.
 ///
 /// # Errors
 /// Another partition gives no answer, or the transaction is not decided yet.
@@ -43,7 +44,8 @@ pub(crate) async fn finish_transaction(
             transaction,
             commit,
         }) => {
-            // First, so that a change is not decoded again and again while its transaction is undecided.
+            // First, so that a change is not decoded again and again while its transaction is
+            // undecided.
             let is_committed = ask_for_decision(host, transaction).await?;
             (Commit::from_bytes(commit)?, is_committed)
         }
@@ -68,8 +70,9 @@ pub(crate) async fn finish_transaction(
     end_locks(host, partition, locks, is_committed).await
 }
 
-/// Whether a transaction commits, for the partition that coordinates it. No record of an earlier leader can be missing: this
-/// host has applied an entry of its own term. And a method that still runs here is listed until its commit is certain.
+/// Whether a transaction commits, for the partition that coordinates it. No record of an earlier
+/// leader can be missing: this host has applied an entry of its own term. And a method that still
+/// runs here is listed until its commit is certain.
 ///
 /// # Errors
 /// `not-leader`, `no-quorum`, `unavailable`.
@@ -142,8 +145,8 @@ fn undecided() -> Problem {
     Problem::not_run(Code::Unavailable, "the transaction is not decided yet")
 }
 
-/// Ends the branches whose transaction is lost: the host of the atomic method is gone, its time is over, or it has ended without
-/// knowing the branch. Never returns.
+/// Ends the branches whose transaction is lost: the host of the atomic method is gone, its time is
+/// over, or it has ended without knowing the branch. Never returns.
 pub(crate) async fn watch_branches(host: Arc<Transactions>) {
     let is_alive = |node| node == host.node || host.objects.is_alive(node);
     loop {

@@ -1,4 +1,5 @@
-//! The state of transactions in memory: that of the host, and that of each run, with the branches that its calls have used.
+//! The state of transactions in memory: that of the host, and that of each run, with the branches
+//! that its calls have used.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, OnceLock, Weak};
@@ -95,10 +96,12 @@ impl TransactionScope {
         self.method.as_ref()?.registration.get().cloned()
     }
 
-    /// Notes that a call leaves. The transaction cannot commit until [`Self::add_call`] or [`Self::add_refused_call`].
+    /// Notes that a call leaves. The transaction cannot commit until [`Self::add_call`] or
+    /// [`Self::add_refused_call`].
     ///
-    /// A call without an answer may have changed objects in branches that the transaction commits. This is recorded here, and not
-    /// derived from the run's error, because the guest may end with another error.
+    /// A call without an answer may have changed objects in branches that the transaction commits.
+    /// This is recorded here, and not derived from the run's error, because the guest may end with
+    /// another error.
     pub(crate) fn await_answer(&self) {
         let mut used = self.used.lock();
         used.must_roll_back |= used.awaits_answer;
@@ -113,7 +116,8 @@ impl TransactionScope {
     /// Adds the branches of a call that has ended.
     ///
     /// # Errors
-    /// What ends the run: a host has lost the changes of earlier calls, or the transaction has too many objects or changes.
+    /// What ends the run: a host has lost the changes of earlier calls, or the transaction has too
+    /// many objects or changes.
     pub(crate) fn add_call(&self, called: &CalledInTransaction) -> Result<(), Problem> {
         let mut used = self.used.lock();
         used.awaits_answer = false;
@@ -260,7 +264,8 @@ pub(crate) fn step_op<S>(transaction: &Transaction, step: S) -> InTransaction<S>
     }
 }
 
-/// The ids of the transactions whose atomic methods run on this host. While one is listed, it may still commit.
+/// The ids of the transactions whose atomic methods run on this host. While one is listed, it may
+/// still commit.
 #[derive(Default)]
 pub(crate) struct RunningTransactions(Mutex<HashSet<String>>);
 

@@ -1,5 +1,5 @@
-//! The two phases of a branch that does not share the coordinator's group: [`prepare`] stores its changes in object locks, and
-//! [`finish_branch`] applies or drops them.
+//! The two phases of a branch that does not share the coordinator's group: [`prepare`] stores its
+//! changes in object locks, and [`finish_branch`] applies or drops them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,11 +29,12 @@ use crate::turn::output_gate::is_current;
 /// Pause before the locked objects are read again.
 const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Makes sure that a branch can commit whatever happens. If the whole transaction `reads_only`, the branch ends, and the
-/// result says that what its calls have read is current.
+/// Makes sure that a branch can commit whatever happens. If the whole transaction `reads_only`, the
+/// branch ends, and the result says that what its calls have read is current.
 ///
 /// # Errors
-/// `unavailable` if the branch is lost, or an object has changed; `write-limit`; `overloaded`; what a commit fails with.
+/// `unavailable` if the branch is lost, or an object has changed; `write-limit`; `overloaded`; what
+/// a commit fails with.
 pub(crate) async fn prepare(
     host: &Transactions,
     transaction: Transaction,
@@ -67,8 +68,8 @@ pub(crate) async fn prepare(
     })
 }
 
-/// Stores the changes of all objects with one log entry. Objects that the transaction only read are locked too, because they
-/// must not change before it commits.
+/// Stores the changes of all objects with one log entry. Objects that the transaction only read are
+/// locked too, because they must not change before it commits.
 async fn store(
     host: &Transactions,
     transaction: &Transaction,
@@ -122,8 +123,8 @@ async fn store(
     }
 }
 
-/// Commits or rolls back a branch. Returns when no object of the partition is locked for the transaction: then the
-/// coordinator forgets its decision.
+/// Commits or rolls back a branch. Returns when no object of the partition is locked for the
+/// transaction: then the coordinator forgets its decision.
 ///
 /// # Errors
 /// Why an object may still be locked. It is finished later.
@@ -155,7 +156,8 @@ pub(crate) async fn finish_branch(
         .map_err(|_| unanswered())?
 }
 
-/// Opens the mailboxes of prepared objects. They keep their stored locks until the recovery has learnt the decision.
+/// Opens the mailboxes of prepared objects. They keep their stored locks until the recovery has
+/// learnt the decision.
 pub(super) fn leave_to_recovery(host: &Transactions, prepared: Vec<PreparedObject>) {
     for PreparedObject { key, ticket, .. } in prepared {
         drop(ticket);
@@ -163,7 +165,8 @@ pub(super) fn leave_to_recovery(host: &Transactions, prepared: Vec<PreparedObjec
     }
 }
 
-/// Waits until the recovery has finished what another leader has prepared. Only a host that certainly leads knows it.
+/// Waits until the recovery has finished what another leader has prepared. Only a host that
+/// certainly leads knows it.
 async fn wait_until_free(
     host: &Transactions,
     transaction: &Transaction,
@@ -185,8 +188,8 @@ async fn wait_until_free(
     }
 }
 
-/// Ends object locks with one log entry, and applies or drops their changes. Each lock is given by the ticket of its object's
-/// mailbox, its id, and its stored change.
+/// Ends object locks with one log entry, and applies or drops their changes. Each lock is given by
+/// the ticket of its object's mailbox, its id, and its stored change.
 ///
 /// # Errors
 /// Why the objects may still be locked.
@@ -225,8 +228,8 @@ pub(crate) async fn end_locks(
     }
 }
 
-/// Proposes commits to several objects as one, and follows them to their end. No turn may build on them. `tickets` are
-/// those of the objects' mailboxes.
+/// Proposes commits to several objects as one, and follows them to their end. No turn may build on
+/// them. `tickets` are those of the objects' mailboxes.
 ///
 /// # Errors
 /// Those of [`Partition::commit`].

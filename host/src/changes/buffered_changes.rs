@@ -12,7 +12,8 @@ use oprc_wasm::GuestMessage;
 use super::write_buffer::WriteBuffer;
 use crate::problems::check_limit;
 
-/// The memory of an item besides its contents: its entry in a half-full B-tree node, and the allocations of its key and value.
+/// The memory of an item besides its contents: its entry in a half-full B-tree node, and the
+/// allocations of its key and value.
 pub(crate) const ITEM_MEMORY_BYTES: usize = 192;
 
 /// What a run has changed so far. Nothing of it is committed.
@@ -176,7 +177,8 @@ impl SentMessages {
         check_limit(kib, limits.write_kib, excess, "send or cancel less")
     }
 
-    /// Cancels the timer of that name. `committed` says whether the committed state has one. Returns whether there was one.
+    /// Cancels the timer of that name. `committed` says whether the committed state has one.
+    /// Returns whether there was one.
     ///
     /// # Errors
     /// `write-limit` above the class's `write_kib`, and those of `committed`.

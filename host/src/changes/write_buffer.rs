@@ -1,5 +1,5 @@
-//! The fields that a turn has written so far. Reads see them above the committed fields. Pure: committed fields come in as
-//! values.
+//! The fields that a turn has written so far. Reads see them above the committed fields. Pure:
+//! committed fields come in as values.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -83,8 +83,8 @@ impl WriteBuffer {
     /// Sets a field.
     ///
     /// # Errors
-    /// `payload-too-large` for a value of more than 1 MiB; `write-limit` above the class's `write_keys` or `write_kib`. The
-    /// buffer is unchanged then.
+    /// `payload-too-large` for a value of more than 1 MiB; `write-limit` above the class's
+    /// `write_keys` or `write_kib`. The buffer is unchanged then.
     pub(crate) fn set(
         &mut self,
         key: FieldKey,
@@ -144,8 +144,9 @@ impl WriteBuffer {
         !self.cleared
     }
 
-    /// Merges a page of committed fields with the writes into at most `limit` items. The page is in key order; its keys are
-    /// greater than `after` and begin with `prefix`. `more` says whether other committed fields follow.
+    /// Merges a page of committed fields with the writes into at most `limit` items. The page is in
+    /// key order; its keys are greater than `after` and begin with `prefix`. `more` says whether
+    /// other committed fields follow.
     pub(crate) fn merge(
         &self,
         page: &[Field],

@@ -1,5 +1,6 @@
-//! Sets the timers that delete objects and fields: for an object of a class with `expire_after_hours` in each commit that writes
-//! it, and for a field if the guest has called `fields.expire`.
+//! Sets the timers that delete objects and fields: for an object of a class with
+//! `expire_after_hours` in each commit that writes it, and for a field if the guest has called
+//! `fields.expire`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +15,8 @@ use crate::turn::snapshot::TurnSnapshot;
 
 const HOUR_MS: u64 = 3_600_000;
 
-/// The timer that a change of the object sets. `None` if the object does not expire, or has a timer that is late enough.
+/// The timer that a change of the object sets. `None` if the object does not expire, or has a timer
+/// that is late enough.
 pub(super) fn expiry_timer(
     snapshot: &TurnSnapshot,
     change: &ObjectChange,
@@ -37,7 +39,8 @@ pub(super) fn expiry_timer(
     Some(bound(snapshot, timer))
 }
 
-/// Binds a timer to the class of its object. Its message can outlast a purge, and must delete nothing in the next class.
+/// Binds a timer to the class of its object. Its message can outlast a purge, and must delete
+/// nothing in the next class.
 fn bound(snapshot: &TurnSnapshot, mut timer: OutgoingMessage) -> OutgoingMessage {
     timer.message.class_number = Some(snapshot.location.class);
     timer
@@ -49,8 +52,9 @@ pub(super) struct FieldTimes(BTreeMap<String, Option<u64>>);
 impl FieldTimes {
     /// Takes the times that a turn has set, and settles the expired fields that it touches.
     ///
-    /// The turn has not seen these fields, but their timers may still be on the way. So a new value loses the old time, which would
-    /// delete it; and a new time deletes the old value, which would return.
+    /// The turn has not seen these fields, but their timers may still be on the way. So a new value
+    /// loses the old time, which would delete it; and a new time deletes the old value, which would
+    /// return.
     ///
     /// # Errors
     /// The database cannot be read.
@@ -93,7 +97,8 @@ impl FieldTimes {
         Ok(Self(times))
     }
 
-    /// Adds the records of the times to `change`, and their timers to `messages`. Both count for the class's `write_kib`.
+    /// Adds the records of the times to `change`, and their timers to `messages`. Both count for
+    /// the class's `write_kib`.
     ///
     /// # Errors
     /// `write-limit`. The database cannot be read.
@@ -149,8 +154,8 @@ fn check_size(
     check_limit(bytes.div_ceil(1024), write_kib, excess, "set fewer")
 }
 
-/// Whether a change gives the object the whole time again. The deletion of fields does not, because it must work on a full
-/// disk, and a timer needs space.
+/// Whether a change gives the object the whole time again. The deletion of fields does not, because
+/// it must work on a full disk, and a timer needs space.
 fn renews_timer(change: Change, exists: bool, sets_value: bool) -> bool {
     match change {
         Change::Keep | Change::Delete => false,

@@ -1,4 +1,5 @@
-//! The body of a turn that writes fields from outside: a pure function of the request and the object.
+//! The body of a turn that writes fields from outside: a pure function of the request and the
+//! object.
 
 use bytes::Bytes;
 use oprc_odgm::{Change, field_timer};
@@ -18,7 +19,8 @@ use crate::turn::snapshot::TurnSnapshot;
 /// Size of a request that its values may keep in memory, in addition to twice their own size.
 const REQUEST_OVERHEAD_BYTES_MAX: usize = KIB;
 
-/// The times that a write sets. A value whose time is over already is not written: its field is deleted.
+/// The times that a write sets. A value whose time is over already is not written: its field is
+/// deleted.
 ///
 /// # Errors
 /// `invalid` for a key, `write-limit`.
@@ -43,11 +45,12 @@ fn expirations(
     Ok(expirations)
 }
 
-/// Rejects a write after which the state version of the object would not describe its values. The next turn would then skip the
-/// upgrade, or apply it to values that have the new shape already.
+/// Rejects a write after which the state version of the object would not describe its values. The
+/// next turn would then skip the upgrade, or apply it to values that have the new shape already.
 ///
 /// # Errors
-/// `conflict` if the write must name a version and does not, or names one that the class or the other fields do not have.
+/// `conflict` if the write must name a version and does not, or names one that the class or the
+/// other fields do not have.
 fn check_state_version(
     class: &Class,
     snapshot: &TurnSnapshot,
@@ -96,8 +99,9 @@ fn check_state_version(
     Err(Problem::new(Code::Conflict, detail).hint(hint))
 }
 
-/// Frees what a commit would keep of its request, which can consist of deletions of absent fields. The cache of the log counts
-/// only the size of the commit. The list has capacity for all fields of the request, and a slice would keep the whole request.
+/// Frees what a commit would keep of its request, which can consist of deletions of absent fields.
+/// The cache of the log counts only the size of the commit. The list has capacity for all fields of
+/// the request, and a slice would keep the whole request.
 fn detach(writes: &mut Vec<FieldWrite>, request_bytes: usize) {
     writes.shrink_to_fit();
     let values = writes.iter().filter_map(|write| write.value.as_ref());
@@ -121,7 +125,8 @@ pub(crate) fn check_fields(fields: &[FieldWrite]) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Rejects a write that is too large for each version of its class, so that it does not wait for its object.
+/// Rejects a write that is too large for each version of its class, so that it does not wait for
+/// its object.
 ///
 /// A write with a key is left to its turn: it may repeat one that took effect under higher limits.
 ///
@@ -219,8 +224,8 @@ fn change(write: &WriteObject, snapshot: &TurnSnapshot) -> Result<Option<ObjectC
 /// The write set of a write from outside. `None` if the object is already as the write wants it.
 ///
 /// # Errors
-/// `version-mismatch` if the precondition fails; `not-found` if there is nothing to delete or to merge into; `write-limit`;
-/// those of [`check_state_version`] and [`WriteSetBuilder::of_write`].
+/// `version-mismatch` if the precondition fails; `not-found` if there is nothing to delete or to
+/// merge into; `write-limit`; those of [`check_state_version`] and [`WriteSetBuilder::of_write`].
 pub(crate) fn write_set_of_write(
     builder: WriteSetBuilder<'_>,
     write: &WriteObject,
@@ -239,7 +244,8 @@ pub(crate) fn write_set_of_write(
     builder.of_write(change, expirations).map(Some)
 }
 
-/// The write set that settles the message of a field's timer. It deletes the field, unless that has another time or none by now.
+/// The write set that settles the message of a field's timer. It deletes the field, unless that has
+/// another time or none by now.
 ///
 /// # Errors
 /// Those of [`WriteSetBuilder::of_write`].
@@ -253,7 +259,8 @@ pub(crate) fn write_set_of_expiry(
     let mut change = ObjectChange::none();
     let mut expirations = FieldExpirations::default();
 
-    // The message shows that a time is over, whatever the clock of this host says. A newer time would have a timer.
+    // The message shows that a time is over, whatever the clock of this host says. A newer time
+    // would have a timer.
     if snapshot.field_time(&key)?.is_some() && !snapshot.has_timer(&field_timer(&key))? {
         expirations.set(field.clone(), None, &snapshot.location.limits)?;
         change.change = Change::Merge;

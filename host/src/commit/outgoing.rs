@@ -100,7 +100,8 @@ fn reply_address(
     })
 }
 
-/// Checks that the workflows that get a signal have capacity for it. Commits in flight are not counted.
+/// Checks that the workflows that get a signal have capacity for it. Commits in flight are not
+/// counted.
 fn check_signal(snapshot: &TurnSnapshot, signal: &Message) -> Result<(), Problem> {
     let location = &snapshot.location;
     let class = location.class;
@@ -143,8 +144,9 @@ fn check_signal(snapshot: &TurnSnapshot, signal: &Message) -> Result<(), Problem
     check_limit(kib, location.limits.write_kib, excess, remedy)
 }
 
-/// Addresses a message to the partition of its receiver. A message to a function stays in the sender's partition. So
-/// does one to a class that is not deployed: it fails there until the class is.
+/// Addresses a message to the partition of its receiver. A message to a function stays in the
+/// sender's partition. So does one to a class that is not deployed: it fails there until the class
+/// is.
 fn address(
     catalog: &CatalogView,
     message: GuestMessage,

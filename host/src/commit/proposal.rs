@@ -1,8 +1,10 @@
-//! Commits a write set: fences it with its snapshot, proposes it to the partition, and follows it to its end.
+//! Commits a write set: fences it with its snapshot, proposes it to the partition, and follows it
+//! to its end.
 //!
-//! If the object's next head can be foreseen, the next turn begins as soon as the commit is proposed. Other turns then build
-//! on it, so it must be followed also if its caller disconnects. Usually the caller itself does that, because a task would cost
-//! each commit two more switches. A task takes over only from a caller that is gone, or that got an unknown outcome.
+//! If the object's next head can be foreseen, the next turn begins as soon as the commit is
+//! proposed. Other turns then build on it, so it must be followed also if its caller disconnects.
+//! Usually the caller itself does that, because a task would cost each commit two more switches. A
+//! task takes over only from a caller that is gone, or that got an unknown outcome.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -28,7 +30,8 @@ use crate::turn::span_attributes::{mark_messages, partition};
 
 /// The result of a commit.
 pub(crate) enum CommitResult {
-    /// It is durable and applied. The object's version after it, or `None` if the object no longer exists.
+    /// It is durable and applied. The object's version after it, or `None` if the object no longer
+    /// exists.
     Committed(Option<Tag>),
     /// The call took effect before. The commit had no effect.
     Duplicate(Box<StoredOutcome>),
@@ -36,7 +39,8 @@ pub(crate) enum CommitResult {
     Rejected(Rejection),
 }
 
-/// Turns of other objects in the partitions of a group that commit together with one, or not at all.
+/// Turns of other objects in the partitions of a group that commit together with one, or not at
+/// all.
 #[derive(Default)]
 pub(crate) struct Participants {
     pub(crate) turns: Vec<ParticipantTurn>,
@@ -64,7 +68,8 @@ pub(crate) fn empty_commit(class: ClassId, object: &ObjectId, invocation: String
     }
 }
 
-/// The commit of what a turn wrote. It also sets the timer that deletes the object, which no turn can see.
+/// The commit of what a turn wrote. It also sets the timer that deletes the object, which no turn
+/// can see.
 pub(crate) fn commit_of(
     snapshot: &TurnSnapshot,
     mut write_set: WriteSet,
@@ -89,11 +94,12 @@ pub(crate) fn commit_of(
     .with_messages(write_set.messages)
 }
 
-/// Commits a write set that was computed from `snapshot`, in one log entry with those of the `participants`. `tasks` runs what
-/// outlives the caller.
+/// Commits a write set that was computed from `snapshot`, in one log entry with those of the
+/// `participants`. `tasks` runs what outlives the caller.
 ///
 /// # Errors
-/// `not-leader`, `no-quorum` or `unavailable`, each with whether the commit may have taken effect; `idempotency-mismatch`.
+/// `not-leader`, `no-quorum` or `unavailable`, each with whether the commit may have taken effect;
+/// `idempotency-mismatch`.
 pub(crate) async fn commit_together(
     tasks: &TaskTracker,
     ticket: &mut MailboxTicket,
@@ -226,10 +232,11 @@ impl VisibleChange {
     }
 }
 
-/// A log entry that is proposed and not decided, with its commits in the pipelines of their objects.
+/// A log entry that is proposed and not decided, with its commits in the pipelines of their
+/// objects.
 ///
-/// There must be no `await` between the submission and [`Self::reply`]: the caller may be dropped at any of them, and the
-/// pipelines would then miss the entry or never complete it.
+/// There must be no `await` between the submission and [`Self::reply`]: the caller may be dropped
+/// at any of them, and the pipelines would then miss the entry or never complete it.
 pub(crate) struct Proposal {
     /// Dropped when the entry has taken effect, or no longer can.
     until_decided: Option<Box<dyn Any + Send>>,
@@ -271,7 +278,8 @@ impl Proposal {
         self.commits.push((ticket.guard(), commit));
     }
 
-    /// Waits until the entry is durable and applied, or rejected. If this future is dropped, one of `tasks` follows the entry.
+    /// Waits until the entry is durable and applied, or rejected. If this future is dropped, one of
+    /// `tasks` follows the entry.
     ///
     /// # Errors
     /// Those of `oprc_odgm::Partition::commit`.
@@ -286,8 +294,8 @@ impl Proposal {
         reply
     }
 
-    /// Completes the commits in their pipelines. If the outcome is unknown, only lets no further turn build on them, and
-    /// returns `false`.
+    /// Completes the commits in their pipelines. If the outcome is unknown, only lets no further
+    /// turn build on them, and returns `false`.
     fn complete(&self, reply: &Result<CommitReply, Problem>) -> bool {
         let succeeded = match reply {
             Ok(CommitReply::Committed(tag)) => {
@@ -305,7 +313,8 @@ impl Proposal {
         succeeded.is_some()
     }
 
-    /// Completes the commits when the outcome of the entry is final. Until then, no turn of their objects begins.
+    /// Completes the commits when the outcome of the entry is final. Until then, no turn of their
+    /// objects begins.
     async fn fail_at_end(self) {
         self.pending.into_end().wait().await;
         for (mailbox, commit) in &self.commits {

@@ -1,8 +1,8 @@
-//! The messages that a class's triggers send for a turn: a function of the manifest, the turn's writes, and the fields
-//! before them.
+//! The messages that a class's triggers send for a turn: a function of the manifest, the turn's
+//! writes, and the fields before them.
 //!
-//! They are computed before the commit and are part of it. The commit's fence makes sure that the fields were not changed in
-//! between.
+//! They are computed before the commit and are part of it. The commit's fence makes sure that the
+//! fields were not changed in between.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +25,8 @@ use crate::problems::is_undecided;
 use crate::turn::request::MethodCall;
 use crate::turn::snapshot::TurnSnapshot;
 
-/// Bytes of old and new value in one message. Larger values are left out, as if the trigger had `values = false`.
+/// Bytes of old and new value in one message. Larger values are left out, as if the trigger had
+/// `values = false`.
 const VALUES_BYTES_MAX: usize = 512 * 1024;
 
 /// What happened to a field or a method.
@@ -63,11 +64,12 @@ struct TriggerPayload<'a> {
     problem: Option<&'a str>,
 }
 
-/// The messages that the triggers of `class` send for these events of an object. `version` is the object's version after the
-/// commit.
+/// The messages that the triggers of `class` send for these events of an object. `version` is the
+/// object's version after the commit.
 ///
 /// # Errors
-/// `write-limit` if there are more messages than the class may send, or more bytes than it may write.
+/// `write-limit` if there are more messages than the class may send, or more bytes than it may
+/// write.
 pub(crate) fn messages(
     class: &Class,
     name: &ClassName,
@@ -154,7 +156,8 @@ fn too_many(class: &Class) -> Problem {
 /// Bytes of a method's error that its triggers get.
 const ERROR_BYTES_MAX: usize = 64 * 1024;
 
-/// The event of a method that has ended, if a trigger listens to it. `None` if it did not run, or will run again.
+/// The event of a method that has ended, if a trigger listens to it. `None` if it did not run, or
+/// will run again.
 pub(crate) fn event_of(
     class: &Class,
     call: &MethodCall<'_>,
@@ -187,15 +190,16 @@ fn error_text(problem: &Problem) -> String {
     }
 }
 
-/// Size of the old values that the triggers step over for one change, or for all called objects in one entry of an atomic method.
-/// The thread serves no other request meanwhile. It is far above `write_kib`, which limits the values that are kept: an object
-/// cannot expire in several steps.
+/// Size of the old values that the triggers step over for one change, or for all called objects in
+/// one entry of an atomic method. The thread serves no other request meanwhile. It is far above
+/// `write_kib`, which limits the values that are kept: an object cannot expire in several steps.
 const READ_BYTES_MAX: usize = 128 * MIB;
 
 /// The events of changed fields that a trigger of `class` fires on, in key order.
 ///
 /// # Errors
-/// `write-limit` if there are more than the class may send messages, or their old values are too large to read.
+/// `write-limit` if there are more than the class may send messages, or their old values are too
+/// large to read.
 pub(super) fn field_events(
     class: &Class,
     before: &TurnSnapshot,
@@ -248,7 +252,8 @@ fn may_fire(triggers: &[Trigger], write: &FieldWrite) -> bool {
     triggers.iter().any(fires)
 }
 
-/// The subjects of the triggers on deletions, without those that another one includes. So no field matches two of them.
+/// The subjects of the triggers on deletions, without those that another one includes. So no field
+/// matches two of them.
 fn deletion_subjects(triggers: &[Trigger]) -> Vec<&str> {
     let all: BTreeSet<_> = triggers
         .iter()
@@ -265,7 +270,8 @@ fn deletion_subjects(triggers: &[Trigger]) -> Vec<&str> {
     subjects.filter(|subject| !is_included(subject)).collect()
 }
 
-/// Limits the old values that the triggers read at once. The database reads a value even to find its key.
+/// Limits the old values that the triggers read at once. The database reads a value even to find
+/// its key.
 #[derive(Default, Clone, Copy)]
 pub(crate) struct ReadBudget {
     bytes: usize,
@@ -310,11 +316,12 @@ fn for_each_field(
     }
 }
 
-/// The events found so far. Only those are kept that cause a message, with the values that it will contain. The messages have
-/// limits, and so has their memory.
+/// The events found so far. Only those are kept that cause a message, with the values that it will
+/// contain. The messages have limits, and so has their memory.
 struct FieldEvents<'a> {
     class: &'a Class,
-    /// By the key, and by whether the field has a value afterwards. So the deletion of an expired value precedes the next one.
+    /// By the key, and by whether the field has a value afterwards. So the deletion of an expired
+    /// value precedes the next one.
     by_key: BTreeMap<(String, bool), TriggeringEvent>,
     /// One for each trigger that an event fires.
     messages: usize,

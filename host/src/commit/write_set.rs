@@ -1,5 +1,5 @@
-//! What a turn wants to commit: the object's change, events, messages of the guest and of triggers, and what becomes of the
-//! message that the turn was run for. All of it is one commit.
+//! What a turn wants to commit: the object's change, events, messages of the guest and of triggers,
+//! and what becomes of the message that the turn was run for. All of it is one commit.
 
 use bytes::Bytes;
 use oprc_odgm::{
@@ -38,7 +38,8 @@ pub(crate) struct WriteSet {
     pub(crate) lock_change: Option<LockChange>,
 }
 
-/// Makes the write sets of one turn. Each includes the messages that the triggers of the class send for it.
+/// Makes the write sets of one turn. Each includes the messages that the triggers of the class send
+/// for it.
 #[derive(Clone, Copy)]
 pub(crate) struct WriteSetBuilder<'a> {
     pub(crate) class: &'a Class,
@@ -55,8 +56,8 @@ impl<'a> WriteSetBuilder<'a> {
         }
     }
 
-    /// The write set of a method with this result. A method that failed commits none of its changes, but what its triggers
-    /// send, and that the message which it was run for has failed.
+    /// The write set of a method with this result. A method that failed commits none of its
+    /// changes, but what its triggers send, and that the message which it was run for has failed.
     ///
     /// # Errors
     /// Those of [`Self::of_changes`]. Then the method has failed.
@@ -73,7 +74,8 @@ impl<'a> WriteSetBuilder<'a> {
         self.with_triggered(self.settling(problem), &events)
     }
 
-    /// The write set of a method that has returned, or of the last turn of a workflow, whose changes stand even after an error.
+    /// The write set of a method that has returned, or of the last turn of a workflow, whose
+    /// changes stand even after an error.
     ///
     /// # Errors
     /// Those of [`Self::of_changes`]; `payload-too-large` for the reply.
@@ -113,16 +115,19 @@ impl<'a> WriteSetBuilder<'a> {
         Ok(set)
     }
 
-    /// The write set of a failed method whose turn must end. If its triggers cannot send their messages, it ends without them.
+    /// The write set of a failed method whose turn must end. If its triggers cannot send their
+    /// messages, it ends without them.
     pub(crate) fn of_failure(self, call: &MethodCall<'_>, problem: &Problem) -> WriteSet {
         self.of_method(call, BufferedChanges::default(), &Err(problem.clone()))
             .unwrap_or_else(|_| self.settling(problem))
     }
 
-    /// The write set of what guests have changed in the object. `events` are those of the methods that ran.
+    /// The write set of what guests have changed in the object. `events` are those of the methods
+    /// that ran.
     ///
     /// # Errors
-    /// `write-limit` for too many messages or times of fields, `denied` for a message that the class may not send.
+    /// `write-limit` for too many messages or times of fields, `denied` for a message that the
+    /// class may not send.
     pub(crate) fn of_changes(
         self,
         changes: BufferedChanges,
@@ -168,8 +173,8 @@ impl<'a> WriteSetBuilder<'a> {
         set
     }
 
-    /// Adds the expiry times of fields, and returns the events of all changed fields. Triggers see the deletion of an expired
-    /// value, but not the records that store the times.
+    /// Adds the expiry times of fields, and returns the events of all changed fields. Triggers see
+    /// the deletion of an expired value, but not the records that store the times.
     fn apply_times(
         self,
         set: &mut WriteSet,
@@ -218,7 +223,8 @@ impl<'a> WriteSetBuilder<'a> {
         let depth = self.source.trigger_depth() + u32::from(triggered);
 
         for mut message in messages {
-            // Access rules go by names, so a purged class must not get the rights of the next class with its name.
+            // Access rules go by names, so a purged class must not get the rights of the next class
+            // with its name.
             let named = catalog.class(from.as_str());
             if message.class != *from && named.is_some_and(|named| named.id != self.class.id) {
                 return Err(purged());
@@ -250,8 +256,8 @@ impl WriteSet {
         }
     }
 
-    /// Stores `reply` for retries of the call, if that has a key and this commit decides it. A message that the commit does not
-    /// consume may run again.
+    /// Stores `reply` for retries of the call, if that has a key and this commit decides it. A
+    /// message that the commit does not consume may run again.
     pub(crate) fn store_outcome(
         &mut self,
         request: &TurnRequest<'_>,
@@ -270,8 +276,8 @@ impl WriteSet {
         }
     }
 
-    /// Ends the lock with this id. After a `failure` with effects that stand, the message that the turn was run for is not
-    /// retried: a new attempt would repeat the effects.
+    /// Ends the lock with this id. After a `failure` with effects that stand, the message that the
+    /// turn was run for is not retried: a new attempt would repeat the effects.
     pub(crate) fn unlock(&mut self, id: u64, failure: Option<&Problem>) {
         self.lock_change = Some(LockChange::End(id));
         if let (Some(settle), Some(problem)) = (&mut self.messages.settle, failure)
@@ -283,8 +289,8 @@ impl WriteSet {
         }
     }
 
-    /// Adds the dead letter of a durable turn that is given up with `problem`. It lists the turn's effects. If the turn's message
-    /// becomes a dead letter already, that one lists them.
+    /// Adds the dead letter of a durable turn that is given up with `problem`. It lists the turn's
+    /// effects. If the turn's message becomes a dead letter already, that one lists them.
     pub(crate) fn add_dead_letter(
         &mut self,
         snapshot: &TurnSnapshot,
@@ -323,7 +329,8 @@ impl WriteSet {
 
     /// Size of the changed fields, events, messages and cancelled timers, in bytes.
     pub(crate) fn bytes(&self) -> usize {
-        // A transaction settles at most one message and has at most one dead letter. Their sizes are limited.
+        // A transaction settles at most one message and has at most one dead letter. Their sizes
+        // are limited.
         let MessageEffects { sends, cancels, .. } = &self.messages;
         let writes = self.change.writes.iter().map(prost::Message::encoded_len);
         let events = self.events.iter().map(prost::Message::encoded_len);
@@ -347,8 +354,9 @@ impl WriteSet {
         self.keeps_object() && self.messages.is_empty()
     }
 
-    /// The object after this commit, if the next turn may build on it before it is applied: the head must be foreseen, and
-    /// everything that a turn sees must be in the pipeline. Timers are not.
+    /// The object after this commit, if the next turn may build on it before it is applied: the
+    /// head must be foreseen, and everything that a turn sees must be in the pipeline. Timers are
+    /// not.
     pub(super) fn next_head(&self, head: Option<Head>) -> Option<Head> {
         let mut head = head?;
         // The log has the end of a lock before the next turn's commits.
@@ -364,7 +372,8 @@ impl WriteSet {
         }
     }
 
-    /// Whether the commit sets or cancels timers of its object, or times of its fields. A deletion cancels all.
+    /// Whether the commit sets or cancels timers of its object, or times of its fields. A deletion
+    /// cancels all.
     pub(crate) fn changes_timers(&self) -> bool {
         let ObjectChange { change, writes } = &self.change;
         *change == Change::Delete
@@ -379,8 +388,8 @@ pub(super) fn consume(source: TurnSource) -> Option<SettleMessage> {
     Some(settle(source.delivery()?.ready, SettleAction::Consumed))
 }
 
-/// Checks how many messages of the object would wait, and their size. New ones count even if they are due at once, because they may
-/// have to wait behind others.
+/// Checks how many messages of the object would wait, and their size. New ones count even if they
+/// are due at once, because they may have to wait behind others.
 ///
 /// # Errors
 /// `write-limit`
@@ -408,7 +417,8 @@ fn version_after(before: u64, change: Change) -> u64 {
     }
 }
 
-/// The commit is written also on a full disk, and nothing runs with these arguments. So large ones are left out.
+/// The commit is written also on a full disk, and nothing runs with these arguments. So large ones
+/// are left out.
 fn kept_arguments(arguments: &Bytes) -> Bytes {
     if arguments.len() <= RELEASED_ARGUMENTS_BYTES_MAX {
         arguments.clone()

@@ -1,6 +1,7 @@
 //! The classes that this host runs: each with its catalog entry and its loaded component.
 //!
-//! A call that starts after a deployment gets the new revision. A running call keeps the revision that it started with.
+//! A call that starts after a deployment gets the new revision. A running call keeps the revision
+//! that it started with.
 
 use std::collections::HashMap;
 use std::ops::Deref;
@@ -23,10 +24,12 @@ use tokio::time::{Instant, timeout_at};
 
 use super::fetch::ComponentFetcher;
 
-/// How long a call waits until the catalog here is as new as the caller's. After that the caller retries.
+/// How long a call waits until the catalog here is as new as the caller's. After that the caller
+/// retries.
 const CATALOG_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// A class at one revision, or its canary, ready to run. It keeps its component in memory, so only calls may keep it.
+/// A class at one revision, or its canary, ready to run. It keeps its component in memory, so only
+/// calls may keep it.
 #[derive(Clone)]
 pub(crate) struct LoadedClass {
     definition: Arc<ClassDefinition>,
@@ -68,8 +71,8 @@ impl ClassDefinition {
     }
 }
 
-/// The loaded classes of this host: for each called class its newest revision, and its canary if that was called. Loading a
-/// class drops those that are no longer in the catalog.
+/// The loaded classes of this host: for each called class its newest revision, and its canary if
+/// that was called. Loading a class drops those that are no longer in the catalog.
 pub(crate) struct ClassRegistry {
     pub(crate) odgm: Arc<Odgm>,
     pub(crate) runtime: Runtime,
@@ -102,12 +105,14 @@ impl ClassRegistry {
         }
     }
 
-    /// Returns the class or canary that serves `target`, at the newest revision that this host knows. All code runs through
-    /// here, so every call of an object runs the same code at one revision.
+    /// Returns the class or canary that serves `target`, at the newest revision that this host
+    /// knows. All code runs through here, so every call of an object runs the same code at one
+    /// revision.
     ///
     /// # Errors
-    /// `not-found` for the class, `unavailable` if its component cannot be fetched, `overloaded` if it cannot be loaded now,
-    /// `stale-class` if it is replaced at this moment, `suspended` if it is paused.
+    /// `not-found` for the class, `unavailable` if its component cannot be fetched, `overloaded` if
+    /// it cannot be loaded now, `stale-class` if it is replaced at this moment, `suspended` if it
+    /// is paused.
     pub(crate) async fn resolve(
         &self,
         name: &ClassName,
@@ -123,7 +128,8 @@ impl ClassRegistry {
         Box::pin(self.load_newest(name, target, id)).await
     }
 
-    /// Loads the class with the number `id`. A compilation can take minutes, so the class is looked up again afterwards.
+    /// Loads the class with the number `id`. A compilation can take minutes, so the class is looked
+    /// up again afterwards.
     async fn load_newest(
         &self,
         name: &ClassName,
@@ -150,7 +156,8 @@ impl ClassRegistry {
         if let Some(loaded) = self.get(name, class) {
             return Ok(loaded);
         }
-        // The configuration is read first, because the revision may be replaced while its component loads.
+        // The configuration is read first, because the revision may be replaced while its component
+        // loads.
         let set_config = self.odgm.catalog().config_for(class).ok_or_else(replaced)?;
         let component = self.component(name, class).await?;
         self.store(self.define(name, class, &set_config, component)?)
@@ -171,8 +178,8 @@ impl ClassRegistry {
     /// Code that was replaced must not get later secrets, so it gets only those with `secret_ids`.
     ///
     /// # Errors
-    /// `unavailable` if its component cannot be fetched, `internal` if no host has it any longer, `not-found` if the class was
-    /// purged.
+    /// `unavailable` if its component cannot be fetched, `internal` if no host has it any longer,
+    /// `not-found` if the class was purged.
     pub(crate) async fn load_revision(
         &self,
         name: &ClassName,
@@ -196,7 +203,8 @@ impl ClassRegistry {
             current.retain(|entry| !entry.is_secret() || is_earlier(entry));
             current
         });
-        // Checked after the read: the configuration is stored by name, so after a purge it belongs to another class.
+        // Checked after the read: the configuration is stored by name, so after a purge it belongs
+        // to another class.
         if catalog.is_purged(class.id) {
             return Err(not_found(name));
         }
@@ -244,10 +252,12 @@ impl ClassRegistry {
         Box::pin(load).await.map_err(component_missing)
     }
 
-    /// Loads a component for `class`, and fetches it from another host if this one does not store it.
+    /// Loads a component for `class`, and fetches it from another host if this one does not store
+    /// it.
     ///
     /// # Errors
-    /// `not-found` if the cluster has no other host, `unavailable` if no host provides it, `invalid-component` if it cannot run.
+    /// `not-found` if the cluster has no other host, `unavailable` if no host provides it,
+    /// `invalid-component` if it cannot run.
     pub(super) async fn load_component(
         &self,
         digest: &Digest,
@@ -299,7 +309,8 @@ impl ClassRegistry {
         })
     }
 
-    /// Waits until the catalog here has `class` at `revision`. The caller may have seen a deployment earlier.
+    /// Waits until the catalog here has `class` at `revision`. The caller may have seen a
+    /// deployment earlier.
     ///
     /// # Errors
     /// `stale-class` after [`CATALOG_WAIT_MAX`] or at the deadline.
@@ -322,8 +333,9 @@ impl ClassRegistry {
             .await
     }
 
-    /// Fetches the components of a class and its canary before the first call, and compiles them if `compile` is set. It then
-    /// also loads them if there is capacity. Returns whether that succeeded.
+    /// Fetches the components of a class and its canary before the first call, and compiles them if
+    /// `compile` is set. It then also loads them if there is capacity. Returns whether that
+    /// succeeded.
     pub(crate) async fn preload(&self, class: &Class, compile: bool) -> bool {
         let mut is_complete = true;
         for variant in class.variants() {
@@ -412,7 +424,8 @@ pub(crate) fn egress_policy(settings: &ClassSettings) -> Result<EgressPolicy, Pr
     policy.map_err(|error| Problem::new(Code::Invalid, error))
 }
 
-/// Maps `not-found` for the component of a deployed class to `internal`, because the caller named an existing class.
+/// Maps `not-found` for the component of a deployed class to `internal`, because the caller named
+/// an existing class.
 pub(super) fn component_missing(problem: Problem) -> Problem {
     if problem.kind() != Code::NotFound {
         return problem;

@@ -1,7 +1,8 @@
 //! Deploys, rolls back and promotes classes.
 //!
-//! Any host can deploy. It checks and compiles the uploaded component and replicates it to the catalog's voters. Only then does
-//! it commit the new revision through the catalog's leader. The audit log then has the given operation.
+//! Any host can deploy. It checks and compiles the uploaded component and replicates it to the
+//! catalog's voters. Only then does it commit the new revision through the catalog's leader. The
+//! audit log then has the given operation.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,9 +34,11 @@ use super::deployments::{Deployments, NewDeployment};
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time before the deadline for the response that the component is still being compiled.
 const RESPONSE_MARGIN: Duration = Duration::from_millis(100);
-/// The time after which a deployment fails. The component store keeps an unused component for longer.
+/// The time after which a deployment fails. The component store keeps an unused component for
+/// longer.
 const DEPLOYMENT_TIME_MAX: Duration = Duration::from_mins(50);
-/// How long the answer waits for a deployment with `respond_async`. Most end sooner, and their clients need not poll.
+/// How long the answer waits for a deployment with `respond_async`. Most end sooner, and their
+/// clients need not poll.
 const ASYNC_WAIT: Duration = Duration::from_secs(1);
 
 /// The parts of the host that changes of classes use.
@@ -56,13 +59,15 @@ pub(crate) async fn upload(host: &DeployContext, chunk: PutChunk) -> Result<Chun
     host.classes.runtime.components().put(chunk).await
 }
 
-/// Deploys a component as a new revision of its class, or as its canary for a percentage of the objects. Returns the result,
-/// or with `respond_async` the state. The deployment continues if the future is dropped.
+/// Deploys a component as a new revision of its class, or as its canary for a percentage of the
+/// objects. Returns the result, or with `respond_async` the state. The deployment continues if the
+/// future is dropped.
 ///
 /// # Errors
-/// `invalid-component` with the reason, `unavailable` if no host stores the component, `no-quorum`, `conflict`, `overloaded`,
-/// `unauthenticated` if its key has lost its validity, `deadline` while the deployment continues. For a canary also
-/// `not-found` for the class, and `invalid` for the percentage.
+/// `invalid-component` with the reason, `unavailable` if no host stores the component, `no-quorum`,
+/// `conflict`, `overloaded`, `unauthenticated` if its key has lost its validity, `deadline` while
+/// the deployment continues. For a canary also `not-found` for the class, and `invalid` for the
+/// percentage.
 pub(crate) async fn deploy(
     host: &DeployContext,
     deploy: Deploy,
@@ -135,7 +140,8 @@ pub(crate) fn status(
     Ok(Box::new(status))
 }
 
-/// Checks a deployment like [`deploy`], without deploying anything. Returns the class as it would be.
+/// Checks a deployment like [`deploy`], without deploying anything. Returns the class as it would
+/// be.
 ///
 /// # Errors
 /// As [`deploy`], except for those of storing the component and the revision.
@@ -149,7 +155,8 @@ pub(crate) async fn preview(
     Ok(Box::new(deployed))
 }
 
-/// Compiles the component of a deployment, adds its declarations to the settings, and checks these against it.
+/// Compiles the component of a deployment, adds its declarations to the settings, and checks these
+/// against it.
 async fn check_revision(
     host: &DeployContext,
     mut deploy: Deploy,
@@ -169,7 +176,8 @@ async fn check_revision(
     let component = match load_until(deadline, load).await {
         Ok(component) => component,
         Err(mut problem) => {
-            // an invalid component is deleted, unless a class uses it from before a change of the host's checks
+            // an invalid component is deleted, unless a class uses it from before a change of the
+            // host's checks
             if problem.kind() == Code::InvalidComponent && !odgm.catalog().refers_to(&digest) {
                 runtime.remove(digest).await;
             }
@@ -203,13 +211,13 @@ async fn check_revision(
     })
 }
 
-/// Deploys an earlier version of a class again. Checks first that its component still loads, so that the next call does not
-/// fail.
+/// Deploys an earlier version of a class again. Checks first that its component still loads, so
+/// that the next call does not fail.
 ///
 /// # Errors
-/// `not-found` for an unknown class or version, `conflict` if there is no earlier version or the class is removed meanwhile,
-/// `denied` if the version can reach more than the caller, `invalid-component` if the component no longer loads,
-/// `unavailable`, `no-quorum`.
+/// `not-found` for an unknown class or version, `conflict` if there is no earlier version or the
+/// class is removed meanwhile, `denied` if the version can reach more than the caller,
+/// `invalid-component` if the component no longer loads, `unavailable`, `no-quorum`.
 pub(crate) async fn roll_back(
     host: &DeployContext,
     request: Rollback,
@@ -235,7 +243,8 @@ pub(crate) async fn roll_back(
         load_and_replicate(host, &class, &target, deadline)
             .await
             .map_err(|problem| problem.on("roll back", &class))?;
-        // That can take long. After a purge, the version number names other code, whose reach was not checked.
+        // That can take long. After a purge, the version number names other code, whose reach was
+        // not checked.
         let class_id = catalog.view().class(class.as_str()).map(|now| now.id);
         if class_id != Some(target.id) {
             return Err(DeploymentStart::replaced().on("roll back", &class));
@@ -251,8 +260,8 @@ pub(crate) async fn roll_back(
 /// Deploys the canary of a class for all its objects.
 ///
 /// # Errors
-/// `not-found` for the class, `conflict` if it has no canary, `denied` if this can reach more than the caller,
-/// `unavailable`, `no-quorum`.
+/// `not-found` for the class, `conflict` if it has no canary, `denied` if this can reach more than
+/// the caller, `unavailable`, `no-quorum`.
 pub(crate) async fn promote(
     host: &DeployContext,
     request: Promotion,
@@ -276,7 +285,8 @@ pub(crate) async fn promote(
     Ok(Box::new(deployed))
 }
 
-/// Checks that the component of `target` loads on this host, and replicates it to the catalog's voters.
+/// Checks that the component of `target` loads on this host, and replicates it to the catalog's
+/// voters.
 async fn load_and_replicate(
     host: &DeployContext,
     class: &ClassName,
@@ -293,7 +303,8 @@ async fn load_and_replicate(
     replicate(host, &digest, deadline).await
 }
 
-/// Waits for the load of a component. At the deadline its compilation goes on, so that the same deployment succeeds later.
+/// Waits for the load of a component. At the deadline its compilation goes on, so that the same
+/// deployment succeeds later.
 async fn load_until<T>(
     deadline: Instant,
     load: impl Future<Output = Result<T, Problem>>,
@@ -306,8 +317,8 @@ async fn load_until<T>(
         .hint("deploy it again: the host then waits for the same compilation"))
 }
 
-/// Waits until a majority of the catalog's voters store the component durably. So the loss of this host never loses the
-/// component of a committed revision.
+/// Waits until a majority of the catalog's voters store the component durably. So the loss of this
+/// host never loses the component of a committed revision.
 async fn replicate(
     host: &DeployContext,
     digest: &Digest,

@@ -1,7 +1,8 @@
 //! The deployments that this host runs, and the results of those that clients can still ask for.
 //!
-//! A deployment is a task of its own, so it ends even if its request does not wait. The catalog rejects it if its class
-//! has a later change. A host that has committed such a change also ends the deployment at once. All of this is in memory.
+//! A deployment is a task of its own, so it ends even if its request does not wait. The catalog
+//! rejects it if its class has a later change. A host that has committed such a change also ends
+//! the deployment at once. All of this is in memory.
 //!
 //! ```text
 //! Compiling -> Distributing -> Ended      an error or a replacement ends it from either phase
@@ -28,7 +29,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
-/// Running deployments; half of them can be of one class. The host rejects further ones with `overloaded`.
+/// Running deployments; half of them can be of one class. The host rejects further ones with
+/// `overloaded`.
 const RUNNING_MAX: usize = 256;
 /// Results of ended deployments. Beyond it, the oldest one is dropped.
 const RESULTS_MAX: usize = 128;
@@ -48,7 +50,8 @@ pub(crate) struct Deployments {
 
 struct Table {
     entries: BTreeMap<u64, Entry>,
-    /// The numbers that this process has used. The first one is random, so those of an earlier process are outside.
+    /// The numbers that this process has used. The first one is random, so those of an earlier
+    /// process are outside.
     numbers: Range<u64>,
 }
 
@@ -105,7 +108,8 @@ impl Deployments {
         }
     }
 
-    /// Starts `work`. If it succeeds, it replaces the earlier deployments of other components for the class.
+    /// Starts `work`. If it succeeds, it replaces the earlier deployments of other components for
+    /// the class.
     ///
     /// # Errors
     /// `overloaded` if the class has its quota of [`RUNNING_MAX`].
@@ -147,7 +151,8 @@ impl Deployments {
         Ok(Waiter { number, phase })
     }
 
-    /// Replaces the running deployments of a class, because a rollback, promotion or removal of the class has taken effect.
+    /// Replaces the running deployments of a class, because a rollback, promotion or removal of the
+    /// class has taken effect.
     pub(crate) fn replace(&self, class: &ClassName) {
         for entry in self.table.lock().entries.values() {
             if entry.deployment.class == *class {
@@ -156,12 +161,13 @@ impl Deployments {
         }
     }
 
-    /// Returns the state of a deployment; `lost` for one of an earlier process. `is_queued` says whether a component waits
-    /// for the compiler, and `is_purged` whether the class with a number was purged.
+    /// Returns the state of a deployment; `lost` for one of an earlier process. `is_queued` says
+    /// whether a component waits for the compiler, and `is_purged` whether the class with a number
+    /// was purged.
     ///
     /// # Errors
-    /// `not-found` if the host no longer has the result, or if the deployment is of another class or has created a version
-    /// of a purged one. The name may have another owner then.
+    /// `not-found` if the host no longer has the result, or if the deployment is of another class
+    /// or has created a version of a purged one. The name may have another owner then.
     pub(crate) fn status(
         &self,
         read: &ReadDeployment,
@@ -216,7 +222,8 @@ impl Table {
         number
     }
 
-    /// An earlier deployment of the same component continues: it may be the same one, which the catalog accepts.
+    /// An earlier deployment of the same component continues: it may be the same one, which the
+    /// catalog accepts.
     fn replace_earlier(&self, number: u64, later: &NewDeployment) {
         for (_, entry) in self.entries.range(..number) {
             if entry.deployment.class == later.class && entry.deployment.digest != later.digest {

@@ -10,7 +10,8 @@ fn deployments() -> Deployments {
     Deployments::new(TaskTracker::new(), CancellationToken::new())
 }
 
-/// Begins a deployment that succeeds when the returned sender is dropped, and fails with a problem that it sends.
+/// Begins a deployment that succeeds when the returned sender is dropped, and fails with a problem
+/// that it sends.
 fn begin(
     deployments: &Deployments,
     class: &str,
@@ -53,7 +54,8 @@ fn state(deployments: &Deployments, class: &str, number: u64) -> Result<Deployme
         .map_err(|problem| problem.kind())
 }
 
-/// Lets the tasks of the deployments run. They share the test's thread, and wait for nothing but the test.
+/// Lets the tasks of the deployments run. They share the test's thread, and wait for nothing but
+/// the test.
 async fn settle() {
     for _ in 0..10 {
         tokio::task::yield_now().await;

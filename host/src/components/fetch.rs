@@ -35,8 +35,8 @@ struct Shared {
     own_id: NodeId,
     peers: Arc<dyn PeerNetwork>,
     components: ComponentStore,
-    /// The fetches in progress. Concurrent requests for one component share its fetch, so there is at most
-    /// one for each component of the catalog or of a deployment.
+    /// The fetches in progress. Concurrent requests for one component share its fetch, so there is
+    /// at most one for each component of the catalog or of a deployment.
     fetches: Mutex<HashMap<Digest, FetchResult>>,
     fetch_permits: Semaphore,
     read_permits: Semaphore,
@@ -48,7 +48,8 @@ struct Shared {
 type FetchResult = future::Shared<BoxFuture<'static, Result<(), Problem>>>;
 
 impl ComponentFetcher {
-    /// Creates a fetcher. Each fetch is a task of `tasks` and runs until `stop`, also if its callers are dropped.
+    /// Creates a fetcher. Each fetch is a task of `tasks` and runs until `stop`, also if its
+    /// callers are dropped.
     pub(crate) fn new(
         own_id: NodeId,
         peers: Arc<dyn PeerNetwork>,
@@ -68,7 +69,8 @@ impl ComponentFetcher {
         }))
     }
 
-    /// Fetches the component if this host does not store it. Tries `from` first, then the other live hosts.
+    /// Fetches the component if this host does not store it. Tries `from` first, then the other
+    /// live hosts.
     ///
     /// # Errors
     /// `unavailable` if no live host provides the component.
@@ -131,7 +133,8 @@ impl Shared {
         )))
     }
 
-    /// Uploads the chunks of another host to this host's store, which verifies the digest after the last one.
+    /// Uploads the chunks of another host to this host's store, which verifies the digest after the
+    /// last one.
     async fn fetch_from(&self, node: NodeId, digest: Digest) -> Result<(), Problem> {
         let bytes = Bytes::copy_from_slice(digest.as_bytes());
         let mut offset = 0;

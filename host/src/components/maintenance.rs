@@ -1,4 +1,5 @@
-//! Background tasks that keep the stored components and the idle instances in line with the catalog.
+//! Background tasks that keep the stored components and the idle instances in line with the
+//! catalog.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,17 +16,20 @@ use super::fetch::ComponentFetcher;
 
 /// The pause before each pass over the components.
 const BACKFILL_INTERVAL: Duration = Duration::from_secs(5);
-/// The pause doubles up to this time while components are missing. It is also the longest wait for a change of the catalog.
+/// The pause doubles up to this time while components are missing. It is also the longest wait for
+/// a change of the catalog.
 const BACKFILL_INTERVAL_MAX: Duration = Duration::from_mins(5);
 /// The interval between two runs.
 const REMOVAL_INTERVAL: Duration = Duration::from_mins(10);
 /// The interval between two runs while the catalog does not change.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Fetches the components of earlier versions and removed classes, which rollbacks and backups need.
+/// Fetches the components of earlier versions and removed classes, which rollbacks and backups
+/// need.
 ///
-/// [`super::preload`] fetches only those of current versions. A host that joins or was down would never get the others, so
-/// replacing all hosts would lose them. This also replaces the files that the store has found damaged.
+/// [`super::preload`] fetches only those of current versions. A host that joins or was down would
+/// never get the others, so replacing all hosts would lose them. This also replaces the files that
+/// the store has found damaged.
 pub(crate) async fn backfill(odgm: Arc<Odgm>, fetcher: ComponentFetcher) {
     let mut views = odgm.catalog().watch();
     let mut pause = BACKFILL_INTERVAL;
@@ -56,10 +60,12 @@ pub(crate) async fn backfill(odgm: Arc<Odgm>, fetcher: ComponentFetcher) {
     }
 }
 
-/// Removes components that no class uses: those of failed deployments, ended canaries, dropped versions and purged classes.
+/// Removes components that no class uses: those of failed deployments, ended canaries, dropped
+/// versions and purged classes.
 ///
-/// A component is stored before the catalog refers to it, so an unused one may be about to be deployed. It stays for an hour
-/// after its last use or upload. The hour counts only up to the time at which the catalog here was current.
+/// A component is stored before the catalog refers to it, so an unused one may be about to be
+/// deployed. It stays for an hour after its last use or upload. The hour counts only up to the time
+/// at which the catalog here was current.
 pub(crate) async fn remove_unused(odgm: Arc<Odgm>, runtime: Runtime) {
     loop {
         tokio::time::sleep(REMOVAL_INTERVAL).await;

@@ -1,5 +1,5 @@
-//! Fetches the components of the classes that a change of the catalog deploys, and loads the newest ones. So the first call after a
-//! deployment does not wait for that.
+//! Fetches the components of the classes that a change of the catalog deploys, and loads the newest
+//! ones. So the first call after a deployment does not wait for that.
 //!
 //! A compilation can take minutes. So the catalog is followed meanwhile.
 
@@ -14,7 +14,8 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use super::class_registry::ClassRegistry;
 
-/// Classes of one change or start whose components are compiled, and loaded if there is capacity. Further ones are only fetched.
+/// Classes of one change or start whose components are compiled, and loaded if there is capacity.
+/// Further ones are only fetched.
 const COMPILED_MAX: usize = 64;
 /// Classes that are preloaded concurrently.
 const RUNNING_MAX: usize = 4;

@@ -1,4 +1,5 @@
-//! How a durable turn is run again: its call, its code and its random numbers. Stored with the lock; tags never change.
+//! How a durable turn is run again: its call, its code and its random numbers. Stored with the
+//! lock; tags never change.
 
 use bytes::Bytes;
 use oprc_odgm::ReadyKey;
@@ -28,10 +29,12 @@ pub(crate) struct LockRecord {
     /// The message that the turn is run for.
     #[prost(message, optional, tag = "4")]
     pub(super) delivery: Option<StoredDelivery>,
-    /// The object is not locked for a turn that runs again, but for the transaction of an atomic method.
+    /// The object is not locked for a turn that runs again, but for the transaction of an atomic
+    /// method.
     #[prost(oneof = "TransactionRecord", tags = "5, 6")]
     pub(crate) transaction: Option<TransactionRecord>,
-    /// The secrets that the turn may still read if its code is replaced. Copies would take up to 64 KiB in each lock.
+    /// The secrets that the turn may still read if its code is replaced. Copies would take up to
+    /// 64 KiB in each lock.
     #[prost(fixed64, repeated, tag = "7")]
     pub(crate) secret_ids: Vec<u64>,
     /// Identifies the process that has locked the object.
@@ -132,10 +135,12 @@ impl LockRecord {
         }
     }
 
-    /// Returns what distinguishes the turn's HTTP requests from those of an earlier call with the same invocation id.
+    /// Returns what distinguishes the turn's HTTP requests from those of an earlier call with the
+    /// same invocation id.
     ///
-    /// A client can use its key again after the outcome has expired. With the old keys, a payment provider would replay its
-    /// success for a new turn. A retry needs no equal salt: no request leaves before the lock, whose end stores the outcome.
+    /// A client can use its key again after the outcome has expired. With the old keys, a payment
+    /// provider would replay its success for a new turn. A retry needs no equal salt: no request
+    /// leaves before the lock, whose end stores the outcome.
     pub(crate) fn key_salt(&self) -> Bytes {
         match self.source() {
             TurnSource::Caller => self.seed.clone(),

@@ -1,7 +1,9 @@
-//! The queue of the turns that this host has to finish, with two caps for each class: on its length, and on the replays that run.
+//! The queue of the turns that this host has to finish, with two caps for each class: on its
+//! length, and on the replays that run.
 //!
-//! A class can begin turns faster than the host finishes them, for example if they call a server that never answers. A full
-//! queue therefore admits no new turn with effects. A turn that has begun always enters the queue.
+//! A class can begin turns faster than the host finishes them, for example if they call a server
+//! that never answers. A full queue therefore admits no new turn with effects. A turn that has
+//! begun always enters the queue.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -16,14 +18,17 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 const UNFINISHED_MAX: usize = 512;
 /// The slots for the replays of a class at one call depth.
 const SLOTS: usize = 256;
-/// A replay takes a further slot for each such part of its stored record. So the slots also bound loaded records, to 64 MiB.
+/// A replay takes a further slot for each such part of its stored record. So the slots also bound
+/// loaded records, to 64 MiB.
 const SLOT_BYTES: usize = 256 * KIB;
 
-/// The queues by the number of their class. Each unfinished turn has one strong reference, so their count is the length.
+/// The queues by the number of their class. Each unfinished turn has one strong reference, so their
+/// count is the length.
 #[derive(Default)]
 pub(crate) struct RecoveryQueue(Mutex<HashMap<ClassId, Weak<ClassSlots>>>);
 
-/// Each call depth has its own slots, so that a replay never waits for a slot that its callers have.
+/// Each call depth has its own slots, so that a replay never waits for a slot that its callers
+/// have.
 type ClassSlots = Mutex<HashMap<usize, Arc<Semaphore>>>;
 
 /// Counts one unfinished turn until it is dropped.
@@ -60,8 +65,8 @@ impl RecoveryQueue {
 }
 
 impl QueueEntry {
-    /// Waits, in the order of arrival, until a turn with `depth` callers and a record of `bytes` may be replayed.
-    /// The result is never `None`, because nothing closes the semaphores.
+    /// Waits, in the order of arrival, until a turn with `depth` callers and a record of `bytes`
+    /// may be replayed. The result is never `None`, because nothing closes the semaphores.
     pub(crate) async fn acquire(&self, depth: usize, bytes: usize) -> Option<OwnedSemaphorePermit> {
         let new = || Arc::new(Semaphore::new(SLOTS));
         let slots = self.0.lock().entry(depth).or_insert_with(new).clone();

@@ -1,4 +1,5 @@
-//! What a host knows of its durable turns, in memory: which of them are to be finished, how their replays went, and their effects.
+//! What a host knows of its durable turns, in memory: which of them are to be finished, how their
+//! replays went, and their effects.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -91,7 +92,8 @@ impl LockKey {
     }
 }
 
-/// The partition, class and object of a [`LockKey`]. They are known without reading the lock's record.
+/// The partition, class and object of a [`LockKey`]. They are known without reading the lock's
+/// record.
 type LockedObjectId = (PartitionId, ClassId, ObjectId);
 
 /// Why a run has not finished its durable turn.
@@ -139,7 +141,8 @@ pub(crate) struct Replays {
     pub(crate) slow: u32,
     /// Why the last of them did not.
     pub(crate) problem: Option<Problem>,
-    /// An operator has asked for another run, so the replays that earlier leaders have lost do not count.
+    /// An operator has asked for another run, so the replays that earlier leaders have lost do not
+    /// count.
     pub(crate) is_retried: bool,
     /// An operator has permitted calls whose outcomes the callees no longer store.
     pub(crate) repeats_calls: bool,
@@ -158,7 +161,8 @@ impl UnfinishedTurn {
         }
     }
 
-    /// The pause of a message that waits for this turn on the disk. It grows with the age of the turn, from a second to a minute.
+    /// The pause of a message that waits for this turn on the disk. It grows with the age of the
+    /// turn, from a second to a minute.
     pub(crate) fn postponement_ms(&self) -> u64 {
         self.reported.elapsed().as_secs().clamp(1, 60) * 1_000
     }
@@ -195,7 +199,8 @@ impl UnfinishedTurn {
         self.runs.borrow().clone()
     }
 
-    /// The runs of the turn with this lock. An operator may have released an earlier turn, whose runs do not count.
+    /// The runs of the turn with this lock. An operator may have released an earlier turn, whose
+    /// runs do not count.
     pub(crate) fn runs_of(&self, lock: u64) -> Replays {
         self.runs.send_modify(|runs| {
             if runs.lock != 0 && runs.lock != lock {
@@ -239,7 +244,8 @@ impl UnfinishedTurn {
     fn needs_operator(&self, problem: Option<Problem>) -> Problem {
         let LockKey { name, object, .. } = &self.key;
         let problem = problem.map_or_else(String::new, |problem| format!(" ({problem})"));
-        // The command must not contain the id: clients choose it, and operators paste the command into a shell.
+        // The command must not contain the id: clients choose it, and operators paste the command
+        // into a shell.
         let detail = format!(
             "{name}/{object} is held by an earlier call that cannot be finished{problem}; an operator must retry or \
              release it: see `oprc call locks ls {name}`"
@@ -269,7 +275,8 @@ impl Default for UnfinishedTurns {
 }
 
 impl UnfinishedTurns {
-    /// Requests that the turn that has locked an object be finished soon. The queue is as long as there are locked objects.
+    /// Requests that the turn that has locked an object be finished soon. The queue is as long as
+    /// there are locked objects.
     pub(crate) fn finish(&self, key: LockKey) -> Arc<UnfinishedTurn> {
         let id = key.id();
         let mut by_object = self.by_object.lock();
@@ -286,7 +293,8 @@ impl UnfinishedTurns {
         unfinished
     }
 
-    /// Like [`Self::finish`] for a turn that is known. Returns `false`, and does nothing, for another one.
+    /// Like [`Self::finish`] for a turn that is known. Returns `false`, and does nothing, for
+    /// another one.
     pub(crate) fn finish_known(&self, id: &LockedObjectId) -> bool {
         let by_object = self.by_object.lock();
         let known = by_object.get(id);
@@ -324,7 +332,8 @@ impl UnfinishedTurns {
 #[derive(Default)]
 pub(crate) struct EffectLists(Mutex<HashMap<LockInTerm, Weak<EffectList>>>);
 
-/// The id of a lock, and a term. A list belongs to one term: in another one, another host may have run the turn.
+/// The id of a lock, and a term. A list belongs to one term: in another one, another host may have
+/// run the turn.
 type LockInTerm = (u64, u64);
 
 impl EffectLists {
@@ -334,7 +343,8 @@ impl EffectLists {
         if let Some(known) = lists.get(&lock).and_then(Weak::upgrade) {
             return known;
         }
-        // The map grows only with lists that are in use. The spare capacity keeps these searches rare.
+        // The map grows only with lists that are in use. The spare capacity keeps these searches
+        // rare.
         if lists.len() == lists.capacity() {
             lists.retain(|_, list| list.strong_count() > 0);
             let in_use = lists.len();

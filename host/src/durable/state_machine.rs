@@ -1,4 +1,5 @@
-//! The state machine of a durable turn, as one run of it sees it. [`TurnState::after`] has all transitions.
+//! The state machine of a durable turn, as one run of it sees it. [`TurnState::after`] has all
+//! transitions.
 //!
 //! ```text
 //! first run           Lock                 Finish
@@ -9,11 +10,13 @@
 //!             +------------> Rejected <--------------- Replaying <-------
 //! ```
 //!
-//! Before the first effect leaves, one log entry locks the object, and stores the call with the inputs that the guest got so
-//! far. A further effect needs an entry only if there are new inputs. The turn's own commit unlocks the object.
+//! Before the first effect leaves, one log entry locks the object, and stores the call with the
+//! inputs that the guest got so far. A further effect needs an entry only if there are new inputs.
+//! The turn's own commit unlocks the object.
 //!
-//! A run that is dropped while it has a lock hands its turn to [`crate::recovery`], which starts runs in `Replaying` until one
-//! of them finishes. A new leader does the same for the locks that it finds.
+//! A run that is dropped while it has a lock hands its turn to [`crate::recovery`], which starts
+//! runs in `Replaying` until one of them finishes. A new leader does the same for the locks that it
+//! finds.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
@@ -47,11 +50,14 @@ use crate::turn::snapshot::TurnSnapshot;
 pub(crate) enum TurnState {
     /// No effect has left. If the run is lost, nothing remains of it.
     Unlocked,
-    /// The first run has proposed the lock, so the object may be locked. While no effects may stand, the turn can still abort.
+    /// The first run has proposed the lock, so the object may be locked. While no effects may
+    /// stand, the turn can still abort.
     Locked { lock: u64, effects: u64 },
-    /// An earlier run has locked the object, and may have had any effects. The last attempt must not exceed `wall_ms`.
+    /// An earlier run has locked the object, and may have had any effects. The last attempt must
+    /// not exceed `wall_ms`.
     Replaying { lock: u64, is_last_attempt: bool },
-    /// The log has rejected the lock, or a later change of it. No further effect leaves, and the turn must run again.
+    /// The log has rejected the lock, or a later change of it. No further effect leaves, and the
+    /// turn must run again.
     Rejected { lock: Option<u64>, cause: Rejection },
     /// The turn has committed or aborted, and the object is unlocked.
     Finished,
@@ -80,7 +86,8 @@ impl TurnState {
             (Self::Locked { effects: 0, .. }, Event::NotLocked) => self = Self::Unlocked,
             (Self::Locked { effects, .. }, Event::Effect) => *effects += 1,
             (Self::Locked { effects, .. }, Event::NoEffect) => *effects = effects.checked_sub(1)?,
-            // The requests of a guest run side by side, so their events can still arrive in a final state.
+            // The requests of a guest run side by side, so their events can still arrive in a final
+            // state.
             (Self::Rejected { .. } | Self::Finished, _)
             | (Self::Replaying { .. }, Event::Effect | Event::NoEffect) => {}
             (_, Event::Reject(cause)) => self = Self::Rejected { lock, cause },
@@ -99,7 +106,8 @@ impl TurnState {
         }
     }
 
-    /// Whether something that the turn did outside its object may stand if it fails. Otherwise it can abort.
+    /// Whether something that the turn did outside its object may stand if it fails. Otherwise it
+    /// can abort.
     pub(crate) fn has_effects(self) -> bool {
         self.lock().is_some() && !matches!(self, Self::Locked { effects: 0, .. })
     }
@@ -141,12 +149,14 @@ pub(crate) struct DurableTurn {
     fences: Commit,
 }
 
-/// The changes of a lock that are not known to be committed. A guest that gives up a request cancels their commit at any point.
+/// The changes of a lock that are not known to be committed. A guest that gives up a request
+/// cancels their commit at any point.
 #[derive(Default)]
 struct PendingChanges {
     /// The oldest first. Their inputs have left the journal.
     unsent: VecDeque<LockChange>,
-    /// The submitted change, until it has succeeded. A leader without a quorum can drop it, and then commit a later one.
+    /// The submitted change, until it has succeeded. A leader without a quorum can drop it, and
+    /// then commit a later one.
     submitted: Option<Arc<InFlightCommit>>,
 }
 
@@ -192,8 +202,9 @@ impl DurableTurn {
         }
     }
 
-    /// Applies an event that is only allowed while the run goes on. The task of an HTTP request can outlive the run by one poll,
-    /// but the reply to the caller depends on whether there is a lock or an effect, so neither may begin afterwards.
+    /// Applies an event that is only allowed while the run goes on. The task of an HTTP request can
+    /// outlive the run by one poll, but the reply to the caller depends on whether there is a lock
+    /// or an effect, so neither may begin afterwards.
     fn apply_in_run(&self, event: Event) -> Result<(), Problem> {
         let is_running = self.is_running.lock();
         if !*is_running || matches!(self.state(), TurnState::Rejected { .. }) {
@@ -203,8 +214,9 @@ impl DurableTurn {
         Ok(())
     }
 
-    /// Lets an effect leave: locks the object, stores all inputs that the guest got so far, and counts the effect. From then on
-    /// the turn is finished whatever happens. `can_yield` says whether it could still abort while it waits for this effect.
+    /// Lets an effect leave: locks the object, stores all inputs that the guest got so far, and
+    /// counts the effect. From then on the turn is finished whatever happens. `can_yield` says
+    /// whether it could still abort while it waits for this effect.
     ///
     /// # Errors
     /// The run must end, and the effect must not leave.
@@ -228,7 +240,8 @@ impl DurableTurn {
             id
         };
 
-        // Before the entry is written: calls that must not wait for this turn free their own objects meanwhile.
+        // Before the entry is written: calls that must not wait for this turn free their own
+        // objects meanwhile.
         self.mailbox()
             .pipeline()
             .calling_turn
@@ -243,8 +256,8 @@ impl DurableTurn {
             committed.map_err(late).flatten()
         };
 
-        // A guest may handle the error of an HTTP request and go on. But the inputs may not be stored, so a replay would not
-        // repeat what it does.
+        // A guest may handle the error of an HTTP request and go on. But the inputs may not be
+        // stored, so a replay would not repeat what it does.
         stored.inspect_err(|problem| self.journal.responses().fail_run(problem.clone()))?;
         debug_assert!(
             changes.unsent.is_empty() && changes.submitted.is_none(),
@@ -258,8 +271,9 @@ impl DurableTurn {
         self.apply(Event::NoEffect);
     }
 
-    /// Ends the run of the guest, and returns the state that it has reached. A replay that succeeded without using every recorded
-    /// answer is not the same turn, so its `result` becomes `nondeterministic-replay`.
+    /// Ends the run of the guest, and returns the state that it has reached. A replay that
+    /// succeeded without using every recorded answer is not the same turn, so its `result` becomes
+    /// `nondeterministic-replay`.
     pub(crate) fn end_run<T>(&self, result: &mut Result<T, Problem>) -> TurnState {
         *self.is_running.lock() = false;
         if result.is_ok() && !self.journal.is_repeated() {
@@ -330,7 +344,8 @@ impl DurableTurn {
         Ok(())
     }
 
-    /// Commits a change of the lock. Calls `on_submit` when dropping this future can no longer keep the change from the log.
+    /// Commits a change of the lock. Calls `on_submit` when dropping this future can no longer keep
+    /// the change from the log.
     async fn commit(
         &self,
         change: LockChange,
@@ -378,12 +393,14 @@ impl DurableTurn {
     ) -> Result<CommitReply, Problem> {
         let mut commit = self.fences.clone();
         if let LockChange::Begin(_) = change {
-            // A turn that another method waits for is always admitted, because that one can only finish after it.
+            // A turn that another method waits for is always admitted, because that one can only
+            // finish after it.
             let callers = &self.record.invoke.chain;
             if callers.iter().all(|caller| caller.object.is_none()) {
                 self.turns.queue.admit(self.key.class, &self.key.name)?;
             }
-            // If a timer has fired since the guest cancelled it, the turn must run again now, and not after its effects.
+            // If a timer has fired since the guest cancelled it, the turn must run again now, and
+            // not after its effects.
             commit.cancels = self.journal.found_timers();
         }
 

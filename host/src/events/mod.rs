@@ -1,8 +1,8 @@
-//! Delivers the events of this host's partitions: as pages of the event log for gateways ([`read_events`]), and as
-//! publications on the mesh ([`publish`]).
+//! Delivers the events of this host's partitions: as pages of the event log for gateways
+//! ([`read_events`]), and as publications on the mesh ([`publish`]).
 //!
-//! Both read the event log that the commits write, and get a notification for new events. So there is no queue for each reader,
-//! and readers do not slow down commits.
+//! Both read the event log that the commits write, and get a notification for new events. So there
+//! is no queue for each reader, and readers do not slow down commits.
 
 mod publish;
 mod read;

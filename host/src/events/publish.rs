@@ -1,7 +1,8 @@
 //! Publishes the events of the partitions that this host leads, while the mesh has subscribers.
 //!
-//! A leader publishes events in order, starting when it becomes leader or the first subscriber arrives. Events around a
-//! change of the leader may be lost. A client that needs every event reads the event log instead.
+//! A leader publishes events in order, starting when it becomes leader or the first subscriber
+//! arrives. Events around a change of the leader may be lost. A client that needs every event reads
+//! the event log instead.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -49,7 +50,8 @@ async fn publish_new_events(
 ) -> Result<(), OdgmError> {
     let mut newest = partition.follow_events();
     let mut after = *newest.borrow_and_update();
-    // The catalog finds the number of a class only by reading all classes, so the names are cached for each revision.
+    // The catalog finds the number of a class only by reading all classes, so the names are cached
+    // for each revision.
     let mut names = HashMap::new();
     let mut revision = 0;
     while newest.changed().await.is_ok() {

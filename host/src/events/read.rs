@@ -1,4 +1,5 @@
-//! Reads pages of the event log for gateways. A reader that has read every event waits for the next one.
+//! Reads pages of the event log for gateways. A reader that has read every event waits for the next
+//! one.
 
 use std::time::Duration;
 
@@ -15,14 +16,17 @@ use crate::components::class_registry::find_class;
 use crate::executor::TurnExecutor;
 use crate::turn::object_location::no_replica;
 
-/// When a reader retries after the host closed its request because it drains. By then another host leads the partition.
+/// When a reader retries after the host closed its request because it drains. By then another host
+/// leads the partition.
 const RETRY_AFTER_MS: u64 = 100;
 
-/// Returns the events of a class after `read.after`. If there are none, waits up to `read.wait_ms` for the next one.
-/// Without `read.after`, returns the number of the newest event, and for a single object its running tasks.
+/// Returns the events of a class after `read.after`. If there are none, waits up to `read.wait_ms`
+/// for the next one. Without `read.after`, returns the number of the newest event, and for a single
+/// object its running tasks.
 ///
 /// # Errors
-/// `not-found` for the class, `not-leader`, `no-quorum`, and `unavailable` once `draining` is cancelled, which ends a wait.
+/// `not-found` for the class, `not-leader`, `no-quorum`, and `unavailable` once `draining` is
+/// cancelled, which ends a wait.
 pub(crate) async fn read_events(
     turns: &TurnExecutor,
     read: &ReadEvents,
@@ -106,7 +110,8 @@ async fn next_page(
             () = waiter.woken() => false,
             changed = leaderships.changed() => changed.map(|()| false).map_err(|_| no_replica(None))?,
         };
-        // the log may have deleted the events of other classes by now, which is no gap for this reader
+        // the log may have deleted the events of other classes by now, which is no gap for this
+        // reader
         after = after.max(waiter.skip_to());
         if is_over {
             return Ok(EventPage {
@@ -117,8 +122,8 @@ async fn next_page(
     }
 }
 
-/// Returns whether `seq` is beyond the newest event. Then it is from a history that the partition lost, for example in a
-/// restore.
+/// Returns whether `seq` is beyond the newest event. Then it is from a history that the partition
+/// lost, for example in a restore.
 ///
 /// # Errors
 /// `not-leader` if another host leads the partition, which may have newer events.

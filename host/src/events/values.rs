@@ -1,8 +1,8 @@
-//! Adds the values of the changed fields to events, for readers that request them; or whether the objects meet
-//! conditions, for live queries.
+//! Adds the values of the changed fields to events, for readers that request them; or whether the
+//! objects meet conditions, for live queries.
 //!
-//! An event does not contain values: they are read from the object, which may have changed again since. So each
-//! event gets the version that was read.
+//! An event does not contain values: they are read from the object, which may have changed again
+//! since. So each event gets the version that was read.
 
 use bytes::Bytes;
 use oprc_odgm::{Partition, bytes_read};
@@ -12,12 +12,13 @@ use oprc_types::limits::{EVENT_PAGE_BYTES_MAX, EVENT_VALUES_BYTES_MAX, MIB};
 use oprc_types::wire::{Condition, Event, EventPage, EventValues, Field, FieldChange};
 use prost::Message as _;
 
-/// Size of the values that the host reads for one event. Beyond it, the other fields are omitted unread. A page ends after the
-/// event with which its reads exceed this size, because omitted and compared values do not count for its own size.
+/// Size of the values that the host reads for one event. Beyond it, the other fields are omitted
+/// unread. A page ends after the event with which its reads exceed this size, because omitted and
+/// compared values do not count for its own size.
 const READ_BYTES_MAX: usize = 4 * MIB;
 
-/// Adds the values to the events of a page; with `conditions`, whether the objects meet them. Ends the page early if the values
-/// or the reads are large, but keeps at least one event.
+/// Adds the values to the events of a page; with `conditions`, whether the objects meet them. Ends
+/// the page early if the values or the reads are large, but keeps at least one event.
 ///
 /// # Errors
 /// The database cannot be read.
@@ -54,7 +55,8 @@ pub(super) fn add_values(
     Ok(())
 }
 
-/// Reads the fields that an event changed, all from the same state of the object; or checks the conditions, if there are any.
+/// Reads the fields that an event changed, all from the same state of the object; or checks the
+/// conditions, if there are any.
 fn read_values(
     partition: &Partition,
     event: &Event,

@@ -1,6 +1,8 @@
-//! Remembers where the output of the running tasks begins in the event logs, for clients that join late.
+//! Remembers where the output of the running tasks begins in the event logs, for clients that join
+//! late.
 //!
-//! An attempt runs on the leader that serves its object's events, and ends with that leader's term. So memory is enough.
+//! An attempt runs on the leader that serves its object's events, and ends with that leader's term.
+//! So memory is enough.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -19,7 +21,8 @@ type AttemptId = (ReadyKey, u32);
 pub(crate) struct OutputStarts(Mutex<HashMap<Owner, BTreeMap<AttemptId, OutputStart>>>);
 
 impl OutputStarts {
-    /// Records that an attempt is about to commit its first output. The caller keeps the guard until the last one is committed.
+    /// Records that an attempt is about to commit its first output. The caller keeps the guard
+    /// until the last one is committed.
     pub(crate) fn record(
         &self,
         partition: &Partition,
@@ -39,8 +42,9 @@ impl OutputStarts {
         }
     }
 
-    /// Returns the end of the event log with the object's running attempts. The end is read last and under the lock, so every other
-    /// attempt has its output entirely before it or entirely after it.
+    /// Returns the end of the event log with the object's running attempts. The end is read last
+    /// and under the lock, so every other attempt has its output entirely before it or entirely
+    /// after it.
     pub(crate) fn end_of_log(&self, partition: &Partition, owner: &Owner) -> EventPage {
         let starts = self.0.lock();
         let attempts = starts.get(owner).into_iter().flatten();

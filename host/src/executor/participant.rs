@@ -1,4 +1,5 @@
-//! Serves the steps of transactions. A call runs on an object that then stays locked until its transaction ends.
+//! Serves the steps of transactions. A call runs on an object that then stays locked until its
+//! transaction ends.
 
 use std::sync::Arc;
 
@@ -222,7 +223,8 @@ async fn check_allowed(
     }
 }
 
-/// A call that runs on an object of a branch. If it is lost, so are the object's changes, and the branch ends.
+/// A call that runs on an object of a branch. If it is lost, so are the object's changes, and the
+/// branch ends.
 struct RunningCall<'b> {
     branch: &'b LocalBranch,
     key: &'b (ClassId, ObjectId),

@@ -1,9 +1,10 @@
 //! Says when an object is free for a turn that aborted there, and reserves it if necessary.
 //!
-//! The turn queues up by its age, so it is the first one after some time. But it has to run again until its call arrives,
-//! and the next turn begins meanwhile. Usually the call can wait behind that one. If it has to abort once more, the
-//! object is reserved from then on: no other turn begins until the call arrives, or the time is over. An older call is let
-//! through, so that two turns never wait for each other's reservations.
+//! The turn queues up by its age, so it is the first one after some time. But it has to run again
+//! until its call arrives, and the next turn begins meanwhile. Usually the call can wait behind
+//! that one. If it has to abort once more, the object is reserved from then on: no other turn
+//! begins until the call arrives, or the time is over. An older call is let through, so that two
+//! turns never wait for each other's reservations.
 
 use std::time::Duration;
 
@@ -17,7 +18,8 @@ use crate::durable::registry::LockKey;
 use crate::mailbox::wait_die::WAIT_MAX;
 use crate::mailbox::{MailboxTicket, QueuedCall};
 
-/// How long an object is reserved for a turn that aborted twice. The time doubles with each further one.
+/// How long an object is reserved for a turn that aborted twice. The time doubles with each further
+/// one.
 const RESERVATION_MIN: Duration = Duration::from_millis(40);
 const RESERVATION_MAX: Duration = Duration::from_millis(640);
 /// Otherwise the call that the object is reserved for would abort for its own reservation.
@@ -26,7 +28,8 @@ const _: () = assert!(RESERVATION_MAX.as_millis() < WAIT_MAX.as_millis());
 /// Waits until an object is free for a turn that aborted there.
 ///
 /// # Errors
-/// `not-found` for the class; `not-leader`, `no-quorum` or `unavailable`; `conflict` for [`AwaitObject::can_postpone`].
+/// `not-found` for the class; `not-leader`, `no-quorum` or `unavailable`; `conflict` for
+/// [`AwaitObject::can_postpone`].
 pub(crate) async fn await_object(
     turns: &TurnExecutor,
     request: AwaitObject,

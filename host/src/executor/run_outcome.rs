@@ -1,4 +1,5 @@
-//! What follows from one run of a turn. This file only decides; [`super::turn_executor`] and the recovery act on the decision.
+//! What follows from one run of a turn. This file only decides; [`super::turn_executor`] and the
+//! recovery act on the decision.
 
 use std::sync::Arc;
 
@@ -28,8 +29,9 @@ pub(crate) enum RunOutcome {
     Completed(CompletedRun),
     /// The run started from a state that is out of date. The turn runs again from a new snapshot.
     Retry { cause: Rejection, has_effects: bool },
-    /// The run must not wait for an object that it has called: see [`crate::mailbox::wait_die`]. Nothing that it did has taken effect.
-    /// The turn gives up its lock, if it has one, and is retried when that object is free.
+    /// The run must not wait for an object that it has called: see [`crate::mailbox::wait_die`].
+    /// Nothing that it did has taken effect. The turn gives up its lock, if it has one, and is
+    /// retried when that object is free.
     Yield(Problem, Option<Arc<DurableTurn>>),
     /// The object stays locked, and the recovery replays the turn.
     Unfinished(Problem, ReplayCause),
@@ -49,8 +51,8 @@ pub(crate) struct CompletedRun {
 }
 
 impl RunOutcome {
-    /// Whether something that the turn did outside its object may stand, or a replay will do so. Its caller must then not get
-    /// a problem that says that the call has not run.
+    /// Whether something that the turn did outside its object may stand, or a replay will do so.
+    /// Its caller must then not get a problem that says that the call has not run.
     pub(super) fn has_effects(&self) -> bool {
         match self {
             Self::Completed(run) => run
@@ -137,7 +139,8 @@ impl RunOutcome {
             Ok(write_set) => (!write_set.is_empty()).then_some(write_set),
             Err(problem) => {
                 let problem = explain(problem);
-                // The end of a lock must settle the message. Otherwise it runs again as a new turn, and repeats its effects.
+                // The end of a lock must settle the message. Otherwise it runs again as a new turn,
+                // and repeats its effects.
                 let failed = state.lock().map(|_| builder.of_failure(call, &problem));
                 result = Err(problem);
                 failed
@@ -149,7 +152,8 @@ impl RunOutcome {
         if let Some(lock) = state.lock() {
             let write_set = write_set.get_or_insert_with(WriteSet::unchanged);
             match failure.and_then(|problem| Some((problem, standing()?))) {
-                // The host has ended the turn, not its guest: it is stuck, its class was purged, or one of its messages is refused.
+                // The host has ended the turn, not its guest: it is stuck, its class was purged, or
+                // one of its messages is refused.
                 Some((problem, effects))
                     if is_stuck || matches!(problem.kind(), Code::Conflict | Code::Denied) =>
                 {
@@ -161,7 +165,8 @@ impl RunOutcome {
             }
         }
 
-        // Does it store its outcome? A retry must get the same answer, and must not make other nested calls.
+        // Does it store its outcome? A retry must get the same answer, and must not make other
+        // nested calls.
         let has_called = effects.any() || mode.scope().is_some_and(|scope| scope.has_branches());
         if let Some(key) = &request.key
             && (key.stores_every_outcome() || has_called)
@@ -236,7 +241,8 @@ impl RunOutcome {
         })
     }
 
-    /// Rolls back what an atomic method has called, if its run cannot commit that. Other runs are complete.
+    /// Rolls back what an atomic method has called, if its run cannot commit that. Other runs are
+    /// complete.
     fn of_transaction(mut run: CompletedRun) -> Self {
         let Some(scope) = run.mode.scope() else {
             return Self::Completed(run);
@@ -253,7 +259,8 @@ impl RunOutcome {
 
         if let Err(problem) = &mut run.reply {
             match problem.kind() {
-                // These may come from what the run has read, so the commit must still check that this is current.
+                // These may come from what the run has read, so the commit must still check that
+                // this is current.
                 Code::FunctionError | Code::Trap | Code::Conflict => {}
                 _ => scope.roll_back(),
             }

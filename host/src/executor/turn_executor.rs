@@ -6,8 +6,8 @@
 //!              +---------+--------------+-------------+   retry
 //! ```
 //!
-//! An attempt that cannot take effect is retried there and nowhere else: an earlier commit of the same call was in flight, the
-//! turn had to abort for an older one, or its commit was rejected.
+//! An attempt that cannot take effect is retried there and nowhere else: an earlier commit of the
+//! same call was in flight, the turn had to abort for an older one, or its commit was rejected.
 
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -59,11 +59,13 @@ use crate::workflows::replay::Replay;
 
 /// After this many attempts the caller has to retry.
 const ATTEMPTS_MAX: u32 = 16;
-/// The pause after a commit was rejected for its term, until this host notices that it leads in a later one.
+/// The pause after a commit was rejected for its term, until this host notices that it leads in a
+/// later one.
 const TERM_PAUSE: Duration = Duration::from_millis(20);
 /// The longest pause before a turn is retried if no host can tell when the object is free.
 const PAUSE_MS_MAX: u64 = 64;
-/// How long a message waits for a locked object while it keeps a delivery slot. Its next delivery waits without one.
+/// How long a message waits for a locked object while it keeps a delivery slot. Its next delivery
+/// waits without one.
 const MESSAGE_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Runs turns on the objects that this host leads.
@@ -128,7 +130,8 @@ impl TurnExecutor {
         }
     }
 
-    /// Counts a call that ends now, whether or not its method ran. `error` is `None` after a success.
+    /// Counts a call that ends now, whether or not its method ran. `error` is `None` after a
+    /// success.
     pub(crate) fn record_call(
         &self,
         class: &str,
@@ -143,7 +146,8 @@ impl TurnExecutor {
         calls.record(&view, class, method, source as usize, error, duration);
     }
 
-    /// Runs a turn to its outcome. `class` is that of a method that writes, if the caller has just resolved it.
+    /// Runs a turn to its outcome. `class` is that of a method that writes, if the caller has just
+    /// resolved it.
     ///
     /// # Errors
     /// What [`Self::queue`] and [`Self::run`] fail with.
@@ -158,7 +162,8 @@ impl TurnExecutor {
         self.run(request, turn).await
     }
 
-    /// Waits in the object's mailbox until this turn may begin. `class` is as for [`Self::execute`].
+    /// Waits in the object's mailbox until this turn may begin. `class` is as for
+    /// [`Self::execute`].
     ///
     /// # Errors
     /// `not-found` for the class; `not-leader`; `overloaded`; `yield`.
@@ -222,7 +227,8 @@ impl TurnExecutor {
         while attempts - yields < ATTEMPTS_MAX {
             attempts += 1;
 
-            // Queue. A deployment can overtake a turn that waits, so only such a turn resolves its class again.
+            // Queue. A deployment can overtake a turn that waits, so only such a turn resolves its
+            // class again.
             let speculative = {
                 let ready = pin!(self.wait_for_object(request, &mut turn.ticket, &turn.location));
                 clear_if_pending(&mut turn.class, ready).await?
@@ -243,7 +249,8 @@ impl TurnExecutor {
             }
             Span::current().set(|| [partition(snapshot.location.partition.id())]);
 
-            // Permit and run. The runtime takes the permit when it starts the guest. An operator can interrupt the run.
+            // Permit and run. The runtime takes the permit when it starts the guest. An operator
+            // can interrupt the run.
             let calling_turn = &ticket.pipeline().calling_turn;
             let outcome = calling_turn
                 .run(pin!(self.run_body(request, body, snapshot)))
@@ -277,8 +284,8 @@ impl TurnExecutor {
         Err(keeps_changing())
     }
 
-    /// Waits until the ticket has the turn, the commit pipeline has capacity, and the object is not locked. Returns the commits in
-    /// flight that the turn builds on.
+    /// Waits until the ticket has the turn, the commit pipeline has capacity, and the object is not
+    /// locked. Returns the commits in flight that the turn builds on.
     ///
     /// # Errors
     /// `yield`; this host no longer leads; the object stays locked.
@@ -302,7 +309,8 @@ impl TurnExecutor {
         }
     }
 
-    /// Lets the recovery finish the turn that has locked the object, and waits for that. `owner` is its invocation id.
+    /// Lets the recovery finish the turn that has locked the object, and waits for that. `owner` is
+    /// its invocation id.
     async fn wait_for_lock(
         &self,
         request: &TurnRequest<'_>,
@@ -315,14 +323,16 @@ impl TurnExecutor {
         let unfinished = self.durable.unfinished.finish(key);
         ticket.release_turn();
 
-        // An earlier attempt of this very call may have the lock. Then the call has begun, and cannot abort.
+        // An earlier attempt of this very call may have the lock. Then the call has begun, and
+        // cannot abort.
         let is_own =
             matches!(request.body, TurnBody::Method(call) if call.invoke.invocation == owner);
         let age = ticket.yields().filter(|_| !is_own);
         let calling_turn = &ticket.pipeline().calling_turn;
         let finished = async {
             calling_turn.wait_behind(age, unfinished.done()).await??;
-            // The recovery also ends without finishing the turn: if this host no longer leads, or stops.
+            // The recovery also ends without finishing the turn: if this host no longer leads, or
+            // stops.
             self.locator.partition(partition.id())?.leader_term()?;
             if partition.has_lock_on(location.class, request.object) {
                 sleep(TERM_PAUSE).await;
@@ -350,7 +360,8 @@ impl TurnExecutor {
         }
     }
 
-    /// What an attempt runs and where: as the caller has resolved it, or else at the newest revision of the class.
+    /// What an attempt runs and where: as the caller has resolved it, or else at the newest
+    /// revision of the class.
     async fn resolve<'a>(
         &self,
         request: &TurnRequest<'a>,
@@ -482,11 +493,13 @@ impl TurnExecutor {
         RunOutcome::of_workflow(class, request, call, run, result)
     }
 
-    /// Commits what a run wrote, or confirms that what it read is current. A failed run needs this too, because its failure may
-    /// depend on what it read. After a rejection, the turn must run again.
+    /// Commits what a run wrote, or confirms that what it read is current. A failed run needs this
+    /// too, because its failure may depend on what it read. After a rejection, the turn must run
+    /// again.
     ///
     /// # Errors
-    /// The method's failure, or why the turn has no outcome. If its object is still locked, the recovery finishes it.
+    /// The method's failure, or why the turn has no outcome. If its object is still locked, the
+    /// recovery finishes it.
     pub(crate) async fn commit(
         &self,
         request: &TurnRequest<'_>,
@@ -544,8 +557,9 @@ impl TurnExecutor {
         }))
     }
 
-    /// Takes the write set of an atomic method, and commits it with everything that the method called. If that is too much,
-    /// returns `None` and makes `run` a failed one, like that of a method that writes too much to its own object.
+    /// Takes the write set of an atomic method, and commits it with everything that the method
+    /// called. If that is too much, returns `None` and makes `run` a failed one, like that of a
+    /// method that writes too much to its own object.
     async fn commit_atomic(
         &self,
         request: &TurnRequest<'_>,
@@ -577,12 +591,14 @@ impl TurnExecutor {
         Ok(None)
     }
 
-    /// Aborts a turn whose run has ended with the `yield` in `problem`, and waits until it may be retried. It has neither a lock
-    /// nor the mailbox meanwhile. The leader of the busy object decides when that is free: see [`super::reservation`].
+    /// Aborts a turn whose run has ended with the `yield` in `problem`, and waits until it may be
+    /// retried. It has neither a lock nor the mailbox meanwhile. The leader of the busy object
+    /// decides when that is free: see [`super::reservation`].
     ///
     /// # Errors
-    /// `problem` for a nested call, whose callers keep objects too and must abort as well. `overloaded` for a message if an
-    /// unfinished turn has locked the busy object: that can take half an hour, and the message keeps a delivery slot.
+    /// `problem` for a nested call, whose callers keep objects too and must abort as well.
+    /// `overloaded` for a message if an unfinished turn has locked the busy object: that can take
+    /// half an hour, and the message keeps a delivery slot.
     async fn abort(
         &self,
         request: &TurnRequest<'_>,
@@ -642,7 +658,8 @@ impl TurnExecutor {
             Rejection::Revision { current } => {
                 self.classes.wait_for_revision(current, deadline).await
             }
-            // The partition is in a later term than this host knew. It leads in that one, or not at all.
+            // The partition is in a later term than this host knew. It leads in that one, or not at
+            // all.
             Rejection::Term { .. } => {
                 let pause = tokio::time::sleep_until(deadline.min(Instant::now() + TERM_PAUSE));
                 if location.partition.leader_term()? == term {
@@ -659,8 +676,8 @@ impl TurnExecutor {
     }
 }
 
-/// Reads the journal of the workflow whose message `call` delivers. It is complete, because the commit of the turn before has made
-/// the message ready under this key.
+/// Reads the journal of the workflow whose message `call` delivers. It is complete, because the
+/// commit of the turn before has made the message ready under this key.
 fn read_workflow(
     class: &LoadedClass,
     call: &MethodCall<'_>,
@@ -707,7 +724,8 @@ fn pause(nth: u32, seed: u64) -> Duration {
     Duration::from_millis(1 + seed.rotate_right(nth) % longest)
 }
 
-/// Runs a method that the manifest lists as read-only: beside the mailbox, on the committed state of one moment.
+/// Runs a method that the manifest lists as read-only: beside the mailbox, on the committed state
+/// of one moment.
 ///
 /// # Errors
 /// `suspended`, `not-leader`, `no-quorum`, `unavailable`, and what the method fails with.
@@ -746,8 +764,8 @@ pub(crate) async fn run_read_only(
 
 /// Fails with `call-timeout` if a replay repeats a call that an earlier run has cancelled.
 ///
-/// Such a call must not wait for the object. Two turns that wait for each other end only by a cancellation, whose reply can come too
-/// late for the run that has sent it.
+/// Such a call must not wait for the object. Two turns that wait for each other end only by a
+/// cancellation, whose reply can come too late for the run that has sent it.
 fn check_not_cancelled(
     request: &TurnRequest<'_>,
     location: &ObjectLocation,

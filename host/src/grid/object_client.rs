@@ -1,6 +1,7 @@
 //! Committed reads of other objects, and the way of nested calls to the partition's leader.
 //!
-//! Fields and listings of a partition that this host leads are read directly, all others over the mesh.
+//! Fields and listings of a partition that this host leads are read directly, all others over the
+//! mesh.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -72,9 +73,11 @@ impl ObjectClient {
         self.odgm.catalog().view()
     }
 
-    /// Checks that the class of a run was not purged. Access rules go by names, so the run would pass for the next owner of its name.
+    /// Checks that the class of a run was not purged. Access rules go by names, so the run would
+    /// pass for the next owner of its name.
     ///
-    /// Call it after the lookup of the run's target: this host knows a purge before its catalog shows the next class.
+    /// Call it after the lookup of the run's target: this host knows a purge before its catalog
+    /// shows the next class.
     ///
     /// # Errors
     /// `conflict`, which ends the run.
@@ -119,7 +122,8 @@ impl ObjectClient {
             .record_size(&self.catalog(), class.as_str(), bytes as u64);
     }
 
-    /// Sends an operation on an object to the leader of its partition, on this host or another. This host runs a function itself.
+    /// Sends an operation on an object to the leader of its partition, on this host or another.
+    /// This host runs a function itself.
     ///
     /// # Errors
     /// What the operation fails with.
@@ -142,8 +146,8 @@ impl ObjectClient {
         O::parse_answer(self.request(target, op, idempotency, until).await?)
     }
 
-    /// Sends an operation that may run twice to the leader of a partition. It must only read, or carry out what is decided already: an
-    /// error does not say whether it has run.
+    /// Sends an operation that may run twice to the leader of a partition. It must only read, or
+    /// carry out what is decided already: an error does not say whether it has run.
     ///
     /// # Errors
     /// What the operation fails with.
@@ -290,11 +294,12 @@ impl ObjectClient {
         Ok((page.items, page.more))
     }
 
-    /// A page of the objects that a query finds. It may have fewer than `limit` objects, but has at least one if more follow.
+    /// A page of the objects that a query finds. It may have fewer than `limit` objects, but has at
+    /// least one if more follow.
     ///
     /// # Errors
-    /// `not-found` for the class; `invalid` for a scan beyond its limits; `call-timeout` if a partition gives no answer, or is still
-    /// building the index.
+    /// `not-found` for the class; `invalid` for a scan beyond its limits; `call-timeout` if a
+    /// partition gives no answer, or is still building the index.
     pub(crate) async fn find_objects(
         self: &Arc<Self>,
         class: &ClassName,
@@ -402,8 +407,8 @@ impl ObjectClient {
     }
 }
 
-/// The failure of a remote read for the turn that reads. A problem of the other partition, such as `not-leader`, must not
-/// look like one of the turn's own: its caller would retry elsewhere.
+/// The failure of a remote read for the turn that reads. A problem of the other partition, such as
+/// `not-leader`, must not look like one of the turn's own: its caller would retry elsewhere.
 fn read_failure(problem: Problem) -> Problem {
     if !is_transient(&problem) {
         return problem;
@@ -412,8 +417,8 @@ fn read_failure(problem: Problem) -> Problem {
     Problem::new(Code::CallTimeout, detail)
 }
 
-/// Whether this host has confirmed that it leads a partition. A snapshot that is taken afterwards has everything that was
-/// acknowledged before. Otherwise the read goes to the leader.
+/// Whether this host has confirmed that it leads a partition. A snapshot that is taken afterwards
+/// has everything that was acknowledged before. Otherwise the read goes to the leader.
 fn is_confirmed<T>(confirmation: Result<T, Problem>) -> Result<bool, Problem> {
     match confirmation {
         Ok(_) => Ok(true),
@@ -448,8 +453,8 @@ fn cannot_find(class: &ClassName, problem: Problem) -> Problem {
 }
 
 /// A callee on this host must use neither the thread nor the processor time of its caller.
-/// So this starts `request` in a task, and returns its answer or error. Dropping the future cancels the task, and the callee's turn too unless
-/// its commit is proposed.
+/// So this starts `request` in a task, and returns its answer or error. Dropping the future cancels
+/// the task, and the callee's turn too unless its commit is proposed.
 pub(crate) fn receive<T: Send + 'static>(
     request: impl Future<Output = Result<T, Problem>> + Send + 'static,
 ) -> impl Future<Output = Result<T, Problem>> {

@@ -13,12 +13,13 @@ use super::undecided_reads::wait_for_decision;
 pub(crate) struct ReadPermission {
     /// The term in which this host leads the partition. 0 for a stale read elsewhere.
     pub(crate) term: u64,
-    /// For a stale read: for how long, in milliseconds, the replica may have missed commits. `None` if that is not known.
+    /// For a stale read: for how long, in milliseconds, the replica may have missed commits. `None`
+    /// if that is not known.
     pub(crate) stale_ms: Option<u64>,
 }
 
-/// Waits until the partition's replica on this host is new enough. The snapshot must be taken after this: what is committed
-/// in between only makes it newer.
+/// Waits until the partition's replica on this host is new enough. The snapshot must be taken after
+/// this: what is committed in between only makes it newer.
 ///
 /// # Errors
 /// `not-leader`, `no-quorum`, `unavailable`. Nothing has run.
@@ -40,8 +41,8 @@ pub(crate) async fn confirm_read(
     Ok(ReadPermission { term, stale_ms })
 }
 
-/// Like [`confirm_read`], for a snapshot of one object. A read that is not stale also waits until no change of the object
-/// waits for the decision of its transaction.
+/// Like [`confirm_read`], for a snapshot of one object. A read that is not stale also waits until
+/// no change of the object waits for the decision of its transaction.
 ///
 /// # Errors
 /// Those of [`confirm_read`] and [`wait_for_decision`].

@@ -1,5 +1,6 @@
-//! Reads of objects whose change waits for the decision of its transaction. The change may have taken effect: then a
-//! reader could see one half of the transaction in another partition, and here the state before it.
+//! Reads of objects whose change waits for the decision of its transaction. The change may have
+//! taken effect: then a reader could see one half of the transaction in another partition, and here
+//! the state before it.
 
 use std::time::Duration;
 
@@ -10,12 +11,13 @@ use tokio::time::{Instant, sleep};
 
 use crate::durable::lock_record::{LockRecord, TransactionRecord};
 
-/// Interval at which a read looks again. A decision usually takes a few milliseconds. It doubles each time.
+/// Interval at which a read looks again. A decision usually takes a few milliseconds. It doubles
+/// each time.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(1);
 const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(32);
 
-/// Waits until no change of the object waits for a decision. Returns whether it had to wait. This is cheap if no object
-/// of the partition is locked.
+/// Waits until no change of the object waits for a decision. Returns whether it had to wait. This
+/// is cheap if no object of the partition is locked.
 ///
 /// # Errors
 /// `deadline` if the decision takes longer than the caller waits.

@@ -1,5 +1,6 @@
-//! The calls of a run that belongs to the transaction of an atomic method. The called objects stay locked, and nothing is
-//! committed yet. So a call without an answer needs no second attempt: the whole method is retried, or fails.
+//! The calls of a run that belongs to the transaction of an atomic method. The called objects stay
+//! locked, and nothing is committed yet. So a call without an answer needs no second attempt: the
+//! whole method is retried, or fails.
 
 use std::sync::{Arc, Weak};
 
@@ -16,7 +17,8 @@ use crate::grid::object_client::{ObjectClient, no_answer, receive_until};
 /// Makes a call within the transaction.
 ///
 /// # Errors
-/// What ends the run: the outcome is not known, the transaction must abort for another one, or it can no longer commit.
+/// What ends the run: the outcome is not known, the transaction must abort for another one, or it
+/// can no longer commit.
 pub(super) async fn call(
     client: Arc<ObjectClient>,
     outgoing: OutgoingCall,
@@ -51,7 +53,8 @@ pub(super) async fn call(
                 }
                 problem
             }
-            // The transaction has too many objects. A limit of the called method would be part of the answer.
+            // The transaction has too many objects. A limit of the called method would be part of
+            // the answer.
             Err(problem) if problem.kind() == Code::WriteLimit => return Err(problem),
             Err(problem) => problem,
         };
@@ -63,8 +66,9 @@ pub(super) async fn call(
     }
 }
 
-/// Runs the call once. If this host leads the callee, that runs within the caller's poll. A short transaction then never waits
-/// for a thread while it has locked objects, so that few others find them busy.
+/// Runs the call once. If this host leads the callee, that runs within the caller's poll. A short
+/// transaction then never waits for a thread while it has locked objects, so that few others find
+/// them busy.
 async fn attempt(
     client: &Arc<ObjectClient>,
     scope: &TransactionScope,
@@ -90,7 +94,8 @@ async fn attempt(
     receive_until(Box::pin(call), until).await
 }
 
-/// Whether the problem in place of an answer is a refusal. The failure of a call that has run is part of its answer.
+/// Whether the problem in place of an answer is a refusal. The failure of a call that has run is
+/// part of its answer.
 fn has_not_run(problem: &Problem) -> bool {
     match problem.execution() {
         Execution::NotRun => true,

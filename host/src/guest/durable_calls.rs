@@ -1,11 +1,12 @@
 //! The calls of a turn that is finished whatever happens to its run.
 //!
-//! Before a call that may change something, the turn locks its object. If the call gives no answer, it is cancelled: then
-//! it certainly never takes effect, and the guest can go on. Answers that no callee stores are recorded in the turn's
-//! journal. A call that only the caller's deadline has cut short is not cancelled: the run ends, and the turn runs again.
+//! Before a call that may change something, the turn locks its object. If the call gives no answer,
+//! it is cancelled: then it certainly never takes effect, and the guest can go on. Answers that no
+//! callee stores are recorded in the turn's journal. A call that only the caller's deadline has cut
+//! short is not cancelled: the run ends, and the turn runs again.
 //!
-//! A call that has effects of its own cannot be cancelled. The host replays the turn until the call has ended, or until the
-//! deadline of the [retry policy](crate::turn::retry_policy).
+//! A call that has effects of its own cannot be cancelled. The host replays the turn until the call
+//! has ended, or until the deadline of the [retry policy](crate::turn::retry_policy).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,7 +62,8 @@ impl DurableCall {
     /// Makes the call, unless the journal has its outcome.
     ///
     /// # Errors
-    /// What ends the run: the outcome is not known yet, the turn must abort, or an earlier run made another call at this point.
+    /// What ends the run: the outcome is not known yet, the turn must abort, or an earlier run made
+    /// another call at this point.
     pub(super) async fn run(self, plan: CallPlan) -> Result<CallOutcome, Problem> {
         let subject = &self.subject;
         let journal = &self.turn.journal;
@@ -91,8 +93,8 @@ impl DurableCall {
                 return self.record(question, CallOutcome::Failed(problem));
             }
         };
-        // A client may use its key again when the outcome of its call has expired. The turn then has another seed, so that the
-        // outcomes of the earlier turn's calls do not answer its own.
+        // A client may use its key again when the outcome of its call has expired. The turn then
+        // has another seed, so that the outcomes of the earlier turn's calls do not answer its own.
         outgoing.salt_id(&journal.seed());
 
         if outgoing.reads_only() {
@@ -107,7 +109,8 @@ impl DurableCall {
             .begin(subject, &outgoing.invoke.invocation);
         let outcome = if let Some(object) = &self.callee.object {
             match self.call_method(object, outgoing).await? {
-                // The callee stores the outcome of a run. It does not store why there was none, such as wrong arguments.
+                // The callee stores the outcome of a run. It does not store why there was none,
+                // such as wrong arguments.
                 CallOutcome::Failed(refusal) if !is_outcome(&refusal) => {
                     self.record(question, CallOutcome::Failed(refusal))?
                 }
@@ -144,7 +147,8 @@ impl DurableCall {
         turn.begin_effect(can_yield, self.until).await?;
 
         let request = cancellation(&outgoing.invoke);
-        // A call that only the caller's deadline cuts short is not cancelled: the replay repeats it with all of its time.
+        // A call that only the caller's deadline cuts short is not cancelled: the replay repeats it
+        // with all of its time.
         let is_shortened = outgoing.caller_limit < self.until;
         match send(self.client.clone(), outgoing, self.until).await {
             Err(busy) if busy.kind() == Code::Yield && busy.execution() == Execution::NotRun => {
@@ -155,8 +159,9 @@ impl DurableCall {
                 let outcome = self.cancel(request, unanswered).await?;
                 Ok(outcome.unwrap_or_else(|| CallOutcome::Failed(cancelled(subject))))
             }
-            // The call of an earlier run may have taken effect: the callee's host loads the class, which can fail, before it looks for
-            // a stored outcome. Or it may still be on its way, and find space later.
+            // The call of an earlier run may have taken effect: the callee's host loads the class,
+            // which can fail, before it looks for a stored outcome. Or it may still be on its way,
+            // and find space later.
             Ok(CallOutcome::Failed(refusal))
                 if state.is_replay() && !refusal.replayed && !is_outcome(&refusal) =>
             {
@@ -169,7 +174,8 @@ impl DurableCall {
         }
     }
 
-    /// Cancels the call of a method. Returns its outcome if it has taken effect, and `None` if it never will.
+    /// Cancels the call of a method. Returns its outcome if it has taken effect, and `None` if it
+    /// never will.
     ///
     /// # Errors
     /// `unanswered` if that is still not known.
@@ -200,8 +206,8 @@ impl DurableCall {
     }
 }
 
-/// The call of a replay as an earlier run may have made it, if a deployment has made that impossible since: the class was
-/// removed, accepts other callers, or the method only reads now.
+/// The call of a replay as an earlier run may have made it, if a deployment has made that
+/// impossible since: the class was removed, accepts other callers, or the method only reads now.
 fn replaced_call(
     client: &ObjectClient,
     turn: &DurableTurn,
@@ -230,9 +236,11 @@ fn replaced_call(
     Some(Box::new(outgoing))
 }
 
-/// The versions that a turn can have called if it began at `begun_ms`. `versions` has the oldest one first.
+/// The versions that a turn can have called if it began at `begun_ms`. `versions` has the oldest
+/// one first.
 ///
-/// A cancellation stores an outcome in the called class, so it is only sent if a recent version has accepted this caller.
+/// A cancellation stores an outcome in the called class, so it is only sent if a recent version has
+/// accepted this caller.
 fn callable_since(versions: &[Arc<Class>], begun_ms: u64) -> &[Arc<Class>] {
     /// For the time until all hosts know a deployment, and for the differences of their clocks.
     const MARGIN_MS: u64 = 10 * 60 * 1_000;

@@ -1,7 +1,8 @@
-//! What a run does outside its own object before it is committed: nested calls, HTTP requests, and reads of other objects.
+//! What a run does outside its own object before it is committed: nested calls, HTTP requests, and
+//! reads of other objects.
 //!
-//! Nothing of this is undone if the turn is not committed. So a turn locks its object before its first effect
-//! ([`crate::durable`]), and is finished whatever happens to this run.
+//! Nothing of this is undone if the turn is not committed. So a turn locks its object before its
+//! first effect ([`crate::durable`]), and is finished whatever happens to this run.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -63,8 +64,8 @@ impl RunMode {
         self.turn().map_or(TurnState::Unlocked, |turn| turn.state())
     }
 
-    /// A replay must do the same as the first run, and a transaction can be rolled back long after the run. So neither shares
-    /// its instance with other turns.
+    /// A replay must do the same as the first run, and a transaction can be rolled back long after
+    /// the run. So neither shares its instance with other turns.
     pub(super) fn instance_reuse(&self) -> InstanceReuse {
         match self {
             Self::Plain => InstanceReuse::Always,
@@ -74,7 +75,8 @@ impl RunMode {
     }
 }
 
-/// The way of one run to everything outside its own object. In its methods, `own` is that object, and `None` for a function.
+/// The way of one run to everything outside its own object. In its methods, `own` is that object,
+/// and `None` for a function.
 pub(crate) struct ExternalAccess {
     pub(super) client: Arc<ObjectClient>,
     pub(crate) mode: RunMode,
@@ -153,8 +155,9 @@ impl ExternalAccess {
         if let Ok(CallPlan::Send(outgoing)) = &mut plan
             && from.is_outside_turns()
         {
-            // A function stores no outcome, so nothing rejects its key with other arguments. Without their digest in the ids, such
-            // a run would skip the calls that it shares with an earlier one, and make the others.
+            // A function stores no outcome, so nothing rejects its key with other arguments.
+            // Without their digest in the ids, such a run would skip the calls that it shares with
+            // an earlier one, and make the others.
             let digest = self.arguments_digest.get_or_init(|| arguments_digest(call));
             outgoing.salt_id(&digest.to_le_bytes());
             if call.kind == MethodKind::Task {
@@ -170,7 +173,8 @@ impl ExternalAccess {
             _ => None,
         };
 
-        // The futures with requests are large, and boxed so that a local call of a transaction does not copy them.
+        // The futures with requests are large, and boxed so that a local call of a transaction does
+        // not copy them.
         Box::pin(async move {
             let outcome = match (plan?, durable, scope) {
                 (plan, Some(durable), _) => Box::pin(durable.run(plan)).await,
@@ -188,8 +192,8 @@ impl ExternalAccess {
         })
     }
 
-    /// How the run's HTTP requests leave the cluster: those of a turn behind its output gate, and those that may change something
-    /// only after its object is locked.
+    /// How the run's HTTP requests leave the cluster: those of a turn behind its output gate, and
+    /// those that may change something only after its object is locked.
     pub(super) fn outgoing_http(
         &self,
         call: &CallContext,

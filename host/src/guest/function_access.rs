@@ -1,5 +1,6 @@
-//! What the guest of a function sees of the grid: no object of its own, only others. It can open the objects of its class as
-//! buckets, whose reads and writes take the path of a client's requests.
+//! What the guest of a function sees of the grid: no object of its own, only others. It can open
+//! the objects of its class as buckets, whose reads and writes take the path of a client's
+//! requests.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -80,7 +81,8 @@ impl FunctionAccess {
                 rejected("it is read-only").hint("remove it from `readonly` in the manifest")
             );
         }
-        // The write could wait for the method's object. It would also be repeated or remain if the method's turn is not committed.
+        // The write could wait for the method's object. It would also be repeated or remain if the
+        // method's turn is not committed.
         let is_atomic = self.external.mode.scope().is_some();
         if is_atomic || call.chain.iter().any(|caller| caller.object.is_some()) {
             return Err(

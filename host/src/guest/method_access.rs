@@ -1,4 +1,5 @@
-//! A method's run on its object: it reads the snapshot below its own writes, and its changes are buffered until the commit.
+//! A method's run on its object: it reads the snapshot below its own writes, and its changes are
+//! buffered until the commit.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -130,7 +131,8 @@ impl ObjectAccess for MethodAccess {
             let mut after = after.to_owned();
             loop {
                 tokio::task::coop::consume_budget().await; // the run may have deleted many pages of fields
-                // one more than requested: only then it is certain that a field follows which this run has not deleted
+                // one more than requested: only then it is certain that a field follows which this
+                // run has not deleted
                 let missing = limit + 1 - found.len();
                 let (page, more) = if self.changes.fields.shows_committed() {
                     self.snapshot.live_fields(prefix, &after, missing)?

@@ -1,9 +1,10 @@
 //! Calls that a run makes of other objects and of functions, and waits for.
 //!
-//! A turn may run again, after a crash or because its commit was rejected. Its n-th call then has the same id, and the
-//! callee's stored outcome answers it. So the guest only gets what is certain: a result, or a failure that is the callee's
-//! own. If the outcome is unknown, the calling run ends without an outcome, and is repeated until it is known. Calls of
-//! turns are sent by [`super::durable_calls`], which adds what keeps this true after any failure.
+//! A turn may run again, after a crash or because its commit was rejected. Its n-th call then has
+//! the same id, and the callee's stored outcome answers it. So the guest only gets what is certain:
+//! a result, or a failure that is the callee's own. If the outcome is unknown, the calling run ends
+//! without an outcome, and is repeated until it is known. Calls of turns are sent by
+//! [`super::durable_calls`], which adds what keeps this true after any failure.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -59,8 +60,9 @@ pub(super) enum CallPlan {
 pub(super) struct OutgoingCall {
     pub(super) callee: Callee,
     pub(super) invoke: Invoke,
-    /// The end of the wait that the deadline of the run's caller allows. If it comes before the call's own deadline, a timeout
-    /// ends the run. The guest must not see it, because the caller could then choose which call fails.
+    /// The end of the wait that the deadline of the run's caller allows. If it comes before the
+    /// call's own deadline, a timeout ends the run. The guest must not see it, because the caller
+    /// could then choose which call fails.
     pub(super) caller_limit: Instant,
 }
 
@@ -70,7 +72,8 @@ impl OutgoingCall {
         self.callee.object.is_some() && self.invoke.readonly == Some(true)
     }
 
-    /// Makes the id depend on the callee and the arguments. Then a run that calls something else at this position makes a new call.
+    /// Makes the id depend on the callee and the arguments. Then a run that calls something else at
+    /// this position makes a new call.
     pub(super) fn bind_id_to_callee(&mut self) {
         let digest = fingerprint(&[self.callee.to_string().as_bytes(), &self.callee.payload]);
         self.salt_id(&digest);
@@ -83,7 +86,8 @@ impl OutgoingCall {
 }
 
 impl CallingRun<'_> {
-    /// Whether the run is one of a function that no method of its team waits for. The ids of other runs are unique to a turn.
+    /// Whether the run is one of a function that no method of its team waits for. The ids of other
+    /// runs are unique to a turn.
     pub(super) fn is_outside_turns(&self) -> bool {
         let mut callers = self.call.trusted_callers();
         self.object.is_none() && !self.is_atomic && callers.all(|caller| caller.object.is_none())
@@ -131,7 +135,8 @@ impl CallingRun<'_> {
         Ok(CallPlan::Send(self.outgoing(callee, class, readonly)))
     }
 
-    /// Checks that the callee can extend the chain of calls, within the `call_depth` of the calling class. Returns its class.
+    /// Checks that the callee can extend the chain of calls, within the `call_depth` of the calling
+    /// class. Returns its class.
     fn check_chain<'v>(
         &self,
         callee: &Callee,
@@ -180,7 +185,8 @@ impl CallingRun<'_> {
             .call
             .access
             .has_same_owner(self.call.class.as_str(), callee.class.as_str());
-        // A client's headers can contain credentials, which it has entrusted only to the owner of the class that it called.
+        // A client's headers can contain credentials, which it has entrusted only to the owner of
+        // the class that it called.
         let is_trusted = has_same_owner && !self.is_of_another_team(class);
         let mut headers = self.call.headers.clone();
         headers.retain(|header| {
@@ -213,7 +219,8 @@ impl CallingRun<'_> {
         }
     }
 
-    /// Whether a version of another class was deployed with a limited key, and not by the team of the calling class.
+    /// Whether a version of another class was deployed with a limited key, and not by the team of
+    /// the calling class.
     fn is_of_another_team(&self, class: &Class) -> bool {
         let own_team = self.call.access.team_classes();
         class.name != self.call.class.as_str()
@@ -223,7 +230,8 @@ impl CallingRun<'_> {
                 .any(|reach| own_team.is_none() || reach.deployable.as_ref() != own_team)
     }
 
-    /// The call's id. It is the same if the run is repeated, unless the run has a [`CallContext::run_id`].
+    /// The call's id. It is the same if the run is repeated, unless the run has a
+    /// [`CallContext::run_id`].
     fn invocation(&self) -> SharedText {
         let call = self.call;
         nested_id(&[
@@ -237,13 +245,14 @@ impl CallingRun<'_> {
     }
 }
 
-/// An id that depends on these parts. A client cannot choose it, because a client's key has no space.
+/// An id that depends on these parts. A client cannot choose it, because a client's key has no
+/// space.
 fn nested_id(parts: &[&[u8]]) -> SharedText {
     format!("{NESTED_ID_PREFIX}{:032x}", short_hash(parts)).into()
 }
 
-/// Identifies the arguments of a function, and by its id those of the functions that wait for it. Headers are left out, because
-/// a retry can have other ones.
+/// Identifies the arguments of a function, and by its id those of the functions that wait for it.
+/// Headers are left out, because a retry can have other ones.
 pub(super) fn arguments_digest(call: &CallContext) -> u128 {
     let form = (call.form as i32).to_le_bytes();
     short_hash(&[call.invocation.as_bytes(), &call.payload, &form])
@@ -280,8 +289,8 @@ pub(super) async fn send(
     }
 }
 
-/// Repeats the call while the callee's host is overloaded. The deepest turn of a host finds resources up to twice the default
-/// `call_depth`, and frees them for the others.
+/// Repeats the call while the callee's host is overloaded. The deepest turn of a host finds
+/// resources up to twice the default `call_depth`, and frees them for the others.
 async fn send_until_accepted(
     client: &ObjectClient,
     outgoing: OutgoingCall,
@@ -317,7 +326,8 @@ async fn send_until_accepted(
 /// The outcome of a call that failed with `problem`.
 ///
 /// # Errors
-/// What ends the calling run: the call's outcome is unknown, or an earlier run made another call in its place.
+/// What ends the calling run: the call's outcome is unknown, or an earlier run made another call in
+/// its place.
 pub(super) fn failure(subject: &str, problem: Problem) -> Result<CallOutcome, Problem> {
     guest_failure(subject, problem).map(CallOutcome::Failed)
 }

@@ -1,5 +1,5 @@
-//! Committed reads of other objects by the guest of one run, as far as both classes allow them. If the turn may run again, its
-//! journal answers the reads of an earlier run.
+//! Committed reads of other objects by the guest of one run, as far as both classes allow them. If
+//! the turn may run again, its journal answers the reads of an earlier run.
 
 use std::sync::Arc;
 
@@ -31,7 +31,8 @@ impl ExternalAccess {
         Some(class.method_like(method)?.signature())
     }
 
-    /// Answers a read in `class`: from the journal if an earlier run has made it, otherwise from the grid if it is allowed.
+    /// Answers a read in `class`: from the journal if an earlier run has made it, otherwise from
+    /// the grid if it is allowed.
     pub(super) fn read<'a>(
         &self,
         call: &'a CallContext,
@@ -42,7 +43,8 @@ impl ExternalAccess {
     ) -> BoxFuture<'a, Result<Answer, Problem>> {
         let client = self.client.clone();
         let journal = self.mode.durable().map(LazyTurn::journal);
-        // A read that can include the turn's own object waits for the commits in flight. It would otherwise see an older state.
+        // A read that can include the turn's own object waits for the commits in flight. It would
+        // otherwise see an older state.
         let gate = own
             .filter(|own| own.speculative.is_some() && own.class == *class)
             .filter(|own| !matches!(&read, ObjectRead::Field(id, _) if *id != own.object))
@@ -77,7 +79,8 @@ impl ExternalAccess {
     }
 }
 
-/// Looks for a read in the journal. Durable turns store the hashes of these parts, so they must never change.
+/// Looks for a read in the journal. Durable turns store the hashes of these parts, so they must
+/// never change.
 fn ask(journal: &Journal, class: &ClassName, read: &ObjectRead) -> Result<Asked, Problem> {
     let class = class.as_str();
     match read {

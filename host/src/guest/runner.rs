@@ -1,8 +1,10 @@
-//! Runs a class's code with the context of its call: methods, and functions and HTTP handlers, which have no object.
+//! Runs a class's code with the context of its call: methods, and functions and HTTP handlers,
+//! which have no object.
 //!
-//! A function has no journal, so another run can choose other calls. If both runs used the same ids, the second one could skip a
-//! debit and make a new deposit. So each run for a client or another team makes all its calls, unless the manifest lists the
-//! function in `deterministic`. A method must take effect once, so it cannot wait for such a run.
+//! A function has no journal, so another run can choose other calls. If both runs used the same
+//! ids, the second one could skip a debit and make a new deposit. So each run for a client or
+//! another team makes all its calls, unless the manifest lists the function in `deterministic`. A
+//! method must take effect once, so it cannot wait for such a run.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -27,7 +29,8 @@ use crate::turn::request::{MethodCall, TurnSource};
 
 /// A timeout before this time uses no attempt, because a failover can cause it.
 const SLOW_RUN_MIN: Duration = Duration::from_millis(250);
-/// The pause of a task that has found no slot or no memory. Other tasks keep them for long, and each run costs two log entries.
+/// The pause of a task that has found no slot or no memory. Other tasks keep them for long, and
+/// each run costs two log entries.
 const TASK_OVERLOADED_PAUSE_MS: u64 = 5_000;
 
 /// Runs guests of this host.
@@ -56,8 +59,9 @@ impl GuestRunner {
 
     /// Like [`Self::call`], for a call that can be that of a message.
     ///
-    /// A timeout in a nested call or read usually uses no attempt. The asynchronous call of an outside caller is the exception,
-    /// because it blocks the queue of its object for other callers. Its timeout counts if it had no effects and all hosts are alive.
+    /// A timeout in a nested call or read usually uses no attempt. The asynchronous call of an
+    /// outside caller is the exception, because it blocks the queue of its object for other
+    /// callers. Its timeout counts if it had no effects and all hosts are alive.
     pub(crate) async fn attempt<A: ObjectAccess>(
         &self,
         class: &LoadedClass,
@@ -241,7 +245,8 @@ pub(crate) async fn run_function(
             &access.listed_effects(),
             call.invoke.is_from_outside,
         );
-        // A message to a function is the way to have a request retried with its key, also a slow one. Calls would get new ids.
+        // A message to a function is the way to have a request retried with its key, also a slow
+        // one. Calls would get new ids.
         if is_trusted_message && effects.calls == 0 && is_slow_request(&problem) {
             problem.counts_as_attempt = false;
         }
@@ -281,7 +286,8 @@ pub(crate) async fn run_task(
     let (result, access) = guests.call(class, context, access).await;
     result.map_err(|problem| {
         let problem = with_effects(problem, &access.listed_effects(), false);
-        // Each run repeats the requests of the task. So a run that has sent some uses an attempt, whatever has ended it.
+        // Each run repeats the requests of the task. So a run that has sent some uses an attempt,
+        // whatever has ended it.
         if access.effects().requests > 0 && is_unfinished(&problem) {
             return Problem {
                 counts_as_attempt: true,
@@ -295,9 +301,11 @@ pub(crate) async fn run_task(
     })
 }
 
-/// Returns whether the class `sender` has the team of `class`, or none. Only then do all runs of its message share their call ids.
+/// Returns whether the class `sender` has the team of `class`, or none. Only then do all runs of
+/// its message share their call ids.
 ///
-/// The sender of a schedule is the class itself. A purged sender is not trusted, because its team is unknown.
+/// The sender of a schedule is the class itself. A purged sender is not trusted, because its team
+/// is unknown.
 fn is_trusted_sender(objects: &ObjectClient, class: &LoadedClass, sender: &str) -> bool {
     if sender == class.name.as_str() {
         return true;
@@ -322,7 +330,8 @@ fn repeats_effects(
     call: &CallContext,
     is_trusted_message: bool,
 ) -> Result<bool, Problem> {
-    // The host chooses the id of a message. Within a team, a nested function gets its id from its caller.
+    // The host chooses the id of a message. Within a team, a nested function gets its id from its
+    // caller.
     let has_trusted_id = is_trusted_message || call.trusted_callers().next().is_some();
     if has_trusted_id || class.class.settings.is_deterministic(call.method.as_str()) {
         return Ok(false);

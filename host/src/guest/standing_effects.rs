@@ -1,4 +1,5 @@
-//! The calls and HTTP requests of a failed run are not undone: what its error says of them, and whether it may run again. Pure.
+//! The calls and HTTP requests of a failed run are not undone: what its error says of them, and
+//! whether it may run again. Pure.
 
 use oprc_types::error::Problem;
 use oprc_types::wire::{EffectState, TurnEffect, TurnEffects};
@@ -10,7 +11,8 @@ pub(super) const NESTED_ID_PREFIX: &str = "nested ";
 /// Effects that an error names.
 const NAMED_MAX: usize = 8;
 
-/// Adds the effects of a failed run to its problem. A caller from outside does not learn whom the class calls.
+/// Adds the effects of a failed run to its problem. A caller from outside does not learn whom the
+/// class calls.
 pub(crate) fn with_effects(
     problem: Problem,
     effects: &TurnEffects,
@@ -49,10 +51,12 @@ fn describe(effect: &TurnEffect) -> String {
     }
 }
 
-/// Whether the message of a failed turn may have another attempt: its only effects are requests that are known to have failed.
+/// Whether the message of a failed turn may have another attempt: its only effects are requests
+/// that are known to have failed.
 ///
-/// The attempt sends them with the same keys. But it is a new turn, on a state that may have changed. So it could not repeat a
-/// call under its id, and even a call that has failed may have had effects.
+/// The attempt sends them with the same keys. But it is a new turn, on a state that may have
+/// changed. So it could not repeat a call under its id, and even a call that has failed may have
+/// had effects.
 pub(crate) fn allow_retry(effects: &TurnEffects) -> bool {
     let is_unaccepted_request = |effect: &TurnEffect| {
         effect.state() == EffectState::Failed && !effect.id.starts_with(NESTED_ID_PREFIX)

@@ -1,15 +1,18 @@
-//! The commits of one object that are in flight. The next turn starts from the state that they will make.
+//! The commits of one object that are in flight. The next turn starts from the state that they will
+//! make.
 //!
-//! Turns of an object run one at a time, and each proposes its commit before the next begins. So the log has the commits
-//! in the order of the turns. A turn may build on commits that change an existing object, because only then the object's
-//! next version is known before they are applied. Each commit is fenced by that version. If one fails, those after it fail
-//! too: the pipeline is aborted, and their turns run again from the committed state. A reply leaves only after its own
+//! Turns of an object run one at a time, and each proposes its commit before the next begins. So
+//! the log has the commits in the order of the turns. A turn may build on commits that change an
+//! existing object, because only then the object's next version is known before they are applied.
+//! Each commit is fenced by that version. If one fails, those after it fail too: the pipeline is
+//! aborted, and their turns run again from the committed state. A reply leaves only after its own
 //! commit, or, if its turn wrote nothing, after the last commit that the turn built on.
 //!
-//! The fence is a version, and two different commits may lead to the same one. Therefore *every* commit of the object stays
-//! in the pipeline until it is decided. This includes commits that no turn may build on, commits whose caller disconnected,
-//! and commits whose caller was told that the result is unknown. Until then no turn begins, and no turn that began before
-//! proposes a commit that builds on them.
+//! The fence is a version, and two different commits may lead to the same one. Therefore *every*
+//! commit of the object stays in the pipeline until it is decided. This includes commits that no
+//! turn may build on, commits whose caller disconnected, and commits whose caller was told that the
+//! result is unknown. Until then no turn begins, and no turn that began before proposes a commit
+//! that builds on them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -26,7 +29,8 @@ use crate::changes::write_buffer::{Lookup, WriteBuffer};
 
 /// Commits of one object that may be in flight. At this number the next turn waits.
 pub(super) const COMMITS_IN_FLIGHT_MAX: usize = 256;
-/// The memory for the keys and values in them. At this number the next turn waits. A single commit may be larger.
+/// The memory for the keys and values in them. At this number the next turn waits. A single commit
+/// may be larger.
 pub(super) const BYTES_IN_FLIGHT_MAX: usize = 4 * 1024 * 1024;
 
 /// The commits of one object that are in flight.
@@ -96,8 +100,8 @@ impl SpeculativeState {
 }
 
 impl CommitPipeline {
-    /// Waits until the next turn may begin. Returns what it starts from, or `None` if that is the committed state. Only the
-    /// holder of the object's turn may call this.
+    /// Waits until the next turn may begin. Returns what it starts from, or `None` if that is the
+    /// committed state. Only the holder of the object's turn may call this.
     pub(crate) async fn ready(self: &Arc<Self>) -> Option<SpeculativeState> {
         loop {
             // first, so that no notification after the look is lost
@@ -127,7 +131,8 @@ impl CommitPipeline {
         calls.rfind(|call| *call.invocation == *invocation).cloned()
     }
 
-    /// Adds a commit that was proposed in `term`. `head` is the object after it, or `None` if no turn may build on it.
+    /// Adds a commit that was proposed in `term`. `head` is the object after it, or `None` if no
+    /// turn may build on it.
     pub(crate) fn push(
         &self,
         term: u64,
@@ -194,8 +199,8 @@ impl CommitPipeline {
         inner.aborted = !inner.commits.is_empty();
     }
 
-    /// A field as the commits in flight leave it. To be read before the committed state: then a commit that is applied in
-    /// between is seen in one of the two.
+    /// A field as the commits in flight leave it. To be read before the committed state: then a
+    /// commit that is applied in between is seen in one of the two.
     pub(crate) fn field(&self, key: &FieldKey) -> Lookup {
         let inner = self.inner.lock();
         inner

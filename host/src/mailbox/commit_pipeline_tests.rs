@@ -1,4 +1,5 @@
-//! What a turn sees of the commits before it, how many may be in flight, and what a failed one does to the others.
+//! What a turn sees of the commits before it, how many may be in flight, and what a failed one does
+//! to the others.
 
 #![allow(clippy::unwrap_used)]
 

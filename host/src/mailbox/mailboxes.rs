@@ -1,8 +1,9 @@
-//! One turn at a time per object, in order of arrival. A nested call has the position of its outermost caller: see
-//! [`super::turn_queue`].
+//! One turn at a time per object, in order of arrival. A nested call has the position of its
+//! outermost caller: see [`super::turn_queue`].
 //!
-//! A mailbox exists while a turn of its object runs or waits, or one of its commits is in flight. So the
-//! [`CommitPipeline`], which the next turn starts from, lives exactly as long as it is needed.
+//! A mailbox exists while a turn of its object runs or waits, or one of its commits is in flight.
+//! So the [`CommitPipeline`], which the next turn starts from, lives exactly as long as it is
+//! needed.
 
 use std::collections::hash_map::RandomState;
 use std::collections::{BTreeMap, HashMap};
@@ -32,7 +33,8 @@ type Shard = Mutex<HashMap<MailboxKey, Weak<Mailbox>>>;
 /// The mailboxes of all objects of this host that have one.
 pub(crate) struct Mailboxes {
     hasher: RandomState,
-    /// The drop of a mailbox locks its shard, so no strong reference may be dropped under that lock.
+    /// The drop of a mailbox locks its shard, so no strong reference may be dropped under that
+    /// lock.
     shards: [Shard; SHARDS],
 }
 
@@ -114,8 +116,8 @@ impl Mailboxes {
     ) -> Result<MailboxTicket, Problem> {
         let mailbox = self.guard(class, object);
         let mut calls = mailbox.calls.lock();
-        // The host's own work is never refused. Nor is a call that can abort: its callers keep other objects busy, and only
-        // in the queue does wait-die apply to it.
+        // The host's own work is never refused. Nor is a call that can abort: its callers keep
+        // other objects busy, and only in the queue does wait-die apply to it.
         let is_own_work = call.position == QueuePosition::ByAge && call.description.is_none();
         if calls.active > MAILBOX_CALLS_MAX && !call.may_yield && !is_own_work {
             let detail = format!("{MAILBOX_CALLS_MAX} calls wait for this object already");
@@ -186,7 +188,8 @@ impl Mailboxes {
         })
     }
 
-    /// Up to `limit` calls of an object with their numbers, in order of arrival. Begins after the number `after`.
+    /// Up to `limit` calls of an object with their numbers, in order of arrival. Begins after the
+    /// number `after`.
     pub(crate) fn calls(
         &self,
         class: ClassId,
@@ -226,8 +229,8 @@ impl QueuedCall {
         }
     }
 
-    /// An operator's action, ahead of everything. Otherwise a replay that waits already could repeat the requests of a turn
-    /// that the operator has just interrupted.
+    /// An operator's action, ahead of everything. Otherwise a replay that waits already could
+    /// repeat the requests of a turn that the operator has just interrupted.
     pub(crate) fn of_operator() -> Self {
         Self::by_age(TurnAge::default())
     }
@@ -259,8 +262,8 @@ impl Drop for Mailbox {
 }
 
 impl MailboxTicket {
-    /// Waits until it is this call's turn. Returns at once if it has the turn. A call that had its turn before goes ahead
-    /// of younger ones.
+    /// Waits until it is this call's turn. Returns at once if it has the turn. A call that had its
+    /// turn before goes ahead of younger ones.
     ///
     /// # Errors
     /// `yield` if the call must not wait.

@@ -1,7 +1,7 @@
 //! The calls that wait for their turn on one object.
 //!
-//! A call from outside queues up at the end. One that belongs to an older turn goes ahead of calls that began later: the
-//! turn may keep other objects busy, or has waited before.
+//! A call from outside queues up at the end. One that belongs to an older turn goes ahead of calls
+//! that began later: the turn may keep other objects busy, or has waited before.
 
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -54,7 +54,8 @@ struct WaitGuard<'q> {
 }
 
 impl TurnQueue {
-    /// Waits for the turn of a call. `None` never happens: a waiting call is only dropped by its own guard.
+    /// Waits for the turn of a call. `None` never happens: a waiting call is only dropped by its
+    /// own guard.
     pub(super) async fn acquire(
         self: Arc<Self>,
         age: TurnAge,
@@ -112,7 +113,8 @@ impl TurnQueue {
 }
 
 impl Inner {
-    /// Queues up a call. Returns its number and the receiver of its turn, or `None` if it has the turn at once.
+    /// Queues up a call. Returns its number and the receiver of its turn, or `None` if it has the
+    /// turn at once.
     fn add(
         &mut self,
         age: TurnAge,

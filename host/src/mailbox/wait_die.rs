@@ -1,13 +1,16 @@
-//! Keeps turns from waiting for each other: which one aborts if the turn of an object calls others itself.
+//! Keeps turns from waiting for each other: which one aborts if the turn of an object calls others
+//! itself.
 //!
-//! A nested call waits in the mailbox of its object while its own caller keeps another object. If the turn before it
-//! calls others too, the two may wait for each other, directly or in a larger circle. So a nested call only waits for a
-//! turn that is younger than its own root and can still abort. Otherwise the call is rejected with `yield`, and its
-//! caller aborts and retries (wait-die, Rosenkrantz, Stearns and Lewis 1978). If that caller is called itself, so does its own
-//! caller, up to the root: all of them keep objects. A caller that cannot abort always waits.
+//! A nested call waits in the mailbox of its object while its own caller keeps another object. If
+//! the turn before it calls others too, the two may wait for each other, directly or in a larger
+//! circle. So a nested call only waits for a turn that is younger than its own root and can still
+//! abort. Otherwise the call is rejected with `yield`, and its caller aborts and retries (wait-die,
+//! Rosenkrantz, Stearns and Lewis 1978). If that caller is called itself, so does its own caller,
+//! up to the root: all of them keep objects. A caller that cannot abort always waits.
 //!
-//! The turn before may have become unable to abort without this host's knowledge, because a call of it has had
-//! effects. Therefore no call that can abort waits for one turn longer than [`WAIT_MAX`].
+//! The turn before may have become unable to abort without this host's knowledge, because a call of
+//! it has had effects. Therefore no call that can abort waits for one turn longer than
+//! [`WAIT_MAX`].
 //!
 //! [`crate::executor::reservation`] says when a turn that aborted is retried.
 
@@ -38,7 +41,8 @@ pub(crate) struct CallingTurn {
 
 #[derive(Clone, Copy)]
 struct Caller {
-    /// The id of the turn's lock. 0 for a transaction, and for a call that the object is reserved for.
+    /// The id of the turn's lock. 0 for a transaction, and for a call that the object is reserved
+    /// for.
     lock: u64,
     age: TurnAge,
     /// Nothing that it called has taken effect, so it can abort.
@@ -79,7 +83,8 @@ impl CallingTurn {
         *self.caller.lock() = None;
     }
 
-    /// The turn with this lock no longer calls others. The next turn may have begun, and is not concerned.
+    /// The turn with this lock no longer calls others. The next turn may have begun, and is not
+    /// concerned.
     pub(crate) fn clear_lock(&self, lock: u64) {
         self.caller.lock().take_if(|caller| caller.lock == lock);
     }
@@ -99,8 +104,8 @@ impl CallingTurn {
         self.interrupted.notify_waiters();
     }
 
-    /// Runs the turn of the object. `None` if an operator has interrupted it. The caller pins `turn`, which is large: this future
-    /// would otherwise store it twice.
+    /// Runs the turn of the object. `None` if an operator has interrupted it. The caller pins
+    /// `turn`, which is large: this future would otherwise store it twice.
     pub(crate) async fn run<T>(&self, turn: Pin<&mut impl Future<Output = T>>) -> Option<T> {
         tokio::select! {
             biased;
@@ -109,14 +114,16 @@ impl CallingTurn {
         }
     }
 
-    /// Whether a nested call whose root has the age `waiting` must not wait for this turn, if it can abort.
+    /// Whether a nested call whose root has the age `waiting` must not wait for this turn, if it
+    /// can abort.
     pub(super) fn precedes(&self, waiting: TurnAge) -> bool {
         self.caller
             .lock()
             .is_some_and(|caller| caller.precedes(waiting, Instant::now()))
     }
 
-    /// Waits for `turn`, on behalf of a nested call whose root has the age `waiting`. `None` if the caller can only wait.
+    /// Waits for `turn`, on behalf of a nested call whose root has the age `waiting`. `None` if the
+    /// caller can only wait.
     ///
     /// # Errors
     /// `yield` if the call must not wait any longer.
@@ -153,7 +160,8 @@ pub(crate) fn must_yield() -> Problem {
     Problem::not_run(Code::Yield, "the object waits for calls of another turn")
 }
 
-/// Adds to a `yield` which object is busy, unless it is known: that may be an object further down in the chain of calls.
+/// Adds to a `yield` which object is busy, unless it is known: that may be an object further down
+/// in the chain of calls.
 pub(crate) fn name_busy_object(
     mut problem: Problem,
     class: &ClassName,

@@ -38,7 +38,8 @@ pub(super) enum DeliveryOutcome {
     Ran,
     /// The same, with the reply for its sender.
     Returned(Outcome),
-    /// An asynchronous invocation ran without a commit. This outcome is to be stored, and the message settled.
+    /// An asynchronous invocation ran without a commit. This outcome is to be stored, and the
+    /// message settled.
     Decided(Box<CommitOutcome>),
     /// Its receiver lives in this partition by now.
     Moved(PartitionId),
@@ -46,8 +47,8 @@ pub(super) enum DeliveryOutcome {
     Rejected(Problem, Option<Box<TurnEffects>>),
 }
 
-/// Runs a message that the partition has accepted. The run belongs to the sender's trace. If the message was
-/// delayed, the run begins a trace of its own with a link to the sender.
+/// Runs a message that the partition has accepted. The run belongs to the sender's trace. If the
+/// message was delayed, the run begins a trace of its own with a link to the sender.
 ///
 /// # Errors
 /// What the run failed with. Its turn may have settled the message.
@@ -193,7 +194,8 @@ pub(super) async fn resolve_receiver(
         .await
 }
 
-/// The object that decides whether a message runs in a canary. A task runs in the code of its owner.
+/// The object that decides whether a message runs in a canary. A task runs in the code of its
+/// owner.
 fn deciding_object(message: &Message) -> Result<Option<ObjectId>, Problem> {
     match message.job() {
         Some(job) => Ok(Some(ObjectId::parse(job.object)?)),
@@ -209,7 +211,8 @@ fn is_from_outside(turns: &TurnExecutor, message: &Message, receiver: &Class) ->
     }
     let versions = ClassName::parse(from).map(|name| turns.guests.objects.stored_versions(&name));
     let Some(sender) = versions.unwrap_or_default().pop() else {
-        // The sender is purged. A receiver without a team and without public methods may be in a cluster that has no teams.
+        // The sender is purged. A receiver without a team and without public methods may be in a
+        // cluster that has no teams.
         let settings = &receiver.settings;
         let team = settings.team_classes();
         return team.map_or(settings.public_methods.is_some(), |classes| {
@@ -220,8 +223,8 @@ fn is_from_outside(turns: &TurnExecutor, message: &Message, receiver: &Class) ->
     access.is_some_and(|access| !access.has_same_owner(from, &message.class))
 }
 
-/// Deletes a field whose time is over. The turn settles the message of the field's timer. If the class is removed, the message
-/// waits for its next deployment.
+/// Deletes a field whose time is over. The turn settles the message of the field's timer. If the
+/// class is removed, the message waits for its next deployment.
 async fn delete_expired_field(
     turns: &TurnExecutor,
     partition: PartitionId,
@@ -254,8 +257,8 @@ async fn delete_expired_field(
     Ok(DeliveryOutcome::Settled)
 }
 
-/// The id of the call that a message is run as. It changes when a dead letter is retried: then the nested calls of earlier
-/// attempts do not answer those of the new ones. A job keeps its id.
+/// The id of the call that a message is run as. It changes when a dead letter is retried: then the
+/// nested calls of earlier attempts do not answer those of the new ones. A job keeps its id.
 fn invocation(message: &Message) -> String {
     match (&message.async_invocation, message.dead_letter_retries) {
         (Some(asked), _) => asked.invocation.clone(),
@@ -264,7 +267,8 @@ fn invocation(message: &Message) -> String {
     }
 }
 
-/// What becomes of a message whose run failed. `None` if the failure has nothing to do with the message.
+/// What becomes of a message whose run failed. `None` if the failure has nothing to do with the
+/// message.
 pub(super) fn retry_decision(
     catalog: &CatalogView,
     ready: &ReadyMessage,
@@ -273,7 +277,8 @@ pub(super) fn retry_decision(
 ) -> Option<SettleMessage> {
     let settings = receiver_settings(catalog, &ready.message);
     let mut source = TurnSource::of_message(ready);
-    // A run stores its final failure itself. One before the run, such as of a removed class, would end the call without an outcome.
+    // A run stores its final failure itself. One before the run, such as of a removed class, would
+    // end the call without an outcome.
     if let TurnSource::AsyncInvocation {
         is_from_outside, ..
     } = &mut source
@@ -327,7 +332,8 @@ pub(super) fn receiver_settings<'v>(
 
 /// Runs an invocation that the partition has accepted.
 ///
-/// A client waits for the outcome. So the guest's own error is an outcome, and only failures that may pass are retried.
+/// A client waits for the outcome. So the guest's own error is an outcome, and only failures that
+/// may pass are retried.
 ///
 /// # Errors
 /// What the run failed with, if it may be retried.
@@ -353,7 +359,8 @@ async fn run_invocation(
     let id = &invocation.invocation;
     let target = CallTarget::new(object.as_ref(), id);
     let loaded = turns.classes.resolve(&class, target).await?;
-    // The name may have got its next class since the first check, or this host may still know the previous one.
+    // The name may have got its next class since the first check, or this host may still know the
+    // previous one.
     if loaded.class.id != invocation.class {
         let detail = format!("the invocation is for another class named {class}");
         return Err(Problem::new(Code::Unavailable, detail)); // it uses no attempt

@@ -7,7 +7,8 @@
 //! | a task, without a slot | its class runs fewer than `tasks_max`, and this host is not handing over the partition | running |
 //! | running | its run ends | settled; or ready after a pause, if the failure was not its own |
 //!
-//! A log entry settles a message: it is consumed, forwarded, made a dead letter, or gets a new key for a later attempt.
+//! A log entry settles a message: it is consumed, forwarded, made a dead letter, or gets a new key
+//! for a later attempt.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -46,10 +47,11 @@ use crate::turn::retry_policy::{backoff, settle};
 
 /// Messages of one partition that run at the same time. Half of them can be of one class.
 const PARTITION_RUNNING_MAX: usize = 128;
-/// Messages of all partitions of this host that run at the same time. Half of them can be of one class.
+/// Messages of all partitions of this host that run at the same time. Half of them can be of one
+/// class.
 const HOST_RUNNING_MAX: usize = 512;
-/// Messages of one partition that wait in memory for unfinished turns or for other tasks. Half of them can be of one
-/// class. Further ones are postponed, and so wait on the disk.
+/// Messages of one partition that wait in memory for unfinished turns or for other tasks. Half of
+/// them can be of one class. Further ones are postponed, and so wait on the disk.
 const PARTITION_BLOCKED_MAX: usize = 1_024;
 /// Ready messages that one step of a search reads.
 const PAGE_MESSAGES: usize = 128;
@@ -105,9 +107,11 @@ struct DeliveryLoop {
     /// The partition's time at the start of the term.
     leading_since_ms: u64,
     isolation: Arc<Isolation>,
-    /// Enforces `tasks_max` on this host. The limit is part of the key, so a deployment that changes it starts a new count.
+    /// Enforces `tasks_max` on this host. The limit is part of the key, so a deployment that
+    /// changes it starts a new count.
     tasks: Arc<KeyedSemaphores<(ClassName, usize)>>,
-    /// How often each message has stayed ready after its delivery. The delivery window limits their number.
+    /// How often each message has stayed ready after its delivery. The delivery window limits their
+    /// number.
     failures: Mutex<HashMap<ReadyKey, u32>>,
 }
 
@@ -127,7 +131,8 @@ enum LongDelivery {
 /// A message that can only run after an unfinished turn.
 struct BlockedMessage {
     turn: Arc<UnfinishedTurn>,
-    /// `None` for the turn's own message, which cannot be postponed. The backlog of durable turns limits their number.
+    /// `None` for the turn's own message, which cannot be postponed. The backlog of durable turns
+    /// limits their number.
     slot: Option<Reservation>,
 }
 
@@ -214,7 +219,8 @@ impl DeliveryLoop {
         if let Err(problem) = result {
             tracing::debug!(group = self.partition.id().0, %problem, "a message is delivered again later");
         }
-        // also without an error: the log rejects the settlement of a message whose own turn has locked its object
+        // also without an error: the log rejects the settlement of a message whose own turn has
+        // locked its object
         if !self.is_unsettled(entry.key) {
             return self.settled(entry.key);
         }
@@ -228,7 +234,8 @@ impl DeliveryLoop {
         blocked: BlockedMessage,
     ) -> Progress {
         blocked.turn.ended().await;
-        // A turn settles its own message, unless the recovery has stopped. The next delivery would then end at once too.
+        // A turn settles its own message, unless the recovery has stopped. The next delivery would
+        // then end at once too.
         if blocked.slot.is_none() && self.is_unsettled(entry.key) {
             self.pause(entry.key).await;
         }
@@ -268,7 +275,8 @@ impl DeliveryLoop {
     /// A failure that has nothing to do with the message. It stays ready.
     async fn deliver(&self, entry: &ReadyEntry) -> Result<Option<LongDelivery>, Problem> {
         let _slot = self.slots.wait(&entry.class).await;
-        // While a group is split, this host still leads it, but must not run the messages of partitions that leave it.
+        // While a group is split, this host still leads it, but must not run the messages of
+        // partitions that leave it.
         self.partition.leader_term()?;
         let Some(ready) = self.partition.messages().ready_message(entry.key)? else {
             return Ok(None);
@@ -281,7 +289,8 @@ impl DeliveryLoop {
             return self.queue_task(&ready, &entry.class).await;
         }
         failpoint("before-turn");
-        // The code is loaded first, so that a crash during a long compilation does not count for the message.
+        // The code is loaded first, so that a crash during a long compilation does not count for
+        // the message.
         let settled = if lost_runs::is_suspect(&ready, self.leading_since_ms)
             && resolve_receiver(&self.turns, &ready.message).await.is_ok()
         {
@@ -333,7 +342,8 @@ impl DeliveryLoop {
         settled
     }
 
-    /// Lets a task wait in memory until its class may run another one. Returns `None` if it was postponed.
+    /// Lets a task wait in memory until its class may run another one. Returns `None` if it was
+    /// postponed.
     async fn queue_task(
         &self,
         ready: &ReadyMessage,
@@ -355,8 +365,8 @@ impl DeliveryLoop {
         Ok(None)
     }
 
-    /// Runs a task and settles it. Each run is counted first, which numbers the attempt and ends a crash loop. Unlike other
-    /// suspects, tasks take too long to be run one at a time.
+    /// Runs a task and settles it. Each run is counted first, which numbers the attempt and ends a
+    /// crash loop. Unlike other suspects, tasks take too long to be run one at a time.
     async fn run_task(&self, key: ReadyKey) -> Result<(), Problem> {
         let Some(ready) = self.partition.messages().ready_message(key)? else {
             return Ok(());
@@ -378,7 +388,8 @@ impl DeliveryLoop {
         }
     }
 
-    /// Lets a message wait for the turn that has locked its object. Returns `None` if it was postponed.
+    /// Lets a message wait for the turn that has locked its object. Returns `None` if it was
+    /// postponed.
     async fn block_or_postpone(
         &self,
         ready: &ReadyMessage,
@@ -394,7 +405,8 @@ impl DeliveryLoop {
         }
         let postponement = SettleMessage {
             retry_at_ms: self.partition.now_ms() + turn.postponement_ms(),
-            // Only with a problem does the record of an asynchronous call get the new key, which its cancellation needs.
+            // Only with a problem does the record of an asynchronous call get the new key, which
+            // its cancellation needs.
             problem: ready.message.async_invocation.is_some().then(still_locked),
             ..settle(ready.key, SettleAction::Postpone)
         };
@@ -403,7 +415,8 @@ impl DeliveryLoop {
         Ok(None)
     }
 
-    /// Settles a message, unless its turn's commit has, or the failure has nothing to do with the message.
+    /// Settles a message, unless its turn's commit has, or the failure has nothing to do with the
+    /// message.
     async fn settle(
         &self,
         ready: &ReadyMessage,
@@ -438,7 +451,8 @@ impl DeliveryLoop {
             Err(problem) => {
                 let catalog = self.turns.locator.catalog();
                 let decision = retry_decision(&catalog, ready, &problem, self.partition.now_ms());
-                // usually the turn has settled it, together with what else it committed for its failure
+                // usually the turn has settled it, together with what else it committed for its
+                // failure
                 if !self.partition.messages().is_ready(key)? {
                     let result = decision.map_or(AttemptResult::Done, |settle| {
                         AttemptResult::from_action(settle.action())

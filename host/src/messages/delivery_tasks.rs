@@ -26,7 +26,8 @@ impl<T: Send + 'static> DeliveryTasks<T> {
 
     /// Waits until a delivery ends. Returns `None` if none runs. Cancel safe.
     ///
-    /// A delivery that panics has no result. So its message keeps its slot, and does not run again in this term.
+    /// A delivery that panics has no result. So its message keeps its slot, and does not run again
+    /// in this term.
     pub(super) async fn join_next(&mut self) -> Option<T> {
         loop {
             match self.running.join_next().await? {

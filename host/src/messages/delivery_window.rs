@@ -1,7 +1,9 @@
-//! Which of a partition's ready messages are delivered now, and where the search for more begins. Pure.
+//! Which of a partition's ready messages are delivered now, and where the search for more begins.
+//! Pure.
 //!
-//! A class that has its quota of the slots does not delay the messages of others: the search passes over its messages, and
-//! remembers the first one. The end of a delivery never moves a search back, because it would read such a backlog again.
+//! A class that has its quota of the slots does not delay the messages of others: the search passes
+//! over its messages, and remembers the first one. The end of a delivery never moves a search back,
+//! because it would read such a backlog again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,14 +24,16 @@ pub(super) struct DeliveryWindow {
     slots: ClassPool,
     /// A delivery has no slot while it waits for a durable turn.
     delivering: BTreeMap<ReadyKey, Option<Reservation>>,
-    /// The messages that are still ready after their delivery, with their classes. They get slots before the other messages of
-    /// their class, so their number is limited like that of its slots and blocked messages.
+    /// The messages that are still ready after their delivery, with their classes. They get slots
+    /// before the other messages of their class, so their number is limited like that of its slots
+    /// and blocked messages.
     unsettled: BTreeMap<ReadyKey, ClassName>,
     /// For some classes, a key that none of their waiting messages is before.
     waiting: BTreeMap<ClassName, ReadyKey>,
     /// The classes whose messages are not delivered.
     held_back: BTreeSet<ClassName>,
-    /// The ready messages before this key are being delivered or `unsettled`, or their classes are in `waiting`.
+    /// The ready messages before this key are being delivered or `unsettled`, or their classes are
+    /// in `waiting`.
     from: ReadyKey,
 }
 
@@ -111,7 +115,8 @@ impl DeliveryWindow {
         true
     }
 
-    /// Begins a search. `clock_ms` is the partition's clock from before it: what becomes ready later has no earlier time.
+    /// Begins a search. `clock_ms` is the partition's clock from before it: what becomes ready
+    /// later has no earlier time.
     pub(super) fn search(&self, clock_ms: u64) -> Search {
         let clock = ReadyKey {
             at_ms: clock_ms,
@@ -120,7 +125,8 @@ impl DeliveryWindow {
         self.next_page(self.from, clock)
     }
 
-    /// Continues a search with the messages that a class has a slot for again, and then with those that were not read yet.
+    /// Continues a search with the messages that a class has a slot for again, and then with those
+    /// that were not read yet.
     fn next_page(&self, read_up_to: ReadyKey, clock: ReadyKey) -> Search {
         let waiting = self
             .waiting

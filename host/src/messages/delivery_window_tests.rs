@@ -22,7 +22,8 @@ fn entry(class: &str, key: ReadyKey) -> ReadyEntry {
 /// The ready messages of a partition, with their classes.
 type Stored = BTreeMap<ReadyKey, &'static str>;
 
-/// Runs a whole search, with pages of `page` messages. Returns the messages to deliver, and when the next one is due.
+/// Runs a whole search, with pages of `page` messages. Returns the messages to deliver, and when
+/// the next one is due.
 fn search(
     window: &mut DeliveryWindow,
     stored: &Stored,
@@ -164,7 +165,8 @@ fn unsettled_message_waits_while_its_class_is_held_back() {
 }
 
 proptest! {
-    /// Messages become ready, fail, and are settled in any order: each one is delivered as soon as its class has a slot.
+    /// Messages become ready, fail, and are settled in any order: each one is delivered as soon as
+    /// its class has a slot.
     #[test]
     fn every_message_is_delivered(
         steps in proptest::collection::vec((0..6_u8, any::<usize>(), 0..5_u64), 0..200),

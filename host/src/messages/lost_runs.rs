@@ -1,7 +1,8 @@
 //! Ends the crash loop of a message whose run kills its host.
 //!
-//! A dead host cannot count an attempt, so the count must be in the log before the run. Only a message that a leader has
-//! inherited from an earlier one pays for this entry. Each end of a run resets the count, whatever its result.
+//! A dead host cannot count an attempt, so the count must be in the log before the run. Only a
+//! message that a leader has inherited from an earlier one pays for this entry. Each end of a run
+//! resets the count, whatever its result.
 //!
 //! | Lost runs | The leader |
 //! | --- | --- |
@@ -10,8 +11,8 @@
 //! | below [`LOST_RUNS_MAX`] | does the same, but for one such message at a time, so that a crash counts only for its cause |
 //! | [`LOST_RUNS_MAX`] | makes it a dead letter |
 //!
-//! Lost runs are counted apart from failed attempts. A new attempt gives nested calls new ids, and a class with a single attempt
-//! must not lose messages in an ordinary crash.
+//! Lost runs are counted apart from failed attempts. A new attempt gives nested calls new ids, and
+//! a class with a single attempt must not lose messages in an ordinary crash.
 
 use oprc_odgm::{ReadyKey, ReadyMessage, SettleAction, SettleMessage};
 use oprc_types::error::{Code, Execution, Problem};
@@ -40,14 +41,16 @@ impl Isolation {
         }
     }
 
-    /// Waits behind at most one message of each other class, once it is the first of its own. Returns a guard.
+    /// Waits behind at most one message of each other class, once it is the first of its own.
+    /// Returns a guard.
     pub(super) async fn enter(&self, class: &ClassName) -> impl Send {
         let permit = self.classes.of(class).acquire_owned().await;
         (self.host.lock().await, permit)
     }
 }
 
-/// Whether an earlier leader may have died of this message. An expiry runs no guest, so it is never a suspect.
+/// Whether an earlier leader may have died of this message. An expiry runs no guest, so it is never
+/// a suspect.
 pub(super) fn is_suspect(ready: &ReadyMessage, leading_since_ms: u64) -> bool {
     let is_inherited = ready.lost_runs > 0 || ready.key.at_ms <= leading_since_ms;
     is_inherited && !ready.message.is_expiry() && ready.message.expired_field().is_none()

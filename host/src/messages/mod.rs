@@ -1,7 +1,9 @@
-//! Runs the messages that partitions have accepted, each as a turn, a read-only method, a function or one of the [`tasks`].
+//! Runs the messages that partitions have accepted, each as a turn, a read-only method, a function
+//! or one of the [`tasks`].
 //!
-//! On each partition's leader, [`delivery_loop`] takes the first message of each queue, within bounds, and [`delivery`] runs
-//! it. Waiting messages stay in the database; memory holds only the keys of those that run.
+//! On each partition's leader, [`delivery_loop`] takes the first message of each queue, within
+//! bounds, and [`delivery`] runs it. Waiting messages stay in the database; memory holds only the
+//! keys of those that run.
 
 mod delivery;
 pub(crate) mod delivery_loop;

@@ -18,11 +18,12 @@ const JOB_PAUSE_MS: u64 = 3_600_000;
 /// How long an object of a removed class waits before it is examined again.
 const REMOVED_CLASS_PAUSE_MS: u64 = 24 * 3_600_000;
 
-/// Deletes the receiver of the message, unless it was written since its timer has fired, or no longer expires.
+/// Deletes the receiver of the message, unless it was written since its timer has fired, or no
+/// longer expires.
 ///
 /// # Errors
-/// `overloaded` while other messages wait for the object, or its class is removed; those of [`check_receiver`]; and
-/// what the deletion fails with.
+/// `overloaded` while other messages wait for the object, or its class is removed; those of
+/// [`check_receiver`]; and what the deletion fails with.
 pub(super) async fn delete_expired(turns: &TurnExecutor, message: &Message) -> Result<(), Problem> {
     let name = ClassName::parse(&message.class)?;
     let object = ObjectId::parse(&message.object)?;
@@ -32,7 +33,8 @@ pub(super) async fn delete_expired(turns: &TurnExecutor, message: &Message) -> R
     };
     check_receiver(turns, message, location.class)?;
     let reader = location.partition.reader();
-    // The version first: a later write fails the precondition, and an earlier one has set a new timer.
+    // The version first: a later write fails the precondition, and an earlier one has set a new
+    // timer.
     let Some(head) = reader.head(location.class, &object)? else {
         return Ok(());
     };
@@ -103,7 +105,8 @@ pub(super) async fn delete_expired(turns: &TurnExecutor, message: &Message) -> R
     }
 }
 
-/// Why the message of an expiry timer waits. A deployment restores the objects of the class, which have no other such timer.
+/// Why the message of an expiry timer waits. A deployment restores the objects of the class, which
+/// have no other such timer.
 pub(super) fn class_is_removed() -> Problem {
     postponed("the class is removed", REMOVED_CLASS_PAUSE_MS)
 }

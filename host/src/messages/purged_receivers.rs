@@ -1,4 +1,5 @@
-//! Keeps the messages of a purged class from the next class with its name. Messages and dead letters are stored by name.
+//! Keeps the messages of a purged class from the next class with its name. Messages and dead
+//! letters are stored by name.
 
 use oprc_odgm::Message;
 use oprc_types::catalog::Class;
@@ -20,7 +21,8 @@ pub(crate) fn is_for_purged_class(turns: &TurnExecutor, message: &Message) -> bo
 /// Checks that the class that was loaded by its name is the one that the message was sent to.
 ///
 /// # Errors
-/// `unavailable` if the class was purged while it loaded, or if this host does not know the receiver yet. This uses no attempt.
+/// `unavailable` if the class was purged while it loaded, or if this host does not know the
+/// receiver yet. This uses no attempt.
 pub(super) fn check_receiver(
     turns: &TurnExecutor,
     message: &Message,
@@ -39,8 +41,9 @@ pub(super) fn check_receiver(
     }
 }
 
-/// Whether another class sent the message after `successor` was deployed with the receiver's name. The sender's host had then
-/// missed the purge. An expiry has no other class as its sender, and a reply is for the class that has asked.
+/// Whether another class sent the message after `successor` was deployed with the receiver's name.
+/// The sender's host had then missed the purge. An expiry has no other class as its sender, and a
+/// reply is for the class that has asked.
 fn is_for_successor(message: &Message, successor: Option<&Class>) -> bool {
     message.async_invocation.is_none()
         && message.outcome.is_none()

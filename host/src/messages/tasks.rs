@@ -1,7 +1,9 @@
-//! Runs one attempt of a task: its guest, the commits of its output, and the watch for its cancellation.
+//! Runs one attempt of a task: its guest, the commits of its output, and the watch for its
+//! cancellation.
 //!
-//! A task runs on the leader of its owner's partition, and stops with that leader's term. All that it commits is fenced by the
-//! term and by the key of its message. So an attempt that was cancelled or replaced adds neither output nor a reply.
+//! A task runs on the leader of its owner's partition, and stops with that leader's term. All that
+//! it commits is fenced by the term and by the key of its message. So an attempt that was cancelled
+//! or replaced adds neither output nor a reply.
 
 use std::time::Duration;
 
@@ -31,7 +33,8 @@ const CANCEL_INTERVAL: Duration = Duration::from_millis(250);
 /// The pause before output is committed again that the partition has had no capacity for.
 const REFUSED_PAUSE: Duration = Duration::from_millis(500);
 
-/// Runs the attempt of a task that the partition has just counted. Returns the reply, after all output is committed.
+/// Runs the attempt of a task that the partition has just counted. Returns the reply, after all
+/// output is committed.
 ///
 /// # Errors
 /// What the task fails with; `conflict` if it is cancelled; why its output cannot be committed.
@@ -90,7 +93,8 @@ struct Attempt<'a> {
 }
 
 impl Attempt<'_> {
-    /// Commits the output in batches, until the guest has ended. A piece after a pause leaves at once.
+    /// Commits the output in batches, until the guest has ended. A piece after a pause leaves at
+    /// once.
     async fn commit_output(&self, mut pieces: mpsc::Receiver<Emitted>) -> Result<(), Problem> {
         let mut due = Instant::now();
         let mut start = None;
@@ -116,7 +120,8 @@ impl Attempt<'_> {
         Ok(())
     }
 
-    /// Commits a batch. If it is unknown whether that took effect, the attempt ends, because its output could have a gap.
+    /// Commits a batch. If it is unknown whether that took effect, the attempt ends, because its
+    /// output could have a gap.
     async fn commit(&self, batch: &[Emitted]) -> Result<(), Problem> {
         let owner = (self.class, &self.owner);
         loop {

@@ -1,4 +1,5 @@
-//! What an operator can do with a durable turn: see it, run it again, continue it with newer code, or give it up.
+//! What an operator can do with a durable turn: see it, run it again, continue it with newer code,
+//! or give it up.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -18,7 +19,8 @@ use crate::executor::TurnExecutor;
 use crate::mailbox::{MailboxTicket, QueuedCall};
 use crate::problems::given_up;
 
-/// How long a run may go on after it was interrupted, until it is interrupted again: another run may have begun.
+/// How long a run may go on after it was interrupted, until it is interrupted again: another run
+/// may have begun.
 const INTERRUPT_INTERVAL: Duration = Duration::from_millis(50);
 
 /// What is known of the turn that has locked an object, without its effects.
@@ -58,7 +60,8 @@ pub(crate) fn status(
 }
 
 impl StoredTurn<'_> {
-    /// Like [`status`], with the effects of the turn. A change that waits for an atomic method has none.
+    /// Like [`status`], with the effects of the turn. A change that waits for an atomic method has
+    /// none.
     ///
     /// # Errors
     /// Those of [`status`].
@@ -75,8 +78,8 @@ impl StoredTurn<'_> {
         })
     }
 
-    /// Runs the turn again now. With `repeats_calls` it may make calls again whose outcomes the called objects no
-    /// longer store.
+    /// Runs the turn again now. With `repeats_calls` it may make calls again whose outcomes the
+    /// called objects no longer store.
     ///
     /// # Errors
     /// `conflict` if only such a run is possible.
@@ -89,11 +92,12 @@ impl StoredTurn<'_> {
         Ok(())
     }
 
-    /// Continues the turn with the newest code of its class, as [`Self::retry`] does with the code that began it.
+    /// Continues the turn with the newest code of its class, as [`Self::retry`] does with the code
+    /// that began it.
     ///
     /// # Errors
-    /// `conflict` if the newest code has no such method, or it only reads; those of [`Self::retry`]; why the change could not be
-    /// committed.
+    /// `conflict` if the newest code has no such method, or it only reads; those of
+    /// [`Self::retry`]; why the change could not be committed.
     pub(crate) async fn retry_latest(
         &self,
         repeats_calls: bool,
@@ -144,7 +148,8 @@ impl StoredTurn<'_> {
 
         let end = Box::pin(async {
             if let Some(TransactionRecord::Prepared(change)) = &turn.record.transaction {
-                // The change is dropped without a decision. The rest of its transaction may have committed.
+                // The change is dropped without a decision. The rest of its transaction may have
+                // committed.
                 let partition_id = key.partition;
                 let transaction = &change.transaction.id;
                 tracing::warn!(group = partition_id.0, class = %key.name, object = %key.object, transaction, "dropped a change of an undecided transaction");
@@ -156,7 +161,8 @@ impl StoredTurn<'_> {
             }
         });
 
-        // The end of a lock can wait for an outbox. The request must not keep the mailbox after its caller has gone.
+        // The end of a lock can wait for an outbox. The request must not keep the mailbox after its
+        // caller has gone.
         timeout_at(deadline, end)
             .await
             .unwrap_or_else(|_| Err(release_is_late()))?;
@@ -165,7 +171,8 @@ impl StoredTurn<'_> {
         Ok(())
     }
 
-    /// Ends the run of the turn that has locked an object, and keeps others from beginning. Returns the turn as it is stored then.
+    /// Ends the run of the turn that has locked an object, and keeps others from beginning. Returns
+    /// the turn as it is stored then.
     async fn take_over(&self, deadline: Instant) -> Result<(MailboxTicket, Self), Problem> {
         let turns = self.turns;
         let partition = self.partition;
@@ -174,7 +181,8 @@ impl StoredTurn<'_> {
         let guard = turns.mailboxes.guard(key.class, &key.object);
         let mut entering = pin!(turns.mailboxes.enter(key.class, &key.object, call));
         let ticket = loop {
-            // This queues up before it interrupts, so that no other run can begin before this one's turn.
+            // This queues up before it interrupts, so that no other run can begin before this one's
+            // turn.
             if let Ok(ticket) = timeout(INTERRUPT_INTERVAL, &mut entering).await {
                 break ticket?;
             }

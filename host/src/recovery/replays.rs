@@ -1,7 +1,8 @@
-//! Finishes durable turns whose run was lost: after a crash, a timeout, a lost client or a change of the leader.
+//! Finishes durable turns whose run was lost: after a crash, a timeout, a lost client or a change
+//! of the leader.
 //!
 //! ```text
-//! reported -> Waiting ---> Running ---> the object is unlocked: the turn has committed, or was given up
+//! reported -> Waiting ---> Running ---> unlocked: the turn has committed, or was given up
 //!              ^  ^         |   |
 //!              |  +---------+   | stuck, and the class has `on_stuck = "hold"`
 //!              |    backoff     v
@@ -9,13 +10,15 @@
 //!           an operator retries
 //! ```
 //!
-//! A turn is reported by the run that lost it, by turns that wait for its object, and by the leader's search. It is replayed in
-//! its object's mailbox, with the inputs that its lock has stored.
+//! A turn is reported by the run that lost it, by turns that wait for its object, and by the
+//! leader's search. It is replayed in its object's mailbox, with the inputs that its lock has
+//! stored.
 //!
 //! # Turns that kill their host
-//! A dead host cannot count an attempt. So a process that has inherited a lock raises [`LockRecord::lost_replays`] in the log
-//! before each replay, and resets it if the replay ends in any way. At [`LOST_REPLAYS_MAX`] the turn is stuck. The
-//! [`crash_backoff`] keeps crashes with other causes from adding up to that.
+//! A dead host cannot count an attempt. So a process that has inherited a lock raises
+//! [`LockRecord::lost_replays`] in the log before each replay, and resets it if the replay ends in
+//! any way. At [`LOST_REPLAYS_MAX`] the turn is stuck. The [`crash_backoff`] keeps crashes with
+//! other causes from adding up to that.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -102,7 +105,8 @@ async fn search(turns: Arc<TurnExecutor>, partition: Arc<Partition>) {
     }
 }
 
-/// Reports the turn that has locked an object. Reads its record only if it is new: that can have 16 MiB, and be stuck forever.
+/// Reports the turn that has locked an object. Reads its record only if it is new: that can have
+/// 16 MiB, and be stuck forever.
 async fn report(
     turns: &TurnExecutor,
     partition: &Partition,
@@ -202,13 +206,15 @@ async fn queue_replay(
         }
     }
 
-    // The record is read again later, so that a turn does not keep it in memory while it waits for its slots.
+    // The record is read again later, so that a turn does not keep it in memory while it waits for
+    // its slots.
     let (depth, bytes) = match StoredTurn::read(turns, partition, key)? {
         Some(turn) => (depth_of(&turn.record), turn.lock.bytes as usize),
         None => return Ok(ReplayEnd::Unlocked),
     };
 
-    // Only now is it certain that the first run is lost: the search also reports turns that still run.
+    // Only now is it certain that the first run is lost: the search also reports turns that still
+    // run.
     let entry = entry.get_or_insert_with(|| turns.durable.queue.enter(key.class));
     // An operator's release needs the ticket, and interrupts this wait.
     let calling_turn = &ticket.pipeline().calling_turn;
@@ -222,7 +228,8 @@ async fn queue_replay(
     Box::pin(turn.recover(&mut ticket, unfinished)).await
 }
 
-/// The call depth of a lock in the recovery queue. Any other lock may wait for a prepared change, so that is the deepest.
+/// The call depth of a lock in the recovery queue. Any other lock may wait for a prepared change,
+/// so that is the deepest.
 fn depth_of(call: &LockRecord) -> usize {
     match call.transaction {
         Some(TransactionRecord::Prepared(_)) => usize::MAX,
@@ -230,7 +237,8 @@ fn depth_of(call: &LockRecord) -> usize {
     }
 }
 
-/// A durable turn as its partition stores it. To change it, a caller needs the turn of the object's mailbox.
+/// A durable turn as its partition stores it. To change it, a caller needs the turn of the object's
+/// mailbox.
 pub(crate) struct StoredTurn<'a> {
     pub(super) turns: &'a TurnExecutor,
     pub(super) partition: &'a Arc<Partition>,
@@ -295,7 +303,8 @@ impl<'a> StoredTurn<'a> {
         }
 
         unfinished.begin_run();
-        // The code is loaded first, so that a crash during a long compilation does not count for the turn.
+        // The code is loaded first, so that a crash during a long compilation does not count for
+        // the turn.
         let class = &self.record.class;
         let secrets = &self.record.secret_ids;
         let class = turns
@@ -317,7 +326,8 @@ impl<'a> StoredTurn<'a> {
         }
 
         if self.record.lost_replays > 0 {
-            // A commit of the replay may have passed the mailbox on, and an operator may have changed the record since.
+            // A commit of the replay may have passed the mailbox on, and an operator may have
+            // changed the record since.
             ticket.take_turn().await?;
             if let Some(mut turn) = Self::read(turns, partition, key)?
                 && turn.lock.id == self.lock.id
@@ -330,7 +340,8 @@ impl<'a> StoredTurn<'a> {
 
     /// Whether the callees may have dropped the outcomes of the turn's calls.
     pub(super) fn is_too_old(&self) -> bool {
-        // Not `clock_ms`: that is the time of the last entry, and stands still while the partition has no other work.
+        // Not `clock_ms`: that is the time of the last entry, and stands still while the partition
+        // has no other work.
         is_past_deadline(self.lock.begun_ms, self.partition.now_ms())
     }
 
@@ -383,7 +394,8 @@ impl<'a> StoredTurn<'a> {
         let journal = Arc::new(self.record.journal(&inputs)?.with_effects(effects));
         drop(inputs);
 
-        // The loads can outlast the deadline. The next attempt gives the turn up, or leaves it to an operator.
+        // The loads can outlast the deadline. The next attempt gives the turn up, or leaves it to
+        // an operator.
         if self.is_too_old() && !runs.repeats_calls {
             let detail = "the durable turn became too old while its code and inputs were loaded";
             return Err(Problem::new(Code::Unavailable, detail));
@@ -418,8 +430,9 @@ impl<'a> StoredTurn<'a> {
         }
     }
 
-    /// Unlocks the object without running the turn. `problem` becomes the outcome of its call, and its own writes are dropped.
-    /// What it called stands, and its dead letter lists that. This needs no component.
+    /// Unlocks the object without running the turn. `problem` becomes the outcome of its call, and
+    /// its own writes are dropped. What it called stands, and its dead letter lists that. This
+    /// needs no component.
     ///
     /// # Errors
     /// Why the object may still be locked.
@@ -490,7 +503,8 @@ impl<'a> StoredTurn<'a> {
     }
 }
 
-/// Whether the log of the process may get a line about the problem of a durable turn. The code of a class can cause many.
+/// Whether the log of the process may get a line about the problem of a durable turn. The code of a
+/// class can cause many.
 fn may_log(turns: &TurnExecutor, key: &LockKey, problem: &Problem) -> bool {
     let bytes = key.object.as_str().len() + problem.detail.len();
     let budget = &turns.guests.logs.process_log;

@@ -1,4 +1,5 @@
-//! Requests of administrators and deployers that change the catalog. The audit log records each together with its effect.
+//! Requests of administrators and deployers that change the catalog. The audit log records each
+//! together with its effect.
 
 use std::time::Duration;
 
@@ -84,11 +85,12 @@ pub(crate) fn unknown_change() -> Problem {
     )
 }
 
-/// Changes the configuration of a class. Secrets are encrypted here: they leave this function only in this form.
+/// Changes the configuration of a class. Secrets are encrypted here: they leave this function only
+/// in this form.
 ///
 /// # Errors
-/// `invalid` for a name; `payload-too-large`; `not-found`; `conflict` if the host has no key for secrets, or for a name of the
-/// other kind; `unavailable`, `no-quorum`.
+/// `invalid` for a name; `payload-too-large`; `not-found`; `conflict` if the host has no key for
+/// secrets, or for a name of the other kind; `unavailable`, `no-quorum`.
 async fn change_config(
     host: &DeployContext,
     mut change: ChangeConfig,
@@ -111,7 +113,8 @@ async fn change_config(
     Ok(Revision { revision })
 }
 
-/// The configuration of a class with the values in its manifest, but without the data of its secrets.
+/// The configuration of a class with the values in its manifest, but without the data of its
+/// secrets.
 ///
 /// # Errors
 /// `not-found` for the class.
@@ -131,11 +134,13 @@ pub(crate) fn read_config(odgm: &Odgm, class: &str) -> Result<ConfigRead, Proble
 
 /// Removes a class. With `purge`, also removes its objects.
 ///
-/// A purge deletes the class's own grid, with the decisions of atomic methods that it stores. So it removes the class, drains the
-/// grid, and only then deletes both. If it is interrupted, the class stays removed and keeps its objects.
+/// A purge deletes the class's own grid, with the decisions of atomic methods that it stores. So it
+/// removes the class, drains the grid, and only then deletes both. If it is interrupted, the class
+/// stays removed and keeps its objects.
 ///
 /// # Errors
-/// `not-found` for the class, `denied` for a suspended one, `conflict` if it is deployed meanwhile, `unavailable`, `no-quorum`.
+/// `not-found` for the class, `denied` for a suspended one, `conflict` if it is deployed meanwhile,
+/// `unavailable`, `no-quorum`.
 async fn remove_class(
     host: &DeployContext,
     turns: &TurnExecutor,
@@ -170,7 +175,8 @@ fn has_own_grid(host: &DeployContext, class: &ClassName) -> bool {
     last.is_some_and(|last| last.settings.own_grid.is_some())
 }
 
-/// Returns the revision of the catalog at which the grid is drained; 0 if the class has changed meanwhile.
+/// Returns the revision of the catalog at which the grid is drained; 0 if the class has changed
+/// meanwhile.
 async fn remove_and_drain(
     host: &DeployContext,
     turns: &TurnExecutor,

@@ -1,4 +1,5 @@
-//! Accepts, reads and cancels asynchronous invocations. [`crate::invocations`] describes their states.
+//! Accepts, reads and cancels asynchronous invocations. [`crate::invocations`] describes their
+//! states.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,15 +29,15 @@ use crate::turn::idempotency::{IdempotencyKey, TurnOutcome, client_retention_ms,
 
 /// The `Retry-After` of an invocation that a full queue rejects.
 const RETRY_AFTER_MS: u64 = 1_000;
-/// A waiting request reads the state this often without a notification: another call, or another host, may decide the
-/// invocation.
+/// A waiting request reads the state this often without a notification: another call, or another
+/// host, may decide the invocation.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Accepts an invocation. Once this returns, it is durable and will run.
 ///
 /// # Errors
-/// `not-found` for class or method, `payload-too-large`, `idempotency-mismatch`, `suspended`, `overloaded`, `disk-full`,
-/// `not-leader`, `no-quorum`.
+/// `not-found` for class or method, `payload-too-large`, `idempotency-mismatch`, `suspended`,
+/// `overloaded`, `disk-full`, `not-leader`, `no-quorum`.
 pub(crate) async fn submit(
     turns: &TurnExecutor,
     running: &RunningInvocations,
@@ -68,7 +69,8 @@ pub(crate) async fn submit(
     if let Some(earlier) = earlier()? {
         return Ok(earlier);
     }
-    // A call of a quarantined method is refused now. It would wait at the head of its queue, and block the calls of other clients and methods.
+    // A call of a quarantined method is refused now. It would wait at the head of its queue, and
+    // block the calls of other clients and methods.
     turns.locator.catalog().check_method(&class, &method)?;
     let accepted = || in_state(InvocationState::Pending, key.fingerprint());
     let mut message = message(&invoke, &key, location.key.class);
@@ -119,7 +121,8 @@ fn message(invoke: &Invoke, key: &IdempotencyKey<'_>, class: ClassId) -> Message
     };
     let object = invoke.object.as_deref().unwrap_or("").to_owned();
     Message {
-        // invocations of an object share a queue, in order; those of functions have one each and run concurrently
+        // invocations of an object share a queue, in order; those of functions have one each and
+        // run concurrently
         from_object: if object.is_empty() {
             invoke.invocation.to_string()
         } else {
@@ -150,12 +153,12 @@ fn overloaded(location: &InvocationLocation) -> Problem {
     Problem::not_run(Code::Overloaded, detail).retry_after_ms(RETRY_AFTER_MS)
 }
 
-/// Reads the state of an invocation. If the request says so, cancels the invocation first, or waits until it is decided, or
-/// until the host begins to stop (`ending`).
+/// Reads the state of an invocation. If the request says so, cancels the invocation first, or waits
+/// until it is decided, or until the host begins to stop (`ending`).
 ///
 /// # Errors
-/// `not-found` if the invocation never existed or has expired; `not-leader`, `no-quorum`; `overloaded` if too many requests
-/// wait.
+/// `not-found` if the invocation never existed or has expired; `not-leader`, `no-quorum`;
+/// `overloaded` if too many requests wait.
 pub(crate) async fn read_invocation(
     turns: &TurnExecutor,
     running: &RunningInvocations,
@@ -204,12 +207,14 @@ fn not_found(reason: &str) -> Problem {
         .hint("a result is stored for `idempotency_retention_hours` of the class's manifest, by default 24, and shorter under heavy load")
 }
 
-/// Gives an invocation that has no outcome the outcome `conflict`. If a method runs at the moment, its commit has no effect.
-/// A function that runs is stopped. A workflow is only told, and decides its outcome itself.
-/// An invocation that is decided, or a dead letter, does not change. `fingerprint` is the beginning of its fingerprint.
+/// Gives an invocation that has no outcome the outcome `conflict`. If a method runs at the moment,
+/// its commit has no effect. A function that runs is stopped. A workflow is only told, and decides
+/// its outcome itself. An invocation that is decided, or a dead letter, does not change.
+/// `fingerprint` is the beginning of its fingerprint.
 ///
 /// # Errors
-/// `not-leader`, `no-quorum`, `overloaded`; `unavailable` if its turn has called others and must be finished first.
+/// `not-leader`, `no-quorum`, `overloaded`; `unavailable` if its turn has called others and must be
+/// finished first.
 async fn cancel(
     turns: &TurnExecutor,
     running: &RunningInvocations,
@@ -286,10 +291,12 @@ impl InvocationLocation {
         })
     }
 
-    /// Reads what is stored of the invocation. `fingerprint` is the call's fingerprint, or its beginning.
+    /// Reads what is stored of the invocation. `fingerprint` is the call's fingerprint, or its
+    /// beginning.
     ///
     /// # Errors
-    /// `other_call` of the invocation id, if another call has used that. The database cannot be read.
+    /// `other_call` of the invocation id, if another call has used that. The database cannot be
+    /// read.
     fn read(
         &self,
         running: &RunningInvocations,

@@ -21,7 +21,8 @@ use crate::messages::purged_receivers::visible_page;
 /// Lists a page of calls.
 ///
 /// # Errors
-/// `invalid` for a name, page size or position; `not-found` for the class of an object; `not-leader`, `no-quorum`.
+/// `invalid` for a name, page size or position; `not-found` for the class of an object;
+/// `not-leader`, `no-quorum`.
 pub(crate) async fn list(
     turns: &TurnExecutor,
     running: &RunningInvocations,
@@ -130,14 +131,16 @@ fn sender(message: &Message) -> Option<WaitingCaller> {
     })
 }
 
-/// Sets the state and the failed attempts of an asynchronous call. Returns the size of the outcome that it has read.
+/// Sets the state and the failed attempts of an asynchronous call. Returns the size of the outcome
+/// that it has read.
 fn set_progress(
     call: &mut ListedCall,
     partition: &Partition,
     running: &RunningInvocations,
     key: &InvocationKey,
 ) -> Result<usize, Problem> {
-    // A cancelled call has an outcome, and stays in its queue until the calls before it are finished.
+    // A cancelled call has an outcome, and stays in its queue until the calls before it are
+    // finished.
     if let Some(stored) = key.outcome(partition)? {
         set_result(call, stored.outcome.result.as_ref());
         return Ok(stored.outcome.encoded_len());
@@ -219,7 +222,8 @@ fn invalid(detail: &str) -> Problem {
 /// Deletes the messages and asynchronous calls that wait for a class in one partition.
 ///
 /// # Errors
-/// `not-leader`, `no-quorum`, `unavailable` or `deadline`. Some may have been deleted before the error.
+/// `not-leader`, `no-quorum`, `unavailable` or `deadline`. Some may have been deleted before the
+/// error.
 pub(crate) async fn purge_inbox(
     turns: &TurnExecutor,
     purge: &PurgeInbox,

@@ -13,7 +13,8 @@ use crate::components::class_registry::find_class;
 use crate::executor::TurnExecutor;
 use crate::turn::object_location::check_class;
 
-/// Parses the name of a class, and waits until this host knows the `revision` that the caller has seen.
+/// Parses the name of a class, and waits until this host knows the `revision` that the caller has
+/// seen.
 ///
 /// # Errors
 /// `invalid`, `stale-class`.

@@ -22,10 +22,12 @@ use crate::metrics::CallSource;
 use crate::turn::object_location::check_class;
 use crate::turn::request::{MethodCall, TurnSource};
 
-/// Serves a request. If its response is slow and the gateway can read it piece by piece, returns its beginning.
+/// Serves a request. If its response is slow and the gateway can read it piece by piece, returns
+/// its beginning.
 ///
 /// # Errors
-/// `not-found` for the class, also if [`check_class`] rejects it, or if it has no handler; `trap`, and every limit of a function.
+/// `not-found` for the class, also if [`check_class`] rejects it, or if it has no handler; `trap`,
+/// and every limit of a function.
 pub(crate) async fn handle_http(
     turns: &Arc<TurnExecutor>,
     streams: &ResponseStreams,
@@ -42,7 +44,8 @@ pub(crate) async fn handle_http(
     Ok(response.take())
 }
 
-/// Starts the handler of an upload, and returns when it reads its body or responds. The response names the stream for the pieces.
+/// Starts the handler of an upload, and returns when it reads its body or responds. The response
+/// names the stream for the pieces.
 ///
 /// # Errors
 /// As [`handle_http`].

@@ -46,8 +46,8 @@ pub(crate) async fn list(
     Ok(DeadLetterPage { items, more })
 }
 
-/// Retries or purges dead letters: the given ones, or all that exist now. A retry of all leaves out those of released turns,
-/// because it would repeat their effects.
+/// Retries or purges dead letters: the given ones, or all that exist now. A retry of all leaves out
+/// those of released turns, because it would repeat their effects.
 ///
 /// # Errors
 /// As [`list`]. Some dead letters may have been changed before the error.
@@ -77,7 +77,8 @@ pub(crate) async fn change(
         return Ok(DeadLettersChanged { count });
     }
     partition.confirm_leadership(Consistency::Lease).await?;
-    // retried messages that fail again become dead letters of a later entry, and are not retried twice
+    // retried messages that fail again become dead letters of a later entry, and are not retried
+    // twice
     let last = partition.messages().last_dead_letter(class.as_str())?;
     let mut after = None;
     loop {

@@ -1,4 +1,5 @@
-//! A call of a method or function: decides whether it runs as a turn, on a snapshot, or without an object.
+//! A call of a method or function: decides whether it runs as a turn, on a snapshot, or without an
+//! object.
 
 use oprc_telemetry::trace::{Span, SpanKind};
 use oprc_types::catalog::CallTarget;
@@ -17,8 +18,8 @@ use crate::turn::span_attributes::{describe, run_name};
 /// Serves a call.
 ///
 /// # Errors
-/// `not-found` for class or method, `invalid` for names and arguments, `not-leader`, `overloaded`, the function's own
-/// error, and every limit of a turn.
+/// `not-found` for class or method, `invalid` for names and arguments, `not-leader`, `overloaded`,
+/// the function's own error, and every limit of a turn.
 pub(crate) async fn invoke(
     turns: &TurnExecutor,
     mut invoke: Invoke,

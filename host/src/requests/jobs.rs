@@ -88,7 +88,8 @@ pub(crate) async fn timeline(
 /// Cancels a task or a workflow. A workflow ends later, with its last turn.
 ///
 /// # Errors
-/// `not-found` if it has ended; `conflict` for a dead letter without `force`; `not-leader`, `no-quorum`.
+/// `not-found` if it has ended; `conflict` for a dead letter without `force`; `not-leader`,
+/// `no-quorum`.
 pub(crate) async fn cancel(
     turns: &TurnExecutor,
     request: &JobRequest,

@@ -1,5 +1,5 @@
-//! Requests for classes and objects, as they come over the mesh: checked here, then run by [`crate::executor`] or read from a
-//! snapshot.
+//! Requests for classes and objects, as they come over the mesh: checked here, then run by
+//! [`crate::executor`] or read from a snapshot.
 
 pub(crate) mod administration;
 pub(crate) mod async_calls;

@@ -18,7 +18,8 @@ use crate::executor::TurnExecutor;
 use crate::recovery::StoredTurn;
 use crate::recovery::operator_actions;
 
-/// Lists the turns that have locked objects of a class in one partition, or the one that has locked the given object.
+/// Lists the turns that have locked objects of a class in one partition, or the one that has locked
+/// the given object.
 ///
 /// # Errors
 /// `invalid` for a name or page size; `not-found` for the class; `not-leader`, `no-quorum`.
@@ -53,8 +54,8 @@ pub(crate) async fn list(
 /// Retries or releases the turn that has locked an object. Returns the turn as it was before.
 ///
 /// # Errors
-/// `not-found` if the object is not locked; `conflict` if the turn cannot be changed in this way; `not-leader`, `no-quorum`,
-/// `unavailable`, `overloaded`.
+/// `not-found` if the object is not locked; `conflict` if the turn cannot be changed in this way;
+/// `not-leader`, `no-quorum`, `unavailable`, `overloaded`.
 pub(crate) async fn change(
     turns: &TurnExecutor,
     request: &ChangeObjectLock,

@@ -1,5 +1,5 @@
-//! Queries of gateways and guests. One request reads all its partitions that share a group, with one confirmation of the
-//! leadership and one snapshot.
+//! Queries of gateways and guests. One request reads all its partitions that share a group, with
+//! one confirmation of the leadership and one snapshot.
 
 use std::sync::Arc;
 
@@ -67,12 +67,12 @@ pub(crate) async fn count_objects(
     })
 }
 
-/// Calls `read` with a snapshot of the query's first partition, and of the others that share its group. `read` also gets the
-/// number of the class.
+/// Calls `read` with a snapshot of the query's first partition, and of the others that share its
+/// group. `read` also gets the number of the class.
 ///
 /// # Errors
-/// Those of [`class_number`], and of [`confirm_read`] for the first partition; `overloaded` if a scan gets
-/// no thread in time.
+/// Those of [`class_number`], and of [`confirm_read`] for the first partition; `overloaded` if a
+/// scan gets no thread in time.
 async fn read_group<T: Send + 'static>(
     turns: &TurnExecutor,
     query: QueryObjects,

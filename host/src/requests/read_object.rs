@@ -1,4 +1,5 @@
-//! Reads of objects and fields from outside: on a snapshot of the committed state, beside the mailboxes.
+//! Reads of objects and fields from outside: on a snapshot of the committed state, beside the
+//! mailboxes.
 
 use bytes::Bytes;
 use oprc_odgm::{FieldRange, Head, OdgmError, Reader};

@@ -1,6 +1,8 @@
-//! Responses of HTTP handlers that take longer than their first part. The gateway reads the rest piece by piece.
+//! Responses of HTTP handlers that take longer than their first part. The gateway reads the rest
+//! piece by piece.
 //!
-//! The handler runs while a request of the gateway waits for it. So a slow client slows it down, and it ends with its client.
+//! The handler runs while a request of the gateway waits for it. So a slow client slows it down,
+//! and it ends with its client.
 
 use std::collections::HashMap;
 use std::future::pending;
@@ -19,7 +21,8 @@ use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
-/// A response that is incomplete this long after its beginning is streamed. Others have a length and a definite result.
+/// A response that is incomplete this long after its beginning is streamed. Others have a length
+/// and a definite result.
 const STREAM_DELAY: Duration = Duration::from_millis(250);
 /// A handler ends if the gateway does not read its response for this long.
 const UNREAD_TIME_MAX: Duration = Duration::from_secs(30);
@@ -30,7 +33,8 @@ pub(crate) struct RunningHandler {
     pub(crate) response: Arc<ReceivedResponse>,
 }
 
-/// The handlers that no request waits for at the moment. Each has a slot among the running functions, which limits their number.
+/// The handlers that no request waits for at the moment. Each has a slot among the running
+/// functions, which limits their number.
 pub(crate) struct ResponseStreams {
     node: NodeId,
     /// By the number of the stream.
@@ -43,7 +47,8 @@ struct WaitingHandler {
     _watchdog: AbortOnDropHandle<()>,
 }
 
-/// Returns the number of a new stream. It is random: after a restart of the host, a client must not reach the stream of another one.
+/// Returns the number of a new stream. It is random: after a restart of the host, a client must not
+/// reach the stream of another one.
 pub(crate) fn new_stream() -> u64 {
     Uuid::new_v4().as_u64_pair().0
 }
@@ -57,7 +62,8 @@ impl ResponseStreams {
         }
     }
 
-    /// Runs a handler until its response is complete, or slow. Then the response names the stream with the rest.
+    /// Runs a handler until its response is complete, or slow. Then the response names the stream
+    /// with the rest.
     ///
     /// # Errors
     /// What the handler fails with.
@@ -77,7 +83,8 @@ impl ResponseStreams {
         self.run_until(Some(stream), handler, pending()).await
     }
 
-    /// As [`Self::begin`], but also returns after `event`. The response has no status then, unless the handler has set one.
+    /// As [`Self::begin`], but also returns after `event`. The response has no status then, unless
+    /// the handler has set one.
     ///
     /// # Errors
     /// What the handler fails with.
@@ -128,7 +135,8 @@ impl ResponseStreams {
         })
     }
 
-    /// Ends a handler that waits for a read, and returns an empty last piece. A running one ends with the cancellation of its read.
+    /// Ends a handler that waits for a read, and returns an empty last piece. A running one ends
+    /// with the cancellation of its read.
     pub(crate) fn cancel(&self, stream: u64) -> ResponsePiece {
         drop(self.take(stream));
         ResponsePiece::default()

@@ -1,4 +1,5 @@
-//! Lists and cancels the timers of an object. The listing includes the schedules that call the object.
+//! Lists and cancels the timers of an object. The listing includes the schedules that call the
+//! object.
 
 use oprc_odgm::NamedTimer;
 use oprc_types::catalog::{Class, Schedule};
@@ -87,8 +88,8 @@ fn timer(timer: NamedTimer) -> Timer {
 /// Cancels a timer of an object.
 ///
 /// # Errors
-/// `not-found` if the object has no timer of this name; `suspended` if the class is read-only; `not-leader`, `no-quorum` or
-/// `unavailable`.
+/// `not-found` if the object has no timer of this name; `suspended` if the class is read-only;
+/// `not-leader`, `no-quorum` or `unavailable`.
 pub(crate) async fn cancel(
     turns: &TurnExecutor,
     request: &CancelTimer,

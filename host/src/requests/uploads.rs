@@ -1,6 +1,8 @@
-//! The uploads that HTTP handlers of this host read. The gateway writes their bodies piece by piece.
+//! The uploads that HTTP handlers of this host read. The gateway writes their bodies piece by
+//! piece.
 //!
-//! A write waits until the handler has taken the piece before. So a slow handler slows down its client.
+//! A write waits until the handler has taken the piece before. So a slow handler slows down its
+//! client.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -32,7 +34,8 @@ impl Drop for UploadGuard {
 }
 
 impl Uploads {
-    /// Begins the upload of a stream, and returns its body. `first_read` gets a message when the handler begins to read it.
+    /// Begins the upload of a stream, and returns its body. `first_read` gets a message when the
+    /// handler begins to read it.
     pub(crate) fn begin(
         self: &Arc<Self>,
         stream: u64,
@@ -47,7 +50,8 @@ impl Uploads {
     /// Queues a piece for the handler, or lets its body fail.
     ///
     /// # Errors
-    /// `not-found` if the handler has ended or dropped the body; `payload-too-large` beyond [`UPLOAD_PIECE_BYTES_MAX`].
+    /// `not-found` if the handler has ended or dropped the body; `payload-too-large` beyond
+    /// [`UPLOAD_PIECE_BYTES_MAX`].
     pub(crate) async fn write(&self, write: WriteUpload) -> Result<(), Problem> {
         let state = write.state();
         let WriteUpload { stream, data, .. } = write;

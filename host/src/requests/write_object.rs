@@ -15,8 +15,8 @@ use crate::turn::span_attributes::describe;
 /// Changes an object's fields, or deletes the object.
 ///
 /// # Errors
-/// `invalid` for names; `version-mismatch`; `not-found` if there is nothing to delete or to merge into;
-/// `payload-too-large`; `write-limit`; `overloaded`; and what a commit fails with.
+/// `invalid` for names; `version-mismatch`; `not-found` if there is nothing to delete or to merge
+/// into; `payload-too-large`; `write-limit`; `overloaded`; and what a commit fails with.
 pub(crate) async fn write_object(
     turns: &TurnExecutor,
     write: WriteObject,

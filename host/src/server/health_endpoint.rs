@@ -1,5 +1,5 @@
-//! The HTTP port of a host without a gateway: `/healthz` (the process runs), `/readyz` (its health permits it to serve) and
-//! `/metrics`.
+//! The HTTP port of a host without a gateway: `/healthz` (the process runs), `/readyz` (its health
+//! permits it to serve) and `/metrics`.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -46,8 +46,9 @@ pub(crate) async fn serve(
     Ok(async { drop(serve.await) }) // it retries after errors, and never returns one
 }
 
-/// Answers with a line for each condition. The status is 503 if the host cannot serve, or leaves its work to healthier hosts. If
-/// none is healthier, it stays ready for what it can still do, such as the deletions that free its disk.
+/// Answers with a line for each condition. The status is 503 if the host cannot serve, or leaves
+/// its work to healthier hosts. If none is healthier, it stays ready for what it can still do, such
+/// as the deletions that free its disk.
 async fn ready(State(server): State<Arc<HealthServer>>) -> (StatusCode, String) {
     let odgm = &server.odgm;
     let health = odgm.health();
@@ -95,15 +96,15 @@ async fn metrics(State(server): State<Arc<HealthServer>>, headers: HeaderMap) ->
     }
 }
 
-/// Returns whether `/metrics` requires an API key. The metrics contain the names of classes. They are open only if the port
-/// is on loopback and the cluster has no valid API keys.
+/// Returns whether `/metrics` requires an API key. The metrics contain the names of classes. They
+/// are open only if the port is on loopback and the cluster has no valid API keys.
 fn requires_key(address: SocketAddr, view: &CatalogView) -> bool {
     let mut tokens = view.keys.iter().flat_map(|key| &key.tokens);
     !address.ip().is_loopback() || tokens.any(|token| !token.is_unconfirmed)
 }
 
-/// Returns whether the request names one host, and no web page can have led the client here by DNS rebinding; see
-/// [`has_fixed_address`].
+/// Returns whether the request names one host, and no web page can have led the client here by DNS
+/// rebinding; see [`has_fixed_address`].
 fn names_fixed_address(headers: &HeaderMap) -> bool {
     let mut hosts = headers.get_all(HOST).iter().map(HeaderValue::as_bytes);
     let host = hosts.next().and_then(|host| Authority::try_from(host).ok());

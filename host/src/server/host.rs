@@ -1,4 +1,5 @@
-//! Starts, drains and stops a host: the runtime next to its partitions of the grid, served on the mesh.
+//! Starts, drains and stops a host: the runtime next to its partitions of the grid, served on the
+//! mesh.
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
@@ -42,7 +43,8 @@ pub struct HostConfig {
     pub data_dir: PathBuf,
     /// Where and how long the host compiles components.
     pub compiler: CompilerConfig,
-    /// The memory from which the host derives its limits. `None` for that of the machine or container.
+    /// The memory from which the host derives its limits. `None` for that of the machine or
+    /// container.
     pub memory_mib: Option<u32>,
     /// The address of the health port. `None` for no health port.
     pub health: Option<SocketAddr>,
@@ -195,9 +197,10 @@ impl Host {
         self.metric_sources.clone()
     }
 
-    /// Transfers the leadership of this host's partitions to other hosts, for up to 5 s. The host reports that it is not
-    /// ready, but still serves requests, which it forwards to the new leaders. Compilations end, and gateways repeat their
-    /// deployments on another host. Partitions with running tasks first wait for them, for up to 20 s.
+    /// Transfers the leadership of this host's partitions to other hosts, for up to 5 s. The host
+    /// reports that it is not ready, but still serves requests, which it forwards to the new
+    /// leaders. Compilations end, and gateways repeat their deployments on another host. Partitions
+    /// with running tasks first wait for them, for up to 20 s.
     pub async fn drain(&self) {
         self.odgm.report_stopping();
         let _drained = self.drained.clone().drop_guard();
@@ -219,11 +222,13 @@ impl Host {
             .spawn(self.stop.clone().run_until_cancelled_owned(task));
     }
 
-    /// Stops the tasks of the host and waits for them. The caller shuts down the mesh first, which waits for running calls.
+    /// Stops the tasks of the host and waits for them. The caller shuts down the mesh first, which
+    /// waits for running calls.
     pub async fn shutdown(self) {
         self.stop.cancel();
         self.tasks.close();
-        // Without contact to the other hosts, a task may never learn the outcome of its commit. It ends when the grid stops.
+        // Without contact to the other hosts, a task may never learn the outcome of its commit. It
+        // ends when the grid stops.
         if tokio::time::timeout(SHUTDOWN_MAX, self.tasks.wait())
             .await
             .is_err()
@@ -248,8 +253,8 @@ async fn announce_catalog(mesh: Mesh, odgm: Arc<Odgm>) {
     }
 }
 
-/// Announces the replicas that do not catch up, in the partitions that this host leads. So the metrics of all processes
-/// leave them out.
+/// Announces the replicas that do not catch up, in the partitions that this host leads. So the
+/// metrics of all processes leave them out.
 async fn announce_stalled_replicas(mesh: Mesh, odgm: Arc<Odgm>) {
     let mut stalled = odgm.stalled_replicas();
     let mut announced = BTreeSet::new();

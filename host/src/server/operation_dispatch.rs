@@ -45,7 +45,8 @@ pub(crate) struct Server {
     pub(crate) deployer: DeployContext,
     pub(crate) turns: Arc<TurnExecutor>,
     pub(crate) invocations: Arc<RunningInvocations>,
-    /// Cancelled when the host has drained, which ends the waiting requests. Until then, they get the output of its tasks.
+    /// Cancelled when the host has drained, which ends the waiting requests. Until then, they get
+    /// the output of its tasks.
     pub(crate) drained: CancellationToken,
     /// Slow responses of HTTP handlers.
     pub(crate) response_streams: ResponseStreams,

@@ -29,7 +29,8 @@ const VALUE_BYTES: usize = 96_000;
 /// The object on which the tests call methods.
 const OBJECT: &str = "o";
 
-/// Serves calls and transactions. A strong reference would be a cycle, and keep the address space of the engine.
+/// Serves calls and transactions. A strong reference would be a cycle, and keep the address space
+/// of the engine.
 struct Server(Weak<TurnExecutor>);
 
 impl OperationHandler for Server {
@@ -143,7 +144,8 @@ async fn write(host: &TestHost, id: &str, key: &str, bytes: usize) -> Result<(),
 async fn oversized_transaction_fails_before_all_its_messages_are_built() {
     let host = start().await;
     for location in LOCATIONS {
-        // The fifth object exceeds the limit. With an old value, the triggers of the sixth would report another error.
+        // The fifth object exceeds the limit. With an old value, the triggers of the sixth would
+        // report another error.
         let ids = objects(&host, location, 6);
         write(&host, &ids[5], "value", 9_000).await.unwrap();
         let problem = call_all(&host, "put", &ids).await.unwrap_err();

@@ -1,4 +1,5 @@
-//! Which runs of a nested function share the ids of their calls, so that the second one skips those of the first.
+//! Which runs of a nested function share the ids of their calls, so that the second one skips those
+//! of the first.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,4 +1,5 @@
-//! Turns of a class with `instances = "reused"`. The guest `tally` returns the runs of its instance, and a field.
+//! Turns of a class with `instances = "reused"`. The guest `tally` returns the runs of its
+//! instance, and a field.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,4 +1,5 @@
-//! The classes of a host keep no component in memory between calls, and waiting calls keep no old revision.
+//! The classes of a host keep no component in memory between calls, and waiting calls keep no old
+//! revision.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,4 +1,5 @@
-//! Class `A` runs within the transaction of an atomic method, and its own call of `C` gets no answer.
+//! Class `A` runs within the transaction of an atomic method, and its own call of `C` gets no
+//! answer.
 
 #![allow(clippy::unwrap_used)]
 

@@ -27,7 +27,8 @@ use std::process::Command;
 use oprc_types::id::ClassName;
 use parking_lot::Mutex;
 
-/// Returns the component of the guest `guest_NAME` in `host/tests/guests/NAME`. It is built at its first use.
+/// Returns the component of the guest `guest_NAME` in `host/tests/guests/NAME`. It is built at its
+/// first use.
 pub(crate) fn guest(name: &str) -> Vec<u8> {
     static BUILT: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
     let root = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));

@@ -33,7 +33,8 @@ impl OperationHandler for CallHandler {
     }
 }
 
-/// A host that runs at most `turns_max` guests at the same time, half of them of one class, nested calls not counted.
+/// A host that runs at most `turns_max` guests at the same time, half of them of one class, nested
+/// calls not counted.
 async fn walkers(turns_max: u32) -> TestHost {
     let host = TestHost::with(&guest("guest_walker"), turns_max).await;
     host.mesh
@@ -75,8 +76,8 @@ async fn chain_completes_on_a_host_that_runs_one_guest() {
 #[tokio::test(flavor = "multi_thread")]
 async fn competing_chains_all_complete() {
     let host = walkers(4).await;
-    // Twice as many chains as the host admits, each with 17 runs. A chain that is rejected starts again; an admitted one
-    // completes.
+    // Twice as many chains as the host admits, each with 17 runs. A chain that is rejected starts
+    // again; an admitted one completes.
     let chain = async |n: u64| loop {
         match walk(&host, format!("{n}"), CALL_DEPTH.default).await {
             Err(problem) if problem.kind() == Code::Overloaded => {

@@ -188,7 +188,8 @@ async fn turn_waits_for_the_replacement_of_its_object() {
     host.odgm.shutdown().await;
 }
 
-/// Commits to the object without its mailbox, like another leader. Commits that were built on the state before fail.
+/// Commits to the object without its mailbox, like another leader. Commits that were built on the
+/// state before fail.
 #[tokio::test(flavor = "multi_thread")]
 async fn turns_built_on_failed_commits_run_again() {
     let host = TestHost::new().await;
@@ -254,8 +255,9 @@ async fn turns_built_on_failed_commits_run_again() {
     host.odgm.shutdown().await;
 }
 
-/// No turn builds on a replacement of the object. Its caller disconnects while it is in flight, and two more turns follow. The
-/// second builds on the first. Its commit must not apply on the replacement instead, which leads to the same version.
+/// No turn builds on a replacement of the object. Its caller disconnects while it is in flight, and
+/// two more turns follow. The second builds on the first. Its commit must not apply on the
+/// replacement instead, which leads to the same version.
 #[tokio::test(flavor = "multi_thread")]
 async fn commit_of_a_disconnected_caller_is_not_skipped() {
     let host = TestHost::new().await;

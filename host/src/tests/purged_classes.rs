@@ -1,4 +1,5 @@
-//! Class `C` is purged and deployed again, while code and requests of the purged class are still under way.
+//! Class `C` is purged and deployed again, while code and requests of the purged class are still
+//! under way.
 
 #![allow(clippy::unwrap_used)]
 

@@ -49,7 +49,8 @@ impl TestHost {
         Self::with(&wat::parse_str(COMPONENT).unwrap(), 1_000).await
     }
 
-    /// A host that runs at most `turns_max` guests at the same time, half of them of one class, nested calls not counted.
+    /// A host that runs at most `turns_max` guests at the same time, half of them of one class,
+    /// nested calls not counted.
     pub(super) async fn with(component: &[u8], turns_max: u32) -> Self {
         Self::configured(component, |config| config.turns_max = turns_max).await
     }

@@ -1,8 +1,9 @@
-//! Deduplication of calls: the key under which a call takes effect once, and the outcome that is stored with its commit.
+//! Deduplication of calls: the key under which a call takes effect once, and the outcome that is
+//! stored with its commit.
 //!
-//! A client that sends its own `Idempotency-Key` gets the same answer again, also if the call wrote nothing or failed.
-//! Invocation ids of gateways protect only the gateway's own retries: their outcomes are stored for a short time, and only
-//! if the call took effect.
+//! A client that sends its own `Idempotency-Key` gets the same answer again, also if the call wrote
+//! nothing or failed. Invocation ids of gateways protect only the gateway's own retries: their
+//! outcomes are stored for a short time, and only if the call took effect.
 
 use bytes::Bytes;
 use oprc_odgm::{CommitOutcome, PlannedOutcome, StoredOutcome, StoredResult};
@@ -27,7 +28,8 @@ use crate::mailbox::MailboxTicket;
 pub(crate) struct IdempotencyKey<'a> {
     invocation: &'a str,
     origin: KeyOrigin,
-    /// Distinguishes this call from another one under the same key. Empty if its origin never reuses a key.
+    /// Distinguishes this call from another one under the same key. Empty if its origin never
+    /// reuses a key.
     fingerprint: Bytes,
     /// A turn has made the call, whatever its origin.
     is_nested: bool,
@@ -209,8 +211,8 @@ pub(crate) enum DuplicateCheck {
     New,
     /// The call took effect.
     Duplicate(Box<TurnOutcome>),
-    /// Check again from a new snapshot: an earlier commit of the same call was in flight and is decided now, or the
-    /// snapshot cannot be built on.
+    /// Check again from a new snapshot: an earlier commit of the same call was in flight and is
+    /// decided now, or the snapshot cannot be built on.
     Again,
 }
 
@@ -256,8 +258,8 @@ fn stored_outcome(
             .map(|outcome| DuplicateCheck::Duplicate(outcome.into()));
     }
 
-    // An asynchronous invocation with the same key is the same call. If it is a dead letter, its last failure is the outcome.
-    // If it still waits, either of the two may run it.
+    // An asynchronous invocation with the same key is the same call. If it is a dead letter, its
+    // last failure is the outcome. If it still waits, either of the two may run it.
     if key.origin == KeyOrigin::Client
         && let Some(pending) =
             partition

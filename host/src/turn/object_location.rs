@@ -37,7 +37,8 @@ pub(crate) struct ObjectLocator {
 }
 
 impl ObjectLocation {
-    /// The newest catalog that this host knows. Turns keep their location while they wait, so it has no view of its own.
+    /// The newest catalog that this host knows. Turns keep their location while they wait, so it
+    /// has no view of its own.
     pub(crate) fn catalog(&self) -> Arc<CatalogView> {
         self.views.borrow().clone()
     }
@@ -186,7 +187,8 @@ impl ObjectLocator {
     }
 }
 
-/// Checks that the class that was `found` by its name is the `expected` one; see [`oprc_types::wire::Invoke::class_id`].
+/// Checks that the class that was `found` by its name is the `expected` one; see
+/// [`oprc_types::wire::Invoke::class_id`].
 ///
 /// # Errors
 /// `not-found`, as before the name got its next class.

@@ -1,9 +1,10 @@
 //! The output gate: what must be certain before anything leaves a turn that is not committed.
 //!
-//! A turn may start from commits in flight. No effect of it may leave until those are durable and this host
-//! certainly leads the partition. The gate stands in front of nested calls and HTTP requests ([`OutputGate::pass`]), and
-//! in front of the reply of a turn that commits nothing ([`is_current`]). A turn that commits needs no gate for its reply:
-//! the reply waits for the commit.
+//! A turn may start from commits in flight. No effect of it may leave until those are durable and
+//! this host certainly leads the partition. The gate stands in front of nested calls and HTTP
+//! requests ([`OutputGate::pass`]), and in front of the reply of a turn that commits nothing
+//! ([`is_current`]). A turn that commits needs no gate for its reply: the reply waits for the
+//! commit.
 
 use std::sync::Arc;
 
@@ -17,7 +18,8 @@ use crate::mailbox::MailboxTicket;
 use crate::mailbox::commit_pipeline::SpeculativeState;
 use crate::problems::not_committed;
 
-/// What a running turn must pass before a call or request of it leaves, and before it reads its own object from outside.
+/// What a running turn must pass before a call or request of it leaves, and before it reads its own
+/// object from outside.
 #[derive(Clone)]
 pub(crate) struct OutputGate {
     partition: Arc<Partition>,
@@ -42,12 +44,12 @@ impl OutputGate {
             .is_some_and(SpeculativeState::is_aborted)
     }
 
-    /// Waits until the state that the turn started from is durable and applied, and this host certainly leads in the turn's
-    /// term.
+    /// Waits until the state that the turn started from is durable and applied, and this host
+    /// certainly leads in the turn's term.
     ///
     /// # Errors
-    /// `unavailable` if that state was not committed, and what [`Partition::confirm_leadership`] fails with: the turn must run again.
-    /// `call-timeout` if `until` passes first.
+    /// `unavailable` if that state was not committed, and what [`Partition::confirm_leadership`]
+    /// fails with: the turn must run again. `call-timeout` if `until` passes first.
     pub(crate) async fn pass(self, until: Instant) -> Result<(), Problem> {
         let passed = timeout_at(until, async {
             if let Some(state) = &self.speculative
@@ -70,13 +72,15 @@ impl OutputGate {
 
 /// Whether the reply of a turn that commits nothing may leave. To be called after the run.
 ///
-/// Without commits in flight, leadership is confirmed first, and the object is looked at after that. The applied state then
-/// has everything that was acknowledged before the confirmation. If the object is still at the snapshot's version, the turn
-/// read one state that was current after the call began.
+/// Without commits in flight, leadership is confirmed first, and the object is looked at after
+/// that. The applied state then has everything that was acknowledged before the confirmation. If
+/// the object is still at the snapshot's version, the turn read one state that was current after
+/// the call began.
 ///
-/// With commits in flight, the turn saw everything that was proposed before it. Once the last of these commits succeeded, that
-/// state was current when the turn began, unless another host has led since. The commits do not prove that: this host may
-/// have been suspended after they were decided. So leadership is confirmed here too.
+/// With commits in flight, the turn saw everything that was proposed before it. Once the last of
+/// these commits succeeded, that state was current when the turn began, unless another host has led
+/// since. The commits do not prove that: this host may have been suspended after they were decided.
+/// So leadership is confirmed here too.
 ///
 /// # Errors
 /// What [`Partition::confirm_leadership`] fails with. Nothing was committed.

@@ -1,4 +1,5 @@
-//! The reply to a task or a request: what its run stores, and what the method of the sender is given. Pure.
+//! The reply to a task or a request: what its run stores, and what the method of the sender is
+//! given. Pure.
 
 use bytes::Bytes;
 use oprc_odgm::shortened_problem;
@@ -23,7 +24,8 @@ pub(crate) fn returned(result: Option<&Bytes>, form: PayloadForm) -> Result<Outc
     Ok(Outcome::returned(value))
 }
 
-/// The reply of a run that has failed for good. The method's own error is not cut, because the sender parses it.
+/// The reply of a run that has failed for good. The method's own error is not cut, because the
+/// sender parses it.
 pub(crate) fn failed(problem: &Problem) -> Outcome {
     // The error is passed on as a string, whose escapes can double it.
     let too_large = check_size(problem.error.len(), NESTED_RESULT_BYTES_MAX / 4).err();
@@ -41,7 +43,8 @@ fn check_size(bytes: usize, bytes_max: usize) -> Result<(), Problem> {
     Err(Problem::new(Code::PayloadTooLarge, detail))
 }
 
-/// The arguments of the method that gets a reply: `[{"key": ..., "value": ...}]`, or the same with `failure`.
+/// The arguments of the method that gets a reply: `[{"key": ..., "value": ...}]`, or the same with
+/// `failure`.
 pub(crate) fn arguments(key: &str, outcome: &Outcome) -> Bytes {
     let mut json = b"[{\"key\":".to_vec();
     write_string(&mut json, key);

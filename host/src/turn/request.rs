@@ -69,10 +69,12 @@ pub(crate) enum TurnSource {
         /// The triggers that led to the message; see [`check_trigger_depth`].
         trigger_depth: u32,
     },
-    /// An asynchronous invocation. It is delivered like a message, and its outcome is stored for the client.
+    /// An asynchronous invocation. It is delivered like a message, and its outcome is stored for
+    /// the client.
     AsyncInvocation {
         delivery: Delivery,
-        /// How often it was a dead letter that was retried. Each time the attempts begin at 0 again.
+        /// How often it was a dead letter that was retried. Each time the attempts begin at 0
+        /// again.
         revived: u32,
         /// When the partition accepted it.
         accepted_ms: u64,
@@ -95,7 +97,8 @@ pub(crate) struct Delivery {
 }
 
 impl MethodCall<'_> {
-    /// How the call must run. It fails if its class, which has these `settings`, declares the method otherwise.
+    /// How the call must run. It fails if its class, which has these `settings`, declares the
+    /// method otherwise.
     pub(crate) fn kind(&self, settings: &ClassSettings) -> MethodKind {
         let is_workflow = || settings.kind_of(self.method.as_str()) == MethodKind::Workflow;
         match self.source.kind() {
@@ -106,7 +109,8 @@ impl MethodCall<'_> {
         }
     }
 
-    /// Checks that the caller knows whether the method only reads. It decides by that whether it may repeat the call.
+    /// Checks that the caller knows whether the method only reads. It decides by that whether it
+    /// may repeat the call.
     ///
     /// # Errors
     /// `stale-class` if a deployment has changed it.
@@ -117,7 +121,8 @@ impl MethodCall<'_> {
         Ok(())
     }
 
-    /// Checks that the method is public if its caller is an outside one, and that it is not quarantined.
+    /// Checks that the method is public if its caller is an outside one, and that it is not
+    /// quarantined.
     ///
     /// The sender has checked the first too, but a deployment can overtake a call that waits.
     ///
@@ -187,7 +192,8 @@ impl<'a> TurnRequest<'a> {
         }
     }
 
-    /// A turn that deletes a field whose time is over. `source` is the message of the field's timer.
+    /// A turn that deletes a field whose time is over. `source` is the message of the field's
+    /// timer.
     pub(crate) fn field_expiry(
         class: &'a ClassName,
         object: &'a ObjectId,
@@ -214,7 +220,8 @@ impl<'a> TurnRequest<'a> {
         matches!(self.body, TurnBody::Method(call) if call.source.delivery().is_some())
     }
 
-    /// Checks that the turn may begin: see [`MethodCall::check_allowed`]. The class must not be read-only either.
+    /// Checks that the turn may begin: see [`MethodCall::check_allowed`]. The class must not be
+    /// read-only either.
     ///
     /// # Errors
     /// `denied`, `suspended`
@@ -293,8 +300,8 @@ impl TurnSource {
         self.delivery().map(|delivery| delivery.kind)
     }
 
-    /// The number of this attempt to deliver a message. No two attempts have the same one, also if the message was a dead
-    /// letter in between. `None` if the call delivers no message.
+    /// The number of this attempt to deliver a message. No two attempts have the same one, also if
+    /// the message was a dead letter in between. `None` if the call delivers no message.
     pub(crate) fn attempt_number(self) -> Option<u64> {
         match self {
             Self::Caller => None,
@@ -314,7 +321,8 @@ impl TurnSource {
     }
 }
 
-/// The age of a turn that begins now. Its invocation id orders it among those of the same millisecond.
+/// The age of a turn that begins now. Its invocation id orders it among those of the same
+/// millisecond.
 fn new_age(invocation: &str) -> TurnAge {
     let mut hasher = DefaultHasher::new();
     invocation.hash(&mut hasher);

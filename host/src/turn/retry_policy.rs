@@ -7,7 +7,8 @@
 //! | a timeout in a nested call | it runs again with the same call ids, until the [deadline](is_past_deadline) |
 //! | a failure of the cluster, or overload | it runs again; only an unfinished turn has the deadline for that |
 //!
-//! After the last attempt or the deadline, the work becomes a dead letter, unless its class [pauses](RetryPolicy::pauses).
+//! After the last attempt or the deadline, the work becomes a dead letter, unless its class
+//! [pauses](RetryPolicy::pauses).
 
 use std::time::Duration;
 
@@ -23,7 +24,8 @@ use super::replies;
 use super::request::{Delivery, TurnSource};
 use crate::problems::is_transient;
 
-/// An attempt to run a message may wait this long, such as in the mailbox. The run itself has the class's `wall_ms`.
+/// An attempt to run a message may wait this long, such as in the mailbox. The run itself has the
+/// class's `wall_ms`.
 const WAIT_MAX: Duration = Duration::from_mins(1);
 /// The pause after the first failure. Each further failure doubles it.
 const BACKOFF_MS_MIN: u64 = 200;
@@ -37,19 +39,22 @@ const DISK_FULL_PAUSE_MS: u64 = 10_000;
 const SUSPENDED_PAUSE_MS: u64 = 10_000;
 /// The pause after a nested call gave no answer in time.
 const CALL_TIMEOUT_PAUSE_MS: u64 = 1_000;
-/// Replays of a turn that may each exceed `wall_ms`. Its object is locked meanwhile, so it gets fewer attempts than a message.
+/// Replays of a turn that may each exceed `wall_ms`. Its object is locked meanwhile, so it gets
+/// fewer attempts than a message.
 const REPLAY_ATTEMPTS: u32 = 3;
 /// A durable turn whose host was lost during this many replays in a row is stuck.
 pub(crate) const LOST_REPLAYS_MAX: u32 = 5;
-/// Stored outcomes answer the nested calls of a repeated run, so it must end before they expire. The margin covers a run of
-/// 80 s, and twice that for the difference between the clocks of partitions.
+/// Stored outcomes answer the nested calls of a repeated run, so it must end before they expire.
+/// The margin covers a run of 80 s, and twice that for the difference between the clocks of
+/// partitions.
 const DEADLINE_MS: u64 = NESTED_CALL_RETENTION_MS - 4 * 60_000;
 
 /// How often the host repeats work that no caller repeats, and what follows.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RetryPolicy {
     attempts: u32,
-    /// Work that may have had effects waits for an operator instead of becoming a dead letter (`on_stuck = "hold"`).
+    /// Work that may have had effects waits for an operator instead of becoming a dead letter
+    /// (`on_stuck = "hold"`).
     pub(crate) pauses: bool,
 }
 
@@ -80,7 +85,8 @@ impl RetryPolicy {
     }
 }
 
-/// Whether work that made nested calls at `since_ms` can no longer repeat them safely. Both times are the partition's.
+/// Whether work that made nested calls at `since_ms` can no longer repeat them safely. Both times
+/// are the partition's.
 pub(crate) fn is_past_deadline(since_ms: u64, now_ms: u64) -> bool {
     now_ms > since_ms + DEADLINE_MS
 }
@@ -95,12 +101,12 @@ pub(crate) fn replay_backoff(earlier: u32) -> Duration {
     backoff(earlier).min(REPLAY_BACKOFF_MAX)
 }
 
-/// How long a new leader waits before it replays a turn with `lost` lost replays: from the second one on 1 s, 3 s and 9 s, and
-/// up to twice that, by the random number `seed`.
+/// How long a new leader waits before it replays a turn with `lost` lost replays: from the second
+/// one on 1 s, 3 s and 9 s, and up to twice that, by the random number `seed`.
 ///
-/// A crash during this pause does not count for the turn. So a host that keeps dying for another reason uses up no replays, and
-/// the turns that were lost together with a fatal one run at other times than it. A mutex would also keep them apart, but
-/// replays can wait for each other.
+/// A crash during this pause does not count for the turn. So a host that keeps dying for another
+/// reason uses up no replays, and the turns that were lost together with a fatal one run at other
+/// times than it. A mutex would also keep them apart, but replays can wait for each other.
 pub(crate) fn crash_backoff(lost: u32, seed: u64) -> Duration {
     let Some(step) = lost.min(LOST_REPLAYS_MAX).checked_sub(2) else {
         return Duration::ZERO;
@@ -114,8 +120,8 @@ pub(crate) fn attempt_deadline(limits: &ClassLimits) -> Instant {
     Instant::now() + WAIT_MAX + Duration::from_millis(limits.wall_ms)
 }
 
-/// Decides what becomes of the message that a failed run was for. `now_ms` is the partition's time. `None` if the
-/// failure has nothing to do with the message: then it stays ready, and is run again.
+/// Decides what becomes of the message that a failed run was for. `now_ms` is the partition's time.
+/// `None` if the failure has nothing to do with the message: then it stays ready, and is run again.
 pub(crate) fn decide_retry(
     problem: &Problem,
     source: TurnSource,
@@ -164,7 +170,8 @@ pub(crate) fn decide_retry(
         Code::CallTimeout if !problem.counts_as_attempt => {
             let since_ms = waiting_since_ms.unwrap_or(now_ms);
             if is_past_deadline(since_ms, now_ms) && !policy.pauses {
-                // A retry of all dead letters leaves out those with effects, because it gives their calls new ids.
+                // A retry of all dead letters leaves out those with effects, because it gives their
+                // calls new ids.
                 return Some(SettleMessage {
                     effects: Some(TurnEffects::default()),
                     ..dead()
@@ -182,11 +189,13 @@ pub(crate) fn decide_retry(
     }
 }
 
-/// Whether a failure is the outcome of an asynchronous invocation, or a reply: the guest's own error, or invalid arguments, would
-/// come of every attempt. A trap or a limit may not, after a pause or a deployment.
+/// Whether a failure is the outcome of an asynchronous invocation, or a reply: the guest's own
+/// error, or invalid arguments, would come of every attempt. A trap or a limit may not, after a
+/// pause or a deployment.
 ///
-/// The call of an outside caller gets one attempt, so that it neither blocks the object's queue nor leaves dead letters.
-/// No failed turn ends a workflow that has begun: a deployment can repair it, and it may have something to compensate.
+/// The call of an outside caller gets one attempt, so that it neither blocks the object's queue nor
+/// leaves dead letters. No failed turn ends a workflow that has begun: a deployment can repair it,
+/// and it may have something to compensate.
 pub(crate) fn is_final(problem: &Problem, source: TurnSource) -> bool {
     let is_from_outside = match source {
         _ if source.kind() == Some(MessageKind::ResumedWorkflow) => return false,

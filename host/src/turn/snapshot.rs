@@ -17,7 +17,8 @@ pub(crate) struct TurnSnapshot {
     pub(crate) object: ObjectId,
     /// The partition, and the class revision that is run.
     pub(crate) location: ObjectLocation,
-    /// The term in which this host led the partition before anything was read. A commit in another term is rejected.
+    /// The term in which this host led the partition before anything was read. A commit in another
+    /// term is rejected.
     pub(crate) term: u64,
     /// Reads the committed state below `speculative`.
     reader: Reader,
@@ -25,7 +26,8 @@ pub(crate) struct TurnSnapshot {
     pub(crate) head: Option<Head>,
     /// Commits in flight that the attempt builds on. `None` if it starts from the committed state.
     pub(crate) speculative: Option<SpeculativeState>,
-    /// Fields whose time is over at this time are absent, in milliseconds since the Unix epoch. It is the same for the whole turn.
+    /// Fields whose time is over at this time are absent, in milliseconds since the Unix epoch. It
+    /// is the same for the whole turn.
     pub(crate) start_ms: u64,
     /// Keeps the leader ready to commit, however long the attempt takes.
     _awake: AwakeGuard,
@@ -34,8 +36,8 @@ pub(crate) struct TurnSnapshot {
 impl TurnSnapshot {
     /// The object for a turn.
     ///
-    /// Reads see the newest committed state, not one moment. That is enough: if another leader changes the object
-    /// meanwhile, the turn's fence fails.
+    /// Reads see the newest committed state, not one moment. That is enough: if another leader
+    /// changes the object meanwhile, the turn's fence fails.
     ///
     /// # Errors
     /// The database cannot be read.
@@ -45,13 +47,15 @@ impl TurnSnapshot {
         location: ObjectLocation,
         speculative: Option<SpeculativeState>,
     ) -> Result<Self, Problem> {
-        // Before any state is read: then a commit carries the term in which its state was read, or an earlier one.
+        // Before any state is read: then a commit carries the term in which its state was read, or
+        // an earlier one.
         let term = location.partition.leader_term()?;
         let reader = location.partition.reader();
         Self::new(class, object, location, term, reader, speculative)
     }
 
-    /// The object as `reader` and the commits in flight show it. `term` was read before the reader was taken.
+    /// The object as `reader` and the commits in flight show it. `term` was read before the reader
+    /// was taken.
     ///
     /// # Errors
     /// The database cannot be read.
@@ -102,7 +106,8 @@ impl TurnSnapshot {
         self.tag().unwrap_or_default()
     }
 
-    /// Whether the commits that the attempt builds on were proposed in an earlier term. They may be void in this one.
+    /// Whether the commits that the attempt builds on were proposed in an earlier term. They may be
+    /// void in this one.
     pub(crate) fn is_of_earlier_term(&self) -> bool {
         self.speculative
             .as_ref()
@@ -116,8 +121,8 @@ impl TurnSnapshot {
             .is_some_and(SpeculativeState::is_aborted)
     }
 
-    /// The size of the old values that a direct write reads to check its deletions. The thread serves no other request
-    /// meanwhile.
+    /// The size of the old values that a direct write reads to check its deletions. The thread
+    /// serves no other request meanwhile.
     pub(crate) fn old_values_bytes_max(&self) -> usize {
         2 * KIB * self.location.limits.write_kib.max(WRITE_KIB.default) as usize
     }
@@ -127,7 +132,8 @@ impl TurnSnapshot {
     /// # Errors
     /// The database cannot be read.
     pub(crate) fn field(&self, key: &FieldKey) -> Result<Option<Bytes>, Problem> {
-        // commits in flight first: one that is applied in between is seen there or in the committed state
+        // commits in flight first: one that is applied in between is seen there or in the committed
+        // state
         if let Some(state) = &self.speculative
             && let Lookup::Buffered(value) = state.pipeline.field(key)
         {
@@ -141,8 +147,8 @@ impl TurnSnapshot {
         }
     }
 
-    /// When a field expires, in milliseconds since the Unix epoch. Turns that change times are never built on, so the committed
-    /// state is complete.
+    /// When a field expires, in milliseconds since the Unix epoch. Turns that change times are
+    /// never built on, so the committed state is complete.
     ///
     /// # Errors
     /// The database cannot be read.
@@ -208,7 +214,8 @@ impl TurnSnapshot {
             .live_page(class, &self.object, head, after, self.start_ms, page)
     }
 
-    /// At most `items` fields whose keys begin with `prefix` and are greater than `after`, and whether more follow.
+    /// At most `items` fields whose keys begin with `prefix` and are greater than `after`, and
+    /// whether more follow.
     ///
     /// # Errors
     /// The database cannot be read.
@@ -247,7 +254,8 @@ impl TurnSnapshot {
         }
     }
 
-    /// Number and size of the object's messages that are not due yet, without those of commits in flight.
+    /// Number and size of the object's messages that are not due yet, without those of commits in
+    /// flight.
     ///
     /// # Errors
     /// The database cannot be read.
@@ -257,7 +265,8 @@ impl TurnSnapshot {
             .timer_totals(self.location.class, self.object.as_str())?)
     }
 
-    /// When the object's timer of this name is due, without those of commits in flight. `None` if there is none.
+    /// When the object's timer of this name is due, without those of commits in flight. `None` if
+    /// there is none.
     ///
     /// # Errors
     /// The database cannot be read.
@@ -267,8 +276,8 @@ impl TurnSnapshot {
             .timer_due_ms(self.location.class, &self.object, name)?)
     }
 
-    /// Whether the object has a timer of this name. Turns that set or cancel timers are never built on, so the committed
-    /// state is complete.
+    /// Whether the object has a timer of this name. Turns that set or cancel timers are never built
+    /// on, so the committed state is complete.
     ///
     /// # Errors
     /// The database cannot be read.

@@ -41,7 +41,8 @@ pub(crate) fn mark_messages(messages: &mut [OutgoingMessage]) {
     for outgoing in messages {
         let message = &mut outgoing.message;
         if outgoing.due_ms > 0 && message.kind() == MessageKind::Workflow {
-            // Each run of a delayed message begins a trace. That of a workflow begins here, so that all its turns share it.
+            // Each run of a delayed message begins a trace. That of a workflow begins here, so that
+            // all its turns share it.
             let name = || format!("timer {}/{}", message.class, message.method).into();
             let root = Span::current().linked_span(SpanKind::Producer, name);
             message.traceparent = root.traceparent().unwrap_or_default();

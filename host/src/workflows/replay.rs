@@ -1,6 +1,8 @@
-//! One turn of a workflow: repeats the recorded steps for the guest, and decides how further ones end.
+//! One turn of a workflow: repeats the recorded steps for the guest, and decides how further ones
+//! end.
 //!
-//! A step ends in one of these ways. Its end is recorded, so every later turn sees the same outcomes in the same order.
+//! A step ends in one of these ways. Its end is recorded, so every later turn sees the same
+//! outcomes in the same order.
 //!
 //! | Step | ends with | A cancellation |
 //! | --- | --- | --- |
@@ -98,14 +100,16 @@ impl Replay {
         matches!(self.phase, Phase::Failed(_))
     }
 
-    /// Notes that the guest writes, emits or sends. Outside a step that is allowed only if no wait follows.
+    /// Notes that the guest writes, emits or sends. Outside a step that is allowed only if no wait
+    /// follows.
     pub(crate) fn note_change(&mut self, describe: impl FnOnce() -> String) {
         if matches!(self.phase, Phase::BetweenSteps) {
             self.loose_change.get_or_insert_with(describe);
         }
     }
 
-    /// Ends the turn after its guest has ended with `result`. `class` is the number of the class. Also returns what to send.
+    /// Ends the turn after its guest has ended with `result`. `class` is the number of the class.
+    /// Also returns what to send.
     ///
     /// # Errors
     /// The turn has failed, and must commit nothing.
@@ -132,7 +136,8 @@ impl Replay {
         Ok((end, self.messages.into_values().collect()))
     }
 
-    /// Checks that the guest has come to all steps that the same code has begun before. New code may leave out old steps.
+    /// Checks that the guest has come to all steps that the same code has begun before. New code
+    /// may leave out old steps.
     fn check_path(&self) -> Result<(), Problem> {
         let mut steps = self.journal.steps.iter().enumerate();
         let missed = steps
@@ -150,7 +155,8 @@ impl Replay {
 
     fn suspension(&self, class: ClassId) -> Result<Suspension, Problem> {
         let entries = &self.journal.entries;
-        // Signals that no step has taken are limited when they are sent, so that they cannot stop the workflow.
+        // Signals that no step has taken are limited when they are sent, so that they cannot stop
+        // the workflow.
         let own = (0..entries.len()).filter(|position| !self.journal.signals.contains(position));
         let bytes: u64 = own.map(|position| entries[position].bytes()).sum();
         if bytes > WORKFLOW_BYTES_MAX {
@@ -336,7 +342,8 @@ impl Replay {
     }
 }
 
-/// Orders inputs and times: milliseconds since the Unix epoch, and then the position in the journal.
+/// Orders inputs and times: milliseconds since the Unix epoch, and then the position in the
+/// journal.
 type Moment = (u64, usize);
 
 impl WorkflowSteps for Replay {

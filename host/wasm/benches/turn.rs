@@ -1,7 +1,8 @@
 //! Measures the overhead of a turn: a fresh instance and one call, also with calls of an import.
 //!
-//! Run it with `cargo bench -p oprc-wasm`. The `empty` component is a minimal one in text format. `rust` is the guest
-//! `host/tests/guests/empty`. The component with WASI imports is `host/tests/guests/types`.
+//! Run it with `cargo bench -p oprc-wasm`. The `empty` component is a minimal one in text format.
+//! `rust` is the guest `host/tests/guests/empty`. The component with WASI imports is
+//! `host/tests/guests/types`.
 
 #![allow(clippy::unwrap_used, reason = "a bench stops at the first failure")]
 

@@ -1,13 +1,15 @@
 //! Formats the backtrace of a trap, with a limit on each name.
 //!
-//! The guest chooses the names. Never use `Display` or `Debug` of [`WasmBacktrace`], or of an error that contains one. The
-//! engine demangles C++ names without a limit, and a name of 300 bytes can expand to gigabytes.
+//! The guest chooses the names. Never use `Display` or `Debug` of [`WasmBacktrace`], or of an error
+//! that contains one. The engine demangles C++ names without a limit, and a name of 300 bytes can
+//! expand to gigabytes.
 
 use std::fmt::{self, Write as _};
 
 use wasmtime::WasmBacktrace;
 
-/// Bytes that a backtrace shows of the name of a module or function. The engine limits the number of frames.
+/// Bytes that a backtrace shows of the name of a module or function. The engine limits the number
+/// of frames.
 const NAME_BYTES_MAX: usize = 256;
 /// A longer name of a function is not demangled.
 const MANGLED_BYTES_MAX: usize = 4_096;
@@ -39,7 +41,8 @@ fn function_name(name: &str) -> String {
     truncated(format_args!("{:#}", rustc_demangle::demangle(name)))
 }
 
-/// Formats `name` up to [`NAME_BYTES_MAX`], and marks a longer one with `...`. It stays on one line, so it cannot imitate a hint.
+/// Formats `name` up to [`NAME_BYTES_MAX`], and marks a longer one with `...`. It stays on one
+/// line, so it cannot imitate a hint.
 pub(crate) fn truncated(name: impl fmt::Display) -> String {
     let mut writer = NameWriter(String::new());
     if write!(writer, "{name}").is_err() {

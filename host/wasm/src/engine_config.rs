@@ -1,6 +1,8 @@
-//! The configuration of the WebAssembly engines and their instance pools, with the limits on what one component may allocate.
+//! The configuration of the WebAssembly engines and their instance pools, with the limits on what
+//! one component may allocate.
 //!
-//! Support for the asynchronous component model slows down every small call. So only the async engine has it.
+//! Support for the asynchronous component model slows down every small call. So only the async
+//! engine has it.
 
 use std::collections::hash_map::DefaultHasher;
 use std::hash::{Hash as _, Hasher as _};
@@ -16,10 +18,12 @@ use wasmtime::{
 
 use crate::limits::{SLOTS_PER_CALL_MAX, TABLE_ELEMENTS_MAX, TotalMemory};
 
-/// The features of WebAssembly that a component can use. The list is explicit, so that a new version of the engine adds none.
+/// The features of WebAssembly that a component can use. The list is explicit, so that a new
+/// version of the engine adds none.
 ///
-/// The engine is built without its garbage collector, but accepts parts of that proposal by default. A cast of a function then
-/// aborts the process. Typed function references are only needed for that proposal.
+/// The engine is built without its garbage collector, but accepts parts of that proposal by
+/// default. A cast of a function then aborts the process. Typed function references are only needed
+/// for that proposal.
 const FEATURES: WasmFeatures = WasmFeatures::WASM2
     .difference(WasmFeatures::GC_TYPES)
     .union(WasmFeatures::EXTENDED_CONST)
@@ -40,21 +44,25 @@ const TABLES_PER_COMPONENT_MAX: u32 = SLOTS_PER_CALL_MAX * TABLES_PER_SLOT;
 const MEMORIES_PER_SLOT: u32 = 2;
 /// Tables that the pool has for each slot.
 const TABLES_PER_SLOT: u32 = 4;
-/// Stacks that the pool of the async engine has for each slot: that of a guest that waits, and one to pass it a result.
+/// Stacks that the pool of the async engine has for each slot: that of a guest that waits, and one
+/// to pass it a result.
 const ASYNC_STACKS_PER_SLOT: u32 = 2;
-/// Bytes of a stack that stay resident in a free slot. Overwriting them for the next turn is cheaper than returning them to the
-/// system and faulting them in again. No permit counts them, and each slot that was ever used keeps them.
+/// Bytes of a stack that stay resident in a free slot. Overwriting them for the next turn is
+/// cheaper than returning them to the system and faulting them in again. No permit counts them, and
+/// each slot that was ever used keeps them.
 const STACK_RESIDENT_BYTES: usize = 32 * KIB;
 /// The same for a table.
 const TABLE_RESIDENT_BYTES: usize = 128 * KIB;
-/// With this many free slots, a component takes over the slot of another one instead of an unused slot. This frees no memory.
+/// With this many free slots, a component takes over the slot of another one instead of an unused
+/// slot. This frees no memory.
 const WARM_SLOTS_MAX: u32 = 64;
 
 /// Frames in the backtrace of a trap.
 const BACKTRACE_FRAMES_MAX: usize = 32;
 
-/// The compiler fills the gaps between data segments with zeros, so that a turn can map the result instead of copying the
-/// segments. Snapshots of interpreters need that. The result may be this many times as large as the component.
+/// The compiler fills the gaps between data segments with zeros, so that a turn can map the result
+/// instead of copying the segments. Snapshots of interpreters need that. The result may be this
+/// many times as large as the component.
 const IMAGE_BYTES_PER_BYTE: usize = 8;
 /// A larger image is created only if data fills half of it.
 const SPARSE_IMAGE_BYTES_MAX: usize = 16 * MIB;
@@ -69,7 +77,8 @@ pub(crate) fn new_engine(slots: u32, memory: TotalMemory) -> wasmtime::Result<En
     Engine::new(&host_config(pool(slots, memory)))
 }
 
-/// Creates an engine that only compiles a component of this size. The engine of [`new_engine`] or [`new_async_engine`] runs its code.
+/// Creates an engine that only compiles a component of this size. The engine of [`new_engine`] or
+/// [`new_async_engine`] runs its code.
 ///
 /// # Errors
 /// If the processor is not supported.
@@ -87,8 +96,8 @@ pub(crate) fn new_compiler_engine(
     Engine::new(config.concurrency_support(is_async))
 }
 
-/// Like [`new_engine`], for components with async functions or WASI 0.3. The turns of both engines share the slots, so each pool
-/// has capacity for all of them. A pool only reserves addresses.
+/// Like [`new_engine`], for components with async functions or WASI 0.3. The turns of both engines
+/// share the slots, so each pool has capacity for all of them. A pool only reserves addresses.
 ///
 /// # Errors
 /// If the address space is too small for the pool.
@@ -107,7 +116,8 @@ fn host_config(pool: PoolingAllocationConfig) -> Config {
     config
 }
 
-/// Returns the slots that a turn of `component` takes. With them, the pool has all that the turn allocates.
+/// Returns the slots that a turn of `component` takes. With them, the pool has all that the turn
+/// allocates.
 pub(crate) fn slots_of(component: &Component) -> u32 {
     let Some(required) = component.resources_required() else {
         return SLOTS_PER_CALL_MAX;
@@ -117,7 +127,8 @@ pub(crate) fn slots_of(component: &Component) -> u32 {
     for_memories.max(for_tables).max(1)
 }
 
-/// Identifies the version and the settings of an engine. An engine runs only code of the same version.
+/// Identifies the version and the settings of an engine. An engine runs only code of the same
+/// version.
 pub(crate) fn code_version(engine: &Engine) -> String {
     let mut hasher = DefaultHasher::new();
     engine.precompile_compatibility_hash().hash(&mut hasher);
@@ -160,7 +171,8 @@ fn pool(slots: u32, memory: TotalMemory) -> PoolingAllocationConfig {
         .max_unused_warm_slots(WARM_SLOTS_MAX)
         .async_stack_keep_resident(STACK_RESIDENT_BYTES)
         .table_keep_resident(TABLE_RESIDENT_BYTES);
-    // Without the scan, the pool would restore the start of each memory, changed or not. It needs Linux 6.7.
+    // Without the scan, the pool would restore the start of each memory, changed or not. It needs
+    // Linux 6.7.
     if PoolingAllocationConfig::is_pagemap_scan_available() {
         pool.linear_memory_keep_resident(memory.resident_bytes())
             .pagemap_scan(Enabled::Auto);

@@ -30,8 +30,8 @@ pub(crate) fn invalid(detail: impl Into<String>) -> Problem {
     Problem::new(Code::InvalidComponent, detail)
 }
 
-/// The problem of a method that the engine cannot find. It describes an exported type of a function or an interface like the
-/// function or interface itself.
+/// The problem of a method that the engine cannot find. It describes an exported type of a function
+/// or an interface like the function or interface itself.
 pub(crate) fn export_is_a_type() -> Problem {
     invalid("the component exports only the type of a method, without code")
         .hint("export the function or interface itself")
@@ -53,7 +53,8 @@ pub(crate) fn internal(detail: impl Into<String>) -> Problem {
     Problem::new(Code::Internal, detail)
 }
 
-/// Runs `work` on a blocking thread. It goes on if the future is dropped. A panic becomes the problem `internal`.
+/// Runs `work` on a blocking thread. It goes on if the future is dropped. A panic becomes the
+/// problem `internal`.
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Problem> + Send + 'static,
 ) -> Result<T, Problem> {
@@ -61,8 +62,8 @@ pub(crate) async fn blocking<T: Send + 'static>(
     result.map_err(|error| internal(format!("work on a component failed: {error}")))?
 }
 
-/// Formats an error with all its causes on one line. An error with a backtrace shows only its root cause; see
-/// [`crate::backtrace`].
+/// Formats an error with all its causes on one line. An error with a backtrace shows only its root
+/// cause; see [`crate::backtrace`].
 pub(crate) fn error_chain(error: &wasmtime::Error) -> String {
     if error.is::<WasmBacktrace>() {
         return error.root_cause().to_string();

@@ -1,12 +1,14 @@
 //! Stores, compiles and runs WebAssembly components.
 //!
-//! [`Runtime`] lives as long as the process. It has the engines, the component store and the cache of loaded components.
-//! [`LoadedComponent`] lives as long as it has calls, and then until the cache evicts it.
-//! [`LoadedComponent::call`] runs one call in an instance, which sees the grid only through its [`ObjectAccess`]. The instance is
-//! fresh, unless the class has `instances = "reused"`.
+//! [`Runtime`] lives as long as the process. It has the engines, the component store and the cache
+//! of loaded components. [`LoadedComponent`] lives as long as it has calls, and then until the
+//! cache evicts it. [`LoadedComponent::call`] runs one call in an instance, which sees the grid
+//! only through its [`ObjectAccess`]. The instance is fresh, unless the class has
+//! `instances = "reused"`.
 //!
-//! Nothing here commits. The writes of a call are in its `ObjectAccess`, which the caller gets back. Each limit has its own
-//! error code: `cpu-limit`, `wall-limit`, `deadline`, `memory-limit`, `payload-too-large`.
+//! Nothing here commits. The writes of a call are in its `ObjectAccess`, which the caller gets
+//! back. Each limit has its own error code: `cpu-limit`, `wall-limit`, `deadline`, `memory-limit`,
+//! `payload-too-large`.
 //!
 //! The modules form layers, which `docs/ARCHITECTURE.md` lists.
 

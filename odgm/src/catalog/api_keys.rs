@@ -1,4 +1,5 @@
-//! Commands that create, rotate, confirm and revoke API keys. The catalog stores only the hashes of their tokens.
+//! Commands that create, rotate, confirm and revoke API keys. The catalog stores only the hashes of
+//! their tokens.
 
 use oprc_types::access::{
     API_KEYS_MAX, ApiKey, ChangeKey, KeyChange, ROOT_KEY, RotateKey, SCOPES_MAX, Scope,

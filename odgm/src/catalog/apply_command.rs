@@ -11,7 +11,8 @@ use super::{
 };
 use crate::catalog::records::{CatalogChange, CatalogCommand};
 
-/// Applies the `command` of a log entry like [`apply_command`], with the checks that depend on its caller.
+/// Applies the `command` of a log entry like [`apply_command`], with the checks that depend on its
+/// caller.
 pub(super) fn apply_change(
     state: &CatalogState,
     change: &CatalogChange,
@@ -26,7 +27,8 @@ pub(super) fn apply_change(
     make_space(state, change, accepted)
 }
 
-/// Applies the command at position `index` of the catalog's log. A rejected command changes nothing.
+/// Applies the command at position `index` of the catalog's log. A rejected command changes
+/// nothing.
 ///
 /// Replicas must reach the same state, so the result depends on the arguments only.
 pub(super) fn apply_command(

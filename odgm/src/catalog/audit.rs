@@ -5,7 +5,8 @@ use bytes::Bytes;
 use super::change_set::Accepted;
 use crate::catalog::records::{CatalogChange, CatalogCommand, StoredAuditRecord};
 
-/// The record of an accepted command. `None` if the command has changed nothing, or if the cluster itself has issued it.
+/// The record of an accepted command. `None` if the command has changed nothing, or if the cluster
+/// itself has issued it.
 pub(super) fn record_of(change: &CatalogChange, accepted: &Accepted) -> Option<StoredAuditRecord> {
     let only_records = matches!(change.command, Some(CatalogCommand::RecordOperation(_)));
     let entry = change

@@ -1,5 +1,5 @@
-//! The audit log in the catalog's state. It is not part of the catalog's copy in memory: clients read it from the
-//! database.
+//! The audit log in the catalog's state. It is not part of the catalog's copy in memory: clients
+//! read it from the database.
 
 use oprc_types::limits::{AUDIT_LOG_BYTES_MAX, AUDIT_RECORDS_MAX, PAGE_BYTES_MAX};
 use oprc_types::wire::{AuditPage, AuditRecord, AuditedOperation, ReadAuditLog};
@@ -37,7 +37,8 @@ impl AuditLog<'_> {
         self.0.db.newest().get(&self.0.space().audit_record(number))
     }
 
-    /// Adds a record to the batch of its log entry. If the log is full, the batch also deletes the oldest records.
+    /// Adds a record to the batch of its log entry. If the log is full, the batch also deletes the
+    /// oldest records.
     pub(crate) fn append(
         self,
         batch: &mut WriteBatch,
@@ -45,7 +46,8 @@ impl AuditLog<'_> {
     ) -> Result<(), OdgmError> {
         let space = self.0.space();
         let mut bounds = self.bounds()?;
-        // Readers search by time, so times must not decrease, even if the clock of an earlier leader was ahead.
+        // Readers search by time, so times must not decrease, even if the clock of an earlier
+        // leader was ahead.
         bounds.last_ms = bounds.last_ms.max(record.entry.at_ms);
         record.entry.at_ms = bounds.last_ms;
         bounds.last += 1;
@@ -101,7 +103,8 @@ impl AuditLog<'_> {
         Ok(page)
     }
 
-    /// The first number between `first` and `end` from which on no record is older than `since_ms`. Times never decrease.
+    /// The first number between `first` and `end` from which on no record is older than `since_ms`.
+    /// Times never decrease.
     fn first_since(self, mut first: u64, mut end: u64, since_ms: u64) -> Result<u64, OdgmError> {
         while since_ms > 0 && first < end {
             let middle = first.midpoint(end);

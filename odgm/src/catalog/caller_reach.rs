@@ -1,6 +1,8 @@
-//! Rejects promotions and configurations of code that can reach more than their caller, and canaries of another team.
+//! Rejects promotions and configurations of code that can reach more than their caller, and
+//! canaries of another team.
 //!
-//! The check is part of the log entry. A host that checked before it proposes could miss a deployment of another key.
+//! The check is part of the log entry. A host that checked before it proposes could miss a
+//! deployment of another key.
 
 use oprc_types::access::Scopes;
 use oprc_types::error::{Code, Problem};
@@ -35,8 +37,8 @@ pub(super) fn check_reach(state: &CatalogState, change: &CatalogChange) -> Resul
     canary.map_or(Ok(()), |canary| canary.class.check_reach(&scopes))
 }
 
-/// Checks that a team adds a canary only to a version of its own. Access rules take the owner of a class from its current
-/// version.
+/// Checks that a team adds a canary only to a version of its own. Access rules take the owner of a
+/// class from its current version.
 fn check_team(state: &CatalogState, canary: &DeployRecord) -> Result<(), Problem> {
     let team = canary.settings.team();
     let current = state.current(&canary.class);

@@ -1,9 +1,9 @@
-//! Commands that change canaries. A canary is another version of a class that serves a percentage of its
-//! objects.
+//! Commands that change canaries. A canary is another version of a class that serves a percentage
+//! of its objects.
 //!
-//! The canary is stored as part of the current version. Each change of it is a new revision of the class, so
-//! that partitions reject commits of the old one. A canary has its own version number, and keeps it when it
-//! is promoted.
+//! The canary is stored as part of the current version. Each change of it is a new revision of the
+//! class, so that partitions reject commits of the old one. A canary has its own version number,
+//! and keeps it when it is promoted.
 
 use oprc_types::catalog::{CANARY_PERCENT_MAX, Canary, Class};
 use oprc_types::error::{Code, Problem};

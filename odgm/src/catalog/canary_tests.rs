@@ -1,4 +1,5 @@
-//! Canaries: what each command does to a class that has one, and random histories compared with a small model.
+//! Canaries: what each command does to a class that has one, and random histories compared with a
+//! small model.
 
 #![allow(clippy::unwrap_used)]
 
@@ -459,7 +460,8 @@ impl Model {
 }
 
 proptest! {
-    /// The catalog has the content of the model after each step, and each change has a new revision.
+    /// The catalog has the content of the model after each step, and each change has a new
+    /// revision.
     #[test]
     fn catalog_matches_the_model(steps in vec(step(), 1..40)) {
         let mut catalog = TestCatalog::with_nodes(1);

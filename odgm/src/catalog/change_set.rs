@@ -23,7 +23,8 @@ pub(super) struct Accepted {
     pub(crate) reply: CatalogReply,
 }
 
-/// The reply to an accepted command: the revision from which on the catalog has the requested content, and what it has deployed.
+/// The reply to an accepted command: the revision from which on the catalog has the requested
+/// content, and what it has deployed.
 pub(crate) type CatalogReply = Proposed;
 
 impl Accepted {
@@ -35,7 +36,8 @@ impl Accepted {
         Self { writes, reply }
     }
 
-    /// Adds the result of a deployment to the reply, with the revision and whether it has changed anything.
+    /// Adds the result of a deployment to the reply, with the revision and whether it has changed
+    /// anything.
     pub(crate) fn with(mut self, mut deployed: Deployed) -> Self {
         deployed.revision = self.reply.revision;
         deployed.unchanged = self.writes.is_empty();
@@ -68,7 +70,8 @@ pub(super) struct ChangeSet {
 }
 
 impl ChangeSet {
-    /// Begins the changes of the command at position `index` of the log, which becomes the catalog's revision.
+    /// Begins the changes of the command at position `index` of the log, which becomes the
+    /// catalog's revision.
     pub(crate) fn new(state: &CatalogState, index: u64) -> Self {
         Self {
             writes: Vec::new(),
@@ -103,8 +106,8 @@ impl ChangeSet {
         self.counters.next_number - 1
     }
 
-    /// Places a new Raft group, which has yet to be founded. Returns the fields that all its partitions have in common.
-    /// `nodes` must not be empty.
+    /// Places a new Raft group, which has yet to be founded. Returns the fields that all its
+    /// partitions have in common. `nodes` must not be empty.
     pub(super) fn new_group(&mut self, replicas: u32, nodes: &[&Node]) -> PartitionInfo {
         let group = self.next_group();
         let nodes = initial_placement(nodes, replicas, group);
@@ -117,7 +120,8 @@ impl ChangeSet {
         }
     }
 
-    /// Creates a grid whose partitions share `groups` groups, each a range of slots. `nodes` must not be empty.
+    /// Creates a grid whose partitions share `groups` groups, each a range of slots. `nodes` must
+    /// not be empty.
     pub(super) fn add_grid(
         &mut self,
         name: &str,
@@ -164,7 +168,8 @@ impl ChangeSet {
         self.changed().map(|accepted| accepted.with(deployed))
     }
 
-    /// Moves the partitions that `is_lost` selects to new groups on `nodes`. Those that shared a group still do.
+    /// Moves the partitions that `is_lost` selects to new groups on `nodes`. Those that shared a
+    /// group still do.
     pub(super) fn replace_groups(
         &mut self,
         grid: &mut Grid,

@@ -1,5 +1,5 @@
-//! The command that changes the configuration of a class. The configuration belongs to the class, not to its versions: a
-//! deployment or rollback keeps it.
+//! The command that changes the configuration of a class. The configuration belongs to the class,
+//! not to its versions: a deployment or rollback keeps it.
 
 use oprc_types::catalog::{Class, ConfigEntry, check_total};
 use oprc_types::error::{Code, Problem};
@@ -9,8 +9,8 @@ use super::change_set::{ChangeSet, CommandResult, unchanged};
 use super::state::CatalogState;
 use crate::catalog::records::{CatalogItem, ClassRecord};
 
-/// Sets and removes values or secrets. The class gets a new revision: a host that runs a later call knows it, and so the new
-/// configuration.
+/// Sets and removes values or secrets. The class gets a new revision: a host that runs a later call
+/// knows it, and so the new configuration.
 pub(crate) fn change(state: &CatalogState, change: &ChangeConfig, index: u64) -> CommandResult {
     let mut record = state.deployed(&change.class)?.0.record.clone();
     for name in &change.removed {

@@ -1,7 +1,8 @@
-//! Limits the number of classes, and the size of their versions and configurations. Hosts have them in memory, and gateways
-//! most of them.
+//! Limits the number of classes, and the size of their versions and configurations. Hosts have them
+//! in memory, and gateways most of them.
 //!
-//! A deployment that needs more space than there is deletes old versions, repeatedly the oldest one of the largest class.
+//! A deployment that needs more space than there is deletes old versions, repeatedly the oldest one
+//! of the largest class.
 
 use std::sync::Arc;
 
@@ -15,8 +16,8 @@ use super::record_keys::{CatalogKey, CatalogWrite};
 use super::state::{CatalogState, ClassEntry};
 use crate::catalog::records::{CatalogChange, CatalogCommand, CatalogItem};
 
-/// Checks that the catalog has space for the class that a command deploys or configures. Adds the deletion of old versions to
-/// the writes of the command.
+/// Checks that the catalog has space for the class that a command deploys or configures. Adds the
+/// deletion of old versions to the writes of the command.
 ///
 /// # Errors
 /// `conflict`, with the limit.
@@ -55,7 +56,8 @@ fn changed_class<'c>(change: &'c CatalogChange, reply: &'c CatalogReply) -> Opti
     }
 }
 
-/// The class as it is after the writes of the command. It shares the versions that they do not replace.
+/// The class as it is after the writes of the command. It shares the versions that they do not
+/// replace.
 fn entry_after(before: Option<&ClassEntry>, writes: &[CatalogWrite]) -> ClassEntry {
     let mut entry = before.cloned().unwrap_or_default();
     for write in writes {
@@ -92,10 +94,11 @@ impl<'s> ClassSpace<'s> {
     }
 }
 
-/// Checks the limit for `classes`, which are those after the deployment. `state` is the one before it. Deletes old
-/// versions if necessary.
+/// Checks the limit for `classes`, which are those after the deployment. `state` is the one before
+/// it. Deletes old versions if necessary.
 ///
-/// Where classes used more before there was a limit, they can be deployed again, but must not use even more.
+/// Where classes used more before there was a limit, they can be deployed again, but must not use
+/// even more.
 fn enforce_limits(
     state: &CatalogState,
     classes: &mut [ClassSpace<'_>],
@@ -110,7 +113,8 @@ fn enforce_limits(
     let mut bytes: u64 = classes.iter().map(|class| class.bytes).sum();
     while bytes > bytes_max {
         let with_old = classes.iter_mut().filter(|class| !class.old.is_empty());
-        // a rollback restores the version before the current one, so each class keeps it for as long as possible
+        // a rollback restores the version before the current one, so each class keeps it for as
+        // long as possible
         let Some(largest) = with_old.max_by_key(|class| (class.old.len() > 1, class.bytes)) else {
             return Err(refused(format!(
                 "the classes need {bytes} bytes in the catalog; {CLASSES_BYTES_MAX} are allowed"

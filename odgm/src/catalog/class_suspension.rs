@@ -1,5 +1,5 @@
-//! The command that makes a class read-only, or quarantines one of its methods. This belongs to the class, not to its versions:
-//! a deployment or rollback keeps it.
+//! The command that makes a class read-only, or quarantines one of its methods. This belongs to the
+//! class, not to its versions: a deployment or rollback keeps it.
 
 use oprc_types::catalog::{Class, HTTP_HANDLER_METHOD};
 use oprc_types::error::{Code, Problem};
@@ -10,7 +10,8 @@ use super::change_set::CommandResult;
 use super::class_config::put_record;
 use super::state::CatalogState;
 
-/// Begins or ends a suspension. The class gets a new revision: a host that runs a later call knows it, and so the suspension.
+/// Begins or ends a suspension. The class gets a new revision: a host that runs a later call knows
+/// it, and so the suspension.
 pub(crate) fn change(state: &CatalogState, change: &ChangeSuspension, index: u64) -> CommandResult {
     let (entry, current) = state.deployed(&change.class)?;
     let mut record = entry.record.clone();

@@ -17,7 +17,8 @@ use crate::catalog::records::{
 /// Stored versions of a class. Older ones are deleted.
 pub(super) const VERSIONS_MAX: usize = 256;
 
-/// Deploys a new version of a class. The same component, settings and methods as before change nothing.
+/// Deploys a new version of a class. The same component, settings and methods as before change
+/// nothing.
 pub(crate) fn deploy(state: &CatalogState, deploy: &DeployRecord, index: u64) -> CommandResult {
     let current = state.current(&deploy.class);
     if let Some(class) = current {
@@ -78,8 +79,8 @@ pub(super) fn deploy_version(
     changes.deployed(deployment(class, ended))
 }
 
-/// Makes `class` the current version. The previous one loses its canary, which is returned, and the oldest
-/// one is deleted if there are too many.
+/// Makes `class` the current version. The previous one loses its canary, which is returned, and the
+/// oldest one is deleted if there are too many.
 pub(super) fn replace_current<'s>(
     changes: &mut ChangeSet,
     entry: Option<&'s ClassEntry>,
@@ -243,8 +244,8 @@ fn check_not_suspended(class: &ClassRecord) -> Result<(), Problem> {
         .hint("only a key with the scope admin can purge such a class"))
 }
 
-/// Checks that a purge deletes no grid whose class was deployed since its partitions were drained. They may store new decisions of
-/// atomic methods.
+/// Checks that a purge deletes no grid whose class was deployed since its partitions were drained.
+/// They may store new decisions of atomic methods.
 pub(super) fn check_drained(state: &CatalogState, change: &CatalogChange) -> Result<(), Problem> {
     if let Some(CatalogCommand::Remove(remove)) = &change.command
         && let Some(drained_at) = remove.drained_at
@@ -259,8 +260,8 @@ pub(super) fn check_drained(state: &CatalogState, change: &CatalogChange) -> Res
     Ok(())
 }
 
-/// Removes a class. Its objects remain, and a new deployment restores the class. A purge deletes both; it
-/// also works for a class that was removed before.
+/// Removes a class. Its objects remain, and a new deployment restores the class. A purge deletes
+/// both; it also works for a class that was removed before.
 pub(crate) fn remove(state: &CatalogState, remove: &RemoveRecord, index: u64) -> CommandResult {
     let absent = || no_class(&remove.class);
     let entry = state.classes.get(&remove.class).ok_or_else(absent)?;

@@ -1,4 +1,5 @@
-//! Checks that a new version of a class does not break the callers or the stored state of the previous one.
+//! Checks that a new version of a class does not break the callers or the stored state of the
+//! previous one.
 
 use oprc_types::catalog::{Class, Method, StateShape};
 use oprc_types::error::{Code, Problem};
@@ -8,17 +9,17 @@ use crate::catalog::records::DeployRecord;
 /// Broken methods that an error message lists.
 const LISTED_MAX: usize = 100;
 
-/// Rejects a deployment that would break callers of `before`, or fails [`check_state`]. The error has both reasons, because
-/// `force` overrides both.
+/// Rejects a deployment that would break callers of `before`, or fails [`check_state`]. The error
+/// has both reasons, because `force` overrides both.
 ///
 /// A method is broken if
 /// - it no longer exists,
 /// - its parameters change, including their names, which callers use, or its result changes,
 /// - it is no longer read-only: stale reads and other read-only methods could not call it.
 ///
-/// New methods break no callers. The generic handler accepts any method name, so its removal breaks all
-/// callers; what it does with a name is unknown, so a class may replace typed methods by it only with
-/// `force`. The removal of the class's own HTTP handler breaks callers, too.
+/// New methods break no callers. The generic handler accepts any method name, so its removal breaks
+/// all callers; what it does with a name is unknown, so a class may replace typed methods by it
+/// only with `force`. The removal of the class's own HTTP handler breaks callers, too.
 pub(crate) fn check(before: &Class, deploy: &DeployRecord) -> Result<(), Problem> {
     let mut broken: Vec<String> = before
         .methods
@@ -50,8 +51,8 @@ pub(crate) fn check(before: &Class, deploy: &DeployRecord) -> Result<(), Problem
     ))
 }
 
-/// Rejects a deployment that would lose or misread what the objects of `before` store. A higher state version can change anything,
-/// because its code upgrades each object.
+/// Rejects a deployment that would lose or misread what the objects of `before` store. A higher
+/// state version can change anything, because its code upgrades each object.
 pub(super) fn check_state(before: &Class, deploy: &DeployRecord) -> Result<(), Problem> {
     let stored = version_of(before.state.as_ref());
     let next = version_of(deploy.state.as_ref());
@@ -77,7 +78,8 @@ pub(super) fn check_state(before: &Class, deploy: &DeployRecord) -> Result<(), P
     Err(Problem::new(Code::Conflict, detail).hint(hint))
 }
 
-/// Rejects a rollback to a lower state version. Its code could not run on the objects that were upgraded since.
+/// Rejects a rollback to a lower state version. Its code could not run on the objects that were
+/// upgraded since.
 pub(super) fn check_rollback(current: &Class, target: &Class) -> Result<(), Problem> {
     let stored = version_of(current.state.as_ref());
     let next = version_of(target.state.as_ref());
@@ -92,7 +94,8 @@ pub(super) fn check_rollback(current: &Class, target: &Class) -> Result<(), Prob
     Err(Problem::new(Code::Conflict, detail).hint(hint))
 }
 
-/// Rejects a canary with another state version. Objects move between it and `stable`, so both must read what the other stores.
+/// Rejects a canary with another state version. Objects move between it and `stable`, so both must
+/// read what the other stores.
 pub(super) fn check_canary(stable: &Class, deploy: &DeployRecord) -> Result<(), Problem> {
     let stored = version_of(stable.state.as_ref());
     let next = version_of(deploy.state.as_ref());

@@ -4,13 +4,14 @@ use oprc_types::catalog::{HostStart, Node};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::NodeId;
 
-/// Distinguishes [`rollback_error`] from other conflicts. Other hosts look for this text, so it must not change.
+/// Distinguishes [`rollback_error`] from other conflicts. Other hosts look for this text, so it
+/// must not change.
 const ROLLBACK_TEXT: &str = "an old copy of its data directory";
 
 /// Rejects a host that has started from a rolled-back data directory. `known` is its record.
 ///
-/// Such a host has forgotten votes and entries that it had acknowledged. If it took part in Raft, acknowledged
-/// writes could be lost.
+/// Such a host has forgotten votes and entries that it had acknowledged. If it took part in Raft,
+/// acknowledged writes could be lost.
 pub(crate) fn check_start(known: Option<&Node>, start: Option<HostStart>) -> Result<(), Problem> {
     let (Some(node), Some(start)) = (known, start) else {
         return Ok(());

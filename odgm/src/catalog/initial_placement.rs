@@ -1,7 +1,7 @@
 //! Distributes new groups over the hosts.
 //!
-//! Replicas compute the placement from the log, so this algorithm must never change. The catalog's leader
-//! improves placements later with [`crate::cluster::placement`], which may change.
+//! Replicas compute the placement from the log, so this algorithm must never change. The catalog's
+//! leader improves placements later with [`crate::cluster::placement`], which may change.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +10,8 @@ use oprc_types::id::GroupId;
 
 /// Returns the hosts of a new group. The first one is the founder and preferred leader.
 ///
-/// Consecutive hosts are in different zones, as far as the sizes of the zones permit, and consecutive groups
-/// begin with different hosts. `nodes` must not be empty.
+/// Consecutive hosts are in different zones, as far as the sizes of the zones permit, and
+/// consecutive groups begin with different hosts. `nodes` must not be empty.
 pub(super) fn initial_placement(nodes: &[&Node], replicas: u32, group: GroupId) -> Vec<u64> {
     let ring = interleave_zones(nodes);
     let replicas = effective_replicas(replicas, ring.len());
@@ -20,8 +20,8 @@ pub(super) fn initial_placement(nodes: &[&Node], replicas: u32, group: GroupId) 
         .collect()
 }
 
-/// The number of replicas on this number of hosts. It is odd, because an even number tolerates no more
-/// failures than the odd number below it.
+/// The number of replicas on this number of hosts. It is odd, because an even number tolerates no
+/// more failures than the odd number below it.
 fn effective_replicas(replicas: u32, hosts: usize) -> usize {
     let possible = (replicas.max(1) as usize).min(hosts);
     if possible.is_multiple_of(2) {

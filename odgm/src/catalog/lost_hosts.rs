@@ -1,4 +1,5 @@
-//! Continues the cluster with one host, after the others were lost. A backup is restored in the same way, on a new host.
+//! Continues the cluster with one host, after the others were lost. A backup is restored in the
+//! same way, on a new host.
 
 use oprc_types::catalog::{Founding, Node, NodeState, PartitionInfo};
 use oprc_types::error::{Code, Problem};
@@ -9,8 +10,8 @@ use super::class_config::with_revision;
 use super::state::{CatalogState, ClassEntry};
 use crate::catalog::records::{CatalogItem, KeepHost};
 
-/// Removes all other hosts. Each partition stays in the group in which the remaining host has it, which ends or cancels a split.
-/// Partitions without data on this host are replaced by new ones.
+/// Removes all other hosts. Each partition stays in the group in which the remaining host has it,
+/// which ends or cancels a split. Partitions without data on this host are replaced by new ones.
 pub(super) fn keep_host(state: &CatalogState, keep: &KeepHost, index: u64) -> CommandResult {
     let absent = || {
         Problem::new(
@@ -27,7 +28,8 @@ pub(super) fn keep_host(state: &CatalogState, keep: &KeepHost, index: u64) -> Co
     let mut changes = ChangeSet::new(state, index);
     changes.counters.next_class += keep.skipped_numbers;
     changes.counters.next_number += keep.skipped_numbers;
-    // The new id keeps the other hosts away if they return: they have the same groups, and could overrule this host.
+    // The new id keeps the other hosts away if they return: they have the same groups, and could
+    // overrule this host.
     changes.put(CatalogItem::Founding(Founding {
         cluster: keep.cluster,
         ..founding
@@ -43,7 +45,8 @@ pub(super) fn keep_host(state: &CatalogState, keep: &KeepHost, index: u64) -> Co
             ..other.clone()
         }));
     }
-    // A partition may have seen a later revision of a class, which the catalog has lost. It rejects commits of earlier ones.
+    // A partition may have seen a later revision of a class, which the catalog has lost. It rejects
+    // commits of earlier ones.
     for class in state.classes.values().filter_map(ClassEntry::current) {
         changes.put(CatalogItem::Version(with_revision(class, index)));
     }

@@ -1,8 +1,8 @@
 //! The catalog: the hosts, grids, classes and API keys of the cluster.
 //!
-//! Raft group 0 replicates its commands. [`apply_command`] decides what each of them does, as a pure function
-//! of the state, and [`SharedCatalog`] holds the resulting state in memory on every host. The rest of the host uses it through
-//! [`crate::catalog_client`].
+//! Raft group 0 replicates its commands. [`apply_command`] decides what each of them does, as a
+//! pure function of the state, and [`SharedCatalog`] holds the resulting state in memory on every
+//! host. The rest of the host uses it through [`crate::catalog_client`].
 
 mod api_keys;
 mod apply_command;

@@ -83,10 +83,12 @@ pub(crate) fn set_node(state: &CatalogState, node: &Node, index: u64) -> Command
     changes.changed()
 }
 
-/// Rejects a host whose cluster version differs from that of the cluster: it could not read the logs.
+/// Rejects a host whose cluster version differs from that of the cluster: it could not read the
+/// logs.
 ///
-/// This is where hosts agree on a version. A release that supports two versions must accept both here, and write the new formats
-/// only after every host in the catalog has reported the new version.
+/// This is where hosts agree on a version. A release that supports two versions must accept both
+/// here, and write the new formats only after every host in the catalog has reported the new
+/// version.
 fn check_cluster_version(state: &CatalogState, node: &Node) -> Result<(), Problem> {
     let mut hosts = state
         .nodes
@@ -156,8 +158,8 @@ fn check_drain(state: &CatalogState, node: &Node) -> Result<(), Problem> {
     ))
 }
 
-/// Checks that no data is lost with the host: it is drained, or it is down and all its partitions have other
-/// replicas.
+/// Checks that no data is lost with the host: it is drained, or it is down and all its partitions
+/// have other replicas.
 fn check_removal(state: &CatalogState, node: &Node) -> Result<(), Problem> {
     let founded = state.partitions().filter(|info| info.founded);
     let mut held = founded.filter(|info| info.may_have_replica(NodeId(node.id)));
@@ -195,8 +197,8 @@ fn check_removal(state: &CatalogState, node: &Node) -> Result<(), Problem> {
 
 /// Replaces groups that were to be founded with the removed host by new ones.
 ///
-/// Even if an old group was founded meanwhile, it has no acknowledged data: a partition serves requests only
-/// after the catalog has recorded that it is founded.
+/// Even if an old group was founded meanwhile, it has no acknowledged data: a partition serves
+/// requests only after the catalog has recorded that it is founded.
 fn replace_unfounded_groups(state: &CatalogState, changes: &mut ChangeSet, removed: u64) {
     let live: Vec<_> = state
         .live_nodes()

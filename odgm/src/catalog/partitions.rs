@@ -10,8 +10,8 @@ use super::change_set::{ChangeSet, CommandResult, sorted_set, unchanged};
 use super::state::CatalogState;
 use crate::catalog::records::{CatalogItem, MembersReport, PartitionAssignment, SplitGroupCommand};
 
-/// Assigns a partition to hosts. The previous hosts still hold it until its leader reports that the move is
-/// complete.
+/// Assigns a partition to hosts. The previous hosts still hold it until its leader reports that the
+/// move is complete.
 pub(super) fn assign(
     state: &CatalogState,
     assignment: &PartitionAssignment,
@@ -61,9 +61,9 @@ pub(super) fn assign(
 /// Records the members of a Raft group, as its leader reports them. A host that is neither a
 /// member nor assigned no longer holds the partition.
 ///
-/// A report about an earlier placement releases no host. It may have been delayed, and a host that it does
-/// not name may have become a member again. (A released host also asks the group before it deletes its
-/// replica.)
+/// A report about an earlier placement releases no host. It may have been delayed, and a host that
+/// it does not name may have become a member again. (A released host also asks the group before it
+/// deletes its replica.)
 pub(super) fn report_members(
     state: &CatalogState,
     report: &MembersReport,
@@ -91,8 +91,8 @@ pub(super) fn report_members(
     replace(state, grid, report.group, &updated, index)
 }
 
-/// Lets some of the partitions that share a group move to a new one on the same hosts. The leader of the group carries it out,
-/// and the first report of the new group's leader ends it.
+/// Lets some of the partitions that share a group move to a new one on the same hosts. The leader
+/// of the group carries it out, and the first report of the new group's leader ends it.
 pub(crate) fn split_group(
     state: &CatalogState,
     split: &SplitGroupCommand,
@@ -128,7 +128,8 @@ pub(crate) fn split_group(
     } else {
         &users[users.len() / 2..]
     };
-    // The first partition has the placement of the old group during the split; see `CatalogView::groups`.
+    // The first partition has the placement of the old group during the split; see
+    // `CatalogView::groups`.
     if !moved.iter().all(|partition| users[1..].contains(partition)) {
         return reject("must keep its first partition, and can pass on only its own");
     }
@@ -160,7 +161,8 @@ fn find(state: &CatalogState, group: GroupId) -> Result<(&Grid, &PartitionInfo),
         .ok_or_else(|| Problem::new(Code::NotFound, format!("there is no partition {group}")))
 }
 
-/// Gives all partitions of a group this placement. Partitions that were moving to the group have arrived.
+/// Gives all partitions of a group this placement. Partitions that were moving to the group have
+/// arrived.
 fn replace(
     state: &CatalogState,
     grid: &Grid,

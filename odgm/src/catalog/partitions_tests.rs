@@ -71,7 +71,8 @@ impl TestCatalog {
     }
 }
 
-/// Runs a command that must be rejected with this code, and change nothing. Returns the error's detail.
+/// Runs a command that must be rejected with this code, and change nothing. Returns the error's
+/// detail.
 fn rejected(
     catalog: &mut TestCatalog,
     code: Code,

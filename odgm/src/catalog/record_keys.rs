@@ -37,8 +37,8 @@ pub(crate) enum CatalogWrite {
 }
 
 impl CatalogWrite {
-    /// The class whose record or current version the write may change. A deleted version is an old one, unless the class is
-    /// deleted too.
+    /// The class whose record or current version the write may change. A deleted version is an old
+    /// one, unless the class is deleted too.
     pub(crate) fn class(&self) -> Option<&String> {
         match self {
             Self::Put(CatalogItem::Class(record)) => Some(&record.name),

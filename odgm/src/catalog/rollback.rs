@@ -1,5 +1,5 @@
-//! The rollback command: deploys an earlier version of a class again, as a new version. If the class has a
-//! canary, the default is to end the canary.
+//! The rollback command: deploys an earlier version of a class again, as a new version. If the
+//! class has a canary, the default is to end the canary.
 
 use std::sync::Arc;
 
@@ -42,12 +42,12 @@ pub(super) fn roll_back(
     }
 }
 
-/// The version that a rollback restores: version `to`. If `to` is 0, it is the current version of a class
-/// with a canary, and otherwise the one before it.
+/// The version that a rollback restores: version `to`. If `to` is 0, it is the current version of a
+/// class with a canary, and otherwise the one before it.
 ///
 /// # Errors
-/// `not-found` if there is no such class or version; `conflict` if the version is the canary, or there is no
-/// previous one.
+/// `not-found` if there is no such class or version; `conflict` if the version is the canary, or
+/// there is no previous one.
 pub(crate) fn target<'s>(
     state: &'s CatalogState,
     class: &str,

@@ -2,8 +2,9 @@
 
 use oprc_types::catalog::{Class, ClassSettings};
 
-/// The start of each schedule in `settings`, which replace those of `before` at `now_ms`. A schedule that exists
-/// with the same times continues, so that a deployment makes it neither miss nor repeat a time.
+/// The start of each schedule in `settings`, which replace those of `before` at `now_ms`. A
+/// schedule that exists with the same times continues, so that a deployment makes it neither miss
+/// nor repeat a time.
 pub(super) fn schedule_starts(
     before: Option<&Class>,
     settings: &ClassSettings,

@@ -1,4 +1,5 @@
-//! A host's copy of the catalog in memory. Applied log entries change it, and all other components read it.
+//! A host's copy of the catalog in memory. Applied log entries change it, and all other components
+//! read it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,7 +33,8 @@ pub(crate) struct CatalogContent {
 
 /// What a log entry does to the catalog.
 pub(crate) struct CatalogOutcome {
-    /// The writes to store, and then to [apply](SharedCatalog::apply). Empty if the command is rejected.
+    /// The writes to store, and then to [apply](SharedCatalog::apply). Empty if the command is
+    /// rejected.
     pub(crate) writes: Vec<CatalogWrite>,
     /// The record for the audit log, to store with the writes.
     pub(crate) audit_record: Option<StoredAuditRecord>,
@@ -63,10 +65,12 @@ impl SharedCatalog {
         Ok(())
     }
 
-    /// Decides what the log entry at position `index` does, without changing anything yet. Each recovery skips positions.
+    /// Decides what the log entry at position `index` does, without changing anything yet. Each
+    /// recovery skips positions.
     ///
     /// # Errors
-    /// This build does not know the command. The entry must not be skipped then: other replicas apply it.
+    /// This build does not know the command. The entry must not be skipped then: other replicas
+    /// apply it.
     pub(crate) fn decide(
         &self,
         change: &CatalogChange,
@@ -90,12 +94,14 @@ impl SharedCatalog {
         })
     }
 
-    /// Applies the writes of a log entry, and publishes the new content. They must be stored before.
+    /// Applies the writes of a log entry, and publishes the new content. They must be stored
+    /// before.
     pub(crate) fn apply(&self, writes: Vec<CatalogWrite>) {
         if writes.is_empty() {
             return;
         }
-        // Only these are copied. Otherwise the replay of the log at a start would take quadratic time.
+        // Only these are copied. Otherwise the replay of the log at a start would take quadratic
+        // time.
         let changed: BTreeSet<String> = writes
             .iter()
             .filter_map(CatalogWrite::class)
@@ -130,7 +136,8 @@ impl SharedCatalog {
         read(&self.state.read())
     }
 
-    /// The content and all versions of classes, if the catalog has this revision. It copies only pointers.
+    /// The content and all versions of classes, if the catalog has this revision. It copies only
+    /// pointers.
     pub(crate) fn at_revision(&self, revision: u64) -> Option<CatalogContent> {
         let state = self.state.read();
         let view = self.view();

@@ -1,7 +1,8 @@
-//! Rejects a deployment whose class has changed, or whose API key has lost its validity, while it ran.
+//! Rejects a deployment whose class has changed, or whose API key has lost its validity, while it
+//! ran.
 //!
-//! A deployment can compile for many minutes, and its host does not see the requests to other hosts. So the checks are part
-//! of the log entry.
+//! A deployment can compile for many minutes, and its host does not see the requests to other
+//! hosts. So the checks are part of the log entry.
 
 use oprc_types::access::TokenHash;
 use oprc_types::error::{Code, Execution, Problem};
@@ -27,7 +28,8 @@ pub(crate) fn start(state: &CatalogState, class: &str, at_ms: u64) -> Deployment
     }
 }
 
-/// Checks that the API key of a command that changes the code or configuration of a class is valid at the time of the log entry.
+/// Checks that the API key of a command that changes the code or configuration of a class is valid
+/// at the time of the log entry.
 ///
 /// # Errors
 /// `unauthenticated`.
@@ -55,8 +57,9 @@ pub(super) fn check_key(state: &CatalogState, change: &CatalogChange) -> Result<
     Err(Problem::new(Code::Unauthenticated, detail).with_execution(Execution::NotRun))
 }
 
-/// Checks that a deployment overwrites no later change, and adds the [`LastChanges`] of the class to the writes of a
-/// command. A command without an effect passes, so that a repeated deployment succeeds.
+/// Checks that a deployment overwrites no later change, and adds the [`LastChanges`] of the class
+/// to the writes of a command. A command without an effect passes, so that a repeated deployment
+/// succeeds.
 ///
 /// # Errors
 /// `conflict`.
@@ -105,7 +108,8 @@ fn is_purge(change: &CatalogChange) -> bool {
     matches!(&change.command, Some(CatalogCommand::Remove(remove)) if remove.purge)
 }
 
-/// Of concurrent deployments, the one that began last wins, also if another one commits first. Clocks order only these.
+/// Of concurrent deployments, the one that began last wins, also if another one commits first.
+/// Clocks order only these.
 fn has_later_change(last: LastChanges, start: DeploymentStart) -> bool {
     last.other_revision > start.revision
         || (last.deployment_revision > start.revision && last.deployment_start_ms >= start.at_ms)

@@ -1,5 +1,5 @@
-//! The catalog's state in memory. It is built from records: the stored ones at the start, then the writes of
-//! commands.
+//! The catalog's state in memory. It is built from records: the stored ones at the start, then the
+//! writes of commands.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -38,7 +38,8 @@ pub(crate) struct CatalogState {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct ClassEntry {
     pub(super) record: ClassRecord,
-    /// Oldest first. The last one is current. Views and readers share them, because a copy of all could take 100 MB.
+    /// Oldest first. The last one is current. Views and readers share them, because a copy of all
+    /// could take 100 MB.
     pub(crate) versions: Vec<Arc<Class>>,
     /// Size of the encoded versions.
     pub(crate) bytes: u64,
@@ -100,7 +101,8 @@ impl ClassEntry {
 impl Default for CatalogState {
     fn default() -> Self {
         Self {
-            // Class 0 stands for the records of a partition or group itself, and group 0 is the catalog.
+            // Class 0 stands for the records of a partition or group itself, and group 0 is the
+            // catalog.
             counters: Counters {
                 revision: 0,
                 next_class: 1,
@@ -214,7 +216,8 @@ impl CatalogState {
         self.view_after(&CatalogView::default(), self.classes.keys())
     }
 
-    /// The same as [`Self::view`], if only the classes `changed` differ from `before`. It shares all others with `before`.
+    /// The same as [`Self::view`], if only the classes `changed` differ from `before`. It shares
+    /// all others with `before`.
     pub(super) fn view_after<'n>(
         &self,
         before: &CatalogView,
@@ -287,7 +290,8 @@ impl CatalogState {
             .unwrap_or_default()
     }
 
-    /// Like [`Self::class_config`] if the component of `code` is deployed with its settings, also as a canary. Otherwise `None`.
+    /// Like [`Self::class_config`] if the component of `code` is deployed with its settings, also
+    /// as a canary. Otherwise `None`.
     pub(crate) fn config_for(&self, code: &Class) -> Option<Vec<ConfigEntry>> {
         let entry = self.classes.get(&code.name)?;
         let is_same = |other: &Class| {
@@ -297,7 +301,8 @@ impl CatalogState {
         is_deployed.then(|| entry.record.config.clone())
     }
 
-    /// The number of the class with this name, also if it was removed. `None` if it was purged or never deployed.
+    /// The number of the class with this name, also if it was removed. `None` if it was purged or
+    /// never deployed.
     pub(crate) fn class_number(&self, class: &str) -> Option<ClassId> {
         self.classes.get(class).map(|entry| entry.record.id)
     }
@@ -322,8 +327,8 @@ impl CatalogState {
 
     /// Whether the Raft group was deleted with its grid, so that its data can be deleted.
     ///
-    /// Numbers are not reused, so the answer stays true however old this copy of the catalog is. Returns
-    /// `false` for a number that this copy does not know yet.
+    /// Numbers are not reused, so the answer stays true however old this copy of the catalog is.
+    /// Returns `false` for a number that this copy does not know yet.
     pub(crate) fn is_group_deleted(&self, group: GroupId) -> bool {
         self.is_retired(group.0)
     }

@@ -15,8 +15,8 @@ use super::record_keys::{CatalogKey, CatalogWrite};
 use super::state::CatalogState;
 use crate::catalog::records::{CatalogChange, CatalogCommand, CatalogItem, DeployRecord};
 
-/// The state of a catalog, and the records that would be stored. Checks after each command that both have the
-/// same content.
+/// The state of a catalog, and the records that would be stored. Checks after each command that
+/// both have the same content.
 pub(crate) struct TestCatalog {
     pub(crate) state: CatalogState,
     /// `None` in long simulations, which would be slow with it.

@@ -1,4 +1,5 @@
-//! The catalog for the rest of the host: reads come from the local copy, changes go through the log.
+//! The catalog for the rest of the host: reads come from the local copy, changes go through the
+//! log.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -30,8 +31,9 @@ use crate::storage::failure_latch::Poison;
 
 /// The cluster's hosts, grids, classes and API keys.
 ///
-/// Changes return when they are durable and visible in the local copy. Those of administrators and deployers are
-/// recorded in the audit log, as the given operation, by the same log entry. Without an effect they are not recorded.
+/// Changes return when they are durable and visible in the local copy. Those of administrators and
+/// deployers are recorded in the audit log, as the given operation, by the same log entry. Without
+/// an effect they are not recorded.
 pub struct Catalog {
     pub(crate) group: Arc<Group>,
     pub(crate) shared: Arc<SharedCatalog>,
@@ -70,7 +72,8 @@ impl Catalog {
         self.shared.watch()
     }
 
-    /// The versions of a class, oldest first, without settings and methods. A copy of these could take 100 MB.
+    /// The versions of a class, oldest first, without settings and methods. A copy of these could
+    /// take 100 MB.
     ///
     /// # Errors
     /// `not-found` if the class is not deployed.
@@ -81,8 +84,8 @@ impl Catalog {
         })
     }
 
-    /// The versions of a class, oldest first, also if the class was removed. Empty if it was purged or never deployed.
-    /// It copies only pointers.
+    /// The versions of a class, oldest first, also if the class was removed. Empty if it was purged
+    /// or never deployed. It copies only pointers.
     pub fn stored_versions(&self, class: &ClassName) -> Vec<Arc<Class>> {
         self.shared
             .with(|state| state.stored_versions(class.as_str()))
@@ -93,13 +96,15 @@ impl Catalog {
         self.shared.with(|state| state.class_config(class.as_str()))
     }
 
-    /// Like [`Self::class_config`], for the code that will read them. `None` if this code was replaced or removed: it must not
-    /// get later secrets. The check and the read see the same content.
+    /// Like [`Self::class_config`], for the code that will read them. `None` if this code was
+    /// replaced or removed: it must not get later secrets. The check and the read see the same
+    /// content.
     pub fn config_for(&self, code: &Class) -> Option<Vec<ConfigEntry>> {
         self.shared.with(|state| state.config_for(code))
     }
 
-    /// Whether the class with this number was purged. `false` if the local copy does not know the number yet.
+    /// Whether the class with this number was purged. `false` if the local copy does not know the
+    /// number yet.
     pub fn is_purged(&self, class: ClassId) -> bool {
         self.shared.with(|state| state.is_purged(class))
     }
@@ -120,7 +125,8 @@ impl Catalog {
         self.shared.with(CatalogState::components)
     }
 
-    /// Milliseconds since the local copy was certainly up to date. `None` if it has not been since the start.
+    /// Milliseconds since the local copy was certainly up to date. `None` if it has not been since
+    /// the start.
     pub fn stale_ms(&self) -> Option<u64> {
         self.group.staleness_ms()
     }
@@ -131,15 +137,17 @@ impl Catalog {
             .with(|state| stale_deployments::start(state, class.as_str(), at_ms))
     }
 
-    /// Deploys a class or a canary. If component, settings and methods are the same as before, nothing changes.
+    /// Deploys a class or a canary. If component, settings and methods are the same as before,
+    /// nothing changes.
     ///
     /// # Errors
-    /// - `conflict` if the class would change its grid, would break its callers, or has a canary, or if there is no
-    ///   space for it in the catalog, or if the class has a later change;
+    /// - `conflict` if the class would change its grid, would break its callers, or has a canary,
+    ///   or if there is no space for it in the catalog, or if the class has a later change;
     /// - `unauthenticated` if the API key of the operation is no longer valid;
     /// - `invalid` for a grid or percentage that is not possible;
     /// - `not-found` for a canary without a class;
-    /// - `not-leader`, `no-quorum` or `unavailable`, each with whether the change may have taken effect.
+    /// - `not-leader`, `no-quorum` or `unavailable`, each with whether the change may have taken
+    ///   effect.
     pub async fn deploy(
         &self,
         revision: NewRevision,
@@ -150,7 +158,8 @@ impl Catalog {
         deployed(reply.map_err(|problem| problem.on("deploy", &class))?)
     }
 
-    /// What [`Self::deploy`] would return if the local copy of the catalog is up to date. Changes nothing.
+    /// What [`Self::deploy`] would return if the local copy of the catalog is up to date. Changes
+    /// nothing.
     ///
     /// # Errors
     /// Those of [`Self::deploy`] that depend on the revision.
@@ -164,8 +173,9 @@ impl Catalog {
     /// Makes a class's canary its current version.
     ///
     /// # Errors
-    /// `not-found`; `conflict` if the class has no canary; `denied` if the canary can reach more than the caller;
-    /// `not-leader`, `no-quorum` or `unavailable`, each with whether the change may have taken effect.
+    /// `not-found`; `conflict` if the class has no canary; `denied` if the canary can reach more
+    /// than the caller; `not-leader`, `no-quorum` or `unavailable`, each with whether the change
+    /// may have taken effect.
     pub async fn promote(
         &self,
         Promotion { class, scopes }: Promotion,
@@ -181,23 +191,25 @@ impl Catalog {
         deployed(reply.map_err(|problem| problem.on("promote", class))?)
     }
 
-    /// The version that a rollback would restore, by the local copy: `to`, or by default the one before the
-    /// current one. For a class with a canary, the default is the current one.
+    /// The version that a rollback would restore, by the local copy: `to`, or by default the one
+    /// before the current one. For a class with a canary, the default is the current one.
     ///
     /// # Errors
-    /// `not-found` if there is no such class or version; `conflict` if there is no previous version.
+    /// `not-found` if there is no such class or version; `conflict` if there is no previous
+    /// version.
     pub fn rollback_target(&self, class: &ClassName, to: Option<u64>) -> Result<Class, Problem> {
         let to = to.unwrap_or(0);
         self.shared
             .with(|state| crate::catalog::target(state, class.as_str(), to).cloned())
     }
 
-    /// Deploys an earlier version of a class again, as a new version. The leader of the catalog chooses the
-    /// default, like [`Self::rollback_target`].
+    /// Deploys an earlier version of a class again, as a new version. The leader of the catalog
+    /// chooses the default, like [`Self::rollback_target`].
     ///
     /// # Errors
-    /// Those of [`Self::rollback_target`]; `conflict` if there is no space for the version in the catalog; `not-leader`,
-    /// `no-quorum` or `unavailable`, each with whether the change may have taken effect.
+    /// Those of [`Self::rollback_target`]; `conflict` if there is no space for the version in the
+    /// catalog; `not-leader`, `no-quorum` or `unavailable`, each with whether the change may have
+    /// taken effect.
     pub async fn rollback(
         &self,
         class: &ClassName,
@@ -218,8 +230,8 @@ impl Catalog {
     /// Returns the new revision of the catalog.
     ///
     /// # Errors
-    /// `not-found`; `not-leader`, `no-quorum` or `unavailable`, each with whether the change may have taken
-    /// effect.
+    /// `not-found`; `not-leader`, `no-quorum` or `unavailable`, each with whether the change may
+    /// have taken effect.
     pub async fn remove(
         &self,
         class: &ClassName,
@@ -237,8 +249,9 @@ impl Catalog {
     /// Deletes a class and its objects. Returns the new revision of the catalog.
     ///
     /// # Errors
-    /// `denied` with `keeps_suspended`, if the class is read-only or has a quarantined method; `conflict` if it has its own grid
-    /// and was deployed since the revision `drained_at`; otherwise as [`Self::remove`].
+    /// `denied` with `keeps_suspended`, if the class is read-only or has a quarantined method;
+    /// `conflict` if it has its own grid and was deployed since the revision `drained_at`;
+    /// otherwise as [`Self::remove`].
     pub async fn purge(
         &self,
         class: &ClassName,
@@ -260,8 +273,8 @@ impl Catalog {
     /// Changes the state of a host, for an operator. Returns the new revision of the catalog.
     ///
     /// # Errors
-    /// `not-found`; `conflict` if the change would lose data, with what to do; `not-leader`, `no-quorum` or
-    /// `unavailable`.
+    /// `not-found`; `conflict` if the change would lose data, with what to do; `not-leader`,
+    /// `no-quorum` or `unavailable`.
     pub async fn set_node_state(
         &self,
         node: NodeId,
@@ -293,8 +306,8 @@ impl Catalog {
     ///
     /// # Errors
     /// `invalid` for an invalid key; `conflict` if the name is in use or there are too many keys;
-    /// `not-found`; `not-leader`, `no-quorum` or `unavailable`, each with whether the change may have taken
-    /// effect.
+    /// `not-found`; `not-leader`, `no-quorum` or `unavailable`, each with whether the change may
+    /// have taken effect.
     pub async fn change_key(
         &self,
         change: ChangeKey,
@@ -304,11 +317,13 @@ impl Catalog {
         Ok(self.request(command, operation).await?.revision)
     }
 
-    /// Changes the configuration of a class, whose secrets must be encrypted. Returns the new revision of the catalog.
+    /// Changes the configuration of a class, whose secrets must be encrypted. Returns the new
+    /// revision of the catalog.
     ///
     /// # Errors
-    /// `not-found` for the class or a name to remove; `conflict` for a name of the other kind; `payload-too-large`; `denied`;
-    /// `not-leader`, `no-quorum` or `unavailable`, each with whether the change may have taken effect.
+    /// `not-found` for the class or a name to remove; `conflict` for a name of the other kind;
+    /// `payload-too-large`; `denied`; `not-leader`, `no-quorum` or `unavailable`, each with whether
+    /// the change may have taken effect.
     pub async fn change_config(
         &self,
         change: ChangeConfig,
@@ -318,10 +333,12 @@ impl Catalog {
         Ok(self.request(command, operation).await?.revision)
     }
 
-    /// Makes a class read-only or quarantines one of its methods, or ends that. Returns the new revision of the catalog.
+    /// Makes a class read-only or quarantines one of its methods, or ends that. Returns the new
+    /// revision of the catalog.
     ///
     /// # Errors
-    /// `not-found` for the class or method; `conflict` for too many methods; `not-leader`, `no-quorum` or `unavailable`.
+    /// `not-found` for the class or method; `conflict` for too many methods; `not-leader`,
+    /// `no-quorum` or `unavailable`.
     pub async fn change_suspension(
         &self,
         change: ChangeSuspension,
@@ -331,12 +348,12 @@ impl Catalog {
         Ok(self.request(command, operation).await?.revision)
     }
 
-    /// Lets half of the partitions that share a group move to a new one on the same hosts. Returns the new revision of the
-    /// catalog; the partitions move after it.
+    /// Lets half of the partitions that share a group move to a new one on the same hosts. Returns
+    /// the new revision of the catalog; the partitions move after it.
     ///
     /// # Errors
-    /// `not-found`; `conflict` if the group cannot be split now, with the reason; `not-leader`, `no-quorum` or
-    /// `unavailable`.
+    /// `not-found`; `conflict` if the group cannot be split now, with the reason; `not-leader`,
+    /// `no-quorum` or `unavailable`.
     pub async fn split_group(
         &self,
         split: SplitGroup,
@@ -351,8 +368,8 @@ impl Catalog {
         Ok(self.request(command, operation).await?.revision)
     }
 
-    /// Records an operation in the audit log that does not change the catalog. It must begin only afterwards: then
-    /// none takes place without a record.
+    /// Records an operation in the audit log that does not change the catalog. It must begin only
+    /// afterwards: then none takes place without a record.
     ///
     /// # Errors
     /// `not-leader`, `no-quorum` or `unavailable`.
@@ -365,7 +382,8 @@ impl Catalog {
     /// Reads one page of the audit log, with all records that were acknowledged before the call.
     ///
     /// # Errors
-    /// `not-leader`, because the leader alone has all of them; `no-quorum`; `unavailable` if storage has failed.
+    /// `not-leader`, because the leader alone has all of them; `no-quorum`; `unavailable` if
+    /// storage has failed.
     pub async fn read_audit_log(&self, read: &ReadAuditLog) -> Result<AuditPage, Problem> {
         let confirmed = self.group.confirm_leadership().await;
         confirmed.map_err(|error| proposal_failed(error, self.group.poison()))?;

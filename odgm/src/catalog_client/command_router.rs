@@ -20,7 +20,8 @@ use crate::raft::{Command, Reply};
 const COMMAND_MS: u64 = 10_000;
 /// How long a command searches for a leader. An election is faster.
 const SEARCH_MS: u64 = 5_000;
-/// How often a command that waits for its commit checks whether the leader still has contact to a majority.
+/// How often a command that waits for its commit checks whether the leader still has contact to a
+/// majority.
 const QUORUM_CHECK_MS: u64 = 250;
 /// Pause before the next attempt if no leader is known.
 const RETRY_MS: u64 = 50;
@@ -77,12 +78,14 @@ impl Catalog {
             change: change.encode_to_vec().into(),
         };
         let proposed = self.peers.request(host, propose, deadline).await?;
-        // The caller may read the local copy next. If that copy is late, the command has succeeded nevertheless.
+        // The caller may read the local copy next. If that copy is late, the command has succeeded
+        // nevertheless.
         self.wait_for_revision(proposed.revision, deadline).await;
         Ok(proposed)
     }
 
-    /// Runs a command that another host has forwarded. Fails if this host does not lead the catalog.
+    /// Runs a command that another host has forwarded. Fails if this host does not lead the
+    /// catalog.
     pub(crate) async fn run_for_peer(
         &self,
         propose: &Propose,
@@ -138,8 +141,8 @@ impl Catalog {
         }
     }
 
-    /// Waits until `deadline`, but no longer than [`SEARCH_MS`] if this leader has no contact to a majority then: so the
-    /// caller learns the reason before its own deadline.
+    /// Waits until `deadline`, but no longer than [`SEARCH_MS`] if this leader has no contact to a
+    /// majority then: so the caller learns the reason before its own deadline.
     async fn wait_for_lost_quorum(&self, deadline: Instant) {
         let mut check = Instant::now() + Duration::from_millis(SEARCH_MS);
         while check < deadline {
@@ -152,7 +155,8 @@ impl Catalog {
         tokio::time::sleep_until(deadline).await;
     }
 
-    /// Waits until the local copy has a revision. Returns `false` if it does not have it at the deadline.
+    /// Waits until the local copy has a revision. Returns `false` if it does not have it at the
+    /// deadline.
     pub(crate) async fn wait_for_revision(&self, revision: u64, deadline: Instant) -> bool {
         let mut views = self.shared.watch();
         let reached = views.wait_for(|view| view.revision >= revision);
@@ -171,9 +175,9 @@ impl Catalog {
 
 /// Whether a command may be applied twice.
 ///
-/// Commands of hosts and partitions describe the desired state, and name the state that they are based on. A
-/// repeated deployment or rollback could undo one that came in between, and a repeated removal could remove
-/// the class's successor.
+/// Commands of hosts and partitions describe the desired state, and name the state that they are
+/// based on. A repeated deployment or rollback could undo one that came in between, and a repeated
+/// removal could remove the class's successor.
 fn is_repeatable(command: &CatalogCommand) -> bool {
     match command {
         CatalogCommand::Found(_)
@@ -197,8 +201,9 @@ fn is_repeatable(command: &CatalogCommand) -> bool {
     }
 }
 
-/// The error of a command if this attempt is its last. An attempt that has not run says nothing about earlier ones, so the last
-/// problem with an unknown outcome replaces it. `last_unknown` keeps that problem between attempts.
+/// The error of a command if this attempt is its last. An attempt that has not run says nothing
+/// about earlier ones, so the last problem with an unknown outcome replaces it. `last_unknown`
+/// keeps that problem between attempts.
 fn reported_problem(problem: &Problem, last_unknown: &mut Option<Problem>) -> Problem {
     match (problem.execution(), &*last_unknown) {
         (Execution::Unknown, _) => last_unknown.insert(problem.clone()).clone(),
@@ -231,7 +236,8 @@ fn may_repeat(problem: &Problem, is_repeatable: bool, was_forwarded: bool) -> bo
     let execution = Execution::try_from(problem.execution).unwrap_or(Execution::Unknown);
     match problem.kind() {
         Code::NotLeader => true,
-        // The host belongs to another cluster. The next one may belong to this one. A denial by the catalog itself has no execution.
+        // The host belongs to another cluster. The next one may belong to this one. A denial by the
+        // catalog itself has no execution.
         Code::Denied => was_forwarded && execution == Execution::NotRun,
         Code::NoQuorum | Code::Unavailable | Code::Overloaded | Code::Deadline | Code::Internal => {
             execution == Execution::NotRun || (execution == Execution::Unknown && is_repeatable)

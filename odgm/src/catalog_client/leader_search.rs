@@ -14,8 +14,8 @@ impl LeaderSearch {
         Self { me, guesses: 0 }
     }
 
-    /// The target after `last`, which has named `leader`, or 0 if it knows none. That leader comes first. Without one, the own
-    /// replica alternates with each of the `others` in turn.
+    /// The target after `last`, which has named `leader`, or 0 if it knows none. That leader comes
+    /// first. Without one, the own replica alternates with each of the `others` in turn.
     pub(crate) fn next(
         &mut self,
         last: Option<NodeId>,

@@ -1,5 +1,5 @@
-//! The catalog for the rest of the host. [`Catalog`] reads the local copy, and sends commands to the
-//! leader of the catalog's Raft group. [`crate::catalog`] decides what they do.
+//! The catalog for the rest of the host. [`Catalog`] reads the local copy, and sends commands to
+//! the leader of the catalog's Raft group. [`crate::catalog`] decides what they do.
 
 mod client;
 mod command_router;

@@ -1,4 +1,5 @@
-//! Replacing a voter of the catalog: the new one needs all components first, and the old one must stay until then.
+//! Replacing a voter of the catalog: the new one needs all components first, and the old one must
+//! stay until then.
 
 use std::time::Duration;
 
@@ -11,15 +12,16 @@ use super::client::Catalog;
 
 /// Time for a new voter to fetch one component.
 const FETCH_TIME_MAX: Duration = Duration::from_mins(1);
-/// An attempt begins no fetch after this time, because other changes of the members wait for it. The next one continues.
+/// An attempt begins no fetch after this time, because other changes of the members wait for it.
+/// The next one continues.
 const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(30);
 /// How long the removal of a host waits for its replacement.
 const REPLACEMENT_WAIT: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Catalog {
-    /// Makes sure that a host has the components of all classes. Each voter of the catalog must have them, so
-    /// that any majority of the voters can provide a component.
+    /// Makes sure that a host has the components of all classes. Each voter of the catalog must
+    /// have them, so that any majority of the voters can provide a component.
     ///
     /// # Errors
     /// The host does not have all of them yet.
@@ -44,8 +46,8 @@ impl Catalog {
         Ok(())
     }
 
-    /// Waits while only its vote keeps a drained host from being removed. The catalog's own content does not name the voters, so the
-    /// command cannot check this.
+    /// Waits while only its vote keeps a drained host from being removed. The catalog's own content
+    /// does not name the voters, so the command cannot check this.
     ///
     /// # Errors
     /// `conflict` if it is still a voter after [`REPLACEMENT_WAIT`].

@@ -1,12 +1,14 @@
 //! The clock of this host, corrected by those of the other hosts.
 //!
-//! Hosts send the time of their system clock with their heartbeats. If more than half of at least three clocks
-//! agree, that is the time, and a host whose clock differs from it leads no group. With fewer hosts there is no
-//! majority: then this host trusts its own clock, but follows a step of it only after a minute. Between steps,
-//! time passes as fast as on `CLOCK_BOOTTIME`, which cannot be set and also counts suspends.
+//! Hosts send the time of their system clock with their heartbeats. If more than half of at least
+//! three clocks agree, that is the time, and a host whose clock differs from it leads no group.
+//! With fewer hosts there is no majority: then this host trusts its own clock, but follows a step
+//! of it only after a minute. Between steps, time passes as fast as on `CLOCK_BOOTTIME`, which
+//! cannot be set and also counts suspends.
 //!
-//! All times are in milliseconds. A clock is represented by the time that it showed when this machine booted: this
-//! does not change as time passes, so clocks that were read at different moments can be compared.
+//! All times are in milliseconds. A clock is represented by the time that it showed when this
+//! machine booted: this does not change as time passes, so clocks that were read at different
+//! moments can be compared.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,17 +17,18 @@ use parking_lot::Mutex;
 
 /// Clocks that differ by at most this agree.
 const DIFFERENCE_MAX_MS: i64 = 5_000;
-/// A clock is considered wrong after it has differed from the majority for this time. Delayed heartbeats make a
-/// right clock look wrong for a moment.
+/// A clock is considered wrong after it has differed from the majority for this time. Delayed
+/// heartbeats make a right clock look wrong for a moment.
 const WRONG_AFTER_MS: i64 = 3_000;
 /// Without a majority, a step of the system clock is followed after this time.
 const STEP_AFTER_MS: i64 = 60_000;
 /// A host without a heartbeat for this long has no say.
 const READING_AGE_MAX_MS: i64 = 3_000;
-/// The latest time of another clock, at the end of the year 9999. A later one is wrong anyway, and differences to it could
-/// leave the range of the numbers.
+/// The latest time of another clock, at the end of the year 9999. A later one is wrong anyway, and
+/// differences to it could leave the range of the numbers.
 const SYSTEM_MS_MAX: u64 = 253_402_300_799_999;
-/// Heartbeats of a host that are compared. The one with the shortest way shows the host's clock best.
+/// Heartbeats of a host that are compared. The one with the shortest way shows the host's clock
+/// best.
 const READINGS_MAX: usize = 8;
 
 /// The clock of this host.
@@ -43,7 +46,8 @@ pub(crate) struct HostTime {
 struct ClockState {
     /// The corrected time at boot.
     boot_ms: i64,
-    /// Since when the system clock has differed from the corrected time, without a majority that decides.
+    /// Since when the system clock has differed from the corrected time, without a majority that
+    /// decides.
     stepped_at_ms: Option<i64>,
     /// Heartbeats of other hosts.
     peers: BTreeMap<u64, VecDeque<Reading>>,
@@ -56,7 +60,8 @@ struct ClockState {
 struct Reading {
     /// The uptime when the heartbeat was received.
     at_ms: i64,
-    /// What the other clock showed at this machine's boot, or earlier by the time that the heartbeat took.
+    /// What the other clock showed at this machine's boot, or earlier by the time that the
+    /// heartbeat took.
     boot_ms: i64,
 }
 
@@ -101,15 +106,15 @@ impl HostClock {
         self.0.lock().update(uptime_ms, system_boot_ms(uptime_ms));
     }
 
-    /// How far this host's system clock is ahead of the majority; negative if it is behind. `None` if it is right,
-    /// or if there is no majority.
+    /// How far this host's system clock is ahead of the majority; negative if it is behind. `None`
+    /// if it is right, or if there is no majority.
     pub(crate) fn wrong_by_ms(&self) -> Option<i64> {
         self.0.lock().wrong_by_ms(SELF, uptime_ms())
     }
 }
 
-/// Milliseconds since the machine booted, including suspends. Time that a test has added counts, too. So it is not a step of
-/// the system clock, which would be followed later.
+/// Milliseconds since the machine booted, including suspends. Time that a test has added counts,
+/// too. So it is not a step of the system clock, which would be followed later.
 fn uptime_ms() -> i64 {
     oprc_system::uptime().as_millis() as i64 + clock::advanced_ms().cast_signed()
 }
@@ -213,7 +218,8 @@ mod tests {
     const DAY_MS: i64 = 86_400_000;
     const BOOT_MS: i64 = 1_700_000_000_000;
 
-    /// The state after heartbeats of these hosts for `ms`. `boots` has the clock of this host first.
+    /// The state after heartbeats of these hosts for `ms`. `boots` has the clock of this host
+    /// first.
     fn run(state: &mut ClockState, from_ms: i64, ms: i64, boots: &[i64]) -> i64 {
         let mut at_ms = from_ms;
         while at_ms < from_ms + ms {

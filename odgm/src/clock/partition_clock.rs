@@ -1,9 +1,10 @@
 //! The clock of one partition, on its leader.
 //!
-//! A partition's clock never goes back: `apply` takes the maximum of the times in entries. If an earlier leader was
-//! ahead of the real time, the clock must still advance. Otherwise a message that is to run in 200 ms would wait
-//! until the real time has caught up. So the leader continues the clock from the state that it has applied, a little
-//! slower than real time, until the real time is later.
+//! A partition's clock never goes back: `apply` takes the maximum of the times in entries. If an
+//! earlier leader was ahead of the real time, the clock must still advance. Otherwise a message
+//! that is to run in 200 ms would wait until the real time has caught up. So the leader continues
+//! the clock from the state that it has applied, a little slower than real time, until the real
+//! time is later.
 
 use parking_lot::Mutex;
 
@@ -26,8 +27,9 @@ struct Anchor {
 }
 
 impl PartitionClock {
-    /// Returns the time, which is at least that of any entry applied so far. `term` is the one of the last applied
-    /// entry. If it is a new one, another leader may have moved the clock, and `stored_ms` reads it from the state.
+    /// Returns the time, which is at least that of any entry applied so far. `term` is the one of
+    /// the last applied entry. If it is a new one, another leader may have moved the clock, and
+    /// `stored_ms` reads it from the state.
     pub(crate) fn now_ms(&self, term: u64, host: HostTime, stored_ms: impl FnOnce() -> u64) -> u64 {
         let mut anchor = self.0.lock();
         let continued = anchor

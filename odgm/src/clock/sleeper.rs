@@ -10,8 +10,8 @@ use tokio::time::timeout;
 /// Changes each time that the clock is advanced.
 static ADVANCES: LazyLock<watch::Sender<()>> = LazyLock::new(|| watch::Sender::new(()));
 
-/// Moves the clocks of this process forward: those of the host, its partitions and its guests. Timers, schedules and
-/// retries that become due run now. For tests of classes.
+/// Moves the clocks of this process forward: those of the host, its partitions and its guests.
+/// Timers, schedules and retries that become due run now. For tests of classes.
 pub fn advance_clock(by: Duration) {
     clock::advance(by);
     ADVANCES.send_replace(());
@@ -27,8 +27,8 @@ impl Default for Sleeper {
 }
 
 impl Sleeper {
-    /// Sleeps for this time. Returns early if the clock was advanced since the last call that returned. So no advance is
-    /// missed between reading the clock and this call.
+    /// Sleeps for this time. Returns early if the clock was advanced since the last call that
+    /// returned. So no advance is missed between reading the clock and this call.
     pub async fn sleep(&mut self, time: Duration) {
         // an error means that the time is over; the sender always exists
         let _ = timeout(time, self.0.changed()).await;

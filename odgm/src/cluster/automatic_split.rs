@@ -1,8 +1,8 @@
-//! Decides which group a host splits: a busy one, so that several machines share the load, or a large one, so that its
-//! snapshots stay small.
+//! Decides which group a host splits: a busy one, so that several machines share the load, or a
+//! large one, so that its snapshots stay small.
 //!
-//! The host that leads the group decides, from what it has measured itself. It only divides the partitions: `placement/` then spreads
-//! replicas and leaders of the groups over the hosts.
+//! The host that leads the group decides, from what it has measured itself. It only divides the
+//! partitions: `placement/` then spreads replicas and leaders of the groups over the hosts.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,14 +17,17 @@ use crate::raft::Members;
 
 /// Interval in which the work of guests is measured.
 pub(super) const WORK_INTERVAL: Duration = Duration::from_secs(2);
-/// The guests of a busy group use this much processor time in an interval: a fifth of a core. The utilisation of the machine is no
-/// measure, because hosts can share one, or run in containers with limits.
+/// The guests of a busy group use this much processor time in an interval: a fifth of a core. The
+/// utilisation of the machine is no measure, because hosts can share one, or run in containers with
+/// limits.
 const BUSY_TIME_MIN: Duration = Duration::from_millis(400);
-/// The mean processor time of a run in a busy group. More groups make smaller batches, which costs lighter calls more than they gain.
+/// The mean processor time of a run in a busy group. More groups make smaller batches, which costs
+/// lighter calls more than they gain.
 const HEAVY_RUN_MIN: Duration = Duration::from_micros(500);
 /// A group is split after this number of busy intervals in a row, because a split cannot be undone.
 const BUSY_INTERVALS_MIN: u32 = 4;
-/// Entries that a voter may lack when its group is split. Those of a busy group are always some entries behind.
+/// Entries that a voter may lack when its group is split. Those of a busy group are always some
+/// entries behind.
 const LAG_ENTRIES_MAX: u64 = 64;
 
 /// What the leader of a group knows about its replicas.
@@ -37,8 +40,8 @@ pub(super) struct Replication {
 }
 
 impl Replication {
-    /// Whether exactly the desired hosts vote, and have nearly the whole log. The catalog does not show this: it names a host
-    /// before the host has any data.
+    /// Whether exactly the desired hosts vote, and have nearly the whole log. The catalog does not
+    /// show this: it names a host before the host has any data.
     fn is_complete(&self, leader: NodeId, info: &PartitionInfo) -> bool {
         let Members {
             voters,
@@ -95,7 +98,8 @@ impl Load {
 /// A group that could be split.
 struct Candidate {
     group: GroupId,
-    /// The number and the weight of each partition. The weight is what a split divides evenly: processor time, or bytes.
+    /// The number and the weight of each partition. The weight is what a split divides evenly:
+    /// processor time, or bytes.
     partitions: Vec<(PartitionId, u64)>,
 }
 
@@ -111,8 +115,9 @@ impl Candidate {
         self.partitions.iter().map(|(_, weight)| weight).sum()
     }
 
-    /// The first split on the way to as few groups as possible with at most `partitions_max` partitions and about the same weight
-    /// each. If that takes three groups, it divides the weight 1 to 2. The group must have more than `partitions_max` partitions.
+    /// The first split on the way to as few groups as possible with at most `partitions_max`
+    /// partitions and about the same weight each. If that takes three groups, it divides the weight
+    /// 1 to 2. The group must have more than `partitions_max` partitions.
     fn into_split(mut self, partitions_max: usize) -> SplitGroupCommand {
         let (first, _) = self.partitions[0];
         let all_groups = self.partitions.len().div_ceil(partitions_max);
@@ -140,10 +145,11 @@ impl Candidate {
     }
 }
 
-/// The groups that `me` may split now: those that it leads and should lead, and whose replicas are complete. There are none
-/// while any group is being split.
+/// The groups that `me` may split now: those that it leads and should lead, and whose replicas are
+/// complete. There are none while any group is being split.
 ///
-/// All hosts of the group must be `alive`: a host that misses a split needs a snapshot of both groups.
+/// All hosts of the group must be `alive`: a host that misses a split needs a snapshot of both
+/// groups.
 pub(super) fn splittable_groups(
     view: &CatalogView,
     me: NodeId,
@@ -164,8 +170,8 @@ pub(super) fn splittable_groups(
     groups.into_keys().collect()
 }
 
-/// Returns the split of the largest of `groups` that exceeds `bytes_max` and has more than one partition. `bytes` has the size of each
-/// partition.
+/// Returns the split of the largest of `groups` that exceeds `bytes_max` and has more than one
+/// partition. `bytes` has the size of each partition.
 pub(super) fn choose_split_by_size(
     view: &CatalogView,
     groups: &[GroupId],
@@ -183,9 +189,11 @@ pub(super) fn choose_split_by_size(
 }
 
 /// Returns the split of `group` if all of this is true:
-/// - It has been busy for [`BUSY_INTERVALS_MIN`], and no single partition has had three quarters of the work.
+/// - It has been busy for [`BUSY_INTERVALS_MIN`], and no single partition has had three quarters of
+///   the work.
 /// - It has more than one host's part of the partitions of its grid.
-/// - The grid has fewer groups than there are hosts. Leaders are balanced by their number, so one group for each host is the aim.
+/// - The grid has fewer groups than there are hosts. Leaders are balanced by their number, so one
+///   group for each host is the aim.
 pub(super) fn choose_split_by_load(
     view: &CatalogView,
     group: GroupId,

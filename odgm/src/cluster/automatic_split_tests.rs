@@ -94,8 +94,8 @@ fn split_waits_for_lost_hosts_moves_and_other_splits() {
     }
 }
 
-/// The numbers of partitions in the groups of a grid of 16, after a minute. `work` returns the runs and their milliseconds for an
-/// interval and a partition.
+/// The numbers of partitions in the groups of a grid of 16, after a minute. `work` returns the runs
+/// and their milliseconds for an interval and a partition.
 fn logs_after(hosts: u64, work: fn(u32, u64) -> (u32, u64)) -> Vec<usize> {
     let mut view = view();
     let first = view.grids[0].partitions[0].clone();

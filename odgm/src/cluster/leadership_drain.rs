@@ -1,4 +1,5 @@
-//! Transfers leaderships to other hosts before this one stops or while it is unhealthy, so that no client waits for an election.
+//! Transfers leaderships to other hosts before this one stops or while it is unhealthy, so that no
+//! client waits for an election.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +17,8 @@ use crate::partition::handle::Partition;
 use crate::partition::local_partitions::LocalPartitions;
 use crate::raft::{CAUGHT_UP_ENTRIES, Group, Members};
 
-/// Time for the transfer of a group, after its tasks. If this host still leads it then, it will elect a new leader.
+/// Time for the transfer of a group, after its tasks. If this host still leads it then, it will
+/// elect a new leader.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
 /// Time for one replica to take over, before another one is asked.
 const TRANSFER_MAX: Duration = Duration::from_millis(1_500);
@@ -48,7 +50,8 @@ pub(crate) fn led_groups(local: &LocalPartitions, select: fn(&Group) -> bool) ->
         .collect()
 }
 
-/// Transfers all groups that this host (`me`) leads and that have other voters. Returns how many it still leads.
+/// Transfers all groups that this host (`me`) leads and that have other voters. Returns how many it
+/// still leads.
 pub(crate) async fn drain(led: Vec<LedGroup>, peers: &Arc<dyn PeerNetwork>, me: NodeId) -> usize {
     let slots = Semaphore::new(CONCURRENT_MAX);
     let led = led.iter().filter(|led| led.group.is_leader());
@@ -74,15 +77,16 @@ async fn transfer(
     tokio::select! {
         biased;
         () = group.running_tasks.finish() => {}
-        // Tasks are not worth an outage, and may be unable to commit their replies, for example because the whole cluster stops.
+        // Tasks are not worth an outage, and may be unable to commit their replies, for example
+        // because the whole cluster stops.
         () = wait_until_calls_fail(group) => {}
         // A short alarm is no reason to interrupt tasks.
         () = wait_until_healthy(group) => return false,
     }
     let deadline = Instant::now() + DRAIN_MAX;
     let _slot = slots.acquire().await;
-    // Pending commits complete first, so that their callers get a reply. Later ones wait, and go to the new
-    // leader.
+    // Pending commits complete first, so that their callers get a reply. Later ones wait, and go to
+    // the new leader.
     let _paused = match &led.partition {
         Some(partition) => timeout(PAUSE_MAX, partition.pause()).await.ok(),
         None => None,
@@ -118,7 +122,8 @@ async fn transfer(
     !leads(group)
 }
 
-/// Whether a transfer is incomplete. A host that stops also waits until its vote is stored, because the successor may need it.
+/// Whether a transfer is incomplete. A host that stops also waits until its vote is stored, because
+/// the successor may need it.
 fn leads(group: &Group) -> bool {
     group.is_leader() && (!group.is_deposed() || group.severity() == Severity::Stopping)
 }
@@ -143,7 +148,8 @@ pub(super) async fn wait_until_not_leading(group: &Group) {
     while leads(group) && leader.changed().await {}
 }
 
-/// The next leader: of the other live voters that were not tried yet, the one with the highest rank.
+/// The next leader: of the other live voters that were not tried yet, the one with the highest
+/// rank.
 fn successor(
     members: &Members,
     ranks: &BTreeMap<u64, impl Ord>,

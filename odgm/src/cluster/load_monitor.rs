@@ -1,4 +1,5 @@
-//! Measures the load of this host and the sizes of its partitions, and splits its busy and its large groups.
+//! Measures the load of this host and the sizes of its partitions, and splits its busy and its
+//! large groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,7 +25,8 @@ pub(crate) struct LoadMonitor {
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) processor: Arc<ProcessorMonitor>,
     pub(crate) live_hosts: watch::Receiver<BTreeSet<NodeId>>,
-    /// The size beyond which this host splits a group that it leads. With `None`, it splits no group, not by load either.
+    /// The size beyond which this host splits a group that it leads. With `None`, it splits no
+    /// group, not by load either.
     pub(crate) split_group_bytes: Option<u64>,
 }
 

@@ -1,10 +1,12 @@
 //! The hosts of a cluster, and which of them stores and leads each group.
 //!
-//! A host founds or joins a cluster in [`bootstrap`]. From then on, the catalog says what should be, and tasks on each host
-//! make it so: [`placement`] decides where replicas belong, the [`controller`] moves them there, and [`shared_logs`] splits
-//! Raft groups. None of these tasks stores its progress, so the next leader can continue any step.
+//! A host founds or joins a cluster in [`bootstrap`]. From then on, the catalog says what should
+//! be, and tasks on each host make it so: [`placement`] decides where replicas belong, the
+//! [`controller`] moves them there, and [`shared_logs`] splits Raft groups. None of these tasks
+//! stores its progress, so the next leader can continue any step.
 //!
-//! A host gives its leaderships away ([`leadership_drain`]) before it stops, and while its [`health`] is worse than that of others.
+//! A host gives its leaderships away ([`leadership_drain`]) before it stops, and while its
+//! [`health`] is worse than that of others.
 
 mod automatic_split;
 pub(crate) mod bootstrap;

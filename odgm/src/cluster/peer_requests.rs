@@ -40,8 +40,8 @@ impl PeerRequests {
     /// Handles one request.
     ///
     /// # Errors
-    /// `denied` for a host of another cluster; `conflict` for a host that was removed or has started from a
-    /// rolled-back data directory; the error of the operation.
+    /// `denied` for a host of another cluster; `conflict` for a host that was removed or has
+    /// started from a rolled-back data directory; the error of the operation.
     pub(crate) async fn handle(
         &self,
         request: PeerRequest,
@@ -103,8 +103,8 @@ impl PeerRequests {
             .hint("give each cluster its own --cluster name, or start with an empty data directory to join"))
     }
 
-    /// Rejects hosts that were removed. So a removed host learns of its removal, even if it no longer
-    /// receives the catalog.
+    /// Rejects hosts that were removed. So a removed host learns of its removal, even if it no
+    /// longer receives the catalog.
     fn check_removed(&self, node: u64) -> Result<(), Problem> {
         let view = self.catalog.view();
         if view.node(NodeId(node)).map(Node::state) != Some(NodeState::Removed) {
@@ -115,7 +115,8 @@ impl PeerRequests {
         Err(removed.hint("start it with an empty data directory, so that it joins as a new host"))
     }
 
-    /// Rejects hosts that have started from a rolled-back directory: by their starts in the catalog, and by their write counts.
+    /// Rejects hosts that have started from a rolled-back directory: by their starts in the
+    /// catalog, and by their write counts.
     fn check_rollback(&self, request: &PeerRequest) -> Result<(), Problem> {
         let from = NodeId(request.from);
         let detector = self.rpc.rollback_detector();
@@ -147,19 +148,20 @@ impl PeerRequests {
     /// Begins to send the state of a group to `node`, if this host leads the group.
     async fn send_state(&self, node: NodeId, send: SendState) -> Result<SendState, Problem> {
         let group = self.group(send.group)?;
-        // A quarantined replica may have acknowledged a split that it cannot apply, and the snapshot would replace that entry. So its
-        // repair waits until the new group has a majority. The replica repeats this request.
+        // A quarantined replica may have acknowledged a split that it cannot apply, and the
+        // snapshot would replace that entry. So its repair waits until the new group has a
+        // majority. The replica repeats this request.
         if !group.is_sending_state(node) && !self.catalog.view().is_splitting(send.group) {
-            // An entry without content. `node` replaces its state only by one that is newer than the last entry that
-            // it knows to be committed. This also confirms the leadership.
+            // An entry without content. `node` replaces its state only by one that is newer than
+            // the last entry that it knows to be committed. This also confirms the leadership.
             run_command(&group, Command::Noop).await?;
             group.start_sending_state(node);
         }
         Ok(send)
     }
 
-    /// The permits of the groups that this host leads. That includes those without `node`, which will lose the tombstones of
-    /// its former replicas too.
+    /// The permits of the groups that this host leads. That includes those without `node`, which
+    /// will lose the tombstones of its former replicas too.
     async fn permit_rebuild(&self, node: NodeId) -> RebuildPermits {
         let groups = self.partitions.running_groups();
         let permits = groups
@@ -171,7 +173,8 @@ impl PeerRequests {
             .flatten()
             .flatten()
             .collect();
-        // After the entry of its permit, this copy of the catalog is at least as new as that of `node`.
+        // After the entry of its permit, this copy of the catalog is at least as new as that of
+        // `node`.
         let is_current = permits.iter().any(|permit| permit.group == CATALOG_GROUP);
         let view = self.catalog.view();
         let mut assigned = view.groups();
@@ -183,12 +186,13 @@ impl PeerRequests {
         }
     }
 
-    /// Permits `node` to delete its replica of a group, if this host leads the group, the members are
-    /// committed, `node` is not one of them, and the catalog does not assign the group to it.
+    /// Permits `node` to delete its replica of a group, if this host leads the group, the members
+    /// are committed, `node` is not one of them, and the catalog does not assign the group to it.
     ///
-    /// This is safe, however old the catalog of `node` is and whatever messages are delayed: `node` has
-    /// stopped its replica before it asks. After the leadership is confirmed, any leader can add `node` only
-    /// as a new learner. A learner gets a vote only after it has caught up, which a stopped replica cannot.
+    /// This is safe, however old the catalog of `node` is and whatever messages are delayed: `node`
+    /// has stopped its replica before it asks. After the leadership is confirmed, any leader can
+    /// add `node` only as a new learner. A learner gets a vote only after it has caught up, which a
+    /// stopped replica cannot.
     async fn leave_group(
         &self,
         node: u64,

@@ -1,14 +1,20 @@
 //! Gives new groups their partitions, and splits groups, as the catalog demands.
 //!
-//! The leader of a group proposes both. A split takes these steps, and each can be repeated by the next leader:
+//! The leader of a group proposes both. A split takes these steps, and each can be repeated by the
+//! next leader:
 //! 1. The catalog chooses the partitions that move, and the number of their new group.
-//! 2. The leader stops serving them, and proposes an entry after which they use the new group (`raft/apply/shared_log.rs`).
-//! 3. Each host that applies the entry starts its replica of the new group (`partition/local_partitions.rs`).
-//! 4. The leader of the new group reports to the catalog (`controller/reconciler.rs`), which ends the split.
-//! 5. Each host purges the first entries of the old log (`raft/group/checkpoint.rs`), so that new replicas begin with a snapshot.
+//! 2. The leader stops serving them, and proposes an entry after which they use the new group
+//!    (`raft/apply/shared_log.rs`).
+//! 3. Each host that applies the entry starts its replica of the new group
+//!    (`partition/local_partitions.rs`).
+//! 4. The leader of the new group reports to the catalog (`controller/reconciler.rs`), which ends
+//!    the split.
+//! 5. Each host purges the first entries of the old log (`raft/group/checkpoint.rs`), so that new
+//!    replicas begin with a snapshot.
 //!
-//! The leader must stop serving before it proposes: the new group may elect another leader as soon as one replica has applied
-//! the entry, and this host may apply it later. Calls that arrive meanwhile are repeated until there is a new leader.
+//! The leader must stop serving before it proposes: the new group may elect another leader as soon
+//! as one replica has applied the entry, and this host may apply it later. Calls that arrive
+//! meanwhile are repeated until there is a new leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +32,8 @@ use crate::partition::local_partitions::LocalPartitions;
 use crate::raft::Group;
 use crate::records::{GroupPartitions, SharedOperation, SplitGroup};
 
-/// Interval at which the groups are examined if the catalog does not change. A group may have a new leader.
+/// Interval at which the groups are examined if the catalog does not change. A group may have a new
+/// leader.
 const INTERVAL: Duration = Duration::from_millis(500);
 /// How long the host that has split a group waits for its replica of the new one.
 const NEW_GROUP_MAX: Duration = Duration::from_secs(10);
@@ -55,7 +62,8 @@ pub(crate) async fn manage_groups(
     }
 }
 
-/// Takes the next step of a group that this host leads. Returns the new group if the step was a split.
+/// Takes the next step of a group that this host leads. Returns the new group if the step was a
+/// split.
 async fn manage_group(
     partitions: &LocalPartitions,
     group: &Arc<Group>,
@@ -121,8 +129,8 @@ async fn split(partitions: &LocalPartitions, group: &Arc<Group>, split: SplitGro
         .iter()
         .any(|number| group.partitions().contains_key(number));
     if result.is_ok() && !have_left {
-        // The entry had no effect. Neither has that of an earlier attempt: it would have been applied before. After an
-        // error, that is not certain, and the next attempt decides.
+        // The entry had no effect. Neither has that of an earlier attempt: it would have been
+        // applied before. After an error, that is not certain, and the next attempt decides.
         for partition in &moved {
             partition.set_leaving(false);
         }

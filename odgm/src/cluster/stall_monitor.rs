@@ -1,8 +1,9 @@
 //! Finds the replicas that do not catch up, in the groups that this host leads.
 //!
-//! The cause does not matter: a full or slow disk, a halted replica, a broken link to the leader. A stalled replica does
-//! not help to commit, so it does not count when `oprc status` says how many hosts can be lost. A replica whose health
-//! keeps it from storing new data counts at once, because gateways compute their metrics from this list.
+//! The cause does not matter: a full or slow disk, a halted replica, a broken link to the leader. A
+//! stalled replica does not help to commit, so it does not count when `oprc status` says how many
+//! hosts can be lost. A replica whose health keeps it from storing new data counts at once, because
+//! gateways compute their metrics from this list.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,8 +18,8 @@ use crate::raft::Group;
 
 /// Interval at which the groups are examined.
 const ROUND: Duration = Duration::from_secs(1);
-/// Rounds that a replica may need to store the entries that its leader had. Rounds are counted instead of time, so that
-/// a pause of this process stalls no replica.
+/// Rounds that a replica may need to store the entries that its leader had. Rounds are counted
+/// instead of time, so that a pause of this process stalls no replica.
 const CATCH_UP_ROUNDS_MAX: u32 = 10;
 
 /// The progress of one replica towards an entry that was the last one of its leader.
@@ -38,12 +39,14 @@ impl CatchUp {
         }
     }
 
-    /// The state after another round. `stored` is the replica's last entry if it has replied, and `last` the leader's.
+    /// The state after another round. `stored` is the replica's last entry if it has replied, and
+    /// `last` the leader's.
     fn after_round(self, stored: Option<u64>, last: u64) -> Self {
         let rounds = self.rounds.saturating_add(1);
         let is_late = rounds > CATCH_UP_ROUNDS_MAX;
         if stored.is_some_and(|stored| stored >= self.target) {
-            // A replica that was late must reach the next target in time: it may be falling further behind.
+            // A replica that was late must reach the next target in time: it may be falling further
+            // behind.
             return Self {
                 is_stalled: is_late && stored < Some(last),
                 ..Self::towards(last)
@@ -108,8 +111,8 @@ fn unhealthy_voters(group: &Group) -> impl Iterator<Item = StalledReplica> {
     })
 }
 
-/// The progress of the replicas of a hibernating group. They all have the whole log, and get no requests. So a message
-/// of a replica's host in this round counts as its reply.
+/// The progress of the replicas of a hibernating group. They all have the whole log, and get no
+/// requests. So a message of a replica's host in this round counts as its reply.
 fn hibernating_progress(
     silences: BTreeMap<u64, Duration>,
     last: u64,

@@ -36,7 +36,8 @@ pub struct ObjectPart {
     pub state_version: u32,
     /// Whether this is the first part of the object. The others follow it directly.
     pub is_first: bool,
-    /// At most [`OBJECT_READ_FIELDS_MAX`] fields and [`OBJECT_READ_BYTES_MAX`] bytes, or a single field.
+    /// At most [`OBJECT_READ_FIELDS_MAX`] fields and [`OBJECT_READ_BYTES_MAX`] bytes, or a single
+    /// field.
     pub fields: Vec<Field>,
     /// When those of `fields` expire that have a time, in milliseconds since the Unix epoch.
     pub expires_at_ms: BTreeMap<String, u64>,
@@ -54,8 +55,8 @@ struct OpenPart {
 }
 
 impl BackupObjects {
-    /// The number of a class, if this piece of the catalog's state contains the class. Returns `None` otherwise. A class that
-    /// was removed without its objects counts as well.
+    /// The number of a class, if this piece of the catalog's state contains the class. Returns
+    /// `None` otherwise. A class that was removed without its objects counts as well.
     ///
     /// # Errors
     /// The piece cannot be decoded.
@@ -76,8 +77,8 @@ impl BackupObjects {
         Ok(None)
     }
 
-    /// Begins to read a state. `class` is the [number](Self::class_number) of the class. With `only`, all other objects are
-    /// skipped.
+    /// Begins to read a state. `class` is the [number](Self::class_number) of the class. With
+    /// `only`, all other objects are skipped.
     pub fn new(class: ClassId, only: Option<ObjectId>) -> Self {
         Self {
             class,

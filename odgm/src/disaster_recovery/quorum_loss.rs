@@ -18,7 +18,8 @@ use crate::raft::{
 };
 use crate::storage::{ReplicaState, Store, random_id};
 
-/// Numbers of classes, partitions and groups that a recovery skips. The lost hosts may have used some that this host does not know.
+/// Numbers of classes, partitions and groups that a recovery skips. The lost hosts may have used
+/// some that this host does not know.
 const SKIPPED_NUMBERS: u64 = 1 << 20;
 
 /// A host that does not run, and that could continue its cluster alone.
@@ -80,8 +81,8 @@ impl SurvivingHost {
             .count()
     }
 
-    /// The term and the index of the last entry of each group on this host, by the number of the group. Of two replicas, the one with the
-    /// greater pair is newer.
+    /// The term and the index of the last entry of each group on this host, by the number of the
+    /// group. Of two replicas, the one with the greater pair is newer.
     ///
     /// # Errors
     /// Storage fails.
@@ -98,18 +99,20 @@ impl SurvivingHost {
         self.catalog.partitions().filter(|info| info.founded)
     }
 
-    /// Makes this host the only one of its cluster, which gets a new id. The others can return only without their data. If this
-    /// fails half-way, it must be repeated before the host starts.
+    /// Makes this host the only one of its cluster, which gets a new id. The others can return only
+    /// without their data. If this fails half-way, it must be repeated before the host starts.
     ///
     /// # Errors
-    /// Storage fails; log and state of a group do not match; this build cannot apply an entry before a split.
+    /// Storage fails; log and state of a group do not match; this build cannot apply an entry
+    /// before a split.
     pub async fn discard_other_hosts(self) -> Result<(), OdgmError> {
         continue_alone(&self.context, None).await
     }
 }
 
 /// Makes this host the only one of its cluster.
-/// `restored` describes the host if the catalog does not know it, because its states come from a backup.
+/// `restored` describes the host if the catalog does not know it, because its states come from a
+/// backup.
 pub(super) async fn continue_alone(
     context: &GroupContext,
     restored: Option<Node>,
@@ -211,7 +214,8 @@ mod tests {
         }
     }
 
-    /// A gateway that got the old catalog would take this host for one of another cluster, until its next start.
+    /// A gateway that got the old catalog would take this host for one of another cluster, until
+    /// its next start.
     #[tokio::test]
     async fn catalog_of_the_old_cluster_is_not_served() {
         let dir = tempfile::tempdir().unwrap();

@@ -20,8 +20,8 @@ pub struct RestoredCluster {
 }
 
 impl RestoredCluster {
-    /// Creates the data directory of the host. It can be used only after [`Self::finish`]. `age` is that of the backup, which
-    /// must have this build's [`CLUSTER_VERSION`].
+    /// Creates the data directory of the host. It can be used only after [`Self::finish`]. `age` is
+    /// that of the backup, which must have this build's [`CLUSTER_VERSION`].
     ///
     /// # Errors
     /// Those of [`Odgm::prepare`]; the directory has data.
@@ -47,10 +47,11 @@ impl RestoredCluster {
         RestoredGroup::begin(&self.context, group, self.kind(group), self.age_ms).await
     }
 
-    /// Continues with the entries of an archive, instead of [`Self::finish`]. The data directory is then only temporary. `groups` may
-    /// name groups that the backup does not have.
+    /// Continues with the entries of an archive, instead of [`Self::finish`]. The data directory is
+    /// then only temporary. `groups` may name groups that the backup does not have.
     ///
-    /// The age of the backup must be zero: entries have their original effects only on the original states.
+    /// The age of the backup must be zero: entries have their original effects only on the original
+    /// states.
     ///
     /// # Errors
     /// Storage fails.

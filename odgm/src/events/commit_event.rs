@@ -9,8 +9,9 @@ use super::records::StoredEvent;
 use crate::error::OdgmError;
 use crate::records::{Change, Commit, Head};
 
-/// Size of the old values that commits that take effect together read for their events: the database reads a value even to find
-/// its key. The events only count further fields. This number is part of the log's meaning.
+/// Size of the old values that commits that take effect together read for their events: the
+/// database reads a value even to find its key. The events only count further fields. This number
+/// is part of the log's meaning.
 pub(crate) const OLD_VALUES_BYTES_MAX: usize = 32 * MIB;
 /// Most events fit into one allocation of this size.
 const USUAL_EVENT_BYTES: usize = 128;
@@ -26,10 +27,12 @@ pub(crate) struct AppliedCommit<'a> {
     pub(crate) after: Option<Head>,
 }
 
-/// Creates the event of a commit; `None` if the commit neither changed the object nor emitted anything.
+/// Creates the event of a commit; `None` if the commit neither changed the object nor emitted
+/// anything.
 ///
-/// `old_bytes` returns the size of a field before the commit, by field generation and key; `None` if it did not exist.
-/// These sizes are subtracted from `bytes_left`. At 0, the event lists no further fields that would need such a read.
+/// `old_bytes` returns the size of a field before the commit, by field generation and key; `None`
+/// if it did not exist. These sizes are subtracted from `bytes_left`. At 0, the event lists no
+/// further fields that would need such a read.
 pub(crate) fn commit_event(
     applied: AppliedCommit<'_>,
     bytes_left: &mut usize,
@@ -52,7 +55,8 @@ pub(crate) fn commit_event(
         ObjectAction::Delete | ObjectAction::None => &[],
         _ => &commit.writes,
     };
-    // The fields of a protobuf message may come in any order. Those with texts are encoded from the commit, without clones.
+    // The fields of a protobuf message may come in any order. Those with texts are encoded from the
+    // commit, without clones.
     let mut encoded = Vec::with_capacity(USUAL_EVENT_BYTES);
     string::encode(2, &commit.object, &mut encoded);
     message::encode_repeated(7, &commit.emitted, &mut encoded);
@@ -106,8 +110,8 @@ fn object_action(change: Change, before: Option<Head>, after: Option<Head>) -> O
     }
 }
 
-/// What a write did to a field; `None` if it deleted a field that did not exist, or that a replacement
-/// deletes anyway.
+/// What a write did to a field; `None` if it deleted a field that did not exist, or that a
+/// replacement deletes anyway.
 fn field_action(action: ObjectAction, write: &FieldWrite, existed: bool) -> Option<FieldAction> {
     match (&write.value, existed) {
         (Some(_), false) => Some(FieldAction::Create),

@@ -1,8 +1,9 @@
-//! The event log of a partition: one event for each commit that did something, numbered without gaps in the order of the commits.
-//! Only a recovery skips numbers.
+//! The event log of a partition: one event for each commit that did something, numbered without
+//! gaps in the order of the commits. Only a recovery skips numbers.
 //!
-//! The events of a log entry are one record, which every replica writes together with the effects of the commits. The log is
-//! bounded: its start moves forward block by block, and compactions drop the records before it (`storage/expiry.rs`).
+//! The events of a log entry are one record, which every replica writes together with the effects
+//! of the commits. The log is bounded: its start moves forward block by block, and compactions drop
+//! the records before it (`storage/expiry.rs`).
 //!
 //! `commit_event` describes a commit, `writer` appends, and `reads` returns pages.
 

@@ -35,8 +35,8 @@ impl EventFilter<'_> {
 
 /// Returns a page of the events after number `after` that match the filter, oldest first.
 ///
-/// If old events have left the log, or a recovery may have lost some, the page's `gap` is the number of the last one that is
-/// missing. It begins with the gap then.
+/// If old events have left the log, or a recovery may have lost some, the page's `gap` is the
+/// number of the last one that is missing. It begins with the gap then.
 pub(crate) fn read_events(
     state: &ReplicaState,
     filter: EventFilter<'_>,

@@ -1,7 +1,8 @@
 //! The records of the event log.
 //!
-//! The events of an entry are stored under the number of the last one, so a search for any of them finds the record. Each has its
-//! class and its length before it, as varints. So a reader that filters by class need not decode the other events.
+//! The events of an entry are stored under the number of the last one, so a search for any of them
+//! finds the record. Each has its class and its length before it, as varints. So a reader that
+//! filters by class need not decode the other events.
 
 use oprc_types::id::ClassId;
 use oprc_types::limits::{EVENT_LOG_BYTES_MAX, EVENT_LOG_EVENTS_MAX};
@@ -10,7 +11,8 @@ use prost::encoding::{decode_varint, encode_varint};
 use crate::error::OdgmError;
 use crate::storage::state_key::StateKey;
 
-/// A full log has this number of blocks. Like the limits, it decides what replicas store, so a change needs a new cluster version.
+/// A full log has this number of blocks. Like the limits, it decides what replicas store, so a
+/// change needs a new cluster version.
 const BLOCKS: u64 = 128;
 
 /// An event before it gets its number.
@@ -61,7 +63,8 @@ impl<'r> EntryEvents<'r> {
 /// The start of the log, and its full blocks. It is written only when a block becomes full.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(super) struct BoundsRecord {
-    /// The number of the last event that has left the log. The compaction filter expects this in the first field.
+    /// The number of the last event that has left the log. The compaction filter expects this in
+    /// the first field.
     #[prost(uint64, tag = "1")]
     pub(super) trimmed: u64,
     /// Oldest first.

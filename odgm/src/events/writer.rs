@@ -12,7 +12,8 @@ use crate::storage::ReplicaState;
 #[derive(Debug, PartialEq)]
 pub(crate) struct EventWriter {
     bounds: BoundsRecord,
-    /// The events after the last full block. This is not stored, but counted again by [`Self::open`].
+    /// The events after the last full block. This is not stored, but counted again by
+    /// [`Self::open`].
     open: Block,
     /// The class of each event since [`Self::publish`].
     classes: Vec<ClassId>,
@@ -66,7 +67,8 @@ impl EventWriter {
         }
     }
 
-    /// Lets readers see the appended events once they are stored, and wakes those that wait for one of them.
+    /// Lets readers see the appended events once they are stored, and wakes those that wait for one
+    /// of them.
     pub(crate) fn publish(&mut self, state: &ReplicaState) {
         state.event_notify.publish(self.open.last, &self.classes);
         self.classes.clear();

@@ -10,12 +10,13 @@ use crate::records::{ClassUsage, Commit, CommitBatch, CommitOutcome};
 
 /// The clock moves only by at least this much, so that few entries write it.
 pub(crate) const CLOCK_STEP_MS: u64 = 1_000;
-/// Outcomes with the same retention have up to this many buckets. So they count for less than 1 % longer than they exist.
+/// Outcomes with the same retention have up to this many buckets. So they count for less than 1 %
+/// longer than they exist.
 const BUCKETS_MAX: u64 = 256;
 /// Approximate size of the record of an outcome, without texts and the outcome itself.
 const OVERHEAD_BYTES: usize = 64;
-/// An outcome up to this size with a short retention does not count for its class. Every call stores one, also a call that
-/// deletes data, and the rate of commits bounds their number.
+/// An outcome up to this size with a short retention does not count for its class. Every call
+/// stores one, also a call that deletes data, and the rate of commits bounds their number.
 const UNCOUNTED_BYTES_MAX: usize = KIB;
 
 /// Names the sum of the counted outcomes of a class that expire shortly before `at_ms`.
@@ -64,13 +65,15 @@ pub(crate) trait RetainedOutcomes {
     fn due_buckets(&self, now_ms: u64) -> Result<Vec<(Bucket, ClassUsage)>, OdgmError>;
 }
 
-/// Whether an outcome is stored under a key that a client has chosen. Only these are kept for hours. The nested calls of such a
-/// call have the same retention, but their number follows from that of the keys.
+/// Whether an outcome is stored under a key that a client has chosen. Only these are kept for
+/// hours. The nested calls of such a call have the same retention, but their number follows from
+/// that of the keys.
 pub(crate) fn is_under_client_key(retention_ms: u64, is_nested: bool) -> bool {
     retention_ms > NESTED_CALL_RETENTION_MS && !is_nested
 }
 
-/// What the outcome of a commit counts for its class. `None` if it has none, or if it does not count.
+/// What the outcome of a commit counts for its class. `None` if it has none, or if it does not
+/// count.
 pub(crate) fn outcome_usage(commit: &Commit) -> Option<ClassUsage> {
     let outcome = commit.outcome.as_ref()?;
     let bytes = outcome.encoded_len();
@@ -84,7 +87,8 @@ pub(crate) fn outcome_usage(commit: &Commit) -> Option<ClassUsage> {
     })
 }
 
-/// Moves the clock to that of the entry's leader, and ends the counting of expired outcomes. Returns the exact time of the entry.
+/// Moves the clock to that of the entry's leader, and ends the counting of expired outcomes.
+/// Returns the exact time of the entry.
 pub(crate) fn expire_outcomes(
     stored: &impl RetainedOutcomes,
     batch: &CommitBatch,
@@ -101,7 +105,8 @@ pub(crate) fn expire_outcomes(
     Ok(now_ms)
 }
 
-/// Stores the outcome of a commit that takes effect, if it has one. `tag` is the object's version after the commit.
+/// Stores the outcome of a commit that takes effect, if it has one. `tag` is the object's version
+/// after the commit.
 pub(crate) fn store_outcome<'a>(
     commit: &'a Commit,
     tag: Option<Tag>,

@@ -20,7 +20,8 @@ fn repeated_call_takes_effect_once() {
     model.apply(std::slice::from_ref(&first), 5);
     let after_first = model.tag("a");
     model.apply(&[call("two", after_first, Change::Merge)], 6);
-    // Without the stored outcome, the base, the revision or the term would reject the repeated call.
+    // Without the stored outcome, the base, the revision or the term would reject the repeated
+    // call.
     model.apply(
         &[Commit {
             revision: 9,

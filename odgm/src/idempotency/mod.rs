@@ -1,11 +1,13 @@
 //! Stored outcomes, with which a repeated call takes effect once.
 //!
-//! A commit stores the outcome of its call as one record, with the time at which it expires. Nothing deletes it: it is absent once
-//! the partition's clock has passed this time, and a compaction drops it later (`storage/expiry.rs`). The clock is replicated.
-//! Leaders propose their time with each entry, and the clock follows it in steps of a second.
+//! A commit stores the outcome of its call as one record, with the time at which it expires.
+//! Nothing deletes it: it is absent once the partition's clock has passed this time, and a
+//! compaction drops it later (`storage/expiry.rs`). The clock is replicated. Leaders propose their
+//! time with each entry, and the clock follows it in steps of a second.
 //!
-//! Large and long-lived outcomes count for the limits of their class. Those that expire at about the same time share a *bucket*
-//! with their sum, which is subtracted when the clock reaches its end.
+//! Large and long-lived outcomes count for the limits of their class. Those that expire at about
+//! the same time share a *bucket* with their sum, which is subtracted when the clock reaches its
+//! end.
 //!
 //! `apply` decides, and `stored` reads and writes the database.
 

@@ -15,7 +15,8 @@ use crate::storage::scan::{ScanSource, decode};
 use crate::storage::state_key::StateKey;
 use crate::storage::{PageRange, RecordPage, ReplicaState, read_meter};
 
-/// Adds those writes of an entry to its batch that concern outcomes. The earlier entries must be written.
+/// Adds those writes of an entry to its batch that concern outcomes. The earlier entries must be
+/// written.
 pub(crate) fn put_outcomes<'w>(
     state: &ReplicaState,
     batch: &mut WriteBatch,
@@ -64,7 +65,8 @@ pub(crate) fn put_outcomes<'w>(
     Ok(())
 }
 
-/// The outcome under `key`, unless it has expired. Most calls are new, and the Bloom filters answer for them.
+/// The outcome under `key`, unless it has expired. Most calls are new, and the Bloom filters answer
+/// for them.
 pub(crate) fn read_outcome(
     source: ScanSource<'_>,
     space: KeySpace,
@@ -83,7 +85,8 @@ pub(crate) fn read_outcome(
 pub struct ListedOutcome {
     /// The outcome.
     pub stored: StoredOutcome,
-    /// When its retention began, by the partition's clock. A restore moves this time by the age of the backup.
+    /// When its retention began, by the partition's clock. A restore moves this time by the age of
+    /// the backup.
     pub stored_ms: u64,
 }
 

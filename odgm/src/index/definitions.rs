@@ -1,7 +1,8 @@
 //! The indexes of classes in a partition, as their log entries define and build them.
 //!
-//! Commits update the rows of an index from its definition on. So the entries that build it only have to reach
-//! each object once, in any state, and a new leader can continue where the last one ended.
+//! Commits update the rows of an index from its definition on. So the entries that build it only
+//! have to reach each object once, in any state, and a new leader can continue where the last one
+//! ended.
 
 use std::sync::Arc;
 

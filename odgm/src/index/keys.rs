@@ -1,4 +1,5 @@
-//! The keys of index rows: the values of an object's fields as bytes that sort like the values, then its id.
+//! The keys of index rows: the values of an object's fields as bytes that sort like the values,
+//! then its id.
 //!
 //! | value | bytes |
 //! | --- | --- |
@@ -8,8 +9,9 @@
 //! | text | `04`, the escaped text up to [`INDEX_TEXT_BYTES_MAX`], and `01` if it is longer, otherwise `00` |
 //! | time, in a field that has times | `05`, 8 bytes for the seconds since 1970, 4 bytes for the nanoseconds |
 //!
-//! In a descending field all bits are inverted. No value is a prefix of another one, so the order of several
-//! fields is that of their bytes. They are on disks, and replicas compute them: they never change.
+//! In a descending field all bits are inverted. No value is a prefix of another one, so the order
+//! of several fields is that of their bytes. They are on disks, and replicas compute them: they
+//! never change.
 
 use std::ops::Range;
 
@@ -98,8 +100,8 @@ fn push_scalar(key: &mut Vec<u8>, scalar: &Scalar<'_>) {
     }
 }
 
-/// Appends a number in the form of JSON. Doubles and 64-bit integers keep their exact order; other numbers are
-/// rounded to doubles.
+/// Appends a number in the form of JSON. Doubles and 64-bit integers keep their exact order; other
+/// numbers are rounded to doubles.
 fn push_number(key: &mut Vec<u8>, text: &str) {
     let nearest = parse_float::<f64>(text).unwrap_or_default() + 0.0; // turns -0 into 0
     let integer = text
@@ -120,9 +122,11 @@ fn push_number(key: &mut Vec<u8>, text: &str) {
     key.extend([high ^ 0x80, low]);
 }
 
-/// The keys of the rows whose objects meet the conditions other than `!=`. `rows` is the prefix of all rows of the index.
+/// The keys of the rows whose objects meet the conditions other than `!=`. `rows` is the prefix of
+/// all rows of the index.
 ///
-/// The conditions must be for the first fields. All of these except the last one have a condition with `=`.
+/// The conditions must be for the first fields. All of these except the last one have a condition
+/// with `=`.
 pub(super) fn matching_rows(
     mut rows: Vec<u8>,
     index: &Index,
@@ -151,7 +155,8 @@ pub(super) fn matching_rows(
     all_with(rows)
 }
 
-/// The rows of [`matching_rows`] that remain without those which conditions with `!=` exclude, as ranges in key order.
+/// The rows of [`matching_rows`] that remain without those which conditions with `!=` exclude, as
+/// ranges in key order.
 pub(super) fn matching_ranges(
     rows: &[u8],
     index: &Index,
@@ -214,7 +219,8 @@ fn intersection(left: Range<Vec<u8>>, right: Range<Vec<u8>>) -> Range<Vec<u8>> {
     left.start.max(right.start)..left.end.min(right.end)
 }
 
-/// The keys that begin with `rows` and then have a value of `field` that meets the condition. For `!=`, those that do not.
+/// The keys that begin with `rows` and then have a value of `field` that meets the condition. For
+/// `!=`, those that do not.
 fn range(rows: &[u8], field: IndexField<'_>, condition: &Condition) -> Range<Vec<u8>> {
     let mut value = Vec::new();
     if condition.operator() == Prefix {

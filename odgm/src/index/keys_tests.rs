@@ -1,4 +1,5 @@
-//! Keys sort like the values of the objects, and a query finds exactly the rows that meet its conditions.
+//! Keys sort like the values of the objects, and a query finds exactly the rows that meet its
+//! conditions.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,9 +1,10 @@
 //! Indexes of objects, and the queries that read them.
 //!
-//! An index has one row for each object, whose key sorts like the object's values ([`keys`], [`values`]). Each commit moves the
-//! [`rows`] of its object in its own batch, so an index is never behind. `leader_tasks/index_builder.rs` proposes the entries that define
-//! an index and add the existing objects to it, and [`definitions`] applies them. A [`query`] merges the rows of the partitions of
-//! one log ([`query_rows`]).
+//! An index has one row for each object, whose key sorts like the object's values ([`keys`],
+//! [`values`]). Each commit moves the [`rows`] of its object in its own batch, so an index is never
+//! behind. `leader_tasks/index_builder.rs` proposes the entries that define an index and add the
+//! existing objects to it, and [`definitions`] applies them. A [`query`] merges the rows of the
+//! partitions of one log ([`query_rows`]).
 
 mod definitions;
 pub(crate) mod keys;

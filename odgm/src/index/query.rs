@@ -1,7 +1,8 @@
-//! Queries: pages and counts of the objects in several partitions, from one snapshot of the database.
+//! Queries: pages and counts of the objects in several partitions, from one snapshot of the
+//! database.
 //!
-//! [`super::query_rows`] merges the rows of the partitions. A page reads an object only for its fields, or if its row has no
-//! version. A count reads none.
+//! [`super::query_rows`] merges the rows of the partitions. A page reads an object only for its
+//! fields, or if its row has no version. A count reads none.
 
 use std::sync::Arc;
 
@@ -18,8 +19,8 @@ use crate::records::{Head, parse_row_value};
 use crate::storage::ReplicaState;
 use crate::storage::database_snapshot::DatabaseSnapshot;
 
-/// Answers queries from one snapshot of some partitions; see [`crate::Partition::query_reader`]. Drop it soon: deleted data
-/// stays on the disk while it exists.
+/// Answers queries from one snapshot of some partitions; see [`crate::Partition::query_reader`].
+/// Drop it soon: deleted data stays on the disk while it exists.
 pub struct QueryReader {
     snapshot: Arc<DatabaseSnapshot>,
     partitions: Vec<Reader>,
@@ -57,9 +58,9 @@ impl QueryReader {
             .any(|reader| reader.space().partition() == partition)
     }
 
-    /// Returns a page of the objects that a query finds, and whether more follow. `None` if a partition does
-    /// not have the whole index, or if a scan exceeds its limits. The page has at most `items` objects, and ends early if
-    /// their requested fields are large.
+    /// Returns a page of the objects that a query finds, and whether more follow. `None` if a
+    /// partition does not have the whole index, or if a scan exceeds its limits. The page has at
+    /// most `items` objects, and ends early if their requested fields are large.
     ///
     /// # Errors
     /// The database cannot be read.
@@ -121,8 +122,8 @@ impl QueryReader {
         Ok(Some((page, rows.first().is_some())))
     }
 
-    /// Counts the objects that a query finds, up to its limit and [`COUNT_STEP_MAX`]. Returns the position of the
-    /// last one, which is empty if no more follow. `None` as for [`Self::query`].
+    /// Counts the objects that a query finds, up to its limit and [`COUNT_STEP_MAX`]. Returns the
+    /// position of the last one, which is empty if no more follow. `None` as for [`Self::query`].
     ///
     /// # Errors
     /// The database cannot be read.
@@ -160,7 +161,8 @@ impl QueryReader {
 }
 
 impl Reader {
-    /// Adds the fields with these `keys` to an object. Returns the size of the values that it has read.
+    /// Adds the fields with these `keys` to an object. Returns the size of the values that it has
+    /// read.
     fn add_fields(
         &self,
         found: &mut QueryMatch,
@@ -194,9 +196,11 @@ impl Reader {
         Ok(read_bytes)
     }
 
-    /// Whether an object meets all conditions. A query with these conditions finds the same objects.
+    /// Whether an object meets all conditions. A query with these conditions finds the same
+    /// objects.
     ///
-    /// `head` is the object's head from the same reader, which must read the same state at all calls.
+    /// `head` is the object's head from the same reader, which must read the same state at all
+    /// calls.
     ///
     /// # Errors
     /// The database cannot be read.

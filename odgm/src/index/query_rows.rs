@@ -1,7 +1,8 @@
-//! The index rows that a query finds in several partitions, merged into the order of the query. A scan computes the rows of
-//! an index that the class does not have.
+//! The index rows that a query finds in several partitions, merged into the order of the query. A
+//! scan computes the rows of an index that the class does not have.
 //!
-//! The merge is lazy: it reads one row of each partition, and then one for each row that the caller takes.
+//! The merge is lazy: it reads one row of each partition, and then one for each row that the caller
+//! takes.
 
 use std::cmp::Reverse;
 use std::collections::binary_heap::PeekMut;
@@ -24,7 +25,8 @@ const SCAN_PREFIX: &[u8] = &[0];
 /// A row that a query finds. Rows sort by their positions.
 #[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Row {
-    /// The row's key without its prefix, inverted if the index is read from its end. So positions ascend in the result.
+    /// The row's key without its prefix, inverted if the index is read from its end. So positions
+    /// ascend in the result.
     pub(super) position: Vec<u8>,
     /// The row's value, which names the object.
     pub(crate) object: Vec<u8>,
@@ -60,8 +62,8 @@ struct ScannedRow {
 }
 
 impl<'r> RowMerge<'r> {
-    /// Finds the first row of each partition. `None` if a partition does not have the whole index, or if its scan exceeds
-    /// the limits.
+    /// Finds the first row of each partition. `None` if a partition does not have the whole index,
+    /// or if its scan exceeds the limits.
     pub(super) fn open(
         readers: &'r [Reader],
         class: ClassId,
@@ -150,7 +152,8 @@ impl Reader {
             .ok_or_else(|| OdgmError::corrupt("an index row", "its object does not exist"))
     }
 
-    /// The rows that a query finds in its index. `None` if the partition does not have the whole index.
+    /// The rows that a query finds in its index. `None` if the partition does not have the whole
+    /// index.
     fn index_rows(
         &self,
         class: ClassId,
@@ -175,8 +178,8 @@ impl Reader {
         Ok(Some(ranges.collect()))
     }
 
-    /// Computes the rows that a query finds from all objects of the class, in the order of the query. `None` beyond
-    /// [`SCAN_OBJECTS_MAX`] or [`SCAN_BYTES_MAX`].
+    /// Computes the rows that a query finds from all objects of the class, in the order of the
+    /// query. `None` beyond [`SCAN_OBJECTS_MAX`] or [`SCAN_BYTES_MAX`].
     fn scan_rows(
         &self,
         class: ClassId,
@@ -217,7 +220,8 @@ impl Reader {
     }
 }
 
-/// The ranges of rows that the query finds after its position. None is empty. `prefix` is that of all rows of the index.
+/// The ranges of rows that the query finds after its position. None is empty. `prefix` is that of
+/// all rows of the index.
 fn remaining_rows(prefix: &[u8], query: &QueryObjects) -> Vec<Range<Vec<u8>>> {
     let remaining = |Range { start, end }: Range<Vec<u8>>| {
         if query.after.is_empty() {

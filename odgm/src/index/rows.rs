@@ -1,4 +1,5 @@
-//! The rows of indexes: they change with the objects, in the same commit. So an index is never behind.
+//! The rows of indexes: they change with the objects, in the same commit. So an index is never
+//! behind.
 
 use oprc_types::id::ClassId;
 use oprc_types::wire::{FieldWrite, Tag};
@@ -13,7 +14,8 @@ use crate::records::{
 };
 use crate::storage::key_layout::KeySpace;
 
-/// Counted for each index in which a commit may move its object: each replica deletes one row and writes another.
+/// Counted for each index in which a commit may move its object: each replica deletes one row and
+/// writes another.
 pub(super) const ROW_OVERHEAD_BYTES: usize = 256;
 
 /// The part of a commit that changes the fields of one object.
@@ -31,7 +33,8 @@ pub struct ObjectWrite<'a> {
     pub writes: &'a [FieldWrite],
 }
 
-/// Moves an object in an index, from the row with the `old` values to the one with the `new` values.
+/// Moves an object in an index, from the row with the `old` values to the one with the `new`
+/// values.
 #[derive(Debug, PartialEq)]
 pub(crate) struct RowWrite<'a> {
     pub(crate) class: ClassId,
@@ -59,10 +62,11 @@ impl RowWrite<'_> {
     }
 }
 
-/// Moves an object in the indexes of its class as a commit demands. `state` is the one before the commit.
+/// Moves an object in the indexes of its class as a commit demands. `state` is the one before the
+/// commit.
 ///
-/// An index that is being built gets the rows of all changed objects too. If the object had no row yet, the
-/// deletion of the old one has no effect.
+/// An index that is being built gets the rows of all changed objects too. If the object had no row
+/// yet, the deletion of the old one has no effect.
 pub(crate) fn write_index_rows<'a>(
     state: &impl CommittedState,
     commit: &'a Commit,
@@ -116,15 +120,16 @@ pub(crate) fn write_index_rows<'a>(
     Ok(())
 }
 
-/// The version that the rows of an object contain, so that a page of a query need not read the object. Each commit then writes
-/// all its rows, so large objects have none. Nor have objects with fields that expire, which a query must check.
+/// The version that the rows of an object contain, so that a page of a query need not read the
+/// object. Each commit then writes all its rows, so large objects have none. Nor have objects with
+/// fields that expire, which a query must check.
 pub(super) fn row_tag(record: &ObjectRecord) -> Option<Tag> {
     let has_times = record.fields().any(|(key, _)| key.starts_with(TIME_PREFIX));
     (record.is_small() && !has_times).then_some(record.head.tag)
 }
 
-/// Estimates the bytes that [`write_index_rows`] reads, parses and writes for a write that is not proposed yet, besides those in
-/// the log entry.
+/// Estimates the bytes that [`write_index_rows`] reads, parses and writes for a write that is not
+/// proposed yet, besides those in the log entry.
 pub(crate) fn index_work(
     state: &impl CommittedState,
     indexes: &ClassIndexes,
@@ -155,7 +160,8 @@ pub(crate) fn index_work(
     Ok(bytes)
 }
 
-/// The indexes in which the object may move. `keeps_fields` says whether it keeps the fields that are not written.
+/// The indexes in which the object may move. `keeps_fields` says whether it keeps the fields that
+/// are not written.
 fn touched_indexes<'i>(
     indexes: &'i ClassIndexes,
     keeps_fields: bool,

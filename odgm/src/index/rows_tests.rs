@@ -41,7 +41,8 @@ fn indexed() -> Model {
     Model::with_indexes(ClassIndexes { items })
 }
 
-/// A partition whose 16 indexes have 18 members of the field `d`. The object `a` has a document of `bytes` there.
+/// A partition whose 16 indexes have 18 members of the field `d`. The object `a` has a document of
+/// `bytes` there.
 fn with_document(bytes: usize) -> Model {
     let items = (0..16).map(|n| index(n, &[&format!("d#/a{n:x}"), "d#/b", "d#/c", "t"]));
     let mut model = Model::with_indexes(ClassIndexes {

@@ -1,5 +1,5 @@
-//! The values that indexes take from one object. Indexes can share fields, and a field can be a large document. So each
-//! field is read once, and each JSON pointer is followed once.
+//! The values that indexes take from one object. Indexes can share fields, and a field can be a
+//! large document. So each field is read once, and each JSON pointer is followed once.
 
 use oprc_types::catalog::Index;
 use oprc_types::id::ClassId;

@@ -1,9 +1,10 @@
 //! Defines and builds the indexes of classes in a partition, through the log.
 //!
-//! The leader of each partition compares the indexes that the catalog demands with those that the partition has.
-//! See `index/definitions.rs` for what the entries do.
+//! The leader of each partition compares the indexes that the catalog demands with those that the
+//! partition has. See `index/definitions.rs` for what the entries do.
 //!
-//! The classes take turns, so one with many objects delays each step of another class by at most one entry.
+//! The classes take turns, so one with many objects delays each step of another class by at most
+//! one entry.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +23,8 @@ use crate::partition::handle::Partition;
 use crate::records::{BuildIndex, DefineIndexes, IndexChange, IndexOperation, StoredIndex};
 use crate::storage::ReplicaState;
 
-/// Objects that one entry adds to an index. Commits wait for a few milliseconds while it is applied.
+/// Objects that one entry adds to an index. Commits wait for a few milliseconds while it is
+/// applied.
 const OBJECTS_PER_ENTRY: usize = 256;
 /// Size of the values that one entry reads. A single object may have more.
 const BYTES_PER_ENTRY: usize = 1024 * 1024;
@@ -42,7 +44,8 @@ enum Step {
     Done,
 }
 
-/// Maintains the indexes until the future is dropped. Run it only while this host leads the partition.
+/// Maintains the indexes until the future is dropped. Run it only while this host leads the
+/// partition.
 pub(crate) async fn maintain_indexes(partition: &Partition, catalog: &SharedCatalog) {
     let mut views = catalog.watch();
     let mut known = ClassList::default();
@@ -133,7 +136,8 @@ async fn next_objects(
     partition.state().run_search(search).await
 }
 
-/// The ids of the first objects whose values have up to [`BYTES_PER_ENTRY`] together, but of at least one.
+/// The ids of the first objects whose values have up to [`BYTES_PER_ENTRY`] together, but of at
+/// least one.
 fn first_objects(
     found: Vec<ObjectEntry>,
     value_bytes: impl Fn(&str) -> Result<usize, OdgmError>,

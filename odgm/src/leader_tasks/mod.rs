@@ -1,7 +1,7 @@
 //! The background tasks of a partition, which run while this host leads it ([`supervisor`]).
 //!
-//! Each task finds its work in the replicated state, and changes that state only through the log. So
-//! the next leader continues where this one has stopped.
+//! Each task finds its work in the replicated state, and changes that state only through the log.
+//! So the next leader continues where this one has stopped.
 //!
 //! | task | work |
 //! | --- | --- |

@@ -12,10 +12,11 @@ use crate::records::{CommitBatch, PartitionCommits, SharedCommits, SharedOperati
 /// Interval at which a leader checks whether the clock must move.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Moves the clock while no commits do, until the future is dropped. Run it only while this host leads.
+/// Moves the clock while no commits do, until the future is dropped. Run it only while this host
+/// leads.
 ///
-/// An entry wakes a hibernating group. So there is one only when a bucket is due, and one when the outcomes that have no bucket
-/// have all expired.
+/// An entry wakes a hibernating group. So there is one only when a bucket is due, and one when the
+/// outcomes that have no bucket have all expired.
 pub(crate) async fn expire_outcomes(partition: &Partition) {
     let state = partition.state();
     // The clock when only outcomes with buckets were left.

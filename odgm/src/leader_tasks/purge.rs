@@ -1,7 +1,7 @@
 //! Purges classes from partitions, through the log.
 //!
-//! When the catalog has purged a class, the leader of each partition proposes the deletion of what the partition
-//! stores of it. See `purge/apply.rs` for what the entries do.
+//! When the catalog has purged a class, the leader of each partition proposes the deletion of what
+//! the partition stores of it. See `purge/apply.rs` for what the entries do.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -20,7 +20,8 @@ use crate::purge::{
 use crate::records::{ChangeDeadLetters, DeadLetterAction, JobAddress, PurgeClass, ReadyKey};
 use crate::storage::PageRange;
 
-/// Interval at which the leader searches again. A turn that began before the purge may have committed since.
+/// Interval at which the leader searches again. A turn that began before the purge may have
+/// committed since.
 const INTERVAL: Duration = Duration::from_mins(1);
 /// Pause after a failure.
 const RETRY: Duration = Duration::from_secs(1);
@@ -34,14 +35,15 @@ const BYTES_PER_ENTRY: usize = MIB;
 const JOBS_PER_ENTRY: usize = 64;
 /// Dead letters that are examined at once, up to [`BYTES_PER_ENTRY`].
 const LETTERS_PER_STEP: usize = 256;
-/// The pause after such a step, as a multiple of the time of its read. A search reads the dead letters of all classes.
+/// The pause after such a step, as a multiple of the time of its read. A search reads the dead
+/// letters of all classes.
 const PAUSE_FACTOR: u32 = 4;
 
 /// Purges classes until the future is dropped. Run it only while this host leads the partition.
 pub(crate) async fn purge_classes(partition: &Partition, catalog: &SharedCatalog) {
     let mut views = catalog.watch();
-    // The number of purges at the last two complete searches. Dead letters are searched twice for each purge, because a message
-    // that was running during the purge can become one afterwards.
+    // The number of purges at the last two complete searches. Dead letters are searched twice for
+    // each purge, because a message that was running during the purge can become one afterwards.
     let mut searched = [0, 0];
     loop {
         let purges = catalog.purged_count();
@@ -54,7 +56,8 @@ pub(crate) async fn purge_classes(partition: &Partition, catalog: &SharedCatalog
         } else {
             searched = [searched[1], purges];
         }
-        // A search examines each class of the partition, so other changes of the catalog must not cause one.
+        // A search examines each class of the partition, so other changes of the catalog must not
+        // cause one.
         let has_purged = views.wait_for(|_| catalog.purged_count() != purges);
         let _ = tokio::time::timeout(pause, has_purged).await;
     }
@@ -96,7 +99,8 @@ async fn delete_classes(
         ..PurgeClass::default()
     };
     for &class in classes {
-        // The first entry deletes the objects, and prevents new locks. Giving up a turn sends its parked timers.
+        // The first entry deletes the objects, and prevents new locks. Giving up a turn sends its
+        // parked timers.
         let mut next = step(class);
         loop {
             partition.purge(next.clone()).await?;
@@ -106,8 +110,8 @@ async fn delete_classes(
             }
         }
     }
-    // Without locks no commit takes effect, so no timer is added during the search. Timers that are due are messages that have
-    // been sent, and belong to their receivers.
+    // Without locks no commit takes effect, so no timer is added during the search. Timers that are
+    // due are messages that have been sent, and belong to their receivers.
     let mut next = Some(ReadyKey::first_at(partition.now_ms()));
     while let Some(from) = next {
         let classes = classes.clone();
@@ -165,7 +169,8 @@ async fn delete_dead_letters(
     }
 }
 
-/// Cancels the tasks of a purged class, or makes its workflows due. Their delivery then deletes them.
+/// Cancels the tasks of a purged class, or makes its workflows due. Their delivery then deletes
+/// them.
 async fn end_jobs(partition: &Partition, class: ClassId, kind: JobKind) -> Result<(), Problem> {
     let mut after = Vec::new();
     loop {

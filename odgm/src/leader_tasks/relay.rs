@@ -1,4 +1,5 @@
-//! Empties the outboxes of a partition. For each receiving partition, one relay has one batch in flight.
+//! Empties the outboxes of a partition. For each receiving partition, one relay has one batch in
+//! flight.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,12 +42,13 @@ pub(crate) struct RelayContext {
     pub(crate) catalog: Arc<SharedCatalog>,
 }
 
-/// Delivers the messages of a partition until the future is dropped. Run it only while this host leads the
-/// partition.
+/// Delivers the messages of a partition until the future is dropped. Run it only while this host
+/// leads the partition.
 pub(crate) async fn relay_messages(context: &RelayContext, partition: &Partition) {
     let mut relays = FuturesUnordered::new();
     let mut active = BTreeSet::new();
-    // The hosts that have answered the last delivery to each partition. The next relay begins there, and needs no probe.
+    // The hosts that have answered the last delivery to each partition. The next relay begins
+    // there, and needs no probe.
     let mut leaders = BTreeMap::new();
     loop {
         let partitions = match partition.messages().outbox_receivers() {
@@ -98,7 +100,8 @@ struct OutboxRelay<'p> {
 }
 
 impl OutboxRelay<'_> {
-    /// Returns the partition when its outbox is empty, with its leader if that has answered the last request.
+    /// Returns the partition when its outbox is empty, with its leader if that has answered the
+    /// last request.
     async fn run(mut self) -> (PartitionId, Option<NodeId>) {
         let mut pause = PAUSE_MIN;
         loop {
@@ -114,7 +117,8 @@ impl OutboxRelay<'_> {
         }
     }
 
-    /// Delivers all messages, batch by batch. While a batch is delivered, the previous one is deleted.
+    /// Delivers all messages, batch by batch. While a batch is delivered, the previous one is
+    /// deleted.
     async fn deliver_all(&mut self, pause: &mut Duration) -> Result<(), Problem> {
         let partition = self.partition;
         let to_partition = self.to_partition;
@@ -126,7 +130,8 @@ impl OutboxRelay<'_> {
                 return trim(partition, to_partition, &mut trimmed, accepted).await;
             };
             if *numbers.start() > accepted + 1 {
-                // A recovery has skipped the numbers in between. The receiver passes over them as if their messages were deleted.
+                // A recovery has skipped the numbers in between. The receiver passes over them as
+                // if their messages were deleted.
                 trim(partition, to_partition, &mut trimmed, accepted).await?;
                 accepted = numbers.start() - 1;
                 trimmed = accepted;
@@ -157,7 +162,8 @@ impl OutboxRelay<'_> {
         }
     }
 
-    /// Delivers a batch to the leader of the receiving partition. Returns the partition's high-water mark.
+    /// Delivers a batch to the leader of the receiving partition. Returns the partition's
+    /// high-water mark.
     async fn deliver(&mut self, deliver: Deliver) -> Result<u64, Problem> {
         let receiver = self.context.partitions.get(self.to_partition);
         if receiver.is_some_and(|partition| partition.leader_term().is_ok()) {
@@ -185,7 +191,8 @@ impl OutboxRelay<'_> {
         self.request(host, deliver).await
     }
 
-    /// Sends a delivery to another host, and notes what the reply says about the leader. Returns the high-water mark.
+    /// Sends a delivery to another host, and notes what the reply says about the leader. Returns
+    /// the high-water mark.
     async fn request(&mut self, host: NodeId, deliver: Deliver) -> Result<u64, Problem> {
         self.has_reply = false;
         let deadline = Instant::now() + Duration::from_millis(DELIVER_MS);
@@ -211,9 +218,9 @@ impl OutboxRelay<'_> {
         in_turn(holders.collect(), &peers.others(), self.guesses - 1)
     }
 
-    /// Moves the messages to this partition's own delivery queues, because the receiving partition was deleted
-    /// with its class. They become dead letters there. If the catalog merely does not know the partition yet, the
-    /// messages wait.
+    /// Moves the messages to this partition's own delivery queues, because the receiving partition
+    /// was deleted with its class. They become dead letters there. If the catalog merely does not
+    /// know the partition yet, the messages wait.
     async fn take_back(&self, deliver: &Deliver) -> Result<u64, Problem> {
         if !self
             .context
@@ -235,13 +242,15 @@ impl OutboxRelay<'_> {
     }
 }
 
-/// The host to ask in a turn, counted from 0. Those with a direct link come first, but the mesh may have a detour to the others.
+/// The host to ask in a turn, counted from 0. Those with a direct link come first, but the mesh may
+/// have a detour to the others.
 fn in_turn(mut hosts: Vec<NodeId>, linked: &[NodeId], turn: usize) -> Option<NodeId> {
     hosts.sort_by_key(|host| !linked.contains(host));
     hosts.get(turn % hosts.len().max(1)).copied()
 }
 
-/// Deletes the messages up to number `through` from an outbox. `trimmed` is the number of the last deleted one.
+/// Deletes the messages up to number `through` from an outbox. `trimmed` is the number of the last
+/// deleted one.
 async fn trim(
     partition: &Partition,
     to_partition: PartitionId,

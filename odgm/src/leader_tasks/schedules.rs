@@ -1,7 +1,7 @@
 //! Runs the schedules of classes through the log.
 //!
-//! The leader of a schedule's partition decides about each of its times. The partition stores the last one that
-//! was decided, so that another leader continues there.
+//! The leader of a schedule's partition decides about each of its times. The partition stores the
+//! last one that was decided, so that another leader continues there.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +24,8 @@ use crate::records::{Message, MessageOperation, RunSchedule};
 
 /// Longest sleep before the clock is read again, because it may be corrected meanwhile.
 const SLEEP_MAX: Duration = Duration::from_secs(30);
-/// Schedules of a partition that are decided at the same time. Each has an entry of its own in the log.
+/// Schedules of a partition that are decided at the same time. Each has an entry of its own in the
+/// log.
 const CONCURRENT_MAX: usize = 8;
 /// Pause after a failure, and while too many runs wait. It doubles with each further attempt.
 const RETRY_MS_MIN: u64 = 1_000;
@@ -43,7 +44,8 @@ struct Planned {
     retry_ms: u64,
 }
 
-/// Runs the schedules of a partition until the future is dropped. Run it only while this host leads the partition.
+/// Runs the schedules of a partition until the future is dropped. Run it only while this host leads
+/// the partition.
 pub(crate) async fn run_schedules(partition: &Partition, catalog: &SharedCatalog) {
     let mut views = catalog.watch();
     let mut sleeper = Sleeper::default();
@@ -83,7 +85,8 @@ pub(crate) async fn run_schedules(partition: &Partition, catalog: &SharedCatalog
     }
 }
 
-/// The schedules of a class that `partition` runs. All are due, because their next times are not known yet.
+/// The schedules of a class that `partition` runs. All are due, because their next times are not
+/// known yet.
 fn plan(partition: PartitionId, view: &CatalogView, class: &Arc<Class>) -> Vec<Planned> {
     let mut planned = Vec::new();
     let schedules = &class.settings.schedules;
@@ -160,7 +163,8 @@ impl Planned {
         }
     }
 
-    /// Decides about the next time if it is due. Returns the time of the next decision, if there is one.
+    /// Decides about the next time if it is due. Returns the time of the next decision, if there is
+    /// one.
     async fn propose(&self, partition: &Partition) -> Result<Option<u64>, Problem> {
         let (through_ms, message) = match self.decision(partition)? {
             ScheduleDecision::Wait(next_ms) => return Ok(next_ms),
@@ -182,7 +186,8 @@ impl Planned {
     }
 }
 
-/// The call that a schedule makes. The schedule takes the place of a sending object, so that its runs are in order.
+/// The call that a schedule makes. The schedule takes the place of a sending object, so that its
+/// runs are in order.
 fn message(class: &Class, schedule: &Schedule) -> Message {
     Message {
         from_class: class.name.clone(),

@@ -13,12 +13,12 @@ use tokio_util::task::TaskTracker;
 
 use crate::partition::handle::Partition;
 
-/// A leadership may be published a moment before its partition can be found. The search is repeated after
-/// this time.
+/// A leadership may be published a moment before its partition can be found. The search is repeated
+/// after this time.
 const RETRY: Duration = Duration::from_millis(50);
 
-/// Runs `task` for each partition that this host leads, with the term. The task is dropped when the term
-/// ends. Returns after `stop`, when all tasks are dropped.
+/// Runs `task` for each partition that this host leads, with the term. The task is dropped when the
+/// term ends. Returns after `stop`, when all tasks are dropped.
 pub(crate) async fn while_leading<F: Future<Output = ()> + Send + 'static>(
     mut leadership: watch::Receiver<Vec<Leadership>>,
     find_partition: impl Fn(PartitionId) -> Option<Arc<Partition>>,

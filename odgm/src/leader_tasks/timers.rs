@@ -1,6 +1,7 @@
 //! Fires due timers through the log.
 //!
-//! The rate is limited, so that timers that became due during an outage do not overload their receivers.
+//! The rate is limited, so that timers that became due during an outage do not overload their
+//! receivers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +17,8 @@ use crate::storage::ReplicaState;
 
 /// Timers that one entry fires.
 const TIMERS_PER_ENTRY: u32 = 256;
-/// Pause after a full entry. With [`TIMERS_PER_ENTRY`], each partition fires about 5,000 timers per second.
+/// Pause after a full entry. With [`TIMERS_PER_ENTRY`], each partition fires about 5,000 timers per
+/// second.
 const FULL_ENTRY_PAUSE: Duration = Duration::from_millis(50);
 /// Pause after a failure.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -24,14 +26,16 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 const SLEEP_MAX: Duration = Duration::from_secs(30);
 /// A search covers at least this much of the future.
 const LOOKAHEAD_MIN_MS: u64 = 20;
-/// From this lookahead on, a search covers all timers. So a partition without timers stops searching.
+/// From this lookahead on, a search covers all timers. So a partition without timers stops
+/// searching.
 const LOOKAHEAD_MAX_MS: u64 = 30_000;
 
 /// What is known about the timers of a partition between two searches.
 ///
-/// Each new or fired timer causes a search, and many deleted timers or a large one can be in its way. So a search looks
-/// ahead only for twice the time since the last one. Between two searches that reach the same key, a third of the time until that
-/// key has therefore passed. No key is read more than about 20 times in its last 30 s, however often timers are set.
+/// Each new or fired timer causes a search, and many deleted timers or a large one can be in its
+/// way. So a search looks ahead only for twice the time since the last one. Between two searches
+/// that reach the same key, a third of the time until that key has therefore passed. No key is read
+/// more than about 20 times in its last 30 s, however often timers are set.
 #[derive(Default)]
 struct TimerSearch {
     /// No timer is due before this time, and none ever will be.
@@ -41,7 +45,8 @@ struct TimerSearch {
 }
 
 impl TimerSearch {
-    /// The time of the first timer, or a time after `now_ms` that no timer is before. `None` if there is no timer.
+    /// The time of the first timer, or a time after `now_ms` that no timer is before. `None` if
+    /// there is no timer.
     async fn next_due_ms(
         &mut self,
         state: &Arc<ReplicaState>,
@@ -63,7 +68,8 @@ impl TimerSearch {
     }
 }
 
-/// Fires the timers of a partition until the future is dropped. Run it only while this host leads the partition.
+/// Fires the timers of a partition until the future is dropped. Run it only while this host leads
+/// the partition.
 pub(crate) async fn fire_timers(partition: &Partition) {
     let mut search = TimerSearch::default();
     let mut sleeper = Sleeper::default();
@@ -86,8 +92,8 @@ pub(crate) async fn fire_timers(partition: &Partition) {
     }
 }
 
-/// Fires due timers. Returns the time until the next attempt; `None` if there is no timer. A new timer may
-/// shorten it.
+/// Fires due timers. Returns the time until the next attempt; `None` if there is no timer. A new
+/// timer may shorten it.
 async fn fire_due(
     partition: &Partition,
     search: &mut TimerSearch,

@@ -20,7 +20,8 @@ pub(crate) struct LockWrite<'a> {
     pub(crate) inputs: Option<&'a [u8]>,
 }
 
-/// Begins, continues or ends the lock of a commit's object. [`check_lock`] has permitted it. `now_ms` reads the partition's clock.
+/// Begins, continues or ends the lock of a commit's object. [`check_lock`] has permitted it.
+/// `now_ms` reads the partition's clock.
 pub(crate) fn apply_lock<'a>(
     state: &impl ObjectLocks,
     commit: &'a Commit,
@@ -89,13 +90,15 @@ pub(crate) fn check_lock(state: &impl ObjectLocks, commit: &Commit) -> Option<Re
     (begins && !has_capacity(state, commit.class)).then_some(Rejection::TooManyLocks)
 }
 
-/// Whether the commit only stores the outcome of a call that did nothing to the object, such as one that was
-/// cancelled. The holder may have been told that a timer exists, so no other commit may cancel it.
+/// Whether the commit only stores the outcome of a call that did nothing to the object, such as one
+/// that was cancelled. The holder may have been told that a timer exists, so no other commit may
+/// cancel it.
 fn leaves_object(commit: &Commit) -> bool {
     commit.change == Change::Keep as i32 && commit.ignores_version && commit.cancels.is_empty()
 }
 
-/// Whether a class may begin another lock. A lock that began may still grow: its turn must be finished.
+/// Whether a class may begin another lock. A lock that began may still grow: its turn must be
+/// finished.
 fn has_capacity(state: &impl ObjectLocks, class: ClassId) -> bool {
     let all = state.lock_totals(None);
     let own = state.lock_totals(Some(class));
@@ -104,9 +107,11 @@ fn has_capacity(state: &impl ObjectLocks, class: ClassId) -> bool {
 }
 
 /// A class may use as much capacity as is still free, so that one class alone can use half and
-/// leaves capacity for the next. Locks that grow can use up the free capacity. Therefore each class also has a reserve.
+/// leaves capacity for the next. Locks that grow can use up the free capacity. Therefore each class
+/// also has a reserve.
 ///
-/// Source: Choudhury and Hahne, "Dynamic queue length thresholds for shared-memory packet switches", 1998.
+/// Source: Choudhury and Hahne, "Dynamic queue length thresholds for shared-memory packet
+/// switches", 1998.
 fn is_in_quota(own: u64, all: u64, max: u64) -> bool {
     own < max.saturating_sub(all).max(max / RESERVE_DIVISOR)
 }

@@ -300,7 +300,8 @@ fn message_of_an_object_lock_is_settled_by_that_turn_only() {
     );
 }
 
-/// The holder was told that the timer exists. Without it, the commit that ends the lock would be rejected forever.
+/// The holder was told that the timer exists. Without it, the commit that ends the lock would be
+/// rejected forever.
 #[test]
 fn timer_of_a_locked_object_is_not_cancelled_from_outside() {
     let cancel = Commit {

@@ -1,5 +1,5 @@
-//! Runs small cases in every possible order of events. No order has a wrong result, and from every state all calls can still be
-//! finished.
+//! Runs small cases in every possible order of events. No order has a wrong result, and from every
+//! state all calls can still be finished.
 
 use std::collections::HashSet;
 

@@ -12,7 +12,8 @@ pub(super) const LOCK_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 /// The durable turns of a partition.
 pub(crate) trait ObjectLocks {
-    /// The turn that has locked an object. It can have 16 MiB, so only a commit that changes the lock should read it.
+    /// The turn that has locked an object. It can have 16 MiB, so only a commit that changes the
+    /// lock should read it.
     fn object_lock(&self, class: ClassId, object: &str) -> Result<Option<ObjectLock>, OdgmError>;
 
     /// The header of this turn. This does not read the database.

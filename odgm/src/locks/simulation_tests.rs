@@ -1,5 +1,5 @@
-//! Simulates accounts that pay each other, with faults in random order. Each payment takes effect once or not at all, and
-//! its answer says which.
+//! Simulates accounts that pay each other, with faults in random order. Each payment takes effect
+//! once or not at all, and its answer says which.
 
 #![allow(clippy::unwrap_used)]
 

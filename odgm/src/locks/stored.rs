@@ -65,7 +65,8 @@ pub(crate) fn lock_page(
     })
 }
 
-/// Adds the change of a lock to the batch of its entry. The inputs of a turn are deleted with its lock.
+/// Adds the change of a lock to the batch of its entry. The inputs of a turn are deleted with its
+/// lock.
 pub(crate) fn put_lock(state: &ReplicaState, batch: &mut WriteBatch, write: &LockWrite<'_>) {
     let LockWrite { class, object, .. } = *write;
     let space = state.space();

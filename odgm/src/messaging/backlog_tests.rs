@@ -43,8 +43,8 @@ fn number(message: &Message) -> usize {
         .unwrap()
 }
 
-/// Sends this many messages to another partition, and as many timers to this one, and processes all of them
-/// in pages.
+/// Sends this many messages to another partition, and as many timers to this one, and processes all
+/// of them in pages.
 fn backlog(messages: usize) {
     let dir = TestDataDir::new();
     let state = dir.state(PARTITION);

@@ -1,5 +1,6 @@
-//! The keys of a partition's messages, and of its clock. They follow `partition, generation, 0` in the state
-//! database (see `storage/key_layout.rs`). They are on disks: assigned bytes never change.
+//! The keys of a partition's messages, and of its clock. They follow `partition, generation, 0` in
+//! the state database (see `storage/key_layout.rs`). They are on disks: assigned bytes never
+//! change.
 //!
 //! | key | value |
 //! | --- | --- |
@@ -22,11 +23,11 @@
 //! | `0a 01, from partition` | high-water mark: number of the last message accepted from this partition |
 //! | `0b, class, index, nth` | a dead letter |
 //!
-//! Single bytes are hexadecimal. Other numbers are big-endian `u64`, `nth` is `u32`. A *queue* is named by
-//! receiver class, receiver, sender class and sender, each as escaped text. The receiver is empty for a
-//! function. The sender class is empty for an asynchronous call. For an asynchronous call of a function, the
-//! sender is the invocation id, so that such calls run in parallel. The queue of a task or of a waiting workflow also has the id of
-//! its message.
+//! Single bytes are hexadecimal. Other numbers are big-endian `u64`, `nth` is `u32`. A *queue* is
+//! named by receiver class, receiver, sender class and sender, each as escaped text. The receiver
+//! is empty for a function. The sender class is empty for an asynchronous call. For an asynchronous
+//! call of a function, the sender is the invocation id, so that such calls run in parallel. The
+//! queue of a task or of a waiting workflow also has the id of its message.
 
 use oprc_types::id::{ClassId, ClassName, PartitionId};
 use oprc_types::wire::JobKind;
@@ -55,7 +56,8 @@ pub(super) const JOURNAL: Kind = Kind(&[0x09, 0x06]);
 pub(super) const OUTBOX: Kind = Kind(&[0x0a, 0x00]);
 pub(crate) const HIGH_WATER_MARK: Kind = Kind(&[0x0a, 0x01]);
 
-/// Builds a key from its kind, part by part. A key that lacks its last parts is the prefix of all keys that have the others.
+/// Builds a key from its kind, part by part. A key that lacks its last parts is the prefix of all
+/// keys that have the others.
 pub(crate) trait KeyParts: Into<Vec<u8>> {
     /// Appends bytes as they are.
     fn raw(self, bytes: impl AsRef<[u8]>) -> Vec<u8> {
@@ -167,7 +169,8 @@ pub(crate) fn dead_letter(class: &str, key: DeadLetterKey) -> Vec<u8> {
         .raw(key.nth.to_be_bytes())
 }
 
-/// Takes the last bytes off a key. Keys are parsed from their end, so they may still have the prefix of their partition.
+/// Takes the last bytes off a key. Keys are parsed from their end, so they may still have the
+/// prefix of their partition.
 pub(super) fn take_last<const N: usize>(key: &mut &[u8]) -> Result<[u8; N], OdgmError> {
     let short = || OdgmError::corrupt("a record of messages", "its key is too short");
     let (rest, last) = key.split_last_chunk().ok_or_else(short)?;

@@ -1,5 +1,5 @@
-//! How many messages a partition stores, for metrics. Records are counted when asked for, up to a bound; no
-//! counter is kept.
+//! How many messages a partition stores, for metrics. Records are counted when asked for, up to a
+//! bound; no counter is kept.
 
 use oprc_types::limits::MIB;
 
@@ -10,7 +10,8 @@ use crate::messaging::keys::KeyParts as _;
 use crate::records::{OutboxRecord, QueueRecord, ReadyRecord};
 use crate::storage::scan::decode;
 
-/// Size after which a count of one kind ends. The database reads the values too, and one can have 16 MiB.
+/// Size after which a count of one kind ends. The database reads the values too, and one can have
+/// 16 MiB.
 const COUNTED_BYTES_MAX: usize = 8 * MIB;
 /// Running tasks and waiting workflows after which the count of the inbox ends.
 const SKIPPED_JOBS_MAX: usize = 10_000;
@@ -45,7 +46,8 @@ impl QueueDepths {
         self.inbox + self.timers + self.dead
     }
 
-    /// Counts the messages of a partition. `limit` bounds the inbox, the timers and the dead letters, each on its own.
+    /// Counts the messages of a partition. `limit` bounds the inbox, the timers and the dead
+    /// letters, each on its own.
     pub(crate) fn count(stored: Messages<'_>, limit: u64, now_ms: u64) -> Result<Self, OdgmError> {
         let scan = |kind: keys::Kind| stored.prefix(kind.0).uncached();
         let count = |kind| {
@@ -60,7 +62,8 @@ impl QueueDepths {
             dead: count(keys::DEAD_LETTER)?,
             ..Self::default()
         };
-        // The queues are visited in the order in which they are ready, so waiting workflows cannot hide a message that is due.
+        // The queues are visited in the order in which they are ready, so waiting workflows cannot
+        // hide a message that is due.
         let mut queues = scan(keys::READY_MESSAGE);
         let mut skipped = 0;
         while skipped < SKIPPED_JOBS_MAX

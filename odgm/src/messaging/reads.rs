@@ -27,9 +27,11 @@ pub struct ReadyMessage {
     pub message: Message,
     /// Number of failed attempts.
     pub attempts: u32,
-    /// When its current attempt first timed out in a nested call, by the partition's clock. Such runs use no attempts.
+    /// When its current attempt first timed out in a nested call, by the partition's clock. Such
+    /// runs use no attempts.
     pub waiting_since_ms: Option<u64>,
-    /// Runs in a row that were counted at their start, and have not ended. Their hosts may have died of them.
+    /// Runs in a row that were counted at their start, and have not ended. Their hosts may have
+    /// died of them.
     pub lost_runs: u32,
 }
 
@@ -61,7 +63,8 @@ pub(crate) struct TimerEntry {
     pub(crate) class: ClassId,
 }
 
-/// The stored messages of a partition. Reads see the newest state, and fail only if the database cannot be read.
+/// The stored messages of a partition. Reads see the newest state, and fail only if the database
+/// cannot be read.
 #[derive(Clone, Copy)]
 pub struct Messages<'s>(pub(crate) &'s ReplicaState);
 
@@ -115,7 +118,8 @@ impl<'s> Messages<'s> {
         Ok(RecordPage { items, more })
     }
 
-    /// The time of the last applied entry that concerned messages. Messages that become ready later have this time or a later one.
+    /// The time of the last applied entry that concerned messages. Messages that become ready later
+    /// have this time or a later one.
     pub fn clock_ms(self) -> Result<u64, OdgmError> {
         self.number(keys::CLOCK.0)
     }
@@ -134,7 +138,8 @@ impl<'s> Messages<'s> {
         Ok(self.get(&keys::OUTBOX.partition(to))?.unwrap_or_default())
     }
 
-    /// The encoded messages for the partition `to` with these numbers, but no more after their size has reached `bytes`.
+    /// The encoded messages for the partition `to` with these numbers, but no more after their size
+    /// has reached `bytes`.
     pub(crate) fn outbox_messages(
         self,
         to: PartitionId,
@@ -166,7 +171,8 @@ impl<'s> Messages<'s> {
         queues.map(|_, _| Ok(1)).take(limit).sum()
     }
 
-    /// A page of the messages that wait for a class or for one of its objects, ordered by delivery queue.
+    /// A page of the messages that wait for a class or for one of its objects, ordered by delivery
+    /// queue.
     pub fn inbox_page(
         self,
         class: &str,
@@ -211,8 +217,8 @@ impl<'s> Messages<'s> {
         Ok(self.size(&keys::READY_MESSAGE.at(key))? > 0)
     }
 
-    /// Returns a page of a class's dead letters after `after`, and whether more follow. It has up to `items` letters and `bytes`,
-    /// but at least one letter.
+    /// Returns a page of a class's dead letters after `after`, and whether more follow. It has up
+    /// to `items` letters and `bytes`, but at least one letter.
     pub fn dead_letters(
         self,
         class: &str,
@@ -251,7 +257,8 @@ impl<'s> Messages<'s> {
         self.get(&keys::job(job))
     }
 
-    /// A page of the unfinished tasks or workflows of a class or of one of its objects, ordered by object and name.
+    /// A page of the unfinished tasks or workflows of a class or of one of its objects, ordered by
+    /// object and name.
     pub fn jobs(
         self,
         class: ClassId,
@@ -289,8 +296,8 @@ impl<'s> Messages<'s> {
         timers.map(|key, _| keys::parse_at(key)).next().transpose()
     }
 
-    /// Returns up to `items` timers of an object whose names follow `after`, ordered by name, and whether more follow. The page
-    /// ends when the size of their messages has reached `bytes`.
+    /// Returns up to `items` timers of an object whose names follow `after`, ordered by name, and
+    /// whether more follow. The page ends when the size of their messages has reached `bytes`.
     pub fn timers(
         self,
         class: ClassId,
@@ -299,7 +306,8 @@ impl<'s> Messages<'s> {
         items: usize,
         bytes: usize,
     ) -> Result<(Vec<NamedTimer>, bool), OdgmError> {
-        // The timers that delete the object or a field are not listed. Only their names begin with a zero byte.
+        // The timers that delete the object or a field are not listed. Only their names begin with
+        // a zero byte.
         let after = after.as_bytes().max(&[0, u8::MAX]);
         let range = PageRange {
             after,
@@ -330,7 +338,8 @@ impl<'s> Messages<'s> {
         Ok((timers, names.more))
     }
 
-    /// Adds an entry's changes to a batch. Returns the listeners to notify once the batch is written.
+    /// Adds an entry's changes to a batch. Returns the listeners to notify once the batch is
+    /// written.
     pub(crate) fn put(
         self,
         batch: &mut WriteBatch,

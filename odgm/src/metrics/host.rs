@@ -12,8 +12,8 @@ use crate::messaging::QueueDepths;
 use crate::node::Odgm;
 use crate::partition::handle::Partition;
 
-/// Messages, timers and dead letters that are counted for one scrape. If there are more, the metrics show
-/// about this number.
+/// Messages, timers and dead letters that are counted for one scrape. If there are more, the
+/// metrics show about this number.
 const COUNTED_MAX: u64 = 100_000;
 /// The same for one kind in one partition.
 const COUNTED_IN_PARTITION_MAX: u64 = 10_000;

@@ -1,6 +1,7 @@
 //! What the commits of one log entry do to objects.
 //!
-//! Commits change a copy of each object, which the later commits of the entry read. Only the last state is written.
+//! Commits change a copy of each object, which the later commits of the entry read. Only the last
+//! state is written.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -52,8 +53,8 @@ impl<'a> EntryObject<'a> {
         }
 
         self.record = Some(ObjectRecord::large(head));
-        // Until the entry is written, a field that is not listed here is read from the stored record. So those that earlier
-        // commits have deleted from it must be listed.
+        // Until the entry is written, a field that is not listed here is read from the stored
+        // record. So those that earlier commits have deleted from it must be listed.
         if kept.as_ref().is_some_and(ObjectRecord::is_small) {
             let stored = self.stored.iter().flat_map(ObjectRecord::fields);
             self.fields

@@ -19,7 +19,8 @@ pub(crate) trait CommittedState {
         Ok(self.object(class, object)?.map(|record| record.head))
     }
 
-    /// Passes the value of a field to `read`, without a copy; `None` if the object does not have it in this field generation.
+    /// Passes the value of a field to `read`, without a copy; `None` if the object does not have it
+    /// in this field generation.
     fn read_field<R>(
         &self,
         class: ClassId,

@@ -11,7 +11,8 @@ pub struct FieldRange<'a> {
     pub after: &'a str,
     /// Maximum number of fields.
     pub items: usize,
-    /// Maximum size of keys and values together. A page has at least one field, however large it is.
+    /// Maximum size of keys and values together. A page has at least one field, however large it
+    /// is.
     pub bytes: usize,
 }
 

@@ -1,8 +1,9 @@
 //! The times at which fields expire.
 //!
-//! A timer deletes an expired field, but it can be late. So the time is also stored with the object, and reads compare it with the
-//! clock. Its record is a hidden field: the cache, snapshots and backups carry it like any other, and it goes with the object. Its
-//! key begins with a control character, so no guest or client can name it, and it sorts before all fields.
+//! A timer deletes an expired field, but it can be late. So the time is also stored with the
+//! object, and reads compare it with the clock. Its record is a hidden field: the cache, snapshots
+//! and backups carry it like any other, and it goes with the object. Its key begins with a control
+//! character, so no guest or client can name it, and it sorts before all fields.
 
 use bytes::Bytes;
 use oprc_types::id::{ClassId, ObjectId};
@@ -13,7 +14,8 @@ use super::reader::Reader;
 use crate::error::OdgmError;
 use crate::records::{Head, TIME_PREFIX};
 
-/// The write that sets when a field expires, in milliseconds since the Unix epoch. `None` removes the time.
+/// The write that sets when a field expires, in milliseconds since the Unix epoch. `None` removes
+/// the time.
 pub fn time_record(key: &str, at_ms: Option<u64>) -> FieldWrite {
     FieldWrite {
         key: format!("{TIME_PREFIX}{key}"),
@@ -38,8 +40,8 @@ fn parse_time(value: &[u8]) -> Option<u64> {
     value.try_into().ok().map(u64::from_be_bytes)
 }
 
-/// In all methods, `head` is the object's head from the same reader, and times are milliseconds since the Unix epoch. They fail if
-/// the database cannot be read.
+/// In all methods, `head` is the object's head from the same reader, and times are milliseconds
+/// since the Unix epoch. They fail if the database cannot be read.
 #[expect(clippy::missing_errors_doc, reason = "it is the same for all")]
 impl Reader {
     /// When a field expires. `None` if it has no time.
@@ -105,7 +107,8 @@ impl Reader {
         }
     }
 
-    /// Like [`Self::fields`], without those that have expired at `now_ms`. The page is empty only if no more follow.
+    /// Like [`Self::fields`], without those that have expired at `now_ms`. The page is empty only
+    /// if no more follow.
     pub fn live_fields(
         &self,
         class: ClassId,
@@ -118,8 +121,8 @@ impl Reader {
         self.live_page(class, object, head, range.after, now_ms, page)
     }
 
-    /// Reads a page of fields with `page`, which gets the key to begin after, and removes those that have expired at `now_ms`. Reads
-    /// further pages until one has a field or is the last.
+    /// Reads a page of fields with `page`, which gets the key to begin after, and removes those
+    /// that have expired at `now_ms`. Reads further pages until one has a field or is the last.
     pub fn live_page<E: From<OdgmError>>(
         &self,
         class: ClassId,

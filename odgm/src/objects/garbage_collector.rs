@@ -1,7 +1,8 @@
-//! Deletes what no object refers to: fields of deleted and replaced large objects, and states that snapshots have replaced.
+//! Deletes what no object refers to: fields of deleted and replaced large objects, and states that
+//! snapshots have replaced.
 //!
-//! Neither readers nor log entries ever read these records. So each replica deletes them by itself, and
-//! replicas may differ in them. Everything else is deleted by log entries alone.
+//! Neither readers nor log entries ever read these records. So each replica deletes them by itself,
+//! and replicas may differ in them. Everything else is deleted by log entries alone.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,15 +21,18 @@ use crate::storage::state_key::StateKey;
 
 /// A batch takes no further orphan once it deletes this many records.
 const BATCH_RECORDS: usize = 2_000;
-/// A batch takes no further orphan once it has read more than this. A larger orphan is deleted as one range, because reading
-/// the keys of its fields also decompresses their values.
+/// A batch takes no further orphan once it has read more than this. A larger orphan is deleted as
+/// one range, because reading the keys of its fields also decompresses their values.
 const BATCH_BYTES: u64 = 16 * MIB_U64;
-/// From this number on, the fields of an object are deleted as one range. Many small ranges would slow down all reads.
+/// From this number on, the fields of an object are deleted as one range. Many small ranges would
+/// slow down all reads.
 const RANGE_FIELDS_MIN: usize = 5 * SKIPPED_KEYS_MAX as usize;
-/// Delay before a state without garbage is searched again, so that a busy partition's garbage is collected in few rounds.
+/// Delay before a state without garbage is searched again, so that a busy partition's garbage is
+/// collected in few rounds.
 const DELAY: Duration = Duration::from_millis(100);
 
-/// Runs until `stop` is cancelled. Searches all states at the start, and after each notification of `garbage`.
+/// Runs until `stop` is cancelled. Searches all states at the start, and after each notification of
+/// `garbage`.
 pub(crate) async fn run(
     garbage: Arc<Notify>,
     states: impl Fn() -> Vec<Arc<ReplicaState>>,
@@ -70,7 +74,8 @@ async fn run_round(states: Vec<Arc<ReplicaState>>) -> Vec<Arc<ReplicaState>> {
     unfinished
 }
 
-/// Deletes the replaced generations of a state, and one batch of orphans. Returns whether more may be left. Blocks.
+/// Deletes the replaced generations of a state, and one batch of orphans. Returns whether more may
+/// be left. Blocks.
 fn collect(state: &ReplicaState) -> Result<bool, OdgmError> {
     state.delete_replaced_generations()?;
     let db = &*state.db;

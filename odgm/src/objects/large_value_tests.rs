@@ -14,7 +14,8 @@ const SPACE: KeySpace = KeySpace {
 };
 const PAIRS: u8 = 8;
 
-/// The shortest possible records, each followed by a large one. Keys are relative to the generation.
+/// The shortest possible records, each followed by a large one. Keys are relative to the
+/// generation.
 fn records() -> Vec<(Vec<u8>, Vec<u8>)> {
     let class = 1u64.to_be_bytes();
     let record = |n: u8| {
@@ -24,7 +25,8 @@ fn records() -> Vec<(Vec<u8>, Vec<u8>)> {
     (0..2 * PAIRS).map(record).collect()
 }
 
-/// Looks up the small records. Returns the bytes that this adds to the block cache, which are decompressed.
+/// Looks up the small records. Returns the bytes that this adds to the block cache, which are
+/// decompressed.
 fn bytes_for_small_records(db: &StateDb) -> u64 {
     let cached = || {
         let usage = db.db.property_int_value("rocksdb.block-cache-usage");

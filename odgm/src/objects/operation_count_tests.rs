@@ -1,4 +1,5 @@
-//! Bounds the operations of the state database for reads and commits. These counts do not depend on the machine.
+//! Bounds the operations of the state database for reads and commits. These counts do not depend on
+//! the machine.
 
 #![allow(clippy::unwrap_used)]
 
@@ -72,7 +73,8 @@ fn increment_is_about_three_puts_and_no_delete() {
             "{puts}"
         );
         assert_eq!(deletes, 0);
-        // Each commit looks for an earlier outcome of its call, and the test reads the bounds of the event log.
+        // Each commit looks for an earlier outcome of its call, and the test reads the bounds of
+        // the event log.
         assert!(gets <= 4 + 2, "{gets}");
     }
 }

@@ -1,4 +1,5 @@
-//! Reads of a partition's committed state: heads, fields, pages of fields and of objects, stored outcomes.
+//! Reads of a partition's committed state: heads, fields, pages of fields and of objects, stored
+//! outcomes.
 //!
 //! Each call is a short blocking read, mostly from memory.
 
@@ -23,21 +24,24 @@ use crate::storage::scan::ScanSource;
 use crate::storage::state_key::StateKey;
 use crate::storage::{ReplicaState, read_meter};
 
-/// Fields that a listing of objects steps over before it seeks to the next object. A step is cheap and most
-/// objects are small. A seek costs a search, but some objects have millions of fields.
+/// Fields that a listing of objects steps over before it seeks to the next object. A step is cheap
+/// and most objects are small. A seek costs a search, but some objects have millions of fields.
 const STEPS_BEFORE_SEEK: usize = 8;
-/// Size of the values that a page of objects steps over. The database reads them, because they lie between the heads.
+/// Size of the values that a page of objects steps over. The database reads them, because they lie
+/// between the heads.
 const SKIPPED_BYTES_MAX: usize = 8 * MIB;
 
-/// Sorts after the hidden records of an object, and before the keys of all fields: see `field_times.rs`.
+/// Sorts after the hidden records of an object, and before the keys of all fields: see
+/// `field_times.rs`.
 const AFTER_HIDDEN_RECORDS: &str = "\u{2}";
 
 /// Reads one partition.
 ///
 /// A reader from [`crate::Partition::reader`] reads the newest state at each call. One from
-/// [`crate::Partition::snapshot`] reads the same state at all calls. Several reads that must be consistent
-/// need the latter: otherwise the object may change between two calls, or its old fields may be
-/// garbage-collected. For reads of a single object, [`crate::Partition::object_snapshot`] is cheaper.
+/// [`crate::Partition::snapshot`] reads the same state at all calls. Several reads that must be
+/// consistent need the latter: otherwise the object may change between two calls, or its old fields
+/// may be garbage-collected. For reads of a single object, [`crate::Partition::object_snapshot`] is
+/// cheaper.
 #[derive(Clone)]
 pub struct Reader {
     source: Source,
@@ -67,8 +71,8 @@ impl Reader {
 
     /// Reads the current state at all calls.
     pub(crate) fn snapshot(state: &ReplicaState) -> Self {
-        // The generation must be read first. If another one is activated in between, the snapshot still
-        // contains this one.
+        // The generation must be read first. If another one is activated in between, the snapshot
+        // still contains this one.
         let space = state.space();
         Self::in_snapshot(Arc::new(DatabaseSnapshot::take(state.db())), space)
     }
@@ -78,7 +82,8 @@ impl Reader {
         Self::new(Source::Snapshot { snapshot, space })
     }
 
-    /// Reads the current state of an object at all calls. Only a large object needs a snapshot of the database for that.
+    /// Reads the current state of an object at all calls. Only a large object needs a snapshot of
+    /// the database for that.
     pub(crate) fn object_snapshot(
         state: &Arc<ReplicaState>,
         class: ClassId,
@@ -93,7 +98,8 @@ impl Reader {
         }
     }
 
-    /// Reads the record of an object now, so that its head and, if it is small, its fields need no further reads.
+    /// Reads the record of an object now, so that its head and, if it is small, its fields need no
+    /// further reads.
     pub(crate) fn pin(mut self, class: ClassId, object: &ObjectId) -> Result<Self, OdgmError> {
         self.pinned = Some((class, object.clone(), self.object(class, object)?));
         Ok(self)
@@ -119,8 +125,8 @@ impl Reader {
         }
     }
 
-    /// The object's record, if it contains the fields of `head`. The head alone cannot tell: a turn may have got it before a
-    /// commit in flight made the object large.
+    /// The object's record, if it contains the fields of `head`. The head alone cannot tell: a turn
+    /// may have got it before a commit in flight made the object large.
     pub(super) fn small(
         &self,
         class: ClassId,
@@ -134,7 +140,8 @@ impl Reader {
         Ok(record.filter(|record| record.has_fields_of(head.field_generation)))
     }
 
-    /// The stored outcome of a call. `None` if the call has not taken effect, or its outcome has expired.
+    /// The stored outcome of a call. `None` if the call has not taken effect, or its outcome has
+    /// expired.
     ///
     /// # Errors
     /// The database cannot be read.
@@ -149,8 +156,8 @@ impl Reader {
         read_outcome(self.scan_source(), space, &key)
     }
 
-    /// A field's value. `None` if the object has no such field. `head` is the object's head from the same
-    /// reader.
+    /// A field's value. `None` if the object has no such field. `head` is the object's head from
+    /// the same reader.
     ///
     /// # Errors
     /// The database cannot be read.
@@ -197,7 +204,8 @@ impl Reader {
         Ok(self.timer_due_ms(class, object, name)?.is_some())
     }
 
-    /// When the object's timer of this name is due, by the partition's clock. `None` if there is none.
+    /// When the object's timer of this name is due, by the partition's clock. `None` if there is
+    /// none.
     ///
     /// # Errors
     /// The database cannot be read.
@@ -271,8 +279,9 @@ impl Reader {
 
     /// Returns a page of the class's objects in id order, and whether more follow.
     ///
-    /// The page has at most `items` objects whose ids begin with `prefix` and are greater than `after`; an
-    /// empty `after` means from the beginning. It ends early if the objects are large, but is not empty then.
+    /// The page has at most `items` objects whose ids begin with `prefix` and are greater than
+    /// `after`; an empty `after` means from the beginning. It ends early if the objects are large,
+    /// but is not empty then.
     ///
     /// # Errors
     /// The database cannot be read.

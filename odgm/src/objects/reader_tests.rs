@@ -10,8 +10,8 @@ use super::reader::Reader;
 use crate::records::{Change, Head};
 use crate::testing::{TestDataDir, applied, commit, fields as all_fields, id, pairs};
 
-/// Readers of an object while it is small, and after a hidden record has made it large. The head is from before that, like the
-/// one of a turn that builds on a commit in flight.
+/// Readers of an object while it is small, and after a hidden record has made it large. The head is
+/// from before that, like the one of a turn that builds on a commit in flight.
 fn readers_with(dir: &TestDataDir, fields: &[(&str, &str)]) -> ([Reader; 2], Head) {
     let state = dir.state(PartitionId(1));
     let writes: Vec<_> = fields

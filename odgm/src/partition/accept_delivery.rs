@@ -9,8 +9,8 @@ use super::local_partitions::LocalPartitions;
 use super::problems::not_leader;
 use crate::records::{AcceptMessages, Message};
 
-/// Stores delivered messages in the receiving partition. Returns its high-water mark, up to which the sender
-/// can delete them.
+/// Stores delivered messages in the receiving partition. Returns its high-water mark, up to which
+/// the sender can delete them.
 ///
 /// # Errors
 /// `invalid` for a message that cannot be decoded; `not-leader`, `no-quorum` or `unavailable`.

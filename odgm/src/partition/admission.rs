@@ -1,7 +1,7 @@
 //! The admission check: whether the disk and the limits of a class permit a commit.
 //!
-//! The leader compares the class's limits with what the class stores in all partitions on this host. Commits in flight are not
-//! counted yet, so a class can pass a limit by these.
+//! The leader compares the class's limits with what the class stores in all partitions on this
+//! host. Commits in flight are not counted yet, so a class can pass a limit by these.
 //!
 //! | limit | refuses | error |
 //! | --- | --- | --- |
@@ -9,11 +9,13 @@
 //! | backlog | messages and asynchronous calls | `overloaded` |
 //! | stored outcomes | calls under a new key of a client | `overloaded` |
 //!
-//! No limit of a class refuses a commit that makes its object smaller, or the outcome of a call that was accepted before. Nor does
-//! one refuse a turn that has locked its object, because that turn may have had effects. The limits apply when its lock begins.
+//! No limit of a class refuses a commit that makes its object smaller, or the outcome of a call
+//! that was accepted before. Nor does one refuse a turn that has locked its object, because that
+//! turn may have had effects. The limits apply when its lock begins.
 //!
-//! Messages must be able to drain. So a turn is credited with the message that it consumes. What a durable turn will add is not known
-//! at its start: that of a message begins up to twice the quota of bytes, and at a low rate with any backlog.
+//! Messages must be able to drain. So a turn is credited with the message that it consumes. What a
+//! durable turn will add is not known at its start: that of a message begins up to twice the quota
+//! of bytes, and at a low rate with any backlog.
 
 use std::time::Instant;
 
@@ -35,12 +37,13 @@ use crate::state_machine::object_bytes_after;
 use crate::storage::StateDb;
 use crate::{ReadyKey, SettleAction};
 
-/// A class may store this many times the space that is still available. So one class can fill 4/5 of the disk, two classes 4/9
-/// each, and some space always remains for smaller ones. (Choudhury and Hahne, "Dynamic queue length thresholds for
-/// shared-memory packet switches", 1998.)
+/// A class may store this many times the space that is still available. So one class can fill 4/5
+/// of the disk, two classes 4/9 each, and some space always remains for smaller ones. (Choudhury
+/// and Hahne, "Dynamic queue length thresholds for shared-memory packet switches", 1998.)
 pub(crate) const AVAILABLE_SPACE_FACTOR: u64 = 4;
-/// The turns of messages and nested calls can send until the backlog is this many times its limit. Otherwise clients could fill
-/// the backlog with messages that never run, because each of them sends others.
+/// The turns of messages and nested calls can send until the backlog is this many times its limit.
+/// Otherwise clients could fill the backlog with messages that never run, because each of them
+/// sends others.
 const MESSAGE_BACKLOG_FACTOR: u64 = 2;
 /// The turn of a message can begin a lock until its class stores this many times its quota.
 const MESSAGE_BYTES_FACTOR: u64 = 2;
@@ -76,7 +79,8 @@ fn with_limits(usage: ClassUsage, limits: &ClassLimits, available_bytes: u64) ->
 }
 
 impl Partition {
-    /// Checks a commit to this partition. On a full disk, this first removes what it can do without.
+    /// Checks a commit to this partition. On a full disk, this first removes what it can do
+    /// without.
     ///
     /// # Errors
     /// `disk-full` or `overloaded`. The database cannot be read.
@@ -85,7 +89,8 @@ impl Partition {
             Err(_) if omit_details(commit) => self.check_disk(commit)?,
             checked => checked?,
         }
-        // The decision of a transaction, and a message that is settled without a turn, have no class.
+        // The decision of a transaction, and a message that is settled without a turn, have no
+        // class.
         if commit.class != ClassId::NONE {
             let storage = self.storage_of(commit.class);
             for limit in storage.reached() {
@@ -97,7 +102,8 @@ impl Partition {
         Ok(())
     }
 
-    /// Checks an asynchronous call of a class. It counts for all limits, because its outcome cannot be refused later.
+    /// Checks an asynchronous call of a class. It counts for all limits, because its outcome cannot
+    /// be refused later.
     pub(crate) fn admit_call(&self, class: ClassId) -> Result<(), Problem> {
         self.check_space()?;
         let storage = self.storage_of(class);
@@ -167,7 +173,8 @@ impl Partition {
                 StorageLimit::Outcomes => is_of_client && has_key,
             });
         }
-        // A commit that ignores the version of its object cancels a call or a timer, or ends an asynchronous call.
+        // A commit that ignores the version of its object cancels a call or a timer, or ends an
+        // asynchronous call.
         if commit.lock_change.is_some() || commit.ignores_version {
             return Ok(false);
         }
@@ -202,7 +209,8 @@ impl Partition {
                 false
             }
             (StorageLimit::Backlog, None) => sends > 0,
-            // A turn can always replace a message of its class by another one, so that chains of messages end. A reply is one.
+            // A turn can always replace a message of its class by another one, so that chains of
+            // messages end. A reply is one.
             (StorageLimit::Backlog, Some(settle)) => {
                 let is_own = self.freed_bytes(commit.class, Some(settle.key))?.is_some();
                 sends > usize::from(is_own && settle.outcome.is_none())

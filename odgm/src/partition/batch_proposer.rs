@@ -1,15 +1,16 @@
 //! Combines the commits of one log into Raft entries. Several partitions can share the log.
 //!
-//! An entry costs each replica an fsync, messages and several switches of threads, which is as much as many commits. So the
-//! proposer makes few entries. For each one, it
+//! An entry costs each replica an fsync, messages and several switches of threads, which is as much
+//! as many commits. So the proposer makes few entries. For each one, it
 //! 1. waits for a commit;
-//! 2. waits for the end of the pending entry, while further commits collect in the queue without waking it. If the link is slow
-//!    or the last entry was full, entries overlap;
-//! 3. after an entry with many commits, waits briefly for their callers to return. A few callers never wait here;
+//! 2. waits for the end of the pending entry, while further commits collect in the queue without
+//!    waking it. If the link is slow or the last entry was full, entries overlap;
+//! 3. after an entry with many commits, waits briefly for their callers to return. A few callers
+//!    never wait here;
 //! 4. proposes all that fits into an entry.
 //!
-//! No caller waits forever for a majority. Commits that are not proposed yet fail as soon as the leader has
-//! lost the majority, and [`answer_callers`] replies to the callers of proposed ones.
+//! No caller waits forever for a majority. Commits that are not proposed yet fail as soon as the
+//! leader has lost the majority, and [`answer_callers`] replies to the callers of proposed ones.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -28,7 +29,8 @@ use super::problems::{no_quorum, not_leader, proposal_failed};
 use crate::raft::Group;
 use crate::records::{Commit, ENTRY_COMMITS_MAX, SharedOperation};
 
-/// Size of an entry, with the [work](super::commit_work) of its commits. A single commit may be larger.
+/// Size of an entry, with the [work](super::commit_work) of its commits. A single commit may be
+/// larger.
 const ENTRY_BYTES_MAX: usize = 1024 * 1024;
 /// Entries that may be pending at a time.
 const PENDING_ENTRIES_MAX: u32 = 2;
@@ -38,14 +40,16 @@ const OVERLAP_AFTER: Duration = Duration::from_millis(8);
 const BUSY_CALLERS: usize = 8;
 /// With this many callers, the cost of an entry is small beside that of their calls.
 const ENOUGH_CALLERS: usize = 32;
-/// How long after the end of an entry a busy log waits for more callers. The runtime rounds this up to its next millisecond.
+/// How long after the end of an entry a busy log waits for more callers. The runtime rounds this up
+/// to its next millisecond.
 const GROWTH_WAIT_MAX: Duration = Duration::from_millis(1);
 /// How long a stopping proposer waits for pending entries. By then, all callers have an answer.
 const STOP_MAX: Duration = Duration::from_secs(8);
 
 /// Commits that take effect together, and their caller. Most callers have only one.
 pub(super) struct Submission {
-    /// Each with its partition; at most [`ENTRY_COMMITS_MAX`]. The caller gets the reply of the first one.
+    /// Each with its partition; at most [`ENTRY_COMMITS_MAX`]. The caller gets the reply of the
+    /// first one.
     pub(super) commits: Vec<(PartitionId, Commit)>,
     /// Counted towards the size of its entry.
     pub(super) bytes: usize,
@@ -72,7 +76,8 @@ impl Pacing {
         }
     }
 
-    /// Waits until no entry is pending. No further entry is proposed while the returned permit exists.
+    /// Waits until no entry is pending. No further entry is proposed while the returned permit
+    /// exists.
     pub(super) async fn pause(&self) -> Option<SemaphorePermit<'_>> {
         self.entries.acquire_many(PENDING_ENTRIES_MAX).await.ok()
     }
@@ -177,7 +182,8 @@ impl Proposer {
         let (commits, reply_indexes) = builder.finish();
         let callers = callers.into_iter().zip(reply_indexes).collect();
         let (sender, outcome) = oneshot::channel();
-        // The task ends with the entry, at the latest when the group is dropped. So it must not keep the group.
+        // The task ends with the entry, at the latest when the group is dropped. So it must not
+        // keep the group.
         let group = Arc::downgrade(&self.group);
         let can_commit = move || {
             let group = group.upgrade();
@@ -195,8 +201,9 @@ impl Proposer {
     }
 }
 
-/// The length of the queue to wait for, when an entry with `last_callers` has ended and `queued` others wait. It counts only on
-/// callers that were just seen, so a fixed number of clients reaches it. The proposer has taken one of them from the queue.
+/// The length of the queue to wait for, when an entry with `last_callers` has ended and `queued`
+/// others wait. It counts only on callers that were just seen, so a fixed number of clients reaches
+/// it. The proposer has taken one of them from the queue.
 fn wanted_in_queue(last_callers: usize, queued: usize) -> usize {
     if last_callers < BUSY_CALLERS {
         return 0;
@@ -204,8 +211,8 @@ fn wanted_in_queue(last_callers: usize, queued: usize) -> usize {
     (last_callers + queued).min(ENOUGH_CALLERS) - 1
 }
 
-/// Takes the submissions of the next entry, without those whose callers have disconnected. Also returns the first one that has no
-/// capacity in it.
+/// Takes the submissions of the next entry, without those whose callers have disconnected. Also
+/// returns the first one that has no capacity in it.
 fn take_entry(
     first: Submission,
     queue: &mut mpsc::Receiver<Submission>,

@@ -1,7 +1,8 @@
 //! Limits the size of the commits that one class has in flight in a log.
 //!
-//! A log takes commits in order, so a commit waits for all that were submitted before it. With this limit, the further commits of a
-//! busy class wait outside the queue, where those of other classes pass them.
+//! A log takes commits in order, so a commit waits for all that were submitted before it. With this
+//! limit, the further commits of a busy class wait outside the queue, where those of other classes
+//! pass them.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,7 +14,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Commits up to this size need no permit. The limit on concurrent calls bounds their number.
 pub(super) const SMALL_COMMIT_BYTES_MAX: usize = 4 * KIB;
-/// Permits of each class. A commit takes them in proportion to the limit, so a deployment can change the limit at any time.
+/// Permits of each class. A commit takes them in proportion to the limit, so a deployment can
+/// change the limit at any time.
 const PERMITS: u64 = 1 << 20;
 
 /// A semaphore for each class that has large commits in flight.
@@ -21,8 +23,8 @@ const PERMITS: u64 = 1 << 20;
 pub(super) struct BytesInFlight(Mutex<HashMap<ClassId, Arc<Semaphore>>>);
 
 impl BytesInFlight {
-    /// Waits until a commit fits into the limit of its class, in order of arrival. A commit above the limit waits until it is the
-    /// only one. `limit_kib` is 0 for the default.
+    /// Waits until a commit fits into the limit of its class, in order of arrival. A commit above
+    /// the limit waits until it is the only one. `limit_kib` is 0 for the default.
     pub(crate) async fn acquire(
         &self,
         class: ClassId,

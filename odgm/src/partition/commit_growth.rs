@@ -1,6 +1,7 @@
 //! Decides which space a commit needs on the disk. Pure.
 //!
-//! A commit needs space unless it is one of these. Each of them ends something that needed space, so it cannot fill the disk.
+//! A commit needs space unless it is one of these. Each of them ends something that needed space,
+//! so it cannot fill the disk.
 //!
 //! | exempt commit | what it may add |
 //! | --- | --- |
@@ -9,7 +10,8 @@
 //! | cancels an asynchronous call | an outcome with a result of [`CANCELLATION_BYTES_MAX`] |
 //! | ends a durable turn | [`LOCK_END_BYTES_MAX`], and a dead letter of [`RELEASE_BYTES_MAX`] |
 //!
-//! The end of a prepared transaction is not checked at all, because its changes were checked and stored before.
+//! The end of a prepared transaction is not checked at all, because its changes were checked and
+//! stored before.
 
 use bytes::Bytes;
 use oprc_types::error::{Code, Problem};
@@ -22,9 +24,11 @@ use crate::records::{Change, Commit, LockChange, SettleAction, StoredResult};
 
 /// Size of a commit that only deletes. A larger one needs space for its log entry.
 const DELETION_BYTES_MAX: usize = 64 * KIB;
-/// Size of the values, messages, events, result and problem that the end of a durable turn adds without space.
+/// Size of the values, messages, events, result and problem that the end of a durable turn adds
+/// without space.
 const LOCK_END_BYTES_MAX: usize = 4 * KIB;
-/// Size of the call and the effects in the dead letter of a released turn. The lock has stored them before.
+/// Size of the call and the effects in the dead letter of a released turn. The lock has stored them
+/// before.
 const RELEASE_BYTES_MAX: usize = 136 * KIB;
 /// Size of the failure that a cancellation stores. The host writes it, and not a guest.
 const CANCELLATION_BYTES_MAX: usize = KIB;
@@ -44,7 +48,8 @@ const _: () = assert!(
 /// Why an operation needs space. A host refuses later variants first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Growth {
-    /// A deletion stores its outcome, or the messages of its triggers. Refused in the last quarter of the disk's reserve.
+    /// A deletion stores its outcome, or the messages of its triggers. Refused in the last quarter
+    /// of the disk's reserve.
     Deletion,
     /// It stores new data. Refused in the reserve.
     Data,
@@ -97,8 +102,8 @@ fn growth_without_lock(commit: &Commit) -> Option<Growth> {
     }
 }
 
-/// Removes what a commit can do without, so that messages drain and durable turns end without space. Returns whether the commit
-/// has changed.
+/// Removes what a commit can do without, so that messages drain and durable turns end without
+/// space. Returns whether the commit has changed.
 pub(crate) fn omit_details(commit: &mut Commit) -> bool {
     let bytes = commit.bytes();
     let omits_result = ends_record(commit) && large_result_bytes(commit) > 0;
@@ -133,8 +138,8 @@ pub(crate) fn omit_details(commit: &mut Commit) -> bool {
     commit.bytes() != bytes
 }
 
-/// Whether the commit fails a durable turn by releasing it. A dead letter with `denied` only reports refused messages, and its
-/// turn may have succeeded.
+/// Whether the commit fails a durable turn by releasing it. A dead letter with `denied` only
+/// reports refused messages, and its turn may have succeeded.
 fn is_release(commit: &Commit) -> bool {
     let settle = commit.settle.as_ref();
     let call = commit.released.as_ref();
@@ -165,8 +170,8 @@ fn ends_record(commit: &Commit) -> bool {
         || matches!(commit.lock_change, Some(LockChange::End(_)))
 }
 
-/// Whether the commit cancels an asynchronous call, which lets the partition delete it. The cancellation of a nested call
-/// deletes nothing, and a guest can repeat it.
+/// Whether the commit cancels an asynchronous call, which lets the partition delete it. The
+/// cancellation of a nested call deletes nothing, and a guest can repeat it.
 fn cancels_call(commit: &Commit) -> bool {
     commit.ignores_version
         && matches!(result(commit), Some(StoredResult::Failed(why)) if why.kind() == Code::Conflict)
@@ -183,8 +188,8 @@ fn large_result_bytes(commit: &Commit) -> usize {
     if_above(SMALL_RESULT_BYTES_MAX, bytes)
 }
 
-/// The size of values, events, a suspension, and problems unless they are small. A settled message only moves, or its reply
-/// takes its place.
+/// The size of values, events, a suspension, and problems unless they are small. A settled message
+/// only moves, or its reply takes its place.
 fn data_bytes(commit: &Commit) -> usize {
     let settle = commit.settle.as_ref();
     let problem_bytes = optional_bytes(settle.and_then(|settle| settle.problem.as_ref()))

@@ -206,7 +206,8 @@ fn each_step_of_an_object_lock_needs_space() {
     assert_eq!(growths, [DATA, DATA, DATA]);
 }
 
-/// Ends of a lock that add this many bytes: as a value, an event, a message, a result and a problem.
+/// Ends of a lock that add this many bytes: as a value, an event, a message, a result and a
+/// problem.
 fn ends_adding(bytes: usize) -> [Commit; 5] {
     let write = |text: String| {
         vec![FieldWrite {

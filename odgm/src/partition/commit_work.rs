@@ -1,8 +1,10 @@
-//! Estimates what replicas read and write for a commit besides its log entry. This counts towards the size of the entry, which
-//! bounds the time to apply it, and towards the [bytes in flight](super::bytes_in_flight) of its class.
+//! Estimates what replicas read and write for a commit besides its log entry. This counts towards
+//! the size of the entry, which bounds the time to apply it, and towards the [bytes in
+//! flight](super::bytes_in_flight) of its class.
 //!
-//! Values, messages and timers that a commit removes do not count. They counted when they were written, and are removed only
-//! once. So a commit to a class without indexes needs no read of the database here.
+//! Values, messages and timers that a commit removes do not count. They counted when they were
+//! written, and are removed only once. So a commit to a class without indexes needs no read of the
+//! database here.
 
 use crate::error::OdgmError;
 use crate::index::rows::{ObjectWrite, index_work};
@@ -11,9 +13,11 @@ use crate::objects::CommittedState as _;
 use crate::records::{Change, Commit, LockChange};
 use crate::storage::ReplicaState;
 
-/// Counted for each message that a commit sends or timer that it cancels: each replica changes several records for it.
+/// Counted for each message that a commit sends or timer that it cancels: each replica changes
+/// several records for it.
 const MESSAGE_OVERHEAD_BYTES: usize = 512;
-/// The same for the commit itself, and each field and event. Replicas need time for each, however small it is.
+/// The same for the commit itself, and each field and event. Replicas need time for each, however
+/// small it is.
 const ITEM_OVERHEAD_BYTES: usize = 256;
 
 /// The work of a commit to the partition with this state.

@@ -1,4 +1,5 @@
-//! Arranges the commits of one entry by partition. Commits to the same partition keep their order. Pure.
+//! Arranges the commits of one entry by partition. Commits to the same partition keep their order.
+//! Pure.
 
 use oprc_types::id::PartitionId;
 
@@ -65,7 +66,8 @@ impl EntryBuilder {
         }
     }
 
-    /// Returns the entry, and the index of each caller's reply. The entry has one reply for each commit, batch after batch.
+    /// Returns the entry, and the index of each caller's reply. The entry has one reply for each
+    /// commit, batch after batch.
     pub(super) fn finish(self) -> (SharedCommits, Vec<usize>) {
         let reply_index = |at: &CommitPart| {
             let before = self.commits.partitions[..at.batch as usize].iter();

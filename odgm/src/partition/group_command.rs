@@ -21,8 +21,8 @@ pub(crate) async fn run_command(group: &Arc<Group>, command: Command) -> Result<
     run_holding(group, command, ()).await
 }
 
-/// Like [`run_command`]. The entry keeps `permits` until it has an outcome, even after a timeout or if the future is dropped.
-/// A caller could otherwise fill the log by disconnecting or retrying.
+/// Like [`run_command`]. The entry keeps `permits` until it has an outcome, even after a timeout or
+/// if the future is dropped. A caller could otherwise fill the log by disconnecting or retrying.
 pub(crate) async fn run_holding(
     group: &Arc<Group>,
     command: Command,

@@ -29,10 +29,11 @@ pub struct Partition {
     state: Arc<ReplicaState>,
     pub(crate) log: Arc<LocalLog>,
     leader: Arc<RwLock<LeaderStatus>>,
-    /// Whether the catalog has recorded that the group is founded. Until then, the catalog may replace the
-    /// group by another one, so it must not serve requests.
+    /// Whether the catalog has recorded that the group is founded. Until then, the catalog may
+    /// replace the group by another one, so it must not serve requests.
     is_serving: watch::Sender<bool>,
-    /// This host may have proposed that the partition moves to another group, which may then have another leader.
+    /// This host may have proposed that the partition moves to another group, which may then have
+    /// another leader.
     is_leaving: AtomicBool,
     guest_work: Mutex<GuestWork>,
     /// Ends [`Self::follow`].
@@ -56,7 +57,8 @@ impl Partition {
         }
     }
 
-    /// Keeps [`Self::leader_term`] and `leadership` up to date until the group stops, or the partition has left the group.
+    /// Keeps [`Self::leader_term`] and `leadership` up to date until the group stops, or the
+    /// partition has left the group.
     pub(crate) fn follow(
         &self,
         leadership: Arc<HostLeaderships>,
@@ -75,8 +77,8 @@ impl Partition {
         self.left.cancel();
     }
 
-    /// Serves no more requests, because the partition is about to move to another group. With `false`, serves again, because
-    /// the partition certainly stays.
+    /// Serves no more requests, because the partition is about to move to another group. With
+    /// `false`, serves again, because the partition certainly stays.
     pub(crate) fn set_leaving(&self, is_leaving: bool) {
         self.is_leaving.store(is_leaving, Ordering::SeqCst);
     }
@@ -85,7 +87,8 @@ impl Partition {
         &self.state
     }
 
-    /// Counts a run of guest code for an object of this partition. Groups with much of that are split.
+    /// Counts a run of guest code for an object of this partition. Groups with much of that are
+    /// split.
     pub fn count_guest_run(&self, processor_time: Duration) {
         let mut work = self.guest_work.lock();
         work.runs = work.runs.saturating_add(1);
@@ -102,15 +105,16 @@ impl Partition {
         self.id
     }
 
-    /// The term in which this host leads the partition, as far as it knows. This is cheap: it checks neither
-    /// the lease nor a majority.
+    /// The term in which this host leads the partition, as far as it knows. This is cheap: it
+    /// checks neither the lease nor a majority.
     ///
     /// # Errors
     /// `not-leader`, with the leader if it is known; `unavailable` if storage has failed.
     pub fn leader_term(&self) -> Result<u64, Problem> {
         self.log.poison.check().map_err(not_run)?;
         let leader = *self.leader.read();
-        // After `leader`: if another host has proposed the split, the entry was applied here before this host could lead the group.
+        // After `leader`: if another host has proposed the split, the entry was applied here before
+        // this host could lead the group.
         if self.has_left() || self.is_leaving.load(Ordering::SeqCst) {
             return Err(not_leader(None));
         }
@@ -138,28 +142,29 @@ impl Partition {
         }
     }
 
-    /// Keeps the partition's group from hibernating until the guard is dropped. For work that may take long
-    /// and commits or confirms its reads at its end.
+    /// Keeps the partition's group from hibernating until the guard is dropped. For work that may
+    /// take long and commits or confirms its reads at its end.
     pub fn keep_awake(&self) -> AwakeGuard {
         self.log.group.keep_awake()
     }
 
-    /// Makes sure that readers created from now on see everything that was acknowledged before this call.
-    /// Returns the term in which this host leads.
+    /// Makes sure that readers created from now on see everything that was acknowledged before this
+    /// call. Returns the term in which this host leads.
     ///
     /// With [`Consistency::Lease`], a valid lease suffices; without one, and with
-    /// [`Consistency::Linearizable`], a majority must confirm the leadership. [`Consistency::Stale`] requires
-    /// nothing, and the term is 0 if this host does not lead.
+    /// [`Consistency::Linearizable`], a majority must confirm the leadership.
+    /// [`Consistency::Stale`] requires nothing, and the term is 0 if this host does not lead.
     ///
     /// # Errors
-    /// `not-leader`; `no-quorum`; `unavailable` if storage has failed or the replica is being rebuilt.
+    /// `not-leader`; `no-quorum`; `unavailable` if storage has failed or the replica is being
+    /// rebuilt.
     pub async fn confirm_leadership(&self, consistency: Consistency) -> Result<u64, Problem> {
         if consistency == Consistency::Stale {
             self.check_replica()?;
             return Ok(self.leader_term().unwrap_or(0));
         }
-        // Read the term before the lease. The lease is checked for this term, so no other host can have led
-        // since the entry that began the term was applied here.
+        // Read the term before the lease. The lease is checked for this term, so no other host can
+        // have led since the entry that began the term was applied here.
         let term = self.leader_term()?;
         if consistency == Consistency::Lease && self.log.group.holds_lease(term) {
             return Ok(term);
@@ -171,8 +176,8 @@ impl Partition {
         self.leader_term()
     }
 
-    /// Fails if this replica must not serve: storage has failed, the group has halted here, or the replica is
-    /// quarantined.
+    /// Fails if this replica must not serve: storage has failed, the group has halted here, or the
+    /// replica is quarantined.
     pub(super) fn check_replica(&self) -> Result<(), Problem> {
         self.log
             .poison
@@ -181,9 +186,9 @@ impl Partition {
             .map_err(not_run)
     }
 
-    /// Milliseconds since this replica certainly had everything that was acknowledged; 0 on a leader with a
-    /// lease. `None` if it has had no contact to a leader since its start. Call this before the read that it
-    /// describes.
+    /// Milliseconds since this replica certainly had everything that was acknowledged; 0 on a
+    /// leader with a lease. `None` if it has had no contact to a leader since its start. Call this
+    /// before the read that it describes.
     pub fn stale_ms(&self) -> Option<u64> {
         self.log.group.staleness_ms()
     }
@@ -198,15 +203,18 @@ impl Partition {
         Reader::newest(self.state.clone())
     }
 
-    /// Returns a reader of a snapshot. Drop it soon: deleted data stays on the disk while it exists.
+    /// Returns a reader of a snapshot. Drop it soon: deleted data stays on the disk while it
+    /// exists.
     pub fn snapshot(&self) -> Reader {
         Reader::snapshot(&self.state)
     }
 
-    /// Returns a reader of one snapshot of this partition, and of those `others` that share its group. Call it after
-    /// [`Self::confirm_leadership`] with the same consistency, which then holds for all partitions of the reader.
+    /// Returns a reader of one snapshot of this partition, and of those `others` that share its
+    /// group. Call it after [`Self::confirm_leadership`] with the same consistency, which then
+    /// holds for all partitions of the reader.
     pub fn query_reader(&self, others: &[Arc<Self>], consistency: Consistency) -> QueryReader {
-        // A partition that this host still serves after the confirmation had no other group, and so no other leader, before it.
+        // A partition that this host still serves after the confirmation had no other group, and so
+        // no other leader, before it.
         let is_confirmed = |other: &Self| match consistency {
             Consistency::Stale => !other.has_left(),
             Consistency::Lease | Consistency::Linearizable => other.leader_term().is_ok(),
@@ -219,8 +227,9 @@ impl Partition {
         QueryReader::snapshot(&self.state, &states).at(self.now_ms())
     }
 
-    /// Returns a reader that reads the same state of an object at all calls, like that of [`Self::snapshot`]. It is
-    /// cheaper if the object is in memory. It must not be used for other objects.
+    /// Returns a reader that reads the same state of an object at all calls, like that of
+    /// [`Self::snapshot`]. It is cheaper if the object is in memory. It must not be used for other
+    /// objects.
     ///
     /// # Errors
     /// The database cannot be read.
@@ -235,8 +244,8 @@ impl Partition {
     pub(crate) fn check_space(&self) -> Result<(), Problem> {
         let group = &self.log.group;
         if let Err(full) = self.state.db().disk.check() {
-            // In this order, because a transfer may end between the two checks. Both ask the group: this partition learns of a new
-            // leader a moment later.
+            // In this order, because a transfer may end between the two checks. Both ask the group:
+            // this partition learns of a new leader a moment later.
             if group.should_hand_over() || !group.is_leader() || group.is_deposed() {
                 return Err(not_leader(None));
             }
@@ -255,14 +264,15 @@ impl Partition {
         self.state.event_notify.follow()
     }
 
-    /// Begins to wait for the next event of `class`. Call this before [`Self::read_events`], so that no event
-    /// falls between the two. Unlike with [`Self::follow_events`], events of other classes cost the reader nothing.
+    /// Begins to wait for the next event of `class`. Call this before [`Self::read_events`], so
+    /// that no event falls between the two. Unlike with [`Self::follow_events`], events of other
+    /// classes cost the reader nothing.
     pub fn event_waiter(&self, class: ClassId) -> EventWaiter<'_> {
         self.state.event_notify.waiter(class)
     }
 
-    /// Returns a page of the events after number `after` that match the filter. A follower may lack the
-    /// newest events, but all events that it returns are committed.
+    /// Returns a page of the events after number `after` that match the filter. A follower may lack
+    /// the newest events, but all events that it returns are committed.
     ///
     /// # Errors
     /// The database cannot be read.
@@ -279,7 +289,8 @@ impl Partition {
         }
     }
 
-    /// Allows the partition to serve requests, because the catalog has recorded that its group is founded.
+    /// Allows the partition to serve requests, because the catalog has recorded that its group is
+    /// founded.
     pub(crate) fn start_serving(&self) {
         self.is_serving
             .send_if_modified(|is_serving| !std::mem::replace(is_serving, true));
@@ -290,7 +301,8 @@ impl Partition {
         &self.log.group
     }
 
-    /// Waits until no entry of the log is pending. No further entry is proposed while the returned permit exists.
+    /// Waits until no entry of the log is pending. No further entry is proposed while the returned
+    /// permit exists.
     pub(crate) async fn pause(&self) -> Option<SemaphorePermit<'_>> {
         self.log.pacing.pause().await
     }

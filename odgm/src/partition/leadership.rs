@@ -50,8 +50,8 @@ impl HostLeaderships {
         });
     }
 
-    /// Follows the catalog or a partition until its Raft group stops or `stop` is cancelled, and copies its status to
-    /// `status`. It is published as led only while `is_serving` is true.
+    /// Follows the catalog or a partition until its Raft group stops or `stop` is cancelled, and
+    /// copies its status to `status`. It is published as led only while `is_serving` is true.
     pub(crate) async fn follow(
         self: Arc<Self>,
         partition: PartitionId,
@@ -78,9 +78,11 @@ impl HostLeaderships {
         self.set(partition, None);
     }
 
-    /// Follows a group until it stops: counts the changes of its leader, and notifies [`Self::changed`].
+    /// Follows a group until it stops: counts the changes of its leader, and notifies
+    /// [`Self::changed`].
     ///
-    /// [`Self::follow`] is not enough for that. A new group gets its partitions only after its leader has reported to the catalog.
+    /// [`Self::follow`] is not enough for that. A new group gets its partitions only after its
+    /// leader has reported to the catalog.
     pub(crate) async fn follow_group(self: Arc<Self>, mut leader: LeaderWatch) {
         let mut before = LeaderStatus::default();
         loop {
@@ -103,7 +105,8 @@ impl HostLeaderships {
         self.leader_changes.get()
     }
 
-    /// Notified when this host begins or ceases to lead a group, also if the group is not published.
+    /// Notified when this host begins or ceases to lead a group, also if the group is not
+    /// published.
     pub(crate) fn changed(&self) -> Arc<Notify> {
         self.changed.clone()
     }

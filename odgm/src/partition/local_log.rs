@@ -34,7 +34,8 @@ pub(crate) struct LocalLog {
 }
 
 impl LocalLog {
-    /// Creates the log of a running group. The caller must run the returned proposer, which ends with the log.
+    /// Creates the log of a running group. The caller must run the returned proposer, which ends
+    /// with the log.
     pub(crate) fn new(
         group: Arc<Group>,
         catalog: Arc<SharedCatalog>,
@@ -73,13 +74,15 @@ impl LocalLog {
             .spawn(self.stop.clone().run_until_cancelled_owned(work))
     }
 
-    /// Accepts no further commits, waits for the outcome of the submitted ones, and stops the group.
+    /// Accepts no further commits, waits for the outcome of the submitted ones, and stops the
+    /// group.
     pub(super) async fn shutdown(&self) {
         self.stop.cancel();
         self.tasks.close();
         self.tasks.wait().await;
         self.group.shutdown().await;
-        // The state machine ends after the group, and with it this channel. Until then it may write.
+        // The state machine ends after the group, and with it this channel. Until then it may
+        // write.
         let mut partitions = self.group.watch_partitions();
         while partitions.changed().await.is_ok() {}
     }

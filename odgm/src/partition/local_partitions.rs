@@ -1,5 +1,5 @@
-//! The groups and partitions on this host. They are started and stopped as the catalog demands, and the data of a
-//! stopped group is deleted when no host can need it.
+//! The groups and partitions on this host. They are started and stopped as the catalog demands, and
+//! the data of a stopped group is deleted when no host can need it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -51,8 +51,8 @@ pub(crate) struct LocalPartitions {
 
 #[derive(Default)]
 struct StoppedGroups {
-    /// The host is shutting down, and no partition may start. Without this flag, a late change of the catalog
-    /// would start all partitions again.
+    /// The host is shutting down, and no partition may start. Without this flag, a late change of
+    /// the catalog would start all partitions again.
     is_closed: bool,
     /// Groups whose data is on this host but which do not run. The number changes with each stop.
     leftovers: BTreeMap<GroupId, u64>,
@@ -69,8 +69,8 @@ impl StoppedGroups {
 }
 
 impl LocalPartitions {
-    /// Finds the groups whose data is on this host. [`Self::reconcile`] starts those that the catalog assigns
-    /// to it.
+    /// Finds the groups whose data is on this host. [`Self::reconcile`] starts those that the
+    /// catalog assigns to it.
     pub(crate) fn new(
         context: GroupContext,
         catalog: Arc<SharedCatalog>,
@@ -145,7 +145,8 @@ impl LocalPartitions {
         partitions
     }
 
-    /// Starts and stops partitions as the catalog changes, and deletes data that no host needs, until `stop` is cancelled.
+    /// Starts and stops partitions as the catalog changes, and deletes data that no host needs,
+    /// until `stop` is cancelled.
     pub(crate) async fn follow_catalog(
         self: Arc<Self>,
         peers: PeerClient,
@@ -172,24 +173,26 @@ impl LocalPartitions {
         }
     }
 
-    /// Declares that the catalog has accepted this start of the host, and that the local copy of the catalog is
-    /// at least as new as before this host's last stop. No partition starts before.
+    /// Declares that the catalog has accepted this start of the host, and that the local copy of
+    /// the catalog is at least as new as before this host's last stop. No partition starts before.
     ///
-    /// The catalog rejects a host that has started from a rolled-back data directory, which may have
-    /// forgotten what it acknowledged. And after a crash, the copy of the catalog on the disk may be older than
-    /// the changes that this host has already acted on. By such a copy, a group may look as if it had yet to be
-    /// founded.
+    /// The catalog rejects a host that has started from a rolled-back data directory, which may
+    /// have forgotten what it acknowledged. And after a crash, the copy of the catalog on the disk
+    /// may be older than the changes that this host has already acted on. By such a copy, a group
+    /// may look as if it had yet to be founded.
     pub(crate) fn set_catalog_current(&self) {
         self.is_catalog_current.store(true, Ordering::Release);
     }
 
-    /// Starts and stops groups, so that those run that the catalog assigns to this host, with their partitions.
+    /// Starts and stops groups, so that those run that the catalog assigns to this host, with their
+    /// partitions.
     pub(crate) async fn reconcile(&self) -> Result<(), OdgmError> {
         let mut stopped = self.stopped.lock().await;
         if stopped.is_closed || !self.is_catalog_current.load(Ordering::Acquire) {
             return Ok(());
         }
-        // Under the lock: an older view than that of the last call would start groups that were deleted.
+        // Under the lock: an older view than that of the last call would start groups that were
+        // deleted.
         let view = &*self.catalog.view();
         let mut assigned: BTreeMap<GroupId, &PartitionInfo> = view.groups();
         assigned.retain(|_, info| info.may_have_replica(self.context.node));
@@ -231,7 +234,8 @@ impl LocalPartitions {
         founded.into_iter().collect()
     }
 
-    /// Starts a group. A group that halts does not run, and is no error: the other partitions serve.
+    /// Starts a group. A group that halts does not run, and is no error: the other partitions
+    /// serve.
     async fn start(
         &self,
         group_id: GroupId,
@@ -270,9 +274,10 @@ impl LocalPartitions {
         Ok(())
     }
 
-    /// Whether this host's replica of an older group has no partitions yet, although the group is in use. It will apply the entry
-    /// that gave it the first ones, and then the split that moved some of them to this group. Until then, this group must not have
-    /// them. Groups of other grids never have the same partitions.
+    /// Whether this host's replica of an older group has no partitions yet, although the group is
+    /// in use. It will apply the entry that gave it the first ones, and then the split that moved
+    /// some of them to this group. Until then, this group must not have them. Groups of other grids
+    /// never have the same partitions.
     fn waits_for_older_group(
         &self,
         group_id: GroupId,
@@ -324,7 +329,8 @@ impl LocalPartitions {
         }
     }
 
-    /// Lets the partitions of a founded group serve requests. Founds the group if this host is its founder.
+    /// Lets the partitions of a founded group serve requests. Founds the group if this host is its
+    /// founder.
     async fn found_or_serve(
         &self,
         group_id: GroupId,
@@ -365,13 +371,13 @@ impl LocalPartitions {
         }
     }
 
-    /// Deletes the data of groups that are no longer assigned to this host, if no host can need it. Returns
-    /// whether some is left.
+    /// Deletes the data of groups that are no longer assigned to this host, if no host can need it.
+    /// Returns whether some is left.
     ///
-    /// - A group that the catalog has deleted needs no further check, however old the local copy is: its
-    ///   number is not reused.
-    /// - A group that is assigned to other hosts is deleted only if its leader agrees that this host is not a
-    ///   member (see [`crate::cluster::peer_requests`]).
+    /// - A group that the catalog has deleted needs no further check, however old the local copy
+    ///   is: its number is not reused.
+    /// - A group that is assigned to other hosts is deleted only if its leader agrees that this
+    ///   host is not a member (see [`crate::cluster::peer_requests`]).
     /// - A group that the catalog does not know yet remains: the local copy is old.
     async fn delete_leftovers(&self, peers: &PeerClient) -> Result<bool, OdgmError> {
         let leftovers = self.stopped.lock().await.leftovers.clone();
@@ -381,7 +387,8 @@ impl LocalPartitions {
                 continue;
             }
             let mut stopped = self.stopped.lock().await;
-            // If the partition was started meanwhile, or even stopped again, the decision is out of date.
+            // If the partition was started meanwhile, or even stopped again, the decision is out of
+            // date.
             if stopped.is_closed || stopped.leftovers.get(&group) != Some(&stop) {
                 continue;
             }

@@ -63,7 +63,8 @@ impl Partition {
         (0..u64::from(lock.inputs)).map(read).collect()
     }
 
-    /// Up to `limit` locked objects of a class, after the object `after`. Also returns whether more follow.
+    /// Up to `limit` locked objects of a class, after the object `after`. Also returns whether more
+    /// follow.
     ///
     /// # Errors
     /// The database cannot be read.
@@ -81,7 +82,8 @@ impl Partition {
         self.state().locks.oldest_ms()
     }
 
-    /// Class and id of the objects that a call or a transaction with this id has locked. This does not read the database.
+    /// Class and id of the objects that a call or a transaction with this id has locked. This does
+    /// not read the database.
     pub fn locked_ids_of(&self, invocation: &str) -> Vec<(ClassId, String)> {
         self.state().locks.objects_of(invocation)
     }
@@ -91,7 +93,8 @@ impl Partition {
         self.state().locks.has_object(class, object.as_str())
     }
 
-    /// Class and id of up to `limit` locked objects after `after`, in this order. This does not read the database.
+    /// Class and id of up to `limit` locked objects after `after`, in this order. This does not
+    /// read the database.
     pub fn locked_ids(
         &self,
         after: Option<&(ClassId, String)>,
@@ -105,8 +108,8 @@ impl Partition {
         self.state().lock_totals(None)
     }
 
-    /// Makes sure that a call never takes effect, unless it has before. `outcome` is what a later attempt of the
-    /// call gets.
+    /// Makes sure that a call never takes effect, unless it has before. `outcome` is what a later
+    /// attempt of the call gets.
     ///
     /// # Errors
     /// Those of [`Partition::commit`].

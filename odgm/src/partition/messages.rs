@@ -1,4 +1,5 @@
-//! The messages of a partition, for the tasks that deliver and run them. All changes go through the log.
+//! The messages of a partition, for the tasks that deliver and run them. All changes go through the
+//! log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +29,8 @@ use crate::records::{
 /// Attempts to cancel a call that fails and runs again meanwhile.
 const ATTEMPTS_MAX: usize = 16;
 
-/// Size of the dead letters that one entry changes. Every replica decodes them. A single one may be larger.
+/// Size of the dead letters that one entry changes. Every replica decodes them. A single one may be
+/// larger.
 const DEAD_LETTER_BYTES_PER_ENTRY: usize = MIB;
 /// Delivery queues that a purge examines for one entry.
 const QUEUES_PER_ENTRY: usize = 1_024;
@@ -50,9 +52,11 @@ impl Partition {
             .any(|partition| grid_of(partition) != own))
     }
 
-    /// Binds a new message to the class that has the receiver's name now, if any. `sender` is the number of the sender's class.
+    /// Binds a new message to the class that has the receiver's name now, if any. `sender` is the
+    /// number of the sender's class.
     pub fn bind_to_receiver(&self, message: &mut Message, sender: ClassId) {
-        // The sender's class may have been purged during its turn, so its name no longer identifies it.
+        // The sender's class may have been purged during its turn, so its name no longer identifies
+        // it.
         let class = if message.class == message.from_class {
             Some(sender)
         } else {
@@ -67,8 +71,8 @@ impl Partition {
         self.state().message_notify().ready.notified().await;
     }
 
-    /// The partition's time on its leader, in milliseconds since the Unix epoch. Times of messages must be
-    /// computed from this one and compared with it, because the clocks of hosts differ.
+    /// The partition's time on its leader, in milliseconds since the Unix epoch. Times of messages
+    /// must be computed from this one and compared with it, because the clocks of hosts differ.
     pub fn now_ms(&self) -> u64 {
         self.raft().now_ms()
     }
@@ -78,10 +82,11 @@ impl Partition {
         Messages(self.state())
     }
 
-    /// Up to `limit` ready messages without their content, ordered by the time from which they may run. Begins at `from`.
+    /// Up to `limit` ready messages without their content, ordered by the time from which they may
+    /// run. Begins at `from`.
     ///
-    /// Those that are due in more than [`READY_HORIZON`] are left out. Each workflow that is woken before its timeout leaves a
-    /// tombstone there, which every search would pass.
+    /// Those that are due in more than [`READY_HORIZON`] are left out. Each workflow that is woken
+    /// before its timeout leaves a tombstone there, which every search would pass.
     ///
     /// # Errors
     /// The database cannot be read.
@@ -94,10 +99,12 @@ impl Partition {
         self.messages().ready_entries(from..end, limit)
     }
 
-    /// Settles a message without changing an object. Has no effect if the message was settled before.
+    /// Settles a message without changing an object. Has no effect if the message was settled
+    /// before.
     ///
     /// # Errors
-    /// Those of [`Partition::commit`]; `not-leader` if `term` has ended, or the partition has moved to another group.
+    /// Those of [`Partition::commit`]; `not-leader` if `term` has ended, or the partition has moved
+    /// to another group.
     pub async fn settle(&self, term: u64, settle: SettleMessage) -> Result<CommitReply, Problem> {
         let record = Commit {
             term,
@@ -128,10 +135,12 @@ impl Partition {
         }
     }
 
-    /// Retries or deletes dead letters, with several entries if they are large. Returns how many there were.
+    /// Retries or deletes dead letters, with several entries if they are large. Returns how many
+    /// there were.
     ///
     /// # Errors
-    /// `not-leader`, `no-quorum` or `unavailable`, each with whether the last entry may have taken effect. Earlier entries have.
+    /// `not-leader`, `no-quorum` or `unavailable`, each with whether the last entry may have taken
+    /// effect. Earlier entries have.
     pub async fn change_dead_letters(&self, mut change: ChangeDeadLetters) -> Result<u64, Problem> {
         let mut total = 0;
         while !change.letters.is_empty() {
@@ -159,15 +168,17 @@ impl Partition {
         Ok(total)
     }
 
-    /// Deletes the messages and asynchronous calls that wait for a class, except for those of locked objects. Returns their number.
-    /// This ends only when it finds no more, so the caller needs a deadline.
+    /// Deletes the messages and asynchronous calls that wait for a class, except for those of
+    /// locked objects. Returns their number. This ends only when it finds no more, so the caller
+    /// needs a deadline.
     ///
     /// # Errors
     /// Those of [`Self::change_dead_letters`].
     pub async fn purge_inbox(&self, name: &ClassName) -> Result<u64, Problem> {
         let class = self.class_number(name.as_str());
         let mut total = 0;
-        // An entry can leave a part of a long queue, under another key. So passes repeat until one deletes nothing.
+        // An entry can leave a part of a long queue, under another key. So passes repeat until one
+        // deletes nothing.
         loop {
             let before = total;
             let mut from = ReadyKey::default();
@@ -201,8 +212,9 @@ impl Partition {
             .unwrap_or(ClassId::NONE)
     }
 
-    /// Accepts messages from another partition's outbox, if they follow the last accepted one. Returns the new
-    /// high-water mark. An empty batch only asks for the mark, after the outcome of the sender's previous batch.
+    /// Accepts messages from another partition's outbox, if they follow the last accepted one.
+    /// Returns the new high-water mark. An empty batch only asks for the mark, after the outcome of
+    /// the sender's previous batch.
     ///
     /// A batch keeps its slot if its caller leaves, so the sender need not transfer it again.
     pub(crate) async fn accept_messages(
@@ -244,7 +256,8 @@ impl Partition {
         self.run_operation(operation, ()).await?.number()
     }
 
-    /// Proposes an operation as an entry of its own, and waits until it is applied. The entry keeps `permits` until then.
+    /// Proposes an operation as an entry of its own, and waits until it is applied. The entry keeps
+    /// `permits` until then.
     async fn run_operation(
         &self,
         operation: MessageOperation,
@@ -265,11 +278,12 @@ impl Partition {
         }
     }
 
-    /// Accepts an asynchronous call. Returns when it is durable. The limits are those of the calls that wait
-    /// for the object.
+    /// Accepts an asynchronous call. Returns when it is durable. The limits are those of the calls
+    /// that wait for the object.
     ///
     /// # Errors
-    /// `disk-full`; `overloaded`; `not-leader`, `no-quorum` or `unavailable`, each with whether it may have taken effect.
+    /// `disk-full`; `overloaded`; `not-leader`, `no-quorum` or `unavailable`, each with whether it
+    /// may have taken effect.
     pub async fn enqueue_invocation(
         &self,
         message: Message,
@@ -305,8 +319,8 @@ impl Partition {
         self.state().stored_outcome(class, object, invocation)
     }
 
-    /// Settles an asynchronous call that changed nothing, and stores its outcome. If the call has an outcome
-    /// already, that one remains.
+    /// Settles an asynchronous call that changed nothing, and stores its outcome. If the call has
+    /// an outcome already, that one remains.
     ///
     /// # Errors
     /// Those of [`Partition::commit`].
@@ -329,8 +343,9 @@ impl Partition {
         Ok(())
     }
 
-    /// Stores the outcome of an asynchronous call that is queued or waits for another attempt, so that it never takes effect.
-    /// The next call of its queue can run. If the call has an outcome already, that one remains.
+    /// Stores the outcome of an asynchronous call that is queued or waits for another attempt, so
+    /// that it never takes effect. The next call of its queue can run. If the call has an outcome
+    /// already, that one remains.
     ///
     /// # Errors
     /// Those of [`Partition::commit`].
@@ -342,7 +357,8 @@ impl Partition {
         outcome: CommitOutcome,
     ) -> Result<(), Problem> {
         for _ in 0..ATTEMPTS_MAX {
-            // Without a failed attempt, the call is settled when it is its turn. Its outcome can expire before, so it is marked.
+            // Without a failed attempt, the call is settled when it is its turn. Its outcome can
+            // expire before, so it is marked.
             let failure = self
                 .messages()
                 .pending_invocation(class, object, invocation)?
@@ -368,7 +384,8 @@ impl Partition {
         ))
     }
 
-    /// Cancels those of the jobs that are unfinished. With `terminates`, workflows end without another run of their code.
+    /// Cancels those of the jobs that are unfinished. With `terminates`, workflows end without
+    /// another run of their code.
     ///
     /// # Errors
     /// Those of [`Partition::commit`].
@@ -404,14 +421,15 @@ impl Partition {
         self.commit_messages(record).await.map(drop)
     }
 
-    /// Waits until a task may start, which it may not while this host hands the partition over. A later handover waits for the token
-    /// to be dropped, for a limited time.
+    /// Waits until a task may start, which it may not while this host hands the partition over. A
+    /// later handover waits for the token to be dropped, for a limited time.
     pub async fn admit_task(&self) -> TaskTrackerToken {
         self.log.group.running_tasks.admit().await
     }
 
-    /// Appends the output of a task to the events of its object. `ready` is the key of its message, and `term` is that in which the
-    /// run has begun. So the output of a run that was cancelled or replaced is dropped.
+    /// Appends the output of a task to the events of its object. `ready` is the key of its message,
+    /// and `term` is that in which the run has begun. So the output of a run that was cancelled or
+    /// replaced is dropped.
     ///
     /// # Errors
     /// Those of [`Partition::commit`].
@@ -438,7 +456,8 @@ impl Partition {
         }
     }
 
-    /// Commits a change of messages that concerns no object, so that only `record.term` and the settled message are checked.
+    /// Commits a change of messages that concerns no object, so that only `record.term` and the
+    /// settled message are checked.
     async fn commit_messages(&self, mut record: Commit) -> Result<CommitReply, Problem> {
         record.change = Change::Keep as i32;
         match self.commit(record).await? {
@@ -447,8 +466,8 @@ impl Partition {
         }
     }
 
-    /// Ends a commit of the outcome of a call. A commit that finds another outcome has no effect, so its message is settled here.
-    /// Returns `false` if the message was settled before.
+    /// Ends a commit of the outcome of a call. A commit that finds another outcome has no effect,
+    /// so its message is settled here. Returns `false` if the message was settled before.
     async fn finish_outcome(
         &self,
         term: u64,

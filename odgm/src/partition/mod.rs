@@ -1,9 +1,10 @@
 //! Partitions as the rest of the host uses them: [`handle::Partition`] accepts commits and reads.
 //!
 //! A commit must pass the [`admission`] check of its class, and fit into its [`bytes_in_flight`].
-//! Then it waits in the [`batch_proposer`], which combines waiting commits into Raft entries. [`pending_entry`]
-//! replies to callers whose entry gets no majority. [`local_partitions`] starts and stops partitions as the
-//! catalog demands. [`locks`], [`messages`] and [`outcomes`] add the operations of these features.
+//! Then it waits in the [`batch_proposer`], which combines waiting commits into Raft entries.
+//! [`pending_entry`] replies to callers whose entry gets no majority. [`local_partitions`] starts
+//! and stops partitions as the catalog demands. [`locks`], [`messages`] and [`outcomes`] add the
+//! operations of these features.
 
 mod accept_delivery;
 pub(crate) mod admission;

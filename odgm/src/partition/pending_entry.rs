@@ -1,7 +1,8 @@
 //! Replies to the callers of a proposed entry.
 //!
-//! Without a majority, an entry may stay pending forever. Its callers then get the reply that the outcome is
-//! unknown. The entry still counts as pending, so that the number of entries stays limited.
+//! Without a majority, an entry may stay pending forever. Its callers then get the reply that the
+//! outcome is unknown. The entry still counts as pending, so that the number of entries stays
+//! limited.
 
 use std::time::Duration;
 
@@ -15,11 +16,13 @@ use crate::records::CommitReply;
 
 /// Interval between two checks of whether a log can still commit entries.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// An entry's callers get a reply after this number of failed checks in a row. Checks are counted instead of
-/// time, so that a process that was suspended does not time out at the moment when it continues.
+/// An entry's callers get a reply after this number of failed checks in a row. Checks are counted
+/// instead of time, so that a process that was suspended does not time out at the moment when it
+/// continues.
 const FAILED_CHECKS_MAX: u32 = 12;
 
-/// What the caller of a commit receives. If the sender is dropped instead, the log has stopped and the outcome is unknown.
+/// What the caller of a commit receives. If the sender is dropped instead, the log has stopped and
+/// the outcome is unknown.
 pub(super) enum Answer {
     Applied(CommitReply),
     Failed(Box<Problem>),
@@ -27,8 +30,8 @@ pub(super) enum Answer {
     Unconfirmed(CancellationToken),
 }
 
-/// Waits for the outcome of an entry, and answers each caller once. A caller comes with the index of its reply among those of
-/// the entry. Callers that have disconnected are ignored.
+/// Waits for the outcome of an entry, and answers each caller once. A caller comes with the index
+/// of its reply among those of the entry. Callers that have disconnected are ignored.
 pub(super) async fn answer_callers(
     mut outcome: oneshot::Receiver<Result<Reply, Problem>>,
     callers: Vec<(oneshot::Sender<Answer>, usize)>,

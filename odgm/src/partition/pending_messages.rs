@@ -1,8 +1,8 @@
 //! Limits the entries with messages that are pending in a log.
 //!
-//! Such entries do not pass the proposer, and an entry stays in the log after its caller has timed out. Without limits, the
-//! retries of the callers would arrive faster than a slow log commits them, and it would never recover. So an entry keeps what
-//! it gets here until it has an outcome.
+//! Such entries do not pass the proposer, and an entry stays in the log after its caller has timed
+//! out. Without limits, the retries of the callers would arrive faster than a slow log commits
+//! them, and it would never recover. So an entry keeps what it gets here until it has an outcome.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,7 +18,8 @@ const PENDING_BYTES_MAX: usize = 4 * MIB;
 /// The capacity for pending batches in one log. They get it in the order of their arrival.
 pub(crate) struct MessageBudgets(Arc<Semaphore>);
 
-/// One lock for each partition that sends to a partition. The sender's batch holds it from its arrival to its outcome.
+/// One lock for each partition that sends to a partition. The sender's batch holds it from its
+/// arrival to its outcome.
 #[derive(Default)]
 pub(crate) struct SenderLocks(Mutex<HashMap<PartitionId, Arc<AsyncMutex<()>>>>);
 

@@ -1,5 +1,5 @@
-//! The errors that callers of a partition get. Each of them tells whether the call may have taken effect,
-//! which decides whether a retry is safe.
+//! The errors that callers of a partition get. Each of them tells whether the call may have taken
+//! effect, which decides whether a retry is safe.
 
 use oprc_types::error::{Code, Execution, Problem};
 

@@ -16,7 +16,8 @@ use crate::records::{
 const ATTEMPTS_MAX: usize = 16;
 
 impl Partition {
-    /// Commits what `fill` adds to a commit that leaves an object as it is, whatever its version and the revision of its class.
+    /// Commits what `fill` adds to a commit that leaves an object as it is, whatever its version
+    /// and the revision of its class.
     ///
     /// # Errors
     /// Those of [`Partition::commit`]; `not-leader` if `term` has ended.

@@ -23,8 +23,8 @@ use crate::records::{Commit, CommitReply, ENTRY_COMMITS_MAX, LockChange};
 use crate::storage::class_throttles::WaitingCommit;
 use crate::storage::failure_latch::Poison;
 
-/// Size of a commit in the log. The limits of a turn keep it far below this. If one of them has a gap, the log still gets no
-/// entry that followers refuse.
+/// Size of a commit in the log. The limits of a turn keep it far below this. If one of them has a
+/// gap, the log still gets no entry that followers refuse.
 const COMMIT_BYTES_MAX: usize = 192 * MIB;
 /// When a commit that found the queue full should be tried again.
 const RETRY_AFTER_MS: u64 = 1_000;
@@ -37,7 +37,8 @@ pub struct OtherCommit {
     pub commit: Commit,
 }
 
-/// Fails with `write-limit` if no entry has capacity for commits that take effect together. They would block all later ones of the log.
+/// Fails with `write-limit` if no entry has capacity for commits that take effect together. They
+/// would block all later ones of the log.
 fn check_size(object: &str, commits: usize, bytes: usize) -> Result<(), Problem> {
     let excess = if bytes > COMMIT_BYTES_MAX {
         format!("has {bytes} bytes; {COMMIT_BYTES_MAX}")
@@ -78,8 +79,8 @@ impl PendingCommit {
         self.wait().await
     }
 
-    /// Like [`Self::reply`]. If the future is dropped, the commit is not cancelled, and this can be called
-    /// again. There is only one reply.
+    /// Like [`Self::reply`]. If the future is dropped, the commit is not cancelled, and this can be
+    /// called again. There is only one reply.
     ///
     /// # Errors
     /// Those of [`Partition::commit`].
@@ -95,7 +96,8 @@ impl PendingCommit {
         }
     }
 
-    /// The end of a commit whose reply was that its outcome is unknown. It may still take effect until then.
+    /// The end of a commit whose reply was that its outcome is unknown. It may still take effect
+    /// until then.
     pub fn into_end(self) -> CommitEnd {
         CommitEnd(self.end)
     }
@@ -110,17 +112,18 @@ enum Space {
 }
 
 impl Partition {
-    /// Commits the result of a turn. Returns when it is durable and applied, or rejected. If the future is
-    /// dropped before the commit is proposed, the commit is cancelled.
+    /// Commits the result of a turn. Returns when it is durable and applied, or rejected. If the
+    /// future is dropped before the commit is proposed, the commit is cancelled.
     ///
     /// # Errors
-    /// `disk-full` or `overloaded` at a limit of the class; `not-leader`, `no-quorum` or `unavailable`, each with whether it may have taken effect.
+    /// `disk-full` or `overloaded` at a limit of the class; `not-leader`, `no-quorum` or
+    /// `unavailable`, each with whether it may have taken effect.
     pub async fn commit(&self, commit: Commit) -> Result<CommitReply, Problem> {
         self.submit(commit).await?.reply().await
     }
 
-    /// Submits a commit without waiting for its reply. Commits are applied in the order in which they are
-    /// submitted. A large commit first waits until its class has few bytes in flight.
+    /// Submits a commit without waiting for its reply. Commits are applied in the order in which
+    /// they are submitted. A large commit first waits until its class has few bytes in flight.
     ///
     /// # Errors
     /// Those of [`Self::commit`]. The commit has no effect then.
@@ -128,8 +131,9 @@ impl Partition {
         self.submit_together(commit, Vec::new())
     }
 
-    /// Like [`Self::submit_together`], for the end of a prepared two-phase commit. Neither a full disk nor a quota rejects it: the
-    /// transaction is decided, and its changes were checked and stored when they were prepared.
+    /// Like [`Self::submit_together`], for the end of a prepared two-phase commit. Neither a full
+    /// disk nor a quota rejects it: the transaction is decided, and its changes were checked and
+    /// stored when they were prepared.
     ///
     /// # Errors
     /// Those of [`Self::commit`]. The commit has no effect then.
@@ -141,13 +145,15 @@ impl Partition {
         self.enqueue(commit, others, Space::Granted).await
     }
 
-    /// Whether commits to this partition and to `other` can take effect together: they share a group.
+    /// Whether commits to this partition and to `other` can take effect together: they share a
+    /// group.
     pub fn can_commit_with(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.log, &other.log)
     }
 
-    /// Like [`Self::submit`], together with commits to other objects. All take effect with one log entry, or none does. Each is
-    /// to this partition, or to one that it [can commit with](Self::can_commit_with).
+    /// Like [`Self::submit`], together with commits to other objects. All take effect with one log
+    /// entry, or none does. Each is to this partition, or to one that it [can commit
+    /// with](Self::can_commit_with).
     ///
     /// # Errors
     /// Those of [`Self::commit`]. The commits have no effect then.
@@ -159,7 +165,8 @@ impl Partition {
         self.enqueue(commit, others, Space::Needed)
     }
 
-    /// Checks commits that take effect together, and queues them. The first one decides whose bytes in flight they are.
+    /// Checks commits that take effect together, and queues them. The first one decides whose bytes
+    /// in flight they are.
     fn enqueue(
         &self,
         first: Commit,
@@ -246,10 +253,12 @@ impl Partition {
         })
     }
 
-    /// Waits until a class may have these further bytes in flight. Their entry must keep the result until it has an outcome.
+    /// Waits until a class may have these further bytes in flight. Their entry must keep the result
+    /// until it has an outcome.
     ///
     /// # Errors
-    /// Those of [`Self::serving_term`]: without a majority, the entries before this one may never end.
+    /// Those of [`Self::serving_term`]: without a majority, the entries before this one may never
+    /// end.
     pub(crate) async fn wait_for_bytes(
         &self,
         class: ClassId,
@@ -272,7 +281,8 @@ impl Partition {
         .await
     }
 
-    /// Returns the bytes that each replica reads and parses for the indexes of an object when it applies a write.
+    /// Returns the bytes that each replica reads and parses for the indexes of an object when it
+    /// applies a write.
     ///
     /// # Errors
     /// The database cannot be read.

@@ -1,5 +1,5 @@
-//! Sends requests to the object grids of other hosts, where `cluster/peer_requests.rs` handles them.
-//! Raft has its own messages (see [`crate::raft`]).
+//! Sends requests to the object grids of other hosts, where `cluster/peer_requests.rs` handles
+//! them. Raft has its own messages (see [`crate::raft`]).
 
 mod no_peers;
 mod peer_client;

@@ -42,7 +42,8 @@ impl PeerClient {
     /// Sends a request to a host.
     ///
     /// # Errors
-    /// The host's error; `denied` if it belongs to another cluster; `unavailable` if it is not reachable.
+    /// The host's error; `denied` if it belongs to another cluster; `unavailable` if it is not
+    /// reachable.
     pub(crate) async fn request<O: Operation<PeerOperation>>(
         &self,
         to: NodeId,
@@ -60,8 +61,8 @@ impl PeerClient {
         O::parse_answer(response.result)
     }
 
-    /// Makes sure that a host has stored a component durably. If it has not, it fetches the component, from
-    /// this host first.
+    /// Makes sure that a host has stored a component durably. If it has not, it fetches the
+    /// component, from this host first.
     ///
     /// # Errors
     /// The host cannot fetch the component, or is not reachable.

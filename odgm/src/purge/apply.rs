@@ -1,7 +1,8 @@
 //! Deletes the data of purged classes, as their log entries demand.
 //!
-//! Replicas may apply an entry again after a crash, on the state as it was before the entry. So nothing but
-//! entries may delete this data: a commit that is replayed without it would have another result.
+//! Replicas may apply an entry again after a crash, on the state as it was before the entry. So
+//! nothing but entries may delete this data: a commit that is replayed without it would have
+//! another result.
 
 use prost::Message as _;
 use rocksdb::WriteBatch;
@@ -13,8 +14,8 @@ use crate::storage::ReplicaState;
 
 /// Adds the changes of a purge to the batch of its entry, except for timers.
 ///
-/// The buckets of the class's outcomes remain, and with them the number of stored outcomes that they
-/// account for. They are deleted when they are due.
+/// The buckets of the class's outcomes remain, and with them the number of stored outcomes that
+/// they account for. They are deleted when they are due.
 pub(crate) fn put_purge(
     state: &ReplicaState,
     batch: &mut WriteBatch,
@@ -27,7 +28,8 @@ pub(crate) fn put_purge(
     let key = space.class_revision(class);
     let before: ClassRevisionRecord = state.db.newest().get(&key)?.unwrap_or_default();
 
-    // The last entry deletes all objects once more, because a durable turn may have ended since the first.
+    // The last entry deletes all objects once more, because a durable turn may have ended since the
+    // first.
     if before.purge() == PurgeState::None || purge.is_last {
         for prefix in [
             space.class_prefix(class),

@@ -1,4 +1,5 @@
-//! A purge deletes what belongs to its class, and nothing else. Afterwards no commit to the class takes effect.
+//! A purge deletes what belongs to its class, and nothing else. Afterwards no commit to the class
+//! takes effect.
 
 #![allow(clippy::unwrap_used)]
 

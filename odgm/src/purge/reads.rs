@@ -56,8 +56,8 @@ pub(crate) fn classes_with(
     Ok(numbers.into_iter().map(ClassId).collect())
 }
 
-/// The ids of up to `limit` objects of a class that are locked by turns. The turns and the timers of these objects have up to
-/// `bytes_max` together, unless there is only one.
+/// The ids of up to `limit` objects of a class that are locked by turns. The turns and the timers
+/// of these objects have up to `bytes_max` together, unless there is only one.
 pub(crate) fn locked_objects(
     state: &ReplicaState,
     class: ClassId,

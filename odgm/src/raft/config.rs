@@ -11,15 +11,16 @@ use crate::error::OdgmError;
 const DEFAULT_LEASE: Duration = Duration::from_secs(1);
 /// openraft's default of 200 ms would abort all but the smallest snapshots.
 const INSTALL_SNAPSHOT_MS: u64 = 60_000;
-/// Entries that remain after a checkpoint, so that a follower that is slightly behind needs no snapshot.
+/// Entries that remain after a checkpoint, so that a follower that is slightly behind needs no
+/// snapshot.
 const PURGED_LOG_KEPT_ENTRIES: u64 = 1_024;
 const PAYLOAD_ENTRIES_MAX: u64 = 256;
 
-/// How long a replica votes for no other candidate after a heartbeat of its leader. The other times of heartbeats and elections are
-/// fractions or multiples of it.
+/// How long a replica votes for no other candidate after a heartbeat of its leader. The other times
+/// of heartbeats and elections are fractions or multiples of it.
 ///
-/// A test shortens it for all hosts of its cluster with the environment variable `OPRC_TEST_LEASE_MS`. Only in builds with debug
-/// assertions.
+/// A test shortens it for all hosts of its cluster with the environment variable
+/// `OPRC_TEST_LEASE_MS`. Only in builds with debug assertions.
 pub(super) fn lease() -> Duration {
     static LEASE: LazyLock<Duration> = LazyLock::new(|| {
         std::env::var("OPRC_TEST_LEASE_MS")
@@ -31,13 +32,14 @@ pub(super) fn lease() -> Duration {
     *LEASE
 }
 
-/// How long the leader relies on a [`lease`]. The difference allows for clocks that run at different rates.
+/// How long the leader relies on a [`lease`]. The difference allows for clocks that run at
+/// different rates.
 pub(super) fn used_lease() -> Duration {
     lease() * 8 / 10
 }
 
-/// A leader without contact to a majority for this long rejects new entries: another replica may lead by now,
-/// and if none does, no entry can be committed.
+/// A leader without contact to a majority for this long rejects new entries: another replica may
+/// lead by now, and if none does, no entry can be committed.
 pub(super) fn quorum_timeout() -> Duration {
     2 * lease()
 }
@@ -47,8 +49,9 @@ pub(super) fn heartbeat_interval() -> Duration {
     lease() / 5
 }
 
-/// How long a leader waits for the reply to a heartbeat before it sends the next one. openraft suggests the interval of heartbeats,
-/// but a follower whose round trip is longer than this timeout never confirms the lease.
+/// How long a leader waits for the reply to a heartbeat before it sends the next one. openraft
+/// suggests the interval of heartbeats, but a follower whose round trip is longer than this timeout
+/// never confirms the lease.
 pub(super) fn heartbeat_timeout() -> Duration {
     lease() / 2
 }
@@ -75,8 +78,8 @@ pub(super) fn config(group: GroupId) -> Result<Arc<Config>, OdgmError> {
         enable_pre_vote: Some(true),
         // `Group::start` enables elections when leases from before the start have expired
         enable_elect: false,
-        // A restarted leader must begin a new term. When its first entry is applied, all earlier entries are
-        // applied too.
+        // A restarted leader must begin a new term. When its first entry is applied, all earlier
+        // entries are applied too.
         enable_leader_restore: Some(false),
         ..Config::default()
     };

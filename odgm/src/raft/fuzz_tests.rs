@@ -1,4 +1,5 @@
-//! Messages and log entries of other hosts, with any numbers and damage: each is rejected, or read as what it says.
+//! Messages and log entries of other hosts, with any numbers and damage: each is rejected, or read
+//! as what it says.
 
 #![allow(clippy::unwrap_used)]
 

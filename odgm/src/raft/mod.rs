@@ -2,8 +2,8 @@
 //! partitions, which share its log.
 //!
 //! [`Group`] is the face of this folder; no type of openraft leaves it. An entry is proposed in
-//! [`group`], appended in [`log`], sent to the other replicas in [`network`], and applied and answered
-//! in [`apply`].
+//! [`group`], appended in [`log`], sent to the other replicas in [`network`], and applied and
+//! answered in [`apply`].
 
 mod apply;
 mod config;

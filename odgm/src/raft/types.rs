@@ -21,8 +21,8 @@ use crate::catalog::records::CatalogChange;
 use crate::error::OdgmError;
 use crate::records::{CommitReply, MessageReply, SharedEntry, SharedOperation, VerifyReplicas};
 
-/// The content of a log entry. Clones share it, because the entry cache, openraft and the state machine hold
-/// an entry at the same time.
+/// The content of a log entry. Clones share it, because the entry cache, openraft and the state
+/// machine hold an entry at the same time.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Command {
     /// Changes no state, and only advances the log.
@@ -38,11 +38,13 @@ pub(crate) enum Command {
 /// Size of the header of a stored entry (see `log_codec.rs`).
 pub(super) const HEADER_BYTES: usize = 10;
 
-/// A [`SharedEntry`] that is encoded once: the logs of all replicas and the requests between them have the same bytes.
+/// A [`SharedEntry`] that is encoded once: the logs of all replicas and the requests between them
+/// have the same bytes.
 #[derive(Debug)]
 #[allow(clippy::large_enum_variant, reason = "it is behind an `Arc`")]
 pub(crate) enum SharedCommand {
-    /// This host has proposed it. The stored form is set when it is appended, because its header has the term.
+    /// This host has proposed it. The stored form is set when it is appended, because its header
+    /// has the term.
     Proposed(SharedEntry, OnceLock<Bytes>),
     /// It came from the leader or from the disk, with its header. It is decoded only to be applied.
     Stored(Bytes),
@@ -97,8 +99,8 @@ pub(crate) enum Reply {
     Messages(MessageReply),
 }
 
-/// Callback for the outcome of a proposed entry. It is called once when the entry is applied or rejected. If
-/// the group stops, it is dropped without a call, and the outcome is unknown.
+/// Callback for the outcome of a proposed entry. It is called once when the entry is applied or
+/// rejected. If the group stops, it is dropped without a call, and the outcome is unknown.
 pub(crate) struct Completion<T>(Box<dyn FnOnce(T) + Send>);
 
 impl<T> Completion<T> {
@@ -118,8 +120,8 @@ impl<T: OptionalSend + 'static> Responder<TypeConfig, T> for Completion<T> {
 pub(crate) enum ProposalError {
     /// This replica does not lead. The entry was not appended.
     NotLeader { leader: Option<u64> },
-    /// The entry was appended, and then this replica lost the leadership. The next leader may still apply the
-    /// entry.
+    /// The entry was appended, and then this replica lost the leadership. The next leader may still
+    /// apply the entry.
     Discarded { leader: Option<u64> },
     /// This replica leads, but no majority has confirmed it. The entry was not appended.
     NoQuorum,

@@ -1,7 +1,9 @@
-//! What each class stores in a partition. `apply` keeps these counters, so they are part of the replicated state.
+//! What each class stores in a partition. `apply` keeps these counters, so they are part of the
+//! replicated state.
 //!
-//! `apply` only counts. The leader compares the counters with the limits of the class before it proposes a commit
-//! (`partition/admission.rs`). Events and durable turns have fixed bounds of their own and do not count; neither do index rows.
+//! `apply` only counts. The leader compares the counters with the limits of the class before it
+//! proposes a commit (`partition/admission.rs`). Events and durable turns have fixed bounds of
+//! their own and do not count; neither do index rows.
 
 /// What a class stores, or a change of that. Sizes are before compression.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -9,7 +11,8 @@ pub(crate) struct ClassUsage {
     /// The sum of [`super::Head::bytes`] of its objects.
     #[prost(int64, tag = "1")]
     pub(crate) object_bytes: i64,
-    /// Its messages, wherever they are: in outboxes, in delivery queues, as timers or as dead letters.
+    /// Its messages, wherever they are: in outboxes, in delivery queues, as timers or as dead
+    /// letters.
     #[prost(int64, tag = "2")]
     pub(crate) message_bytes: i64,
     /// Its stored outcomes, except for small ones that expire soon.

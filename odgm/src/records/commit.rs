@@ -10,10 +10,12 @@ use super::locks::LockChange;
 use super::messaging::{MessageEffects, OutgoingMessage, ReleasedCall, SettleMessage};
 use crate::error::OdgmError;
 
-/// Maximum number of commits in one Raft entry. A new object's incarnation consists of the entry's position in the
-/// log and the commit's position in the entry, so there can be no more commits than positions.
+/// Maximum number of commits in one Raft entry. A new object's incarnation consists of the entry's
+/// position in the log and the commit's position in the entry, so there can be no more commits than
+/// positions.
 pub(crate) const ENTRY_COMMITS_MAX: usize = 1 << INCARNATION_POSITION_BITS;
-/// The low bits of an incarnation, which contain the position in the entry. The others contain the position of the entry in the log.
+/// The low bits of an incarnation, which contain the position in the entry. The others contain the
+/// position of the entry in the log.
 pub(crate) const INCARNATION_POSITION_BITS: u32 = 12;
 
 /// The result of one turn. It is written as a whole, or not at all. The log stores it in this form.
@@ -37,13 +39,15 @@ pub struct Commit {
     /// What happens to the object as a whole: a [`Change`].
     #[prost(enumeration = "Change", tag = "6")]
     pub change: i32,
-    /// Fields to set, in this order. A field without a value is deleted. Empty with [`Change::Delete`].
+    /// Fields to set, in this order. A field without a value is deleted. Empty with
+    /// [`Change::Delete`].
     #[prost(message, repeated, tag = "7")]
     pub writes: Vec<FieldWrite>,
     /// The invocation id, unique for the object.
     #[prost(string, tag = "8")]
     pub invocation: String,
-    /// The outcome to store for retries. With it, the call takes effect once, however often it is committed.
+    /// The outcome to store for retries. With it, the call takes effect once, however often it is
+    /// committed.
     #[prost(message, optional, tag = "9")]
     pub outcome: Option<CommitOutcome>,
     /// Custom events that the guest has emitted.
@@ -61,7 +65,8 @@ pub struct Commit {
     /// See [`MessageEffects::released`].
     #[prost(message, optional, boxed, tag = "25")]
     pub released: Option<Box<ReleasedCall>>,
-    /// The turn neither read nor changed the object, so `base` is not compared with the object's version.
+    /// The turn neither read nor changed the object, so `base` is not compared with the object's
+    /// version.
     #[prost(bool, tag = "17")]
     pub ignores_version: bool,
     /// The commit cancels the asynchronous call `invocation`.
@@ -73,7 +78,8 @@ pub struct Commit {
 }
 
 impl Commit {
-    /// Replaces what the commit does with messages and timers. Cuts long texts in the problem of a settled message.
+    /// Replaces what the commit does with messages and timers. Cuts long texts in the problem of a
+    /// settled message.
     #[must_use]
     pub fn with_messages(self, messages: MessageEffects) -> Self {
         Self {
@@ -136,7 +142,8 @@ pub enum StoredResult {
     /// The call succeeded, but its result of this number of bytes is too large to store.
     #[prost(uint64, tag = "6")]
     TooLarge(u64),
-    /// The call succeeded, but its result of this number of bytes was not stored, because the disk was full.
+    /// The call succeeded, but its result of this number of bytes was not stored, because the disk
+    /// was full.
     #[prost(uint64, tag = "7")]
     Dropped(u64),
 }
@@ -162,14 +169,16 @@ pub enum Change {
     Delete = 2,
     /// Delete the object and create it again, with a new incarnation at version 1.
     Recreate = 3,
-    /// Do not change the object. The commit only stores an outcome, emits events or changes messages.
+    /// Do not change the object. The commit only stores an outcome, emits events or changes
+    /// messages.
     Keep = 4,
 }
 
 /// The partition's reply to a commit.
 #[derive(Debug, Clone, PartialEq)]
 pub enum CommitReply {
-    /// The commit is durable and applied. Contains the object's new version; `None` if the object does not exist.
+    /// The commit is durable and applied. Contains the object's new version; `None` if the object
+    /// does not exist.
     Committed(Option<Tag>),
     /// The call took effect before, so this commit had no effect.
     Duplicate(Box<StoredOutcome>),
@@ -177,8 +186,8 @@ pub enum CommitReply {
     Rejected(Rejection),
 }
 
-/// Why a commit had no effect. Except for [`Self::Settled`], the caller can read the object again and repeat
-/// the turn.
+/// Why a commit had no effect. Except for [`Self::Settled`], the caller can read the object again
+/// and repeat the turn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rejection {
     /// Another term has begun since the turn ran.
@@ -200,7 +209,8 @@ pub enum Rejection {
     Settled,
     /// Another turn has locked the object, or the message. It must be finished first.
     Locked,
-    /// The lock of this turn has ended: another run has finished the turn, or an operator has released it.
+    /// The lock of this turn has ended: another run has finished the turn, or an operator has
+    /// released it.
     LockEnded,
     /// The class has no capacity for another durable turn in the partition.
     TooManyLocks,
@@ -212,11 +222,12 @@ pub struct Head {
     /// Incarnation and version.
     #[prost(message, required, tag = "1")]
     pub tag: Tag,
-    /// The namespace of the object's fields. To replace all fields, the object gets a new one, which is a
-    /// single small write.
+    /// The namespace of the object's fields. To replace all fields, the object gets a new one,
+    /// which is a single small write.
     #[prost(uint64, tag = "2")]
     pub field_generation: u64,
-    /// The size of the object with all its fields, before compression. It counts for the quota of the class.
+    /// The size of the object with all its fields, before compression. It counts for the quota of
+    /// the class.
     #[prost(uint64, tag = "3")]
     pub bytes: u64,
 }

@@ -2,8 +2,9 @@
 
 use std::borrow::Cow;
 
-/// Returns a field's value as it is stored. If the environment variable `OPRC_TEST_DAMAGED_VALUE` contains the value,
-/// one bit of it is flipped, as by faulty memory. Only in builds with debug assertions.
+/// Returns a field's value as it is stored. If the environment variable `OPRC_TEST_DAMAGED_VALUE`
+/// contains the value, one bit of it is flipped, as by faulty memory. Only in builds with debug
+/// assertions.
 #[cfg(debug_assertions)]
 pub(crate) fn stored_value(value: &[u8]) -> Cow<'_, [u8]> {
     use std::sync::LazyLock;

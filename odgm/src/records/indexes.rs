@@ -51,7 +51,8 @@ pub(crate) enum IndexOperation {
 /// Sets the indexes of a class. Those that it had before keep their rows.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct DefineIndexes {
-    /// The revision of the class that has these indexes. The entry has no effect after one of a newer revision.
+    /// The revision of the class that has these indexes. The entry has no effect after one of a
+    /// newer revision.
     #[prost(uint64, tag = "1")]
     pub(crate) revision: u64,
     #[prost(message, repeated, tag = "2")]
@@ -72,7 +73,8 @@ pub(crate) struct BuildIndex {
     pub(crate) is_last: bool,
 }
 
-/// The value of a row: the id of its object, and then a zero and its version if the row has that. Ids contain no zero.
+/// The value of a row: the id of its object, and then a zero and its version if the row has that.
+/// Ids contain no zero.
 pub(crate) fn row_value(object: &str, tag: Option<Tag>) -> Vec<u8> {
     let tag = tag.map(|tag| [&[0], &*prost::Message::encode_to_vec(&tag)].concat());
     [object.as_bytes(), &tag.unwrap_or_default()].concat()

@@ -16,7 +16,8 @@ pub enum LockChange {
     /// Store further inputs of the turn that has locked the object.
     #[prost(message, tag = "21")]
     AddInputs(NewInputs),
-    /// End the lock with this id. The commit has what the turn wrote, or nothing if the turn is given up.
+    /// End the lock with this id. The commit has what the turn wrote, or nothing if the turn is
+    /// given up.
     #[prost(fixed64, tag = "22")]
     End(u64),
     /// Change how the turn that has locked the object is run again.
@@ -187,7 +188,8 @@ pub struct LockTotals {
 }
 
 impl LockTotals {
-    /// Replaces a durable turn by another one in the totals, given their sizes. `None` stands for no turn.
+    /// Replaces a durable turn by another one in the totals, given their sizes. `None` stands for
+    /// no turn.
     pub(crate) fn replace(&mut self, before: Option<u64>, after: Option<u64>) {
         self.turns = self.turns + u64::from(after.is_some()) - u64::from(before.is_some());
         self.bytes = self.bytes + after.unwrap_or(0) - before.unwrap_or(0);

@@ -1,9 +1,9 @@
-//! The formats of log entries, and of the stored records that several features use. Most are protobuf
-//! messages. An entry is a [`SharedEntry`], and most entries carry [`Commit`]s.
+//! The formats of log entries, and of the stored records that several features use. Most are
+//! protobuf messages. An entry is a [`SharedEntry`], and most entries carry [`Commit`]s.
 //!
 //! Fields may be added; the tags of existing fields never change. Hosts of different versions apply
-//! the same log, so a record that this build cannot read stops the node. Skipping a command would make
-//! its replica differ from the others.
+//! the same log, so a record that this build cannot read stops the node. Skipping a command would
+//! make its replica differ from the others.
 
 mod class_usage;
 mod commit;

@@ -2,11 +2,13 @@
 //!
 //! ```text
 //! large:  head
-//! small:  head, 0x22, length of the rest, (length of key, length of value, key, value) for each field in key order
+//! small:  head, 0x22, length of the rest,
+//!         (length of key, length of value, key, value) for each field in key order
 //! ```
 //!
-//! Each length has two bytes. To Protocol Buffers, everything after the head is one unknown field with the number 4. So both
-//! forms can be decoded as a [`Head`], and fields are found without decoding or allocating.
+//! Each length has two bytes. To Protocol Buffers, everything after the head is one unknown field
+//! with the number 4. So both forms can be decoded as a [`Head`], and fields are found without
+//! decoding or allocating.
 
 use std::iter::from_fn;
 
@@ -18,8 +20,9 @@ use super::commit::Head;
 use super::damaged_value::stored_value;
 use crate::error::OdgmError;
 
-/// An object becomes large when [`Head::bytes`] or its record exceeds this. Each commit writes a small object as a whole, so
-/// this bounds the cost of a small change. This number is part of the log's meaning.
+/// An object becomes large when [`Head::bytes`] or its record exceeds this. Each commit writes a
+/// small object as a whole, so this bounds the cost of a small change. This number is part of the
+/// log's meaning.
 pub(crate) const SMALL_BYTES_MAX: usize = 4 * 1024;
 /// The hidden field with the time at which a field expires has this before the key of that field.
 pub(crate) const TIME_PREFIX: &str = "\u{1}";
@@ -27,7 +30,8 @@ pub(crate) const TIME_PREFIX: &str = "\u{1}";
 const FIELDS_TAG: u8 = 0x22;
 /// The tag and the length before the fields.
 const HEADER_BYTES: usize = 3;
-/// A new record has this much spare memory, so that a value can grow a little without another allocation.
+/// A new record has this much spare memory, so that a value can grow a little without another
+/// allocation.
 const SPARE_BYTES: usize = 32;
 
 /// The stored record of an object. Clones share its memory.
@@ -45,7 +49,8 @@ impl ObjectRecord {
         Self::new(head, head.encode_to_vec().into())
     }
 
-    /// The record of an object that has the fields of `kept`, changed by `writes`. `None` if the object is large then.
+    /// The record of an object that has the fields of `kept`, changed by `writes`. `None` if the
+    /// object is large then.
     pub(crate) fn small(head: Head, kept: Option<&Self>, writes: &[FieldWrite]) -> Option<Self> {
         if head.bytes > SMALL_BYTES_MAX as u64 {
             return None;
@@ -59,7 +64,8 @@ impl ObjectRecord {
         for write in writes {
             write_field(&mut encoded, start, write)?;
         }
-        // A varint that always has two bytes, because its place was reserved before the length was known.
+        // A varint that always has two bytes, because its place was reserved before the length was
+        // known.
         let length = encoded.len() - start;
         encoded[start - 2..start].copy_from_slice(&[length as u8 | 0x80, (length >> 7) as u8]);
         encoded.shrink_to(encoded.len() + 2 * SPARE_BYTES); // The cache counts the length.
@@ -117,7 +123,8 @@ impl ObjectRecord {
     }
 }
 
-/// Sets or deletes one of the fields, which begin at `start`. `None` if the record has no space for it.
+/// Sets or deletes one of the fields, which begin at `start`. `None` if the record has no space for
+/// it.
 fn write_field(encoded: &mut Vec<u8>, mut start: usize, write: &FieldWrite) -> Option<()> {
     let key = write.key.as_str();
     let mut rest = &encoded[start..];

@@ -7,7 +7,8 @@ use super::commit::{CommitOutcome, StoredOutcome};
 /// The outcome of a committed call, stored under its class, object and invocation id.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct StoredOutcomeRecord {
-    /// The last time at which it exists, by the partition's clock. The compaction filter expects this in the first field.
+    /// The last time at which it exists, by the partition's clock. The compaction filter expects
+    /// this in the first field.
     #[prost(uint64, tag = "1")]
     pub(crate) expires_ms: u64,
     #[prost(message, required, tag = "2")]

@@ -4,15 +4,15 @@ use oprc_types::id::ClassId;
 
 use super::messaging::ReadyKey;
 
-/// Deletes what a partition stores of a purged class. A purge takes several of these entries, so that none of
-/// them takes long.
+/// Deletes what a partition stores of a purged class. A purge takes several of these entries, so
+/// that none of them takes long.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct PurgeClass {
     /// The class's number, which is never used again.
     #[prost(message, required, tag = "1")]
     pub(crate) class: ClassId,
-    /// A revision of the catalog that lacks the class. From this entry on, commits to the class are rejected,
-    /// because each of them has an earlier revision.
+    /// A revision of the catalog that lacks the class. From this entry on, commits to the class are
+    /// rejected, because each of them has an earlier revision.
     #[prost(uint64, tag = "2")]
     pub(crate) revision: u64,
     /// Timers to delete. Those of other classes, and those that have fired, are ignored.
@@ -26,7 +26,8 @@ pub(crate) struct PurgeClass {
     pub(crate) locked_objects: Vec<String>,
 }
 
-/// The highest revision of a class that a commit was applied for. Commits with an earlier one are rejected.
+/// The highest revision of a class that a commit was applied for. Commits with an earlier one are
+/// rejected.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub(crate) struct ClassRevisionRecord {
     #[prost(uint64, tag = "1")]

@@ -25,10 +25,12 @@ pub(crate) struct VoteRecord {
 /// Remains of a replica that this host has destroyed (`raft/offline/destroy_replica.rs`).
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub(crate) struct TombstoneRecord {
-    /// The last entry that the replica had. A new replica votes for no candidate whose log ends before it.
+    /// The last entry that the replica had. A new replica votes for no candidate whose log ends
+    /// before it.
     #[prost(message, optional, tag = "2")]
     pub(crate) last: Option<LogIdRecord>,
-    /// The replica's state is deleted too. While this is false, the next start continues the deletion.
+    /// The replica's state is deleted too. While this is false, the next start continues the
+    /// deletion.
     #[prost(bool, tag = "3")]
     pub(crate) state_deleted: bool,
 }
@@ -50,8 +52,8 @@ pub(crate) struct VoterSet {
     pub(crate) nodes: Vec<u64>,
 }
 
-/// The last entry that a replica generation has applied, and the membership as of that entry. It is written
-/// in the same batch as the data, so that a replay after a crash continues exactly there.
+/// The last entry that a replica generation has applied, and the membership as of that entry. It is
+/// written in the same batch as the data, so that a replay after a crash continues exactly there.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct AppliedRecord {
     #[prost(uint32, tag = "1")]

@@ -1,7 +1,8 @@
 //! The entries of a log that several partitions share, and which partitions use it.
 //!
-//! Commits and the records around them are protobuf groups, which end with a marker. A nested message begins with its length, so
-//! the encoder would measure each commit again at each of four levels.
+//! Commits and the records around them are protobuf groups, which end with a marker. A nested
+//! message begins with its length, so the encoder would measure each commit again at each of four
+//! levels.
 
 use std::ops::Range;
 
@@ -70,10 +71,12 @@ pub(crate) struct SharedCommits {
     pub(crate) cross_partition: Vec<CrossPartitionCommit>,
 }
 
-/// Commits to different objects in one entry, in one or more partitions. All of them take effect, or none does.
+/// Commits to different objects in one entry, in one or more partitions. All of them take effect,
+/// or none does.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct CrossPartitionCommit {
-    /// One for each partition. Their fences are checked in this order. Only the first commit has a caller and an outcome.
+    /// One for each partition. Their fences are checked in this order. Only the first commit has a
+    /// caller and an outcome.
     #[prost(message, repeated, tag = "1")]
     pub(crate) parts: Vec<CommitPart>,
 }
@@ -136,7 +139,8 @@ pub(crate) struct PartitionIndexes {
     pub(crate) change: IndexChange,
 }
 
-/// The partitions that use a group. The state of a group has this record from the first partition on.
+/// The partitions that use a group. The state of a group has this record from the first partition
+/// on.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct GroupPartitions {
     /// Sorted.
@@ -147,8 +151,8 @@ pub(crate) struct GroupPartitions {
     pub(crate) last_split: Option<LogIdRecord>,
 }
 
-/// Moves partitions to a new group. It has no effect unless all of them use the group, others remain, and no change of
-/// the members is in progress.
+/// Moves partitions to a new group. It has no effect unless all of them use the group, others
+/// remain, and no change of the members is in progress.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct SplitGroup {
     /// The new Raft group. No host has a replica of it yet.
@@ -164,10 +168,12 @@ pub(crate) struct SplitGroup {
 pub(crate) struct GenerationRecord {
     #[prost(uint64, tag = "1")]
     pub(crate) generation: u64,
-    /// The group that changes the data of this partition, or [`NO_REPLICA`]. Absent for the data of a group.
+    /// The group that changes the data of this partition, or [`NO_REPLICA`]. Absent for the data of
+    /// a group.
     #[prost(message, optional, tag = "2")]
     pub(crate) group: Option<GroupId>,
 }
 
-/// In place of a group: this host has no replica of the partition's group, and the data can be deleted.
+/// In place of a group: this host has no replica of the partition's group, and the data can be
+/// deleted.
 pub(crate) const NO_REPLICA: GroupId = GroupId(0);

@@ -5,8 +5,8 @@ use oprc_types::wire::Verification;
 /// Begins or ends a verification.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct VerifyReplicas {
-    /// The result of the verification that ends. If it is absent, each replica computes the checksum of its state
-    /// after this entry.
+    /// The result of the verification that ends. If it is absent, each replica computes the
+    /// checksum of its state after this entry.
     #[prost(message, optional, tag = "1")]
     pub(crate) result: Option<Verification>,
     /// If the verification begins: see [`Verification::trusted`].
@@ -19,7 +19,8 @@ pub(crate) struct VerifyReplicas {
 pub(crate) struct VerificationRecord {
     #[prost(message, required, tag = "1")]
     pub(crate) result: Verification,
-    /// The index of the entry that ended it. If the group has applied nothing since, its state is the same.
+    /// The index of the entry that ended it. If the group has applied nothing since, its state is
+    /// the same.
     #[prost(uint64, tag = "2")]
     pub(crate) ended_at: u64,
     /// The index of the last verification that found all replicas equal; 0 if there was none.

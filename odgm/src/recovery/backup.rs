@@ -1,12 +1,13 @@
-//! Backups: this host keeps the states of the groups that it leads, and clients read them in pieces.
+//! Backups: this host keeps the states of the groups that it leads, and clients read them in
+//! pieces.
 //!
-//! Partitions call each other and exchange messages, so their states fit together only if they are of one time. Therefore
-//! no host commits while they are taken:
+//! Partitions call each other and exchange messages, so their states fit together only if they are
+//! of one time. Therefore no host commits while they are taken:
 //! 1. Each host that leads a group [pauses](HostBackup::pause).
 //! 2. When all have paused, each one [keeps its states](HostBackup::end_pause), and commits again.
 //!
-//! A restore point of the archive takes the same steps, but keeps nothing. `docs/internals/backup.md` says why they are
-//! enough.
+//! A restore point of the archive takes the same steps, but keeps nothing.
+//! `docs/internals/backup.md` says why they are enough.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -35,9 +36,11 @@ use crate::storage::StateView;
 
 /// Longest pause. A gateway that is lost in between cannot end it.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// A backup ends after this time without a read. Until then, the disk keeps all data that its states contain.
+/// A backup ends after this time without a read. Until then, the disk keeps all data that its
+/// states contain.
 const IDLE_MAX: Duration = Duration::from_mins(5);
-/// Backups whose states a host keeps. A further one ends the one that was not read for the longest time.
+/// Backups whose states a host keeps. A further one ends the one that was not read for the longest
+/// time.
 const BACKUPS_MAX: usize = 8;
 
 const OTHER_LEADER: &str = "a log may have another leader since the pause";
@@ -125,7 +128,8 @@ impl HostBackup {
         })
     }
 
-    /// Ends pauses and backups that no client uses any longer, and all of them when `stop` is cancelled.
+    /// Ends pauses and backups that no client uses any longer, and all of them when `stop` is
+    /// cancelled.
     pub(crate) async fn expire(self: Arc<Self>, stop: CancellationToken) {
         tokio::join!(self.pauses.expire(&stop), self.kept.expire(&stop));
     }
@@ -186,7 +190,8 @@ impl HostBackup {
     /// Takes the states of the groups that this host has led since the pause, which ends.
     ///
     /// # Errors
-    /// The pause has ended already; this host no longer leads one of the groups; a group is being split.
+    /// The pause has ended already; this host no longer leads one of the groups; a group is being
+    /// split.
     async fn end_pause(&self, number: u64) -> Result<(KeptStates, States), Problem> {
         let ended = || unavailable("the host has not paused, or the pause took too long");
         let held = self.pauses.held.lock().remove(&number);
@@ -227,7 +232,8 @@ impl HostBackup {
         ))
     }
 
-    /// The catalog that this state contains. It comes from memory: decoding a large one would take longer than a step may.
+    /// The catalog that this state contains. It comes from memory: decoding a large one would take
+    /// longer than a step may.
     fn catalog_in(&self, state: &StateView) -> Result<CatalogContent, Problem> {
         let first = state.first_catalog_records(1)?.pop();
         let revision = match first.and_then(|record| record.item) {
@@ -241,7 +247,8 @@ impl HostBackup {
     /// Reads a piece of a kept state.
     ///
     /// # Errors
-    /// `not-found` if this host does not keep the state; `unavailable` if the database cannot be read.
+    /// `not-found` if this host does not keep the state; `unavailable` if the database cannot be
+    /// read.
     async fn read_piece(&self, number: u64, read: ReadPiece) -> Result<StatePiece, Problem> {
         let Some(view) = self.kept_state(number, read.group) else {
             let detail = "the backup has expired, or its host has restarted";

@@ -15,8 +15,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The replica looks for the state, or for another leader, again after this time.
 const RETRY: Duration = Duration::from_secs(2);
 
-/// Takes one step of the repair: asks the leader for its state. A quarantined leader first waits until
-/// [`crate::cluster::health`] has transferred its leadership.
+/// Takes one step of the repair: asks the leader for its state. A quarantined leader first waits
+/// until [`crate::cluster::health`] has transferred its leadership.
 pub(super) async fn repair(group: &Arc<Group>, peers: &PeerClient) {
     let me = peers.me();
     if group.members().voters == BTreeSet::from([me.0]) {
@@ -44,9 +44,10 @@ pub(super) async fn repair(group: &Arc<Group>, peers: &PeerClient) {
     }
 }
 
-/// Ends the quarantine of this host's replica if it leads a majority, and if all others that reply are quarantined too.
-/// This happens if the trusted replica of an earlier verification is lost: without this way out, no replica would serve
-/// again. Only an operator may decide so, because the state differs from the one that was trusted.
+/// Ends the quarantine of this host's replica if it leads a majority, and if all others that reply
+/// are quarantined too. This happens if the trusted replica of an earlier verification is lost:
+/// without this way out, no replica would serve again. Only an operator may decide so, because the
+/// state differs from the one that was trusted.
 pub(super) fn end_quarantine_of_last_replica(group: &Group, me: NodeId) {
     let is_quarantined = group.check_quarantine().is_err();
     let leads_majority = group.is_leader() && !group.has_lost_quorum();

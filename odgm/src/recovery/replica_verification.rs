@@ -1,16 +1,17 @@
 //! Verifies that the replicas of a group have the same state.
 //!
-//! 1. The leader of the group proposes an entry that begins a verification: about once a day if the group has changed,
-//!    or when an operator demands it.
+//! 1. The leader of the group proposes an entry that begins a verification: about once a day if the
+//!    group has changed, or when an operator demands it.
 //! 2. After this entry, each replica computes the checksum of its state (`state_checksum.rs`).
-//! 3. The leader collects the checksums of all voters, and proposes another entry with them. If the leadership changes
-//!    meanwhile, the next leader does this.
-//! 4. Each replica compares its checksum with that of the majority. If it differs, the replica is quarantined
-//!    (`replica_verifier.rs`) and repaired ([`super::replica_repair`]).
+//! 3. The leader collects the checksums of all voters, and proposes another entry with them. If the
+//!    leadership changes meanwhile, the next leader does this.
+//! 4. Each replica compares its checksum with that of the majority. If it differs, the replica is
+//!    quarantined (`replica_verifier.rs`) and repaired ([`super::replica_repair`]).
 //!
 //! A replica that may have copied its state from another one does not count for the majority; see
-//! [`ReplicaChecksum::is_independent`]. Without a majority, nothing tells which replica is right. Then all of them serve
-//! as before, until an operator begins another verification and names the host that is right.
+//! [`ReplicaChecksum::is_independent`]. Without a majority, nothing tells which replica is right.
+//! Then all of them serve as before, until an operator begins another verification and names the
+//! host that is right.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,13 +41,14 @@ const BEGIN_INTERVAL: Duration = Duration::from_mins(1);
 /// Interval at which the leader reads the missing checksums.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
-/// A replica counts as missing if its host has not replied for this time, or if it is behind and has applied no entry.
+/// A replica counts as missing if its host has not replied for this time, or if it is behind and
+/// has applied no entry.
 const SILENCE_MAX: Duration = Duration::from_secs(20);
 /// So does a replica that has no checksum after this time, although it advances.
 const PENDING_MAX: Duration = Duration::from_hours(12);
 
-/// Verifies and repairs the replicas of `groups` until `stop` is cancelled. A group has one task at a time. `interval` is
-/// [`crate::OdgmConfig::verify_interval`].
+/// Verifies and repairs the replicas of `groups` until `stop` is cancelled. A group has one task at
+/// a time. `interval` is [`crate::OdgmConfig::verify_interval`].
 pub(crate) async fn run(
     groups: impl Fn() -> Vec<Arc<Group>>,
     peers: PeerClient,
@@ -110,11 +112,12 @@ async fn work(group: Arc<Group>, peers: PeerClient, begins: bool) {
     }
 }
 
-/// Demands a verification of all groups in `groups` that have several replicas. Each leader begins a few at a time.
-/// Returns the groups that this host leads with a majority, each with the least index of the entry that begins its verification.
+/// Demands a verification of all groups in `groups` that have several replicas. Each leader begins
+/// a few at a time. Returns the groups that this host leads with a majority, each with the least
+/// index of the entry that begins its verification.
 ///
-/// With `trusted`, only this replica's group is verified, at once, and the replica decides if there is no majority. `me`
-/// is this host.
+/// With `trusted`, only this replica's group is verified, at once, and the replica decides if there
+/// is no majority. `me` is this host.
 ///
 /// # Errors
 /// A verification with a trusted replica cannot begin.
@@ -251,8 +254,8 @@ impl ChecksumWait {
     }
 }
 
-/// Collects the checksums of all voters. `None` if this host no longer leads the group, or if another verification has
-/// begun.
+/// Collects the checksums of all voters. `None` if this host no longer leads the group, or if
+/// another verification has begun.
 async fn collect(group: &Group, peers: &PeerClient, index: u64) -> Option<Vec<ReplicaChecksum>> {
     let start = Instant::now();
     let mut collected: BTreeMap<u64, ReplicaChecksum> = BTreeMap::new();

@@ -1,5 +1,5 @@
-//! Recovery from a full disk and from damaged files. Both end with a restart of the host ([`OdgmError::Restart`]), because
-//! neither `RocksDB` nor openraft continues after such an error.
+//! Recovery from a full disk and from damaged files. Both end with a restart of the host
+//! ([`OdgmError::Restart`]), because neither `RocksDB` nor openraft continues after such an error.
 //!
 //! | state | the host | next |
 //! | --- | --- | --- |
@@ -8,16 +8,18 @@
 //! | a write, a compaction or the start found damage | is offline for Raft | rebuild; a host that is alone stops |
 //! | another write failed | stops | |
 //!
-//! A file has records of many groups, and no compaction can remove a damaged one. So a **rebuild** replaces both databases:
+//! A file has records of many groups, and no compaction can remove a damaged one. So a **rebuild**
+//! replaces both databases:
 //! 1. The host goes offline.
 //! 2. The leader of each group commits a new entry without it, and names this entry in a permit.
-//! 3. With permits for all its groups, the host restarts with empty databases, which the leaders fill. Otherwise it keeps its
-//!    data, and tries again later.
+//! 3. With permits for all its groups, the host restarts with empty databases, which the leaders
+//!    fill. Otherwise it keeps its data, and tries again later.
 //!
-//! The host may forget its log and votes, as in the recovery of Viewstamped Replication (Liskov and Cowling 2012, section 4.3).
-//! A majority without it has the new entry, and so all entries that were committed with its help. A candidate that it has voted
-//! for in a later term lacks the new entry, so this majority rejects it. The permit becomes the vote and the tombstone of the
-//! new replica (`raft/offline/destroy_replica.rs`).
+//! The host may forget its log and votes, as in the recovery of Viewstamped Replication (Liskov and
+//! Cowling 2012, section 4.3). A majority without it has the new entry, and so all entries that
+//! were committed with its help. A candidate that it has voted for in a later term lacks the new
+//! entry, so this majority rejects it. The permit becomes the vote and the tombstone of the new
+//! replica (`raft/offline/destroy_replica.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -42,7 +44,8 @@ pub(crate) const SPACE_RETRY: Duration = Duration::from_secs(1);
 /// The space that a start needs besides that for the write buffers.
 const START_BYTES: u64 = 32 * MIB_U64;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
-/// The pause between two requests for permits doubles up to this, because each one wakes all groups.
+/// The pause between two requests for permits doubles up to this, because each one wakes all
+/// groups.
 const RETRY_MAX: Duration = Duration::from_secs(8);
 /// How long a host that was started without others waits for one to connect.
 const CONTACT_MAX: Duration = Duration::from_secs(3);

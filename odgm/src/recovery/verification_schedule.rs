@@ -11,8 +11,8 @@ use crate::records::VerificationRecord;
 const RECHECK: Duration = Duration::from_hours(1);
 /// Each interval is shorter or longer by up to this part, so that groups do not stay in step.
 const SPREAD_PERCENT: u64 = 10;
-/// Verifications that one leader runs at the same time. Until a replica has its checksum, its database keeps all versions
-/// that the computation reads, so many at a time would fill the disk.
+/// Verifications that one leader runs at the same time. Until a replica has its checksum, its
+/// database keeps all versions that the computation reads, so many at a time would fill the disk.
 const RUNNING_MAX: usize = 2;
 
 /// A group that this host leads.
@@ -27,8 +27,8 @@ pub(super) struct ScheduledGroup {
     pub(super) due_since_ms: Option<u64>,
 }
 
-/// The groups whose verifications begin now: those that operators demand, or else the one that has been due for longest
-/// if no verification runs.
+/// The groups whose verifications begin now: those that operators demand, or else the one that has
+/// been due for longest if no verification runs.
 pub(super) fn next_groups(led: &[ScheduledGroup]) -> Vec<GroupId> {
     let running = led.iter().filter(|group| group.is_running).count();
     let idle = || led.iter().filter(|group| !group.is_running);
@@ -45,8 +45,8 @@ pub(super) fn next_groups(led: &[ScheduledGroup]) -> Vec<GroupId> {
     due.map(|(_, group)| group).into_iter().collect()
 }
 
-/// Whether a verification is due at `now_ms`, by the group's clock. `applied` is the group's last applied entry. A
-/// group that has not changed since a successful verification needs no other one.
+/// Whether a verification is due at `now_ms`, by the group's clock. `applied` is the group's last
+/// applied entry. A group that has not changed since a successful verification needs no other one.
 pub(super) fn is_due(
     last: Option<&VerificationRecord>,
     applied: u64,

@@ -1,4 +1,5 @@
-//! Three hosts find replicas that were damaged behind their back, and repair them while commits go on.
+//! Three hosts find replicas that were damaged behind their back, and repair them while commits go
+//! on.
 
 #![allow(clippy::unwrap_used)]
 
@@ -160,7 +161,8 @@ impl Cluster {
             .group
     }
 
-    /// Verifies all groups, or that of `trusted`. Returns the results for the groups of `partitions`.
+    /// Verifies all groups, or that of `trusted`. Returns the results for the groups of
+    /// `partitions`.
     async fn verify(
         &self,
         partitions: &[PartitionId],

@@ -2,22 +2,23 @@
 //!
 //! A commit takes effect as a whole, or it has no effect. It must pass these fences, in this order:
 //!
-//! 1. **Duplicate.** A call whose outcome is stored took effect before. The reply is that outcome. This fence
-//!    comes first, because nothing that has happened since can undo the call.
-//! 2. **Term.** The commit was computed in the term in which its entry was appended. Otherwise its leader may
-//!    have missed commits of a later leader.
-//! 3. **Lock.** No other turn has locked the object or the message, and the class has capacity for another lock (see
-//!    [`crate::locks`]).
-//! 4. **Message.** The message that the turn has processed is still ready. Otherwise another turn has settled
-//!    it.
-//! 5. **Revision.** No newer revision of the class has committed. Otherwise old code would follow new code. A
-//!    turn that has locked its object is finished by the code that began it.
-//! 6. **Base.** The object has the version that the turn has read, and the timers that it cancels still
-//!    exist.
+//! 1. **Duplicate.** A call whose outcome is stored took effect before. The reply is that outcome.
+//!    This fence comes first, because nothing that has happened since can undo the call.
+//! 2. **Term.** The commit was computed in the term in which its entry was appended. Otherwise its
+//!    leader may have missed commits of a later leader.
+//! 3. **Lock.** No other turn has locked the object or the message, and the class has capacity for
+//!    another lock (see [`crate::locks`]).
+//! 4. **Message.** The message that the turn has processed is still ready. Otherwise another turn
+//!    has settled it.
+//! 5. **Revision.** No newer revision of the class has committed. Otherwise old code would follow
+//!    new code. A turn that has locked its object is finished by the code that began it.
+//! 6. **Base.** The object has the version that the turn has read, and the timers that it cancels
+//!    still exist.
 //!
 //! The order is part of the log's meaning: all versions of this program must reach the same reply.
 //!
-//! [`super::cross_partition`] applies commits to several objects together, if all of them pass the fences.
+//! [`super::cross_partition`] applies commits to several objects together, if all of them pass the
+//! fences.
 
 use oprc_types::wire::Tag;
 
@@ -34,9 +35,9 @@ use crate::objects::CommittedState;
 use crate::objects::apply::next_head;
 use crate::records::{Change, Commit, CommitReply, Head, LockChange, ReadyKey, Rejection};
 
-/// Applies a commit that has passed the fences. Returns the object's version after it. `old_values_bytes` is the size of the old
-/// values that it may still read. `new_number` was never used before in this partition; a new object takes it as its
-/// incarnation.
+/// Applies a commit that has passed the fences. Returns the object's version after it.
+/// `old_values_bytes` is the size of the old values that it may still read. `new_number` was never
+/// used before in this partition; a new object takes it as its incarnation.
 pub(super) fn apply_to<'a>(
     state: &mut EntryState<'_, 'a, impl CommittedState + ObjectLocks>,
     messages: &mut MessageTransaction<'_>,
@@ -154,8 +155,8 @@ fn message_of(commit: &Commit) -> Option<ReadyKey> {
     }
 }
 
-/// Whether all timers exist that the commit cancels. The guest was told that it has cancelled them, but one
-/// may have fired since.
+/// Whether all timers exist that the commit cancels. The guest was told that it has cancelled them,
+/// but one may have fired since.
 fn has_cancelled_timers(
     messages: &MessageTransaction<'_>,
     commit: &Commit,
@@ -169,7 +170,8 @@ fn has_cancelled_timers(
 }
 
 fn apply_messages(messages: &mut MessageTransaction<'_>, commit: &Commit) -> Result<(), OdgmError> {
-    // A commit that begins a lock only checks that the timers exist. Its turn cancels them when it ends.
+    // A commit that begins a lock only checks that the timers exist. Its turn cancels them when it
+    // ends.
     let begins_lock = matches!(commit.lock_change, Some(LockChange::Begin(_)));
     for name in commit.cancels.iter().filter(|_| !begins_lock) {
         messaging::cancel_timer(messages, commit.class, &commit.object, name)?;

@@ -1,4 +1,5 @@
-//! Each fence, each kind of change, and that one entry with many commits has the same result as many entries.
+//! Each fence, each kind of change, and that one entry with many commits has the same result as
+//! many entries.
 
 #![allow(clippy::unwrap_used)]
 

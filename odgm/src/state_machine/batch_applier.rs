@@ -1,4 +1,5 @@
-//! Applies the commits that one log entry has for one partition, in order. Each of them sees the writes of the earlier ones.
+//! Applies the commits that one log entry has for one partition, in order. Each of them sees the
+//! writes of the earlier ones.
 
 use std::ops::Range;
 
@@ -23,8 +24,8 @@ pub(crate) struct AppliedBatch<'s, 'a> {
 
 /// A batch whose first commits are applied.
 ///
-/// All methods fail if the entry contains something that this build does not know, or if a stored record cannot be read. The
-/// entry must not be skipped then: other replicas apply it.
+/// All methods fail if the entry contains something that this build does not know, or if a stored
+/// record cannot be read. The entry must not be skipped then: other replicas apply it.
 pub(crate) struct BatchApplier<'s, 'a, S> {
     commits: &'a [Commit],
     term: u64,
@@ -80,7 +81,8 @@ impl<'s, 'a, S: CommittedState + RetainedOutcomes + ObjectLocks> BatchApplier<'s
         Ok(())
     }
 
-    /// Checks the fences of the next commits, which take effect together. Returns the reply of the first one that is stopped.
+    /// Checks the fences of the next commits, which take effect together. Returns the reply of the
+    /// first one that is stopped.
     pub(super) fn check(&mut self, part: Range<usize>) -> Result<Option<CommitReply>, OdgmError> {
         for commit in self.next_commits(part)? {
             self.state.open(commit.class, &commit.object)?;
@@ -135,7 +137,8 @@ impl<'s, 'a, S: CommittedState + RetainedOutcomes + ObjectLocks> BatchApplier<'s
         &self.applied.replies[part]
     }
 
-    /// The commits with these indexes. Fails unless they are the next ones, because the indexes may come from the entry.
+    /// The commits with these indexes. Fails unless they are the next ones, because the indexes may
+    /// come from the entry.
     fn next_commits(&self, part: Range<usize>) -> Result<&'a [Commit], OdgmError> {
         let is_next = part.start == self.applied.replies.len();
         let commits = self.commits.get(part).filter(|_| is_next);

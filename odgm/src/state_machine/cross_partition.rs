@@ -1,8 +1,9 @@
 //! Applies commits to several objects in the partitions of one group: all of them, or none.
 //!
-//! The commits to one partition are a part: consecutive, ordinary commits in its batch, which keep their place among the others.
-//! The batches advance to their parts and wait there, until the fences of all parts are checked. Batches depend on each other
-//! only at these points. So the result is that of applying all commits of the entry in the order of their submission.
+//! The commits to one partition are a part: consecutive, ordinary commits in its batch, which keep
+//! their place among the others. The batches advance to their parts and wait there, until the
+//! fences of all parts are checked. Batches depend on each other only at these points. So the
+//! result is that of applying all commits of the entry in the order of their submission.
 
 use super::batch_applier::BatchApplier;
 use crate::error::OdgmError;
@@ -12,10 +13,11 @@ use crate::locks::ObjectLocks;
 use crate::objects::CommittedState;
 use crate::records::{CommitPart, CommitReply, CrossPartitionCommit};
 
-/// Applies a cross-partition commit, after the commits before its parts. Returns whether it takes effect. Otherwise all its commits
-/// get the reply of the first one that a fence has stopped.
+/// Applies a cross-partition commit, after the commits before its parts. Returns whether it takes
+/// effect. Otherwise all its commits get the reply of the first one that a fence has stopped.
 ///
-/// `batches` has `None` for a partition that has left the group. Its part is stopped with the reply `moved`.
+/// `batches` has `None` for a partition that has left the group. Its part is stopped with the reply
+/// `moved`.
 ///
 /// # Errors
 /// Those of [`BatchApplier`]; a part does not exist, or is out of order.

@@ -1,15 +1,17 @@
 //! The numbers of a log entry, which stay unique after `oprc cluster recover`.
 //!
-//! Other partitions and clients remember numbers that a partition has used: of its messages, events and objects. A recovered
-//! partition may lack its last entries, and would use their numbers again. So each recovery skips more numbers than these entries can
-//! have used.
+//! Other partitions and clients remember numbers that a partition has used: of its messages, events
+//! and objects. A recovered partition may lack its last entries, and would use their numbers again.
+//! So each recovery skips more numbers than these entries can have used.
 //!
-//! The term of an entry says how many recoveries there were before it: an election raises the term by one, and a recovery raises it to
-//! the next multiple of 2^32. So all replicas skip the same numbers.
+//! The term of an entry says how many recoveries there were before it: an election raises the term
+//! by one, and a recovery raises it to the next multiple of 2^32. So all replicas skip the same
+//! numbers.
 
 /// Elections count in the low bits of a term, and recoveries in the others.
 const ELECTION_BITS: u32 = 32;
-/// A recovery skips 2^32 log positions. This leaves an incarnation below 2^53 for 500 recoveries, so that JavaScript can read it.
+/// A recovery skips 2^32 log positions. This leaves an incarnation below 2^53 for 500 recoveries,
+/// so that JavaScript can read it.
 const POSITION_BITS: u32 = 32;
 /// The messages to one partition, or the events, between two recoveries are less than 2^48.
 const SEQUENCE_BITS: u32 = 48;
@@ -17,7 +19,8 @@ const SEQUENCE_BITS: u32 = 48;
 /// The numbers of a log entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct EntryNumbers {
-    /// Higher than that of every earlier entry, also of those that a recovery has lost. Without a recovery, it is the log index.
+    /// Higher than that of every earlier entry, also of those that a recovery has lost. Without a
+    /// recovery, it is the log index.
     pub(crate) position: u64,
     /// Outgoing messages and events have higher numbers than this.
     pub(crate) sequences_after: u64,
@@ -58,7 +61,8 @@ mod tests {
 
     #[test]
     fn recovery_skips_the_numbers_of_lost_entries() {
-        // The recovered host knows entry 100 of term 3. The others had many more entries, and elections that it did not see.
+        // The recovered host knows entry 100 of term 3. The others had many more entries, and
+        // elections that it did not see.
         let lost = EntryNumbers::new(90, 1_000_000);
         let term = term_after_recovery(3);
         let next = EntryNumbers::new(term, 101);

@@ -1,4 +1,5 @@
-//! The committed state as the later commits of an entry see it: with the writes of the earlier ones.
+//! The committed state as the later commits of an entry see it: with the writes of the earlier
+//! ones.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashMap};

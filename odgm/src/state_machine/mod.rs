@@ -1,10 +1,11 @@
-//! The replicated state machine of a partition: what commits do to its objects, messages, events and
-//! stored outcomes. It calls the `apply` of each feature in turn.
+//! The replicated state machine of a partition: what commits do to its objects, messages, events
+//! and stored outcomes. It calls the `apply` of each feature in turn.
 //!
-//! Replicas must reach the same state from the same log. So [`BatchApplier`] is a pure function of the
-//! log entry and the stored state, without clock, randomness, I/O or `await`. It reads the state
-//! through the traits `CommittedState`, `RetainedOutcomes`, `ObjectLocks` and `MessageStore`, and
-//! returns [`StateWrite`]s. [`put_writes`] adds these to the batch that also has the entry's index.
+//! Replicas must reach the same state from the same log. So [`BatchApplier`] is a pure function of
+//! the log entry and the stored state, without clock, randomness, I/O or `await`. It reads the
+//! state through the traits `CommittedState`, `RetainedOutcomes`, `ObjectLocks` and `MessageStore`,
+//! and returns [`StateWrite`]s. [`put_writes`] adds these to the batch that also has the entry's
+//! index.
 //!
 //! Entries that change messages without a turn go to [`crate::messaging::apply_command`] instead.
 

@@ -1,5 +1,5 @@
-//! Lets the events of a model happen in every possible order, or in random order. No order may lead to a wrong state, or
-//! to one from which the model cannot come to rest.
+//! Lets the events of a model happen in every possible order, or in random order. No order may lead
+//! to a wrong state, or to one from which the model cannot come to rest.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::fmt::Debug;
@@ -60,7 +60,8 @@ impl<E: Debug> States<E> {
     /// Runs a model in every order. Returns the states.
     ///
     /// # Errors
-    /// The first wrong state, or one from which the model cannot come to rest, with the shortest way to it.
+    /// The first wrong state, or one from which the model cannot come to rest, with the shortest
+    /// way to it.
     pub(crate) fn explore(first: impl EventModel<Event = E>) -> Result<Self, String> {
         let mut states = Self {
             kinds: HashSet::new(),
@@ -170,7 +171,8 @@ pub(super) fn random_order(events_max: usize) -> impl Strategy<Value = Vec<Choic
     )
 }
 
-/// Lets the events of `order` happen, and then others without faults until the model is at rest. `seed` selects them.
+/// Lets the events of `order` happen, and then others without faults until the model is at rest.
+/// `seed` selects them.
 ///
 /// # Errors
 /// Something went wrong, or the model does not come to rest.

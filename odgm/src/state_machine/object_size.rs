@@ -9,10 +9,12 @@ use crate::records::{Change, Commit, Head};
 /// Approximate size of the record of a head or a field, without object id, field key and value.
 const RECORD_OVERHEAD_BYTES: usize = 48;
 
-/// Returns the size of an object after a commit; 0 if it does not exist then. `state` and `before` are from before the commit.
+/// Returns the size of an object after a commit; 0 if it does not exist then. `state` and `before`
+/// are from before the commit.
 ///
-/// The database reads an old value to tell its size, and `bytes_left` bounds these reads. Beyond it, each further field is assumed
-/// to have had the mean size of those before it. All replicas make the same error, and it ends when the object is replaced or deleted.
+/// The database reads an old value to tell its size, and `bytes_left` bounds these reads. Beyond
+/// it, each further field is assumed to have had the mean size of those before it. All replicas
+/// make the same error, and it ends when the object is replaced or deleted.
 pub(crate) fn object_bytes_after(
     state: &impl CommittedState,
     commit: &Commit,

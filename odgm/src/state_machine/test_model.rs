@@ -25,7 +25,8 @@ use crate::records::{
 };
 use crate::testing::NoMessages;
 
-/// Applies all commits of a batch. Returns all writes, and one reply for each commit. Changes of messages are added to `messages`.
+/// Applies all commits of a batch. Returns all writes, and one reply for each commit. Changes of
+/// messages are added to `messages`.
 pub(crate) fn apply_batch<'s, 'a>(
     committed: &'s (impl CommittedState + RetainedOutcomes + ObjectLocks),
     messages: &mut MessageTransaction<'s>,
@@ -316,7 +317,8 @@ impl Model {
         replies.remove(0)
     }
 
-    /// The writes and replies of an entry that begins with bundles of these sizes. The commits of a bundle take effect together.
+    /// The writes and replies of an entry that begins with bundles of these sizes. The commits of a
+    /// bundle take effect together.
     pub(super) fn decide_together<'a>(
         &self,
         batch: &'a CommitBatch,

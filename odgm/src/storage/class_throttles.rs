@@ -1,4 +1,5 @@
-//! What the admission of commits remembers about each class, for all partitions of the host. It is not replicated.
+//! What the admission of commits remembers about each class, for all partitions of the host. It is
+//! not replicated.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -7,7 +8,8 @@ use oprc_types::id::ClassId;
 use oprc_types::limits::MIB;
 use parking_lot::Mutex;
 
-/// Size of the commits of one class that wait for logs. Their calls have ended, so no other limit counts this memory.
+/// Size of the commits of one class that wait for logs. Their calls have ended, so no other limit
+/// counts this memory.
 const WAITING_BYTES_MAX: usize = 128 * MIB;
 /// Locks that a class with a full backlog can begin in each [`LOCK_PERIOD`].
 const LOCKS_PER_PERIOD: u32 = 64;

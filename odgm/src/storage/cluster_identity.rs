@@ -1,7 +1,7 @@
 //! The cluster that this host belongs to, and before that, the founder that it has voted for.
 //!
-//! Both are stored durably before any other host hears of them. If a host forgot its bootstrap vote, the same hosts
-//! could found two clusters.
+//! Both are stored durably before any other host hears of them. If a host forgot its bootstrap
+//! vote, the same hosts could found two clusters.
 
 use std::sync::Arc;
 
@@ -21,7 +21,8 @@ pub(crate) struct ClusterIdentity {
     writes_at_start: u64,
     /// Number of hosts that found the cluster together; 0 if this host never founds one.
     expect: u32,
-    // Held during file writes. They are few and small, and happen only before the host has a cluster.
+    // Held during file writes. They are few and small, and happen only before the host has a
+    // cluster.
     stored: Mutex<StoredIdentity>,
 }
 
@@ -63,13 +64,14 @@ impl ClusterIdentity {
         self.store.dir().revoke_start(self.start)
     }
 
-    /// The write count of the log at this start, or at the first of the unconfirmed or refused starts before it.
+    /// The write count of the log at this start, or at the first of the unconfirmed or refused
+    /// starts before it.
     pub(crate) fn writes_at_start(&self) -> u64 {
         self.writes_at_start
     }
 
-    /// Lets the next start report its own write count. Must precede the first message with a higher count: otherwise
-    /// the other hosts would refuse this one after a crash.
+    /// Lets the next start report its own write count. Must precede the first message with a higher
+    /// count: otherwise the other hosts would refuse this one after a crash.
     pub(crate) fn unpin_writes(&self) -> Result<(), OdgmError> {
         self.store.dir().unpin_writes()
     }
@@ -149,8 +151,8 @@ impl ClusterIdentity {
         Ok(())
     }
 
-    /// Joins an existing cluster. The bootstrap vote is deleted, so that this host never counts as the cluster's
-    /// founder.
+    /// Joins an existing cluster. The bootstrap vote is deleted, so that this host never counts as
+    /// the cluster's founder.
     pub(crate) fn join_cluster(&self, cluster: u64) -> Result<(), OdgmError> {
         let mut stored = self.stored.lock();
         self.store.dir().store_bootstrap_vote(None)?;

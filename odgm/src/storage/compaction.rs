@@ -1,16 +1,18 @@
-//! Compacts parts of the state with many deleted keys. `RocksDB` removes deleted keys only when it merges files, which may not
-//! happen for a long time.
+//! Compacts parts of the state with many deleted keys. `RocksDB` removes deleted keys only when it
+//! merges files, which may not happen for a long time.
 //!
-//! - A mass deletion has ended, and has left deleted keys in a large part of the state. No read has to find them first.
-//! - Reads find ranges in which they step over many deleted keys, such as the beginning of a queue that an object keeps in its
-//!   fields.
-//! - If the disk has too little space, deletions must free some. The host accepts no new data then, so `RocksDB` would merge
-//!   nothing by itself.
-//! - A blob file is deleted only when none of its values is in use. If much of the blob files is garbage, the remaining values
-//!   must move to new ones.
+//! - A mass deletion has ended, and has left deleted keys in a large part of the state. No read has
+//!   to find them first.
+//! - Reads find ranges in which they step over many deleted keys, such as the beginning of a queue
+//!   that an object keeps in its fields.
+//! - If the disk has too little space, deletions must free some. The host accepts no new data then,
+//!   so `RocksDB` would merge nothing by itself.
+//! - A blob file is deleted only when none of its values is in use. If much of the blob files is
+//!   garbage, the remaining values must move to new ones.
 //!
-//! `RocksDB` can mark files with dense deletions itself. That is not used: message queues leave such deletions in every flushed
-//! file, and each would be merged down to the last level, although their readers skip them. It also misses the write buffer.
+//! `RocksDB` can mark files with dense deletions itself. That is not used: message queues leave
+//! such deletions in every flushed file, and each would be merged down to the last level, although
+//! their readers skip them. It also misses the write buffer.
 
 use std::iter::from_fn;
 use std::mem::replace;
@@ -33,9 +35,11 @@ const PAUSE_FACTOR: u32 = 4;
 /// Size of the blob files that one compaction rewrites.
 const MOVED_BLOB_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// A mass deletion has ended when the number of deleted keys changes by less than this between two checks.
+/// A mass deletion has ended when the number of deleted keys changes by less than this between two
+/// checks.
 const QUIET_DELETIONS_MAX: u64 = 100;
-/// The compaction after a mass deletion may rewrite all files. This bounds its cost for each deleted key.
+/// The compaction after a mass deletion may rewrite all files. This bounds its cost for each
+/// deleted key.
 const RECORDS_PER_DELETION_MAX: u64 = 16;
 
 /// What the task remembers between its checks.
@@ -129,7 +133,8 @@ fn count_deletions(state: &StateDb) -> Result<(u64, u64), OdgmError> {
     Ok((deletions, files.iter().map(|file| file.num_entries).sum()))
 }
 
-/// Frees the space of deleted data: merges the files with deletions into those with the data. Blocks.
+/// Frees the space of deleted data: merges the files with deletions into those with the data.
+/// Blocks.
 fn free_deleted(state: &StateDb, stop: &CancellationToken) -> Result<(), OdgmError> {
     state.flush_through(state.sequence())?;
     let mut files = main_files(state)?;
@@ -151,10 +156,11 @@ fn free_deleted(state: &StateDb, stop: &CancellationToken) -> Result<(), OdgmErr
     Ok(())
 }
 
-/// The part of the blob files, from the oldest one on, whose values compactions should move now. `None` if there is little garbage.
+/// The part of the blob files, from the oldest one on, whose values compactions should move now.
+/// `None` if there is little garbage.
 ///
-/// This is not always on. The table files are small beside the blob files, so most compactions cover all keys, and each of them
-/// would rewrite this part of all large values.
+/// This is not always on. The table files are small beside the blob files, so most compactions
+/// cover all keys, and each of them would rewrite this part of all large values.
 fn blob_percent_to_move(state: &StateDb) -> Option<u64> {
     let property = |name: &str| state.db.property_int_value(name).ok().flatten();
     let total = property("rocksdb.live-blob-file-size")?;
@@ -169,14 +175,16 @@ fn blob_percent_to_move(state: &StateDb) -> Option<u64> {
     (garbage > tolerated).then(|| (100 * moved / total.max(1)).clamp(1, 100))
 }
 
-/// Switches the garbage collection of blob files on or off. While it is on, `RocksDB` starts the compactions for it. Blocks.
+/// Switches the garbage collection of blob files on or off. While it is on, `RocksDB` starts the
+/// compactions for it. Blocks.
 fn collect_blobs(state: &StateDb, percent: Option<u64>) -> Result<(), OdgmError> {
     let is_on = percent.is_some().to_string();
     let cutoff = (f64::from(percent.unwrap_or(0) as u32) / 100.0).to_string();
     let options = [
         ("enable_blob_garbage_collection", is_on.as_str()),
         ("blob_garbage_collection_age_cutoff", cutoff.as_str()),
-        // The oldest files move even without garbage, because the collection reaches no others before them.
+        // The oldest files move even without garbage, because the collection reaches no others
+        // before them.
         ("blob_garbage_collection_force_threshold", "0"),
     ];
     state
@@ -247,7 +255,8 @@ mod tests {
 
     #[test]
     fn listing_steps_over_nothing_after_a_mass_deletion() {
-        // Too few keys in each partition for a scan to report them; or enough, and the deletion may still go on.
+        // Too few keys in each partition for a scan to report them; or enough, and the deletion may
+        // still go on.
         for (count, checks) in [(SKIPPED_KEYS_MAX / 2, 2), (SKIPPED_KEYS_MAX + 1, 1)] {
             let dir = TestDataDir::new();
             let state = &dir.store.state;
@@ -255,7 +264,8 @@ mod tests {
             // The database drops a deletion at once if it hides nothing.
             let mut batch = rocksdb::WriteBatch::default();
             for replica in &states {
-                // As in a real partition, the search for states finds a record before the deleted ones.
+                // As in a real partition, the search for states finds a record before the deleted
+                // ones.
                 batch.put(replica.space().class_revision(ClassId(1)), []);
                 for number in 0..count {
                     batch.put(replica.space().head(ClassId(1), &number.to_string()), []);

@@ -1,4 +1,5 @@
-//! Counters of a host's state database, for metrics. Entries that are replayed at the start are counted too.
+//! Counters of a host's state database, for metrics. Entries that are replayed at the start are
+//! counted too.
 
 use oprc_telemetry::metrics::Counter;
 
@@ -21,7 +22,8 @@ pub(crate) struct StateCounters {
     pub(crate) rejected: Counter,
     /// Cross-partition commits that took effect. Each of their parts also counts as a commit.
     pub(crate) cross_partition: Counter,
-    /// Commits and asynchronous calls that this host refused, because their class had reached a limit.
+    /// Commits and asynchronous calls that this host refused, because their class had reached a
+    /// limit.
     pub(crate) refused: Counter,
     /// Snapshots built by checkpoints.
     pub(crate) snapshots_built: Counter,

@@ -1,10 +1,11 @@
-//! The data directory: its lock, cluster version, node id and cluster, and the check that none of its parts is
-//! missing.
+//! The data directory: its lock, cluster version, node id and cluster, and the check that none of
+//! its parts is missing.
 //!
-//! Files: `lock`, `format` (the cluster version), `node-id`, `cluster`, `enlisted` (the founder that this host has voted for),
-//! `starts` (their number), and the directories `log` and `state`. `restoring` exists while
-//! a backup is restored, and `start-writes` while a start is unconfirmed or refused ([`DataDir::pin_writes`]).
-//! `rebuild` exists until damaged databases are replaced, and `rebuilds` counts how often that has happened.
+//! Files: `lock`, `format` (the cluster version), `node-id`, `cluster`, `enlisted` (the founder
+//! that this host has voted for), `starts` (their number), and the directories `log` and `state`.
+//! `restoring` exists while a backup is restored, and `start-writes` while a start is unconfirmed
+//! or refused ([`DataDir::pin_writes`]). `rebuild` exists until damaged databases are replaced, and
+//! `rebuilds` counts how often that has happened.
 
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::hash::{BuildHasher, RandomState};
@@ -37,7 +38,8 @@ pub(super) const LOCK: &str = "lock";
 /// The end of the names of files that are being written.
 pub(super) const UNFINISHED: &str = ".new";
 
-/// The mode of a new directory. It has the data of all objects, so only the user of this process can access it.
+/// The mode of a new directory. It has the data of all objects, so only the user of this process
+/// can access it.
 pub(super) const DIR_MODE: u32 = 0o700;
 
 /// A data directory that this process has locked.
@@ -49,8 +51,8 @@ pub(crate) struct DataDir {
     lock: DirLock,
 }
 
-/// Keeps other processes out of the directory. Clones share the lock. The operating system releases it when
-/// the last clone is dropped or the process ends.
+/// Keeps other processes out of the directory. Clones share the lock. The operating system releases
+/// it when the last clone is dropped or the process ends.
 #[derive(Clone)]
 pub(crate) struct DirLock {
     file: Arc<File>,
@@ -58,8 +60,8 @@ pub(crate) struct DirLock {
 }
 
 impl DirLock {
-    /// Checks that the directory still exists. If it was removed, open files can still be written and
-    /// fsynced, but their content is lost when they are closed.
+    /// Checks that the directory still exists. If it was removed, open files can still be written
+    /// and fsynced, but their content is lost when they are closed.
     pub(crate) fn check(&self) -> Result<(), OdgmError> {
         let links = self
             .file
@@ -77,8 +79,8 @@ impl DirLock {
     }
 }
 
-/// The founder that this host will found a cluster with. Until it is withdrawn, the host supports no other
-/// founder.
+/// The founder that this host will found a cluster with. Until it is withdrawn, the host supports
+/// no other founder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct BootstrapVote {
     /// Node id of the founder.
@@ -88,12 +90,12 @@ pub(crate) struct BootstrapVote {
 }
 
 impl DataDir {
-    /// Locks the directory, and checks its format and that its databases are there. Creates it if it does not
-    /// exist.
+    /// Locks the directory, and checks its format and that its databases are there. Creates it if
+    /// it does not exist.
     ///
     /// # Errors
-    /// It cannot be written, another process uses it, it has another cluster version, a database is missing, or a restore was
-    /// interrupted.
+    /// It cannot be written, another process uses it, it has another cluster version, a database is
+    /// missing, or a restore was interrupted.
     pub(crate) fn open(path: &Path) -> Result<Self, OdgmError> {
         create_with_parents(path).map_err(OdgmError::io("create", path))?;
         let lock = lock(path)?;
@@ -160,8 +162,8 @@ impl DataDir {
         remove_durably(&self.path, RESTORING)
     }
 
-    /// Makes the next start replace both databases with empty ones. The host must take no part in Raft until then, even
-    /// after an error.
+    /// Makes the next start replace both databases with empty ones. The host must take no part in
+    /// Raft until then, even after an error.
     pub(crate) fn schedule_rebuild(&self, permits: &[RebuildPermit]) -> Result<(), OdgmError> {
         let line = |it: &RebuildPermit| {
             format!(
@@ -173,7 +175,8 @@ impl DataDir {
         write_durably(&self.path, REBUILD, &lines.join("\n"))
     }
 
-    /// Whether a new file can be written. Free bytes do not prove that, because inodes or a quota may be exhausted. Blocks.
+    /// Whether a new file can be written. Free bytes do not prove that, because inodes or a quota
+    /// may be exhausted. Blocks.
     pub(crate) fn is_writable(&self) -> bool {
         let path = self.path.join(format!("probe{UNFINISHED}"));
         let written = fs::write(&path, [0; 4096]);
@@ -188,8 +191,8 @@ impl DataDir {
         file.read_exact(&mut [0])
     }
 
-    /// Deletes the databases if a rebuild is scheduled, and returns its permits. Each start repeats this until
-    /// [`Self::end_rebuild`].
+    /// Deletes the databases if a rebuild is scheduled, and returns its permits. Each start repeats
+    /// this until [`Self::end_rebuild`].
     pub(super) fn begin_rebuild(&self) -> Result<Option<Vec<RebuildPermit>>, OdgmError> {
         let permit = |line: &str| {
             let mut numbers = line.split(' ').map(hexadecimal);
@@ -224,8 +227,8 @@ impl DataDir {
         remove_durably(&self.path, REBUILD)
     }
 
-    /// The write count that the log database begins with. It exceeds all counts of replaced databases, so that other hosts
-    /// do not take a rebuild for a rollback.
+    /// The write count that the log database begins with. It exceeds all counts of replaced
+    /// databases, so that other hosts do not take a rebuild for a rollback.
     pub(super) fn first_write_count(&self) -> Result<u64, OdgmError> {
         Ok(self.rebuilds()? << SEQUENCE_BITS)
     }
@@ -239,8 +242,8 @@ impl DataDir {
         self.node
     }
 
-    /// Counts a start durably, and returns it. By this number, other hosts recognize a rollback of the
-    /// directory: its starts are counted already.
+    /// Counts a start durably, and returns it. By this number, other hosts recognize a rollback of
+    /// the directory: its starts are counted already.
     pub(crate) fn count_start(&self) -> Result<HostStart, OdgmError> {
         let successor = |text: &str| text.parse::<u64>().ok()?.checked_add(1);
         let number = read(&self.path, STARTS, "a number of starts", successor)?.unwrap_or(1);
@@ -252,15 +255,17 @@ impl DataDir {
         Ok(start)
     }
 
-    /// Takes back a start that the cluster has refused. Otherwise a rolled-back host that is started again and again would reach a
-    /// number that the cluster accepts.
+    /// Takes back a start that the cluster has refused. Otherwise a rolled-back host that is
+    /// started again and again would reach a number that the cluster accepts.
     pub(crate) fn revoke_start(&self, start: HostStart) -> Result<(), OdgmError> {
         write_durably(&self.path, STARTS, &(start.number - 1).to_string())
     }
 
-    /// Stores `writes` as the write count that starts report, unless a lower one is stored. Returns the stored count.
+    /// Stores `writes` as the write count that starts report, unless a lower one is stored. Returns
+    /// the stored count.
     ///
-    /// Each start writes to the log. Otherwise a rolled-back host that is started again and again would reach an accepted count.
+    /// Each start writes to the log. Otherwise a rolled-back host that is started again and again
+    /// would reach an accepted count.
     pub(crate) fn pin_writes(&self, writes: u64) -> Result<u64, OdgmError> {
         let stored: Option<u64> = read(&self.path, START_WRITES, "a number", |text| {
             text.parse().ok()
@@ -290,12 +295,12 @@ impl DataDir {
         self.node.is_none()
     }
 
-    /// Returns the node id. A new directory gets one only now, after its databases were created. So a
-    /// directory with an id and without a database has lost it.
+    /// Returns the node id. A new directory gets one only now, after its databases were created. So
+    /// a directory with an id and without a database has lost it.
     ///
     /// # Errors
-    /// The id was lost: there is none, but the databases are not `empty`. This host has voted under the lost
-    /// id, so it must not continue under another one.
+    /// The id was lost: there is none, but the databases are not `empty`. This host has voted under
+    /// the lost id, so it must not continue under another one.
     pub(crate) fn ensure_node_id(&mut self, empty: bool) -> Result<NodeId, OdgmError> {
         if let Some(node) = self.node {
             return Ok(node);
@@ -332,7 +337,8 @@ fn create_with_parents(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Logs a warning if other users of the machine can access the directory. An operator may have created it.
+/// Logs a warning if other users of the machine can access the directory. An operator may have
+/// created it.
 fn warn_if_accessible(path: &Path) -> Result<(), OdgmError> {
     let mode = fs::metadata(path)
         .map_err(OdgmError::io("read the metadata of", path))?
@@ -346,7 +352,8 @@ fn warn_if_accessible(path: &Path) -> Result<(), OdgmError> {
     Ok(())
 }
 
-/// Checks that a host can start with the directory. Returns the node id; `None` before the first start has created the databases.
+/// Checks that a host can start with the directory. Returns the node id; `None` before the first
+/// start has created the databases.
 pub(super) fn check_contents(dir: &Path) -> Result<Option<NodeId>, OdgmError> {
     let path = dir.to_owned();
     let format = read(dir, FORMAT, "a cluster version", |text| text.parse().ok())?;
@@ -397,13 +404,14 @@ pub(super) fn read_cluster(dir: &Path) -> Result<Option<u64>, OdgmError> {
     read(dir, CLUSTER, "a hexadecimal cluster id", hexadecimal)
 }
 
-/// A random number other than 0, for ids. The standard library seeds its hashers with the operating system's
-/// randomness.
+/// A random number other than 0, for ids. The standard library seeds its hashers with the operating
+/// system's randomness.
 pub(crate) fn random_id() -> u64 {
     RandomState::new().hash_one(()).max(1)
 }
 
-/// Reads and parses a small file; `None` if it does not exist. `expected` describes its content in errors.
+/// Reads and parses a small file; `None` if it does not exist. `expected` describes its content in
+/// errors.
 fn read<T>(
     dir: &Path,
     name: &str,

@@ -1,4 +1,5 @@
-//! What a data directory says about itself, read without changing it. A host can use the directory meanwhile.
+//! What a data directory says about itself, read without changing it. A host can use the directory
+//! meanwhile.
 
 use std::fs::{self, File, TryLockError};
 use std::io;
@@ -49,7 +50,8 @@ struct StoredFile {
 }
 
 impl DataDirReport {
-    /// Reads a data directory. `reserve_bytes` is the configured reserve of disk space; `None` for the default.
+    /// Reads a data directory. `reserve_bytes` is the configured reserve of disk space; `None` for
+    /// the default.
     ///
     /// # Errors
     /// The directory does not exist, or this user cannot read it.

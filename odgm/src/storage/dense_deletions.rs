@@ -5,8 +5,8 @@ use std::ops::Range;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// If a [scan](super::scan) steps over more deleted keys, its range is compacted. This number costs it half a
-/// millisecond, and a listing pays that for each partition.
+/// If a [scan](super::scan) steps over more deleted keys, its range is compacted. This number costs
+/// it half a millisecond, and a listing pays that for each partition.
 pub(crate) const SKIPPED_KEYS_MAX: u64 = 2_000;
 /// Further ranges are found again by later reads.
 const RANGES_MAX: usize = 256;

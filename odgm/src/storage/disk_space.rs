@@ -1,4 +1,5 @@
-//! Keeps a reserve of disk space. After a write to a full disk, the host serves nothing until there is space, not even deletions.
+//! Keeps a reserve of disk space. After a write to a full disk, the host serves nothing until there
+//! is space, not even deletions.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -8,8 +9,8 @@ use oprc_types::limits::MIB_U64;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-/// The reserve is a twentieth of the disk, within these limits. Databases need it to write what is in their memory, and to
-/// merge files, before deleted data is gone.
+/// The reserve is a twentieth of the disk, within these limits. Databases need it to write what is
+/// in their memory, and to merge files, before deleted data is gone.
 const RESERVE_DIVISOR: u64 = 20;
 const RESERVE_BYTES_MIN: u64 = 128 * MIB_U64;
 const RESERVE_BYTES_MAX: u64 = 2 * 1024 * MIB_U64;
@@ -17,7 +18,8 @@ const RESERVE_BYTES_MAX: u64 = 2 * 1024 * MIB_U64;
 const LAST_RESERVE_DIVISOR: u64 = 4;
 /// The log has a warning before the reserve is reached.
 const WARNING_FACTOR: u64 = 2;
-/// A host accepts writes again when it has this part of the limit more, so that it does not change its mind all the time.
+/// A host accepts writes again when it has this part of the limit more, so that it does not change
+/// its mind all the time.
 const MARGIN_DIVISOR: u64 = 10;
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -44,8 +46,8 @@ pub struct FreeSpace {
 }
 
 impl FreeSpace {
-    /// Reads the free space on the disk of a directory. `reserve_bytes` is the configured reserve; `None` for a part of the
-    /// disk. Returns `None` if the file system does not tell.
+    /// Reads the free space on the disk of a directory. `reserve_bytes` is the configured reserve;
+    /// `None` for a part of the disk. Returns `None` if the file system does not tell.
     pub(crate) fn read(dir: &Path, reserve_bytes: Option<u64>) -> Option<Self> {
         let disk = oprc_system::disk_usage(dir)?;
         Some(Self {

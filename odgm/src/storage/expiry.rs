@@ -1,15 +1,20 @@
 //! Records that expire without a deletion: stored outcomes and events.
 //!
-//! The [`Horizon`] of a partition is replicated state. A record behind it is absent for `apply`, readers, snapshots, backups and
-//! checksums, whether it is still on the disk or not. So each replica can drop it in its own time, with a compaction filter.
+//! The [`Horizon`] of a partition is replicated state. A record behind it is absent for `apply`,
+//! readers, snapshots, backups and checksums, whether it is still on the disk or not. So each
+//! replica can drop it in its own time, with a compaction filter.
 //!
-//! A filter changes the past too: the state that a crash returns to, and that of open views. So horizons reach it in two steps.
+//! A filter changes the past too: the state that a crash returns to, and that of open views. So
+//! horizons reach it in two steps.
 //!
-//! 1. **Pending.** They were read from the newest state, before a certain sequence number of the database.
-//! 2. **Safe.** The database is flushed through this number, and has no older view. The filter uses them.
+//! 1. **Pending.** They were read from the newest state, before a certain sequence number of the
+//!    database.
+//! 2. **Safe.** The database is flushed through this number, and has no older view. The filter uses
+//!    them.
 //!
-//! These records have a column family of their own, without blob files. `RocksDB` passes each value to a filter, so in the
-//! main family every compaction would read all large fields. Both families are flushed atomically.
+//! These records have a column family of their own, without blob files. `RocksDB` passes each value
+//! to a filter, so in the main family every compaction would read all large fields. Both families
+//! are flushed atomically.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -24,9 +29,11 @@ use super::state_db::{EXPIRING_FAMILY, StateDb};
 use crate::error::OdgmError;
 use crate::records::{GenerationRecord, NumberRecord};
 
-/// Interval at which all expiring records are compacted. `RocksDB` compacts only after writes, and a quiet host has none.
+/// Interval at which all expiring records are compacted. `RocksDB` compacts only after writes, and
+/// a quiet host has none.
 const SWEEP_INTERVAL: Duration = Duration::from_hours(1);
-/// On a full disk, the pause between sweeps as a multiple of their duration. The compaction of deleted data needs that time.
+/// On a full disk, the pause between sweeps as a multiple of their duration. The compaction of
+/// deleted data needs that time.
 const SHORTAGE_PAUSE_FACTOR: u32 = 20;
 
 impl ScanSource<'_> {
@@ -60,7 +67,8 @@ impl Sweep {
         }
     }
 
-    /// Passes newer horizons to the filter, and sweeps if that is due or the disk has too little space. Blocks.
+    /// Passes newer horizons to the filter, and sweeps if that is due or the disk has too little
+    /// space. Blocks.
     pub(super) fn step(
         &mut self,
         state: &StateDb,
@@ -116,8 +124,8 @@ fn advance_horizons(state: &StateDb) -> Result<(), OdgmError> {
     Ok(())
 }
 
-/// Compacts the expiring records, if more of them have expired or a purge has deleted some. Each step covers about one file,
-/// because the disk must have space for its result. Blocks.
+/// Compacts the expiring records, if more of them have expired or a purge has deleted some. Each
+/// step covers about one file, because the disk must have space for its result. Blocks.
 fn compact(
     state: &StateDb,
     have_more_expired: bool,

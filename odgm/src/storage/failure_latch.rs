@@ -1,13 +1,15 @@
-//! The latches that stop a host after a storage failure, or one group that cannot apply its next entry.
+//! The latches that stop a host after a storage failure, or one group that cannot apply its next
+//! entry.
 //!
-//! After a failed write or fsync the content of the disk is unknown. A later success proves nothing, because
-//! the kernel may have dropped the dirty pages. So every operation after the first failure fails with the
-//! same reason. Only a restart, which reads what is really on the disk, clears the latch.
-//! A damaged file that a read finds is only recorded: all other data is still valid.
+//! After a failed write or fsync the content of the disk is unknown. A later success proves
+//! nothing, because the kernel may have dropped the dirty pages. So every operation after the first
+//! failure fails with the same reason. Only a restart, which reads what is really on the disk,
+//! clears the latch. A damaged file that a read finds is only recorded: all other data is still
+//! valid.
 //!
-//! An entry that this build cannot decode or apply says nothing about the disk. So only its group halts, and
-//! all others go on. The entry is not skipped, because other replicas may apply it: after a restart with a
-//! build that can apply it, the group continues with this entry.
+//! An entry that this build cannot decode or apply says nothing about the disk. So only its group
+//! halts, and all others go on. The entry is not skipped, because other replicas may apply it:
+//! after a restart with a build that can apply it, the group continues with this entry.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -58,8 +60,8 @@ impl Poison {
         }
     }
 
-    /// Returns the latch of a partition's group, which is set when the group [halts](Self::halt) or the host's
-    /// latch is set.
+    /// Returns the latch of a partition's group, which is set when the group [halts](Self::halt) or
+    /// the host's latch is set.
     pub(crate) fn for_group(&self, group: GroupId) -> Self {
         let latch = GroupLatch {
             group,
@@ -71,8 +73,8 @@ impl Poison {
         }
     }
 
-    /// Returns [`OdgmError::Poisoned`] with the first failure's reason if the host's latch is set, and
-    /// [`OdgmError::Halted`] if the group has halted.
+    /// Returns [`OdgmError::Poisoned`] with the first failure's reason if the host's latch is set,
+    /// and [`OdgmError::Halted`] if the group has halted.
     pub(crate) fn check(&self) -> Result<(), OdgmError> {
         if self.host.set.load(Ordering::Acquire) {
             let reason = self.host.reason.borrow().clone().unwrap_or_default();
@@ -107,8 +109,8 @@ impl Poison {
             .is_some_and(|latch| latch.reason.get().is_some())
     }
 
-    /// Sets the host's latch, unless an earlier failure has set it. Returns the error for the caller of the
-    /// failed operation.
+    /// Sets the host's latch, unless an earlier failure has set it. Returns the error for the
+    /// caller of the failed operation.
     pub(crate) fn latch(&self, error: &dyn Display) -> OdgmError {
         let reason = error.to_string();
         let is_first = self.host.reason.send_if_modified(|first| {
@@ -140,8 +142,9 @@ impl Poison {
         self.host.damage.get().map(String::as_str)
     }
 
-    /// Halts the group, because it cannot decode or apply the entry at `index`. A group without a latch of its
-    /// own, such as the catalog's, stops the host. Returns the error for the caller of the failed operation.
+    /// Halts the group, because it cannot decode or apply the entry at `index`. A group without a
+    /// latch of its own, such as the catalog's, stops the host. Returns the error for the caller of
+    /// the failed operation.
     pub(crate) fn halt(&self, index: u64, error: &dyn Display) -> OdgmError {
         let Some(latch) = &self.group else {
             return self.latch(error);
@@ -164,7 +167,8 @@ impl Poison {
         latch.error(reason)
     }
 
-    /// Removes a group from the [halted](Self::watch_halted) ones, because this host no longer holds it.
+    /// Removes a group from the [halted](Self::watch_halted) ones, because this host no longer
+    /// holds it.
     pub(crate) fn forget_halted(&self, group: GroupId) {
         self.host
             .halted

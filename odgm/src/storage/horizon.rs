@@ -20,7 +20,8 @@ pub(crate) struct Horizon {
 }
 
 impl Horizon {
-    /// Whether a record of the partition has expired. A damaged one has not, so that a checksum finds it.
+    /// Whether a record of the partition has expired. A damaged one has not, so that a checksum
+    /// finds it.
     pub(crate) fn has_passed(self, key: &[u8], value: &[u8]) -> bool {
         is_expiring(key)
             && match key[STATE_PREFIX_BYTES..].split_first() {
@@ -41,7 +42,8 @@ pub(super) type Horizons = BTreeMap<(StateId, u64), Horizon>;
 /// The compaction filter of the expiring records.
 #[derive(Default)]
 pub(super) struct ExpiryFilter {
-    /// With the sequence number from which on they hold. Locked while horizons are read or become safe.
+    /// With the sequence number from which on they hold. Locked while horizons are read or become
+    /// safe.
     pub(super) pending: Mutex<Option<(u64, Horizons)>>,
     pub(super) safe: RwLock<Horizons>,
 }
@@ -58,7 +60,8 @@ impl ExpiryFilter {
         }
     }
 
-    /// Forgets all horizons after a replica was deleted. A new one can have the same keys, and applies the log from its start.
+    /// Forgets all horizons after a replica was deleted. A new one can have the same keys, and
+    /// applies the log from its start.
     pub(super) fn reset(&self) {
         let mut pending = self.pending.lock();
         *pending = None;

@@ -1,7 +1,7 @@
 //! Encoding of numbers and text in keys, so that the order of the bytes is the order of the values.
 //!
-//! Numbers are big-endian. Text inside a key is escaped: the byte `00` becomes `00 ff`, and `00 00` ends the
-//! text. So no text is a prefix of another one, and keys sort like the plain text.
+//! Numbers are big-endian. Text inside a key is escaped: the byte `00` becomes `00 ff`, and `00 00`
+//! ends the text. So no text is a prefix of another one, and keys sort like the plain text.
 
 use crate::error::OdgmError;
 

@@ -1,4 +1,5 @@
-//! The keys of the state database, with the data of all partitions and Raft groups. They are on disks: assigned bytes never change.
+//! The keys of the state database, with the data of all partitions and Raft groups. They are on
+//! disks: assigned bytes never change.
 //!
 //! | key | value |
 //! | --- | --- |
@@ -41,7 +42,8 @@ pub(crate) const STATE_PREFIX_BYTES: usize = 24;
 
 /// In place of a class number: records of the owner itself. Classes count from 1.
 pub(crate) const OWN_RECORDS: ClassId = ClassId::NONE;
-/// In place of a class number: the records in the column family of `expiry.rs`. They are the last ones of their generation.
+/// In place of a class number: the records in the column family of `expiry.rs`. They are the last
+/// ones of their generation.
 pub(super) const EXPIRING_RECORDS: ClassId = ClassId(u64::MAX - 1);
 /// In place of a generation: the pointer to the current generation. Generations count from 1.
 const POINTER_GENERATION: u64 = 0;
@@ -108,7 +110,8 @@ pub(crate) struct KeySpace {
     pub(crate) generation: u64,
 }
 
-/// Methods that end in `_prefix` return the common beginning of several keys, the others return one key.
+/// Methods that end in `_prefix` return the common beginning of several keys, the others return one
+/// key.
 impl KeySpace {
     /// The owner, if the caller knows that these are the keys of a partition.
     pub(crate) fn partition(self) -> PartitionId {
@@ -186,8 +189,8 @@ impl KeySpace {
         self.own_record_of_class(ORPHAN, class)
     }
 
-    /// An orphaned field generation: no object refers to it, and the garbage collector will delete its
-    /// fields.
+    /// An orphaned field generation: no object refers to it, and the garbage collector will delete
+    /// its fields.
     pub(crate) fn orphan(self, class: ClassId, object: &str, field_generation: u64) -> Vec<u8> {
         let mut key = self.class_orphans_prefix(class);
         push_text(&mut key, object);

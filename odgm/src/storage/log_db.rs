@@ -1,5 +1,5 @@
-//! The log database: Raft entries, votes and purge positions of all groups. [`super::log_writer`] is its only
-//! writer.
+//! The log database: Raft entries, votes and purge positions of all groups. [`super::log_writer`]
+//! is its only writer.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -29,8 +29,8 @@ pub(crate) struct LogDb {
     first_count: u64,
 }
 
-/// Counts the changes of the log database since it was created, by its sequence number. No crash lowers a count that
-/// was read here. So a directory with a lower count has lost changes.
+/// Counts the changes of the log database since it was created, by its sequence number. No crash
+/// lowers a count that was read here. So a directory with a lower count has lost changes.
 pub(crate) struct WriteCount {
     /// Durable too: the database flushes what it recovers.
     at_open: u64,
@@ -147,7 +147,8 @@ impl LogDb {
         })
     }
 
-    /// Reads a record. Its cluster version is that of the data directory, which was checked when it was opened.
+    /// Reads a record. Its cluster version is that of the data directory, which was checked when it
+    /// was opened.
     fn get<R: Message + Default>(&self, key: &[u8], what: &str) -> Result<Option<R>, OdgmError> {
         let stored = self.db.get_pinned(key);
         let stored = stored.map_err(OdgmError::database("read the log"))?;
@@ -197,8 +198,8 @@ impl LogDb {
         })
     }
 
-    /// Reads the entries with `start <= index < end` in order. Stops before the total exceeds `bytes_max`,
-    /// but returns at least one entry if there is one.
+    /// Reads the entries with `start <= index < end` in order. Stops before the total exceeds
+    /// `bytes_max`, but returns at least one entry if there is one.
     pub(crate) fn read(
         &self,
         group: GroupId,

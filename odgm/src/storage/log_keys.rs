@@ -1,4 +1,5 @@
-//! The keys of the log database, with the entries of all groups. They are on disks: assigned bytes never change.
+//! The keys of the log database, with the entries of all groups. They are on disks: assigned bytes
+//! never change.
 //!
 //! | key | value |
 //! | --- | --- |

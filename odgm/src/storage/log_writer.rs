@@ -1,11 +1,11 @@
 //! The thread that writes the log of all groups.
 //!
-//! It takes all queued operations, writes them as one batch with one fsync, and then completes each of them.
-//! Meanwhile the queue fills again, so the cost of an fsync is shared by all commits that arrive during the
-//! previous one (group commit).
+//! It takes all queued operations, writes them as one batch with one fsync, and then completes each
+//! of them. Meanwhile the queue fills again, so the cost of an fsync is shared by all commits that
+//! arrive during the previous one (group commit).
 //!
-//! Operations of a group are written in the order in which they were queued. The queue is bounded by the
-//! number of entries that the groups have in flight (see `partition/batch_proposer.rs`).
+//! Operations of a group are written in the order in which they were queued. The queue is bounded
+//! by the number of entries that the groups have in flight (see `partition/batch_proposer.rs`).
 
 use std::io;
 use std::ops::Range;
@@ -43,8 +43,8 @@ pub(crate) enum LogOp {
 }
 
 impl LogOp {
-    /// Whether the operation must be durable before it is completed. A purge that a crash undoes is simply
-    /// repeated.
+    /// Whether the operation must be durable before it is completed. A purge that a crash undoes is
+    /// simply repeated.
     fn needs_sync(&self) -> bool {
         !matches!(self, Self::Purge(..))
     }
@@ -82,7 +82,8 @@ fn delete_entries(batch: &mut WriteBatch, group: GroupId, indexes: Range<u64>) {
     }
 }
 
-/// Called once with the result of the write. It must not own a [`LogWriter`], because the last one waits for the thread that calls it.
+/// Called once with the result of the write. It must not own a [`LogWriter`], because the last one
+/// waits for the thread that calls it.
 pub(crate) type OnWritten = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 struct QueuedOp {
@@ -137,8 +138,8 @@ pub(crate) struct LogWriter {
     thread: Arc<Thread>,
 }
 
-/// Stops the thread when the last handle is dropped. A thread that ran on would close the database while the process exits and
-/// destroys RocksDB's static objects.
+/// Stops the thread when the last handle is dropped. A thread that ran on would close the database
+/// while the process exits and destroys RocksDB's static objects.
 struct Thread {
     shared: Arc<Shared>,
     join: Mutex<Option<JoinHandle<()>>>,
@@ -277,7 +278,8 @@ impl Shared {
         while self.write_next() {}
     }
 
-    /// Waits for operations and writes them as one batch. Returns false when the queue is closed and empty.
+    /// Waits for operations and writes them as one batch. Returns false when the queue is closed
+    /// and empty.
     fn write_next(&self) -> bool {
         let Some(ops) = self.next_ops() else {
             return false;

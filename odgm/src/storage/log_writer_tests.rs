@@ -43,8 +43,8 @@ async fn acknowledged_entry_survives_a_crash() {
     assert_eq!(dir.store.log.read(1, 0, 9, usize::MAX).unwrap().len(), 1);
 }
 
-/// The first completion blocks the thread while more operations are queued. All of them must share the next
-/// fsync.
+/// The first completion blocks the thread while more operations are queued. All of them must share
+/// the next fsync.
 #[test]
 fn operations_queued_during_a_write_share_the_next_fsync() {
     let dir = TestDataDir::new();

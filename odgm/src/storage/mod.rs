@@ -1,7 +1,8 @@
 //! What a host stores on its disk: the data directory, the log database and the state database.
 //!
-//! A commit becomes durable in the log database ([`log_writer`]). The state database is written without its
-//! own WAL and flushed by checkpoints; after a crash the log is replayed from the last applied entry.
+//! A commit becomes durable in the log database ([`log_writer`]). The state database is written
+//! without its own WAL and flushed by checkpoints; after a crash the log is replayed from the last
+//! applied entry.
 
 pub(crate) mod call_pages;
 pub(crate) mod class_throttles;

@@ -1,13 +1,16 @@
-//! Copies of the records that turns, reads and `apply` use often: those of objects, and what a partition knows of its classes.
+//! Copies of the records that turns, reads and `apply` use often: those of objects, and what a
+//! partition knows of its classes.
 //!
-//! A reader must see all changes of a log entry or none, whether it finds them here or in the database. So each state has a
-//! version, which is odd while an entry is being written, and each copy of an object names the version from which it is valid:
+//! A reader must see all changes of a log entry or none, whether it finds them here or in the
+//! database. So each state has a version, which is odd while an entry is being written, and each
+//! copy of an object names the version from which it is valid:
 //!
-//! 1. Before the write, the version becomes odd, and the changed objects are stored here for the next version. Readers ignore
-//!    them, and read these objects from the database.
+//! 1. Before the write, the version becomes odd, and the changed objects are stored here for the
+//!    next version. Readers ignore them, and read these objects from the database.
 //! 2. After the write, the version becomes even, which makes all of them valid at once.
 //!
-//! A record that a reader has loaded is kept only if the version was even, and has not changed during the load.
+//! A record that a reader has loaded is kept only if the version was even, and has not changed
+//! during the load.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +28,8 @@ use crate::records::{ClassIndexes, ObjectRecord};
 const CACHE_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Approximate memory of a cached object, besides its id and its record.
 const OBJECT_OVERHEAD_BYTES: usize = 256;
-/// Capacity of each map in [`CachedRecords`]. A full map is cleared. Most partitions have fewer classes than this.
+/// Capacity of each map in [`CachedRecords`]. A full map is cleared. Most partitions have fewer
+/// classes than this.
 const CACHED_RECORDS_MAX: usize = 512;
 
 /// The next [`CachedState::number`].
@@ -56,7 +60,8 @@ impl Weighter<ObjectKey, ObjectCopy> for ByMemory {
     }
 }
 
-/// The cached objects of all partitions of a host. Objects that are used only once are evicted first.
+/// The cached objects of all partitions of a host. Objects that are used only once are evicted
+/// first.
 pub(crate) struct ObjectCache(Cache<ObjectKey, ObjectCopy, ByMemory>);
 
 impl ObjectCache {
@@ -84,9 +89,11 @@ pub(crate) struct CachedRecords {
 /// The cached part of one partition's state.
 pub(crate) struct CachedState {
     objects: Arc<ObjectCache>,
-    /// The state's number in the cache. With another number, its cached objects are not found any longer.
+    /// The state's number in the cache. With another number, its cached objects are not found any
+    /// longer.
     number: AtomicU64,
-    /// Becomes odd only under the lock of `records`, which a reader holds while it adds what it has loaded.
+    /// Becomes odd only under the lock of `records`, which a reader holds while it adds what it has
+    /// loaded.
     version: AtomicU64,
     records: Mutex<CachedRecords>,
 }
@@ -141,7 +148,8 @@ impl CachedState {
         Ok(record)
     }
 
-    /// Notes that an entry is about to be written. The caller removes the small records that it changes.
+    /// Notes that an entry is about to be written. The caller removes the small records that it
+    /// changes.
     pub(crate) fn begin_write(&self) -> MutexGuard<'_, CachedRecords> {
         let records = self.records.lock();
         self.version.fetch_or(1, SeqCst);
@@ -160,7 +168,8 @@ impl CachedState {
         self.number.store(NEXT_STATE.fetch_add(1, SeqCst), SeqCst);
     }
 
-    /// Removes the small records, before an entry is written that changes indexes, and with them the revision of their class.
+    /// Removes the small records, before an entry is written that changes indexes, and with them
+    /// the revision of their class.
     pub(crate) fn stage_index_change(&self) {
         *self.begin_write() = CachedRecords::default();
     }
@@ -177,7 +186,8 @@ impl CachedState {
         self.publish();
     }
 
-    /// Keeps entries from beginning their writes. `None` if the database may have changed since `version` was read.
+    /// Keeps entries from beginning their writes. `None` if the database may have changed since
+    /// `version` was read.
     fn lock_at(&self, version: u64) -> Option<MutexGuard<'_, CachedRecords>> {
         let records = self.records.lock();
         (version.is_multiple_of(2) && version == self.version.load(SeqCst)).then_some(records)

@@ -1,4 +1,5 @@
-//! The age of the oldest unfinished disk operation. Unlike the durations of finished operations, it also shows a disk that hangs.
+//! The age of the oldest unfinished disk operation. Unlike the durations of finished operations, it
+//! also shows a disk that hangs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Range tombstones are written only for much data, and a write buffer holds a limited number of them. Purged classes
-//! do not slow down later purges.
+//! Range tombstones are written only for much data, and a write buffer holds a limited number of
+//! them. Purged classes do not slow down later purges.
 
 #![allow(clippy::unwrap_used)]
 

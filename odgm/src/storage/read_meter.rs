@@ -1,7 +1,8 @@
-//! Counts what each thread reads of objects, indexes and events, and stops reads that turn out large.
+//! Counts what each thread reads of objects, indexes and events, and stops reads that turn out
+//! large.
 //!
-//! The size of a value is unknown until the database has read it. So a background task first tries a read with a limit, and repeats a
-//! stopped one where it delays no other calls.
+//! The size of a value is unknown until the database has read it. So a background task first tries
+//! a read with a limit, and repeats a stopped one where it delays no other calls.
 
 use std::cell::Cell;
 
@@ -11,11 +12,13 @@ use crate::error::OdgmError;
 
 /// Counted for the search of a key in the database, also if the key is absent.
 pub(crate) const LOOKUP_BYTES: usize = 256;
-/// Counted for each deleted key that a scan steps over. That takes about as long as reading a record of this size.
+/// Counted for each deleted key that a scan steps over. That takes about as long as reading a
+/// record of this size.
 pub(super) const SKIPPED_KEY_BYTES: u64 = 64;
 
 thread_local! {
-    /// The counters of `RocksDB` for this thread, which are on by default. Kept, because a new handle allocates.
+    /// The counters of `RocksDB` for this thread, which are on by default. Kept, because a new
+    /// handle allocates.
     static COUNTERS: PerfContext = PerfContext::default();
     static BYTES_READ: Cell<u64> = const { Cell::new(0) };
     static LIMIT: Cell<Limit> = const { Cell::new(Limit::Unlimited) };
@@ -39,13 +42,14 @@ impl Drop for LimitGuard {
     }
 }
 
-/// The bytes that this thread has read so far. Only a difference without an `await` in between has a meaning.
+/// The bytes that this thread has read so far. Only a difference without an `await` in between has
+/// a meaning.
 pub fn bytes_read() -> u64 {
     BYTES_READ.get()
 }
 
-/// Runs `read`. Returns `None` if it needs another record after more than `bytes_max`; that access fails. A nested call has its
-/// own limit, and its bytes count for the outer one too.
+/// Runs `read`. Returns `None` if it needs another record after more than `bytes_max`; that access
+/// fails. A nested call has its own limit, and its bytes count for the outer one too.
 pub(crate) fn read_within<T>(bytes_max: u64, read: impl FnOnce() -> T) -> Option<T> {
     let _guard = LimitGuard(LIMIT.replace(Limit::At(bytes_read() + bytes_max)));
     let output = read();

@@ -12,23 +12,25 @@ use super::key_layout::STATE_PREFIX_BYTES;
 use crate::config::OdgmConfig;
 use crate::error::OdgmError;
 
-/// More than the log between two checkpoints, so that purged entries are usually dropped before they reach a
-/// table file.
+/// More than the log between two checkpoints, so that purged entries are usually dropped before
+/// they reach a table file.
 const LOG_WRITE_BUFFER_BYTES: usize = 48 * MIB;
 const STATE_WRITE_BUFFER_BYTES: usize = 24 * MIB;
-/// A page of a query takes a few records from two blocks of each partition, and decompresses those that are not cached.
+/// A page of a query takes a few records from two blocks of each partition, and decompresses those
+/// that are not cached.
 const STATE_BLOCK_BYTES: usize = 4 * 1024;
 /// A search within a block decodes up to this many keys, half of the default.
 const KEYS_PER_RESTART: i32 = 8;
 /// The beginning of a key, up to the byte that names the kind of a partition's record.
 const RECORD_KIND_BYTES: usize = STATE_PREFIX_BYTES + 1;
 const BLOOM_BITS_PER_KEY: f64 = 10.0;
-/// A write buffer with this many range tombstones is flushed. They hardly fill it, but each one slows down reads: see
-/// `range_deletion.rs`.
+/// A write buffer with this many range tombstones is flushed. They hardly fill it, but each one
+/// slows down reads: see `range_deletion.rs`.
 const RANGE_TOMBSTONES_MAX: usize = 256;
 
-/// Values from this size on are stored in blob files. In a table file they would share blocks with small records, and the lookup
-/// of a few bytes could decompress a megabyte. `compaction.rs` frees the space of deleted ones.
+/// Values from this size on are stored in blob files. In a table file they would share blocks with
+/// small records, and the lookup of a few bytes could decompress a megabyte. `compaction.rs` frees
+/// the space of deleted ones.
 const BLOB_BYTES_MIN: u64 = 16 * 1024;
 const BLOB_FILE_BYTES: u64 = 32 * 1024 * 1024;
 
@@ -70,25 +72,26 @@ impl SharedOptions {
         options.set_log_level(LogLevel::Warn);
         options.set_stats_dump_period_sec(0);
         options.set_stats_persist_period_sec(0);
-        // The binding's levels are off by one from here on: this is RocksDB's `kExceptTimers`, which reads no
-        // clock. It is the lowest level that the binding offers.
+        // The binding's levels are off by one from here on: this is RocksDB's `kExceptTimers`,
+        // which reads no clock. It is the lowest level that the binding offers.
         options.enable_statistics();
         options.set_statistics_level(StatsLevel::ExceptHistogramOrTimers);
         options
     }
 
-    /// For log entries, which are short-lived: written once with a synced WAL, read from memory, and purged
-    /// soon.
+    /// For log entries, which are short-lived: written once with a synced WAL, read from memory,
+    /// and purged soon.
     pub(crate) fn log(&self) -> Result<Options, OdgmError> {
         let mut options = self.base();
         options.set_write_buffer_size(LOG_WRITE_BUFFER_BYTES);
         options.set_compression_type(DBCompressionType::None);
-        // Acknowledged entries are in the WAL, so damage in it must be an error. Only an incomplete last
-        // record is dropped, because it was never acknowledged. The other recovery modes silently drop
-        // everything after the damage.
+        // Acknowledged entries are in the WAL, so damage in it must be an error. Only an incomplete
+        // last record is dropped, because it was never acknowledged. The other recovery modes
+        // silently drop everything after the damage.
         //
-        // This mode requires that WAL files are not recycled. A recycled file has old records behind the new
-        // ones. They look like damage, and stored values could be crafted to look like records.
+        // This mode requires that WAL files are not recycled. A recycled file has old records
+        // behind the new ones. They look like damage, and stored values could be crafted to look
+        // like records.
         options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
         // detects WAL files that are missing or too short
         options.set_track_and_verify_wals_in_manifest(true);
@@ -121,8 +124,8 @@ impl SharedOptions {
         table.set_block_size(STATE_BLOCK_BYTES);
         table.set_block_restart_interval(KEYS_PER_RESTART);
         table.set_bloom_filter(BLOOM_BITS_PER_KEY, false);
-        // Partitioned index and filters: as single blocks, those of a full file would exceed a shard of the
-        // cache, and would be read from the disk for every key.
+        // Partitioned index and filters: as single blocks, those of a full file would exceed a
+        // shard of the cache, and would be read from the disk for every key.
         table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
         table.set_partition_filters(true);
         table.set_metadata_block_size(STATE_BLOCK_BYTES);
@@ -131,7 +134,8 @@ impl SharedOptions {
         table.set_pin_l0_filter_and_index_blocks_in_cache(true);
         table.set_pin_top_level_index_and_filter(true);
         options.set_block_based_table_factory(&table);
-        // Most kinds of records are appended or overwritten. Their search in the write buffer begins at the last one.
+        // Most kinds of records are appended or overwritten. Their search in the write buffer
+        // begins at the last one.
         let hint = format!(
             "memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.{RECORD_KIND_BYTES}"
         );

@@ -5,15 +5,17 @@
 //! let head: Option<Head> = state.get(&key)?;
 //! let all: Vec<Outbox> = state.prefix(prefix).values().collect::<Result<_, _>>()?;
 //! let last = state.range(from..to).reversed().keys().next().transpose()?;
-//! let (items, has_more) = state.prefix(prefix).after(&key).page(100, bytes_max, |_, value| decode(value))?;
+//! let records = state.prefix(prefix).after(&key);
+//! let (items, has_more) = records.page(100, bytes_max, |_, value| decode(value))?;
 //!
 //! let mut records = state.prefix(prefix).starting_at(key);  // without copies; also has `seek`
 //! while let Some((key, value)) = records.next_record()? { .. }
 //! ```
 //!
 //! A scan checks the status of the database and the [`read_meter`], and counts its bytes there.
-//! Any number of deleted keys can lie between two records, so a single move can take 100 ms. Therefore these keys
-//! count in the [`read_meter`], its limit also ends a move, and a range with many of them is compacted.
+//! Any number of deleted keys can lie between two records, so a single move can take 100 ms.
+//! Therefore these keys count in the [`read_meter`], its limit also ends a move, and a range with
+//! many of them is compacted.
 
 use std::any::type_name;
 use std::iter::from_fn;
@@ -80,7 +82,8 @@ impl<'db> ScanSource<'db> {
         self.range(prefix..end)
     }
 
-    /// The distinct numbers that follow `prefix` in keys, in order. It reads one record for each of them.
+    /// The distinct numbers that follow `prefix` in keys, in order. It reads one record for each of
+    /// them.
     pub(crate) fn numbers_after(self, prefix: &[u8]) -> Result<Vec<u64>, OdgmError> {
         let mut records = self.prefix(prefix.to_vec());
         let mut numbers = Vec::new();
@@ -92,7 +95,8 @@ impl<'db> ScanSource<'db> {
         Ok(numbers)
     }
 
-    /// The records of a range of keys, which may span classes and states. Its start selects the column family.
+    /// The records of a range of keys, which may span classes and states. Its start selects the
+    /// column family.
     pub(crate) fn range(self, range: Range<Vec<u8>>) -> Records<'db> {
         Records {
             source: self,
@@ -106,7 +110,8 @@ impl<'db> ScanSource<'db> {
     }
 }
 
-/// A scan. It reads nothing before the first record is requested, and nothing behind the last requested one.
+/// A scan. It reads nothing before the first record is requested, and nothing behind the last
+/// requested one.
 pub(crate) struct Records<'db> {
     source: ScanSource<'db>,
     range: Range<Vec<u8>>,
@@ -183,7 +188,8 @@ impl<'db> Records<'db> {
         let ScanSource { db, snapshot } = self.source;
         let Range { start, end } = &self.range;
         let mut options = ReadOptions::default();
-        // The filters exclude files without the class of the first key. They do not support the reverse order.
+        // The filters exclude files without the class of the first key. They do not support the
+        // reverse order.
         let class = start.get(..STATE_PREFIX_BYTES);
         let is_one_class = class.is_some_and(|class| end.starts_with(class));
         options.set_total_order_seek(self.is_reversed || !is_one_class);
@@ -193,13 +199,15 @@ impl<'db> Records<'db> {
             options.set_snapshot(snapshot);
         }
         if let Some(bytes) = read_meter::bytes_left() {
-            // Twice, because this also counts the value that a deletion hides. 0 would mean no limit.
+            // Twice, because this also counts the value that a deletion hides. 0 would mean no
+            // limit.
             options.set_max_skippable_internal_keys(2 * (bytes / SKIPPED_KEY_BYTES + 1));
         }
         db.db.raw_iterator_cf_opt(db.family_of(start), options)
     }
 
-    /// What `read` makes of each key and value. Stop at the first error: one of the database repeats.
+    /// What `read` makes of each key and value. Stop at the first error: one of the database
+    /// repeats.
     pub(crate) fn map<T>(
         mut self,
         mut read: impl FnMut(&[u8], &[u8]) -> Result<T, OdgmError>,
@@ -220,7 +228,8 @@ impl<'db> Records<'db> {
         self.map(|_, value| decode(value))
     }
 
-    /// Up to `limit` items, and whether more follow. Their values have at most `bytes_max`, unless the first one is larger.
+    /// Up to `limit` items, and whether more follow. Their values have at most `bytes_max`, unless
+    /// the first one is larger.
     pub(crate) fn page<T>(
         mut self,
         limit: usize,

@@ -1,4 +1,5 @@
-//! Scans count the deleted keys that they step over, stop at the limit of a read, and have dense ranges compacted.
+//! Scans count the deleted keys that they step over, stop at the limit of a read, and have dense
+//! ranges compacted.
 
 #![allow(clippy::unwrap_used)]
 
@@ -30,7 +31,8 @@ fn delete_keys(state: &ReplicaState, prefix: &[u8], count: u64) {
     state.db().write(batch).unwrap();
 }
 
-/// Creates the object `o`, which is too large for the cache, with `gap` deleted fields after each of its fields.
+/// Creates the object `o`, which is too large for the cache, with `gap` deleted fields after each
+/// of its fields.
 fn sparse_object(state: &Arc<ReplicaState>, fields: u64, gap: u64) {
     let keys: Vec<_> = (0..fields).map(|number| format!("k{number:02}")).collect();
     let value = "v".repeat(3_000);

@@ -1,7 +1,8 @@
 //! The state database: the data of all partitions and Raft groups.
 //!
-//! Its WAL is off, because the log can be replayed. Two rules make that safe: each batch contains the applied
-//! index together with the data, and the log is purged only up to what a flush has made durable.
+//! Its WAL is off, because the log can be replayed. Two rules make that safe: each batch contains
+//! the applied index together with the data, and the log is purged only up to what a flush has made
+//! durable.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -34,7 +35,8 @@ use super::rocksdb_options::{CacheReads, SharedOptions};
 use super::usage_index::UsageTable;
 use crate::error::OdgmError;
 
-/// Above this size, a copy of a batch costs more than handing the tasks of the thread to another one.
+/// Above this size, a copy of a batch costs more than handing the tasks of the thread to another
+/// one.
 const COPIED_BATCH_BYTES_MAX: usize = 256 * 1024;
 
 /// The column family of stored outcomes and events: see `expiry.rs`.
@@ -129,14 +131,15 @@ impl StateDb {
         family.unwrap_or_else(|| unreachable!("the database was opened with `{name}`"))
     }
 
-    /// The column family of a key, or of the keys with this prefix. A prefix without a class number selects the main family.
+    /// The column family of a key, or of the keys with this prefix. A prefix without a class number
+    /// selects the main family.
     pub(crate) fn family_of(&self, key: &[u8]) -> &ColumnFamily {
         self.family(is_expiring(key))
     }
 
     /// Adds records to a new replica generation as table files. This bypasses the memtable, and the
-    /// records are durable when this returns. Keys are relative to `to`, must ascend, and must not overlap
-    /// with earlier files. Blocks.
+    /// records are durable when this returns. Keys are relative to `to`, must ascend, and must not
+    /// overlap with earlier files. Blocks.
     pub(crate) fn ingest<'r>(
         &self,
         to: KeySpace,
@@ -176,7 +179,8 @@ impl StateDb {
         ingested
     }
 
-    /// Writes a batch atomically. It becomes durable with the next flush. A failure poisons the node.
+    /// Writes a batch atomically. It becomes durable with the next flush. A failure poisons the
+    /// node.
     pub(crate) fn write(&self, batch: WriteBatch) -> Result<(), OdgmError> {
         self.poison.check()?;
         batch.iterate_cf(&mut &self.counters);
@@ -186,10 +190,12 @@ impl StateDb {
         })
     }
 
-    /// Writes a batch. In a write stall, another thread takes over the tasks of this one while it waits.
+    /// Writes a batch. In a write stall, another thread takes over the tasks of this one while it
+    /// waits.
     ///
-    /// A stall lasts until flushes or compactions catch up. Each group applies its entries on a thread of the runtime, so
-    /// a few groups would otherwise block all threads, and with them the heartbeats. The handover is too slow for each write.
+    /// A stall lasts until flushes or compactions catch up. Each group applies its entries on a
+    /// thread of the runtime, so a few groups would otherwise block all threads, and with them the
+    /// heartbeats. The handover is too slow for each write.
     fn write_without_blocking_tasks(&self, batch: WriteBatch) -> Result<(), rocksdb::Error> {
         let can_hand_over = Handle::try_current()
             .is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
@@ -199,7 +205,8 @@ impl StateDb {
         if batch.size_in_bytes() > COPIED_BATCH_BYTES_MAX {
             return block_in_place(|| self.db.write_opt(batch, &self.without_wal));
         }
-        // The binding consumes a batch, even if its write fails. Asking for a stall first would lock the database, and could miss one.
+        // The binding consumes a batch, even if its write fails. Asking for a stall first would
+        // lock the database, and could miss one.
         let copy = WriteBatch::from_data(batch.data());
         match self.db.write_opt(copy, &self.without_stall) {
             Err(error) if error.kind() == ErrorKind::Incomplete => {
@@ -215,7 +222,8 @@ impl StateDb {
             .record_damage(OdgmError::database("read the state")(error))
     }
 
-    /// Poisons the node if a compaction or flush has stopped the database. Only a write reveals such an error. Blocks.
+    /// Poisons the node if a compaction or flush has stopped the database. Only a write reveals
+    /// such an error. Blocks.
     pub(super) fn check_background_work(&self) -> Result<(), OdgmError> {
         match self.db.property_int_value(BACKGROUND_ERRORS) {
             Ok(Some(1..)) => self.write(WriteBatch::default()),
@@ -223,8 +231,8 @@ impl StateDb {
         }
     }
 
-    /// Whether the disk has space for the write buffers and `more_bytes`. Work that flushes waits for this, because a failed
-    /// flush would stop reads too.
+    /// Whether the disk has space for the write buffers and `more_bytes`. Work that flushes waits
+    /// for this, because a failed flush would stop reads too.
     pub(crate) fn can_flush(&self, more_bytes: u64) -> bool {
         self.disk.free_bytes() > self.buffered_bytes() + more_bytes
     }
@@ -261,8 +269,8 @@ impl StateDb {
         self.db.latest_sequence_number()
     }
 
-    /// Makes the writes of all groups up to `sequence` durable. Returns at once if another caller's flush has
-    /// done so. Blocks. A failure poisons the node.
+    /// Makes the writes of all groups up to `sequence` durable. Returns at once if another caller's
+    /// flush has done so. Blocks. A failure poisons the node.
     pub(crate) fn flush_through(&self, sequence: u64) -> Result<(), OdgmError> {
         let mut flushed = self.flushed.lock();
         if *flushed >= sequence {
@@ -284,8 +292,8 @@ impl StateDb {
         Ok(())
     }
 
-    /// Deletes all keys that begin with `prefix`. Only for ranges that are no longer read: an old replica
-    /// generation, a destroyed replica.
+    /// Deletes all keys that begin with `prefix`. Only for ranges that are no longer read: an old
+    /// replica generation, a destroyed replica.
     pub(crate) fn delete_prefix(&self, prefix: &[u8]) -> Result<(), OdgmError> {
         let Some(end) = prefix_end(prefix.to_vec()) else {
             return Ok(());

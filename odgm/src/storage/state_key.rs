@@ -8,7 +8,8 @@ use super::key_layout::{
     OBJECT_LOCK, ORPHAN, OUTCOME_EXPIRY, OWN_RECORDS, QUARANTINE, STORED_OUTCOME, StateId,
 };
 
-/// The part of a state key after its [`KeySpace`], parsed. Has only the kinds that a scan must recognize.
+/// The part of a state key after its [`KeySpace`], parsed. Has only the kinds that a scan must
+/// recognize.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum StateKey {
     Orphan {

@@ -30,7 +30,8 @@ pub(crate) struct Store {
     pub(crate) is_rebuilt: bool,
     shared: SharedOptions,
     node: NodeId,
-    // Fields are dropped in order: the databases must be closed before the lock on the directory is released.
+    // Fields are dropped in order: the databases must be closed before the lock on the directory is
+    // released.
     dir: DataDir,
 }
 
@@ -123,7 +124,8 @@ impl Store {
     }
 }
 
-/// The records of destroyed replicas that had followed the leaders of these permits up to their entries.
+/// The records of destroyed replicas that had followed the leaders of these permits up to their
+/// entries.
 fn votes_and_tombstones(permits: &[RebuildPermit]) -> WriteBatch {
     let mut batch = WriteBatch::default();
     for permit in permits {

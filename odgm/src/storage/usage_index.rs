@@ -1,7 +1,9 @@
-//! The [`ClassUsage`] records of a partition in memory, and their sums over all partitions of the host.
+//! The [`ClassUsage`] records of a partition in memory, and their sums over all partitions of the
+//! host.
 //!
-//! `apply` continues from these copies, so they must equal the stored records before each entry. An entry stages its changes, and
-//! the applier publishes them when they are stored. The records are loaded whenever a replica generation comes into use.
+//! `apply` continues from these copies, so they must equal the stored records before each entry. An
+//! entry stages its changes, and the applier publishes them when they are stored. The records are
+//! loaded whenever a replica generation comes into use.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;

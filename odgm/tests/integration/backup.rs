@@ -1,4 +1,5 @@
-//! The states of a backup fit together, although hosts take them while partitions exchange messages.
+//! The states of a backup fit together, although hosts take them while partitions exchange
+//! messages.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -26,8 +27,8 @@ const PARTITIONS: usize = 4;
 /// Logs of the cluster, besides the catalog's.
 const GROUPS: u32 = 2;
 
-/// Sends messages 0, 1 and so on from an object to one in each of the partitions until it is stopped. The object has their
-/// number.
+/// Sends messages 0, 1 and so on from an object to one in each of the partitions until it is
+/// stopped. The object has their number.
 async fn send(
     hosts: Vec<Arc<Odgm>>,
     partitions: Vec<PartitionId>,
@@ -156,7 +157,8 @@ async fn no_message_is_lost_or_repeated_by_a_restore() {
     try_join_all(hosts.iter().map(|host| host.ready()))
         .await
         .unwrap();
-    // The senders are objects of class 1. A restore purges the objects of classes that the catalog does not have.
+    // The senders are objects of class 1. A restore purges the objects of classes that the catalog
+    // does not have.
     let catalog = hosts[0].catalog();
     let deployed = catalog.deploy(revision("S", "one"), &operation()).await;
     assert_eq!(deployed.unwrap().class.id, ClassId(1));

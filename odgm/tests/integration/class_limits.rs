@@ -1,4 +1,5 @@
-//! A class at one of its limits cannot add more, but can delete and finish its turns. Other classes go on.
+//! A class at one of its limits cannot add more, but can delete and finish its turns. Other classes
+//! go on.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -100,7 +100,8 @@ async fn three_hosts_found_one_cluster() {
     for info in view.partitions() {
         set(&hosts, info.id, "1").await;
     }
-    // any host can deploy a class, and its own copy of the catalog has the class when the call returns
+    // any host can deploy a class, and its own copy of the catalog has the class when the call
+    // returns
     for (host, name) in hosts.iter().zip(["A", "B", "C"]) {
         let deployed = host
             .catalog()

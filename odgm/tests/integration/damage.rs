@@ -1,5 +1,5 @@
-//! A host with a damaged file is rebuilt from the others. Without them it keeps its data, and a damaged log is an error.
-//! If the damaged part were skipped, acknowledged commits would be lost.
+//! A host with a damaged file is rebuilt from the others. Without them it keeps its data, and a
+//! damaged log is an error. If the damaged part were skipped, acknowledged commits would be lost.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

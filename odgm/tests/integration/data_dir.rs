@@ -105,8 +105,8 @@ async fn directory_without_its_node_id_is_rejected() {
     );
 }
 
-/// Open files can still be written after their directory was removed, but the data is lost. So commits must
-/// fail.
+/// Open files can still be written after their directory was removed, but the data is lost. So
+/// commits must fail.
 #[tokio::test(flavor = "multi_thread")]
 async fn removal_of_the_directory_poisons_the_node() {
     let temp = tempfile::tempdir().unwrap();

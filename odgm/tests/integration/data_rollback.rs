@@ -1,5 +1,5 @@
-//! A host that starts from a rolled-back data directory is refused. It has forgotten votes and entries that
-//! it had acknowledged.
+//! A host that starts from a rolled-back data directory is refused. It has forgotten votes and
+//! entries that it had acknowledged.
 
 use std::path::Path;
 use std::sync::Arc;

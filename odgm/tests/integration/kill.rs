@@ -14,7 +14,8 @@ const OBJECTS: usize = 24;
 const ROUNDS: u32 = 6;
 const FOUNDINGS: u32 = 8;
 
-/// Runs in the child process: increments objects in an endless loop, and prints each acknowledged version.
+/// Runs in the child process: increments objects in an endless loop, and prints each acknowledged
+/// version.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "manual: the child process of the tests below"]
 async fn child() {
@@ -101,7 +102,8 @@ async fn killed_process_loses_no_commit_and_applies_none_twice() {
                 version >= *acknowledged,
                 "round {round}: {object} is at {version}, acknowledged {acknowledged}"
             );
-            // each commit writes the version that it creates, so one that is applied twice would show
+            // each commit writes the version that it creates, so one that is applied twice would
+            // show
             assert_eq!(
                 fields(&reader, &object),
                 [("value".to_owned(), version.to_string())],
@@ -112,7 +114,8 @@ async fn killed_process_loses_no_commit_and_applies_none_twice() {
     }
 }
 
-/// The first start has several steps. After a kill during any of them, the next start must complete them.
+/// The first start has several steps. After a kill during any of them, the next start must complete
+/// them.
 #[tokio::test(flavor = "multi_thread")]
 async fn process_killed_during_its_first_start_starts_again() {
     let seed = rand::rng().random();

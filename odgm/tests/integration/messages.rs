@@ -102,7 +102,8 @@ async fn timers_fire_on_time_and_can_be_replaced_and_cancelled() {
         ..MessageEffects::default()
     };
     committed(&partition, with(&partition, "s", cancel("d"))).await;
-    // The turn has told its guest that the timer was cancelled. That is wrong, so the turn must run again.
+    // The turn has told its guest that the timer was cancelled. That is wrong, so the turn must run
+    // again.
     let again = partition
         .commit(with(&partition, "s", cancel("d")))
         .await

@@ -1,5 +1,5 @@
-//! Many writers increment a field of one object, and retry if it has changed meanwhile. No increment may be
-//! lost.
+//! Many writers increment a field of one object, and retry if it has changed meanwhile. No
+//! increment may be lost.
 
 use std::sync::Arc;
 

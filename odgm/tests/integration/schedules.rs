@@ -1,4 +1,5 @@
-//! A schedule runs once for its missed times, also if the host restarts and the class is deployed again.
+//! A schedule runs once for its missed times, also if the host restarts and the class is deployed
+//! again.
 
 use std::collections::BTreeMap;
 use std::slice;

@@ -100,8 +100,8 @@ pub(crate) async fn split(hosts: &[Arc<Odgm>], group: GroupId) {
     .await;
 }
 
-/// Increments the version of one object in each partition until it is stopped. Each increment has an id, and is repeated
-/// under this id until it has an outcome.
+/// Increments the version of one object in each partition until it is stopped. Each increment has
+/// an id, and is repeated under this id until it has an outcome.
 pub(crate) struct Writers {
     stop: Arc<AtomicBool>,
     /// The number of increments of each partition's object.

@@ -8,8 +8,8 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Bytes whose JSON is base64, like a `list<u8>` in a call, and like bytes that TypeScript and Python store. The JSON of a
-/// `Vec<u8>` is an array of numbers.
+/// Bytes whose JSON is base64, like a `list<u8>` in a call, and like bytes that TypeScript and
+/// Python store. The JSON of a `Vec<u8>` is an array of numbers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Bytes(pub Vec<u8>);
 

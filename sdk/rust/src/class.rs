@@ -22,9 +22,9 @@ use crate::object::{self, CallError, Due, Object};
 /// message::<Stock>("tea", Due::Now).put_back(2);
 /// ```
 ///
-/// The signatures are those of the class's trait `Guest`. Declare only the methods that you call. Arguments and results
-/// travel as JSON, so a record, variant or enum needs `#[serde(rename_all = "kebab-case")]`, and a `list<u8>` is
-/// [`Bytes`](crate::Bytes).
+/// The signatures are those of the class's trait `Guest`. Declare only the methods that you call.
+/// Arguments and results travel as JSON, so a record, variant or enum needs
+/// `#[serde(rename_all = "kebab-case")]`, and a `list<u8>` is [`Bytes`](crate::Bytes).
 ///
 /// In a test with a server, `Stock(server.object("Stock"))` has the same methods.
 #[macro_export]

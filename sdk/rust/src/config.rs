@@ -24,8 +24,8 @@ mod bindings {
     });
 }
 
-/// Returns a value or secret of the class's configuration; none if there is none with this name. A unit test gets the
-/// environment variable with this name.
+/// Returns a value or secret of the class's configuration; none if there is none with this name. A
+/// unit test gets the environment variable with this name.
 ///
 /// # Panics
 /// If the host cannot read the configuration. This ends the call.

@@ -38,7 +38,8 @@ impl<T: Serialize + DeserializeOwned> Field<T> {
         storage::get(self.key).map(|json| storage::from_json(self.key, &json))
     }
 
-    /// Sets the value. One that would not come back as it is, such as NaN, ends the call with an error that names the field.
+    /// Sets the value. One that would not come back as it is, such as NaN, ends the call with an
+    /// error that names the field.
     pub fn set(&self, value: &T) {
         storage::store(self.key, value);
     }
@@ -48,8 +49,8 @@ impl<T: Serialize + DeserializeOwned> Field<T> {
         storage::delete(self.key)
     }
 
-    /// Sets the time after which the field is deleted; none if it is to remain. The time stays if the field is written, or
-    /// deleted and created again. In a unit test, this has no effect.
+    /// Sets the time after which the field is deleted; none if it is to remain. The time stays if
+    /// the field is written, or deleted and created again. In a unit test, this has no effect.
     pub fn expire(&self, after: Option<Duration>) {
         storage::expire(self.key, after.map(storage::milliseconds));
     }

@@ -7,11 +7,12 @@ use serde::de::DeserializeOwned;
 
 use crate::FieldMap;
 
-/// Key of `[start, end]`: the position of the first element, and that after the last one. An empty list has no such entry.
+/// Key of `[start, end]`: the position of the first element, and that after the last one. An empty
+/// list has no such entry.
 const BOUNDS: &str = "bounds";
 
-/// A list with one field for each element, and the methods of a `VecDeque`. Adding or removing an element at either end
-/// writes two fields, whatever the length.
+/// A list with one field for each element, and the methods of a `VecDeque`. Adding or removing an
+/// element at either end writes two fields, whatever the length.
 pub struct FieldList<T> {
     /// The key of an element is its position, which never changes and can be negative.
     pub(crate) elements: FieldMap<T>,
@@ -83,7 +84,8 @@ impl<T: Serialize + DeserializeOwned> FieldList<T> {
         self.elements.clear();
     }
 
-    /// Returns the elements from the first to the last. It reads each one when it gets there, and skips removed ones.
+    /// Returns the elements from the first to the last. It reads each one when it gets there, and
+    /// skips removed ones.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = T> {
         self.positions()
             .filter_map(|position| self.elements.get(&position.to_string()))

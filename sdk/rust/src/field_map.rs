@@ -10,7 +10,8 @@ use crate::storage;
 
 const PAGE: u32 = 100;
 
-/// A map with one field for each entry: the entry `apple` of the map `stock` is the field `stock/apple`.
+/// A map with one field for each entry: the entry `apple` of the map `stock` is the field
+/// `stock/apple`.
 pub struct FieldMap<T> {
     pub(crate) name: &'static str,
     value: PhantomData<fn() -> T>,

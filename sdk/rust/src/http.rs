@@ -42,7 +42,8 @@ pub struct Request {
     body: Option<Vec<u8>>,
 }
 
-/// A response with its complete body, or with a [`Body`] that is still arriving. A status such as 404 is no error.
+/// A response with its complete body, or with a [`Body`] that is still arriving. A status such as
+/// 404 is no error.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Response<B = Vec<u8>> {
     /// The status, such as 200.
@@ -53,7 +54,8 @@ pub struct Response<B = Vec<u8>> {
     pub body: B,
 }
 
-/// A body that is read while it arrives, such as with [`BufRead::lines`]. Dropping it closes the connection.
+/// A body that is read while it arrives, such as with [`BufRead::lines`]. Dropping it closes the
+/// connection.
 #[derive(Debug)]
 pub struct Body {
     // a resource must end before its parent, and fields are dropped in this order
@@ -66,7 +68,8 @@ pub struct Body {
 /// Why a request has no complete response. The server may have received it.
 #[derive(Debug, Clone)]
 pub struct Error {
-    /// Scheme, host and port; empty if the URL has another form. The rest of a URL may contain credentials.
+    /// Scheme, host and port; empty if the URL has another form. The rest of a URL may contain
+    /// credentials.
     pub origin: String,
     /// The reason.
     pub code: ErrorCode,
@@ -322,7 +325,8 @@ impl<'u> Url<'u> {
     }
 }
 
-/// Ignores errors. If the request has failed or the server has responded early, the response says which.
+/// Ignores errors. If the request has failed or the server has responded early, the response says
+/// which.
 fn write_body(body: OutgoingBody, bytes: &[u8]) {
     let stream = body.write().expect("the stream is taken once");
     let mut parts = bytes.chunks(WRITE_BYTES);

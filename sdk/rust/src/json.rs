@@ -1,4 +1,5 @@
-//! JSON that has the exact value. `serde_json` writes `null` for NaN, for the infinities and for `Some(None)`, without an error.
+//! JSON that has the exact value. `serde_json` writes `null` for NaN, for the infinities and for
+//! `Some(None)`, without an error.
 
 use serde::ser::{self, Error as _};
 use serde::{Serialize, Serializer};

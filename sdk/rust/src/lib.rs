@@ -1,7 +1,9 @@
-//! The SDK for classes in Rust: typed fields, maps and lists, [calls of other classes](class!), queries, messages, timers,
-//! events, [tasks](task), [workflows](workflow), configuration and [HTTP requests](http).
+//! The SDK for classes in Rust: typed fields, maps and lists, [calls of other classes](class!),
+//! queries, messages, timers, events, [tasks](task), [workflows](workflow), configuration and [HTTP
+//! requests](http).
 //!
-//! `wit_bindgen::generate!` turns the methods of a class into a trait. This crate provides what their code uses:
+//! `wit_bindgen::generate!` turns the methods of a class into a trait. This crate provides what
+//! their code uses:
 //!
 //! ```ignore
 //! const COUNT: Field<u64> = Field::new("count");
@@ -15,14 +17,16 @@
 //! }
 //! ```
 //!
-//! Values are stored as JSON. One that would not come back as it is, such as NaN, ends the call. With [`state!`], deployments
-//! check that new code can read what is stored.
+//! Values are stored as JSON. One that would not come back as it is, such as NaN, ends the call.
+//! With [`state!`], deployments check that new code can read what is stored.
 //!
-//! **Unit tests** run without a server. Fields are in the memory of the test's thread, so each test has an empty object
-//! of its own. Messages, timers, events, tasks and signals have no effect. Calls of other objects panic, and so do
-//! workflows, HTTP requests and the functions of [`context`].
+//! **Unit tests** run without a server. Fields are in the memory of the test's thread, so each test
+//! has an empty object of its own. Messages, timers, events, tasks and signals have no effect.
+//! Calls of other objects panic, and so do workflows, HTTP requests and the functions of
+//! [`context`].
 //!
-//! **Tests with a server** call the deployed class: see `testing`, which does not exist in components.
+//! **Tests with a server** call the deployed class: see `testing`, which does not exist in
+//! components.
 
 mod bindings {
     wit_bindgen::generate!({ path: "wit", world: "imports", generate_all });

@@ -26,22 +26,27 @@ pub enum Due {
     At(SystemTime),
 }
 
-/// The number of characters that an error quotes from the JSON parser. The parser can repeat a whole value of the called class.
+/// The number of characters that an error quotes from the JSON parser. The parser can repeat a
+/// whole value of the called class.
 const PARSE_ERROR_CHARS_MAX: usize = 200;
 
-/// Why a call has no result. Except for [`Self::UnexpectedResult`], the called method has stored nothing.
+/// Why a call has no result. Except for [`Self::UnexpectedResult`], the called method has stored
+/// nothing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CallError<E = String> {
-    /// The method returned its own error: with the type that [`class!`](crate::class!) declares, otherwise as JSON text.
+    /// The method returned its own error: with the type that [`class!`](crate::class!) declares,
+    /// otherwise as JSON text.
     Method(E),
-    /// The method could not run or was aborted. The code is `function-error` if its own error does not have the declared type.
+    /// The method could not run or was aborted. The code is `function-error` if its own error does
+    /// not have the declared type.
     Problem {
         /// A stable code, such as `not-found` or `denied`.
         code: String,
         /// A description for people.
         detail: String,
     },
-    /// The method **has succeeded** and stored its writes, but its result does not have the declared type. The text describes the difference.
+    /// The method **has succeeded** and stored its writes, but its result does not have the
+    /// declared type. The text describes the difference.
     UnexpectedResult(String),
 }
 
@@ -75,9 +80,11 @@ impl Object {
         }
     }
 
-    /// Calls a method and waits for the result. `arguments` is a tuple such as `(3, "red")`, or `()`.
+    /// Calls a method and waits for the result. `arguments` is a tuple such as `(3, "red")`, or
+    /// `()`.
     ///
-    /// The call is committed when its result arrives, also if this method fails later. So make calls last.
+    /// The call is committed when its result arrives, also if this method fails later. So make
+    /// calls last.
     ///
     /// # Errors
     /// If the method returns an error or cannot run, or if its result is not an `R`.
@@ -91,8 +98,8 @@ impl Object {
         })
     }
 
-    /// Sends a durable message that gets exactly one reply, like a [task](crate::task): the method `reply` of the sender gets
-    /// `key`, and the result or the failure.
+    /// Sends a durable message that gets exactly one reply, like a [task](crate::task): the method
+    /// `reply` of the sender gets `key`, and the result or the failure.
     pub fn request(&self, key: &str, reply: &str, method: &str, arguments: impl Serialize) {
         let payload = to_payload(method, &arguments);
         if IS_COMPONENT {
@@ -114,7 +121,8 @@ impl Object {
     }
 }
 
-/// Sets a timer, a message to this object. It replaces the timer with the same key, if that is not due yet.
+/// Sets a timer, a message to this object. It replaces the timer with the same key, if that is not
+/// due yet.
 ///
 /// # Panics
 /// In a function, which runs without an object.
@@ -179,13 +187,14 @@ fn returns_bytes(signature: &str) -> bool {
         .starts_with("list<u8>")
 }
 
-/// Parses the result of a call. It does not panic: the called class chooses the result, and a panic would drop the writes of a
-/// caller whose earlier calls stand.
+/// Parses the result of a call. It does not panic: the called class chooses the result, and a panic
+/// would drop the writes of a caller whose earlier calls stand.
 pub(crate) fn parse_result<R: DeserializeOwned>(method: &str, json: &[u8]) -> Result<R, CallError> {
     parse("result", method, json).map_err(CallError::UnexpectedResult)
 }
 
-/// Parses the `part` of a method's answer, its result or its error. The error describes the difference.
+/// Parses the `part` of a method's answer, its result or its error. The error describes the
+/// difference.
 pub(crate) fn parse<T: DeserializeOwned>(
     part: &str,
     method: &str,

@@ -5,7 +5,8 @@ use serde::de::DeserializeOwned;
 use crate::bindings::oprc::odgm::objects;
 use crate::{IS_COMPONENT, storage};
 
-/// A query for objects of a class. A class with many objects needs an index for it: `[[class.index]]` in its manifest.
+/// A query for objects of a class. A class with many objects needs an index for it:
+/// `[[class.index]]` in its manifest.
 ///
 /// ```ignore
 /// let page = Query::new("Order").filter("status=open").order("-due").field("due").find(50);
@@ -45,14 +46,16 @@ impl Query {
         }
     }
 
-    /// Finds only objects that meet this condition, such as `status=open`, `due<5` or `name^=Al` (begins with).
+    /// Finds only objects that meet this condition, such as `status=open`, `due<5` or `name^=Al`
+    /// (begins with).
     #[must_use]
     pub fn filter(mut self, condition: impl Into<String>) -> Self {
         self.query.conditions.push(condition.into());
         self
     }
 
-    /// Orders the objects by fields of the index, such as `-due,name`; `-` stands for descending order.
+    /// Orders the objects by fields of the index, such as `-due,name`; `-` stands for descending
+    /// order.
     #[must_use]
     pub fn order(mut self, fields: impl Into<String>) -> Self {
         self.query.order = fields.into();
@@ -76,7 +79,8 @@ impl Query {
     /// Returns a page of up to `limit` objects, 1 to 1,000. It can have fewer even if more follow.
     ///
     /// # Panics
-    /// In a unit test. In a component, a query of many objects without a fitting index ends the call.
+    /// In a unit test. In a component, a query of many objects without a fitting index ends the
+    /// call.
     pub fn find(&self, limit: u32) -> Page {
         assert!(
             IS_COMPONENT,
@@ -102,10 +106,12 @@ impl FoundObject {
         self.0.version
     }
 
-    /// The value of a requested field. None if the object does not have it, or if it is too large for a page.
+    /// The value of a requested field. None if the object does not have it, or if it is too large
+    /// for a page.
     ///
     /// # Panics
-    /// If the value is not a `T`. This ends the call. For a class of another team, use [`Self::field_bytes`].
+    /// If the value is not a `T`. This ends the call. For a class of another team, use
+    /// [`Self::field_bytes`].
     pub fn field<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
         self.field_bytes(key)
             .map(|json| storage::from_json(key, json))

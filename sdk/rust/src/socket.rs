@@ -1,5 +1,6 @@
-//! Messages to the WebSockets of this object. They are sent when the method has committed. `connection` is the id of one
-//! connection; with none, the message is for all. In a task, they are sent at once, as its output.
+//! Messages to the WebSockets of this object. They are sent when the method has committed.
+//! `connection` is the id of one connection; with none, the message is for all. In a task, they are
+//! sent at once, as its output.
 
 use crate::bindings::oprc::odgm::tasks;
 use crate::event::emit_bytes;

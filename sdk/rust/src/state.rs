@@ -15,7 +15,8 @@ pub mod bindings {
     });
 }
 
-/// Declares the fields of a class, so that a deployment refuses code that would lose or misread what is stored.
+/// Declares the fields of a class, so that a deployment refuses code that would lose or misread
+/// what is stored.
 ///
 /// ```
 /// use oprc_sdk::{Field, FieldMap};
@@ -37,8 +38,9 @@ pub mod bindings {
 /// }
 /// ```
 ///
-/// Without the first line, the state version is 1. Your own types need `#[derive(JsonSchema)]` of the crate `schemars`, beside
-/// `Serialize` and `Deserialize`. A component has one such declaration.
+/// Without the first line, the state version is 1. Your own types need `#[derive(JsonSchema)]` of
+/// the crate `schemars`, beside `Serialize` and `Deserialize`. A component has one such
+/// declaration.
 #[macro_export]
 macro_rules! state {
     (

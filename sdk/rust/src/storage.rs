@@ -1,4 +1,5 @@
-//! Fields as JSON: those of the current object in a component, and a map for each thread in unit tests.
+//! Fields as JSON: those of the current object in a component, and a map for each thread in unit
+//! tests.
 
 use std::any::type_name;
 use std::time::Duration;
@@ -32,8 +33,8 @@ pub(crate) fn to_json(name: &str, value: &impl Serialize) -> Vec<u8> {
     json::exact(value).unwrap_or_else(|error| abort(&format!("{name} has no JSON form: {error}")))
 }
 
-/// Sets a field. A value that could not be read again ends the call: it is nested too deeply, or its `Serialize` and `Deserialize`
-/// do not agree.
+/// Sets a field. A value that could not be read again ends the call: it is nested too deeply, or
+/// its `Serialize` and `Deserialize` do not agree.
 pub(crate) fn store<T: Serialize + DeserializeOwned>(key: &str, value: &T) {
     let readable = |json: Vec<u8>| serde_json::from_slice::<T>(&json).map(|_| json);
     match json::exact(value).and_then(readable) {

@@ -1,4 +1,5 @@
-//! Tasks: functions that run for minutes beside their object, without its state. The manifest lists them in `tasks`.
+//! Tasks: functions that run for minutes beside their object, without its state. The manifest lists
+//! them in `tasks`.
 //!
 //! ```
 //! use std::io::BufRead as _;
@@ -30,8 +31,8 @@
 //! # ask("why?".to_owned());
 //! ```
 //!
-//! A task runs at least once: a panic is retried, and its own error is not. The method `answered` gets exactly one reply, in
-//! a record whose `value` has the type of the result:
+//! A task runs at least once: a panic is retried, and its own error is not. The method `answered`
+//! gets exactly one reply, in a record whose `value` has the type of the result:
 //!
 //! ```wit
 //! use oprc:odgm/types@0.1.0.{failure};
@@ -73,7 +74,8 @@ impl Task {
         self
     }
 
-    /// Returns the functions of this object's class `C`. Calling one starts it as the task, if this method succeeds.
+    /// Returns the functions of this object's class `C`. Calling one starts it as the task, if this
+    /// method succeeds.
     #[must_use = "call the function that is to run"]
     pub fn start<C: Class>(self) -> C::Methods<Self> {
         C::methods(self)
@@ -108,7 +110,8 @@ pub fn current() -> Option<Running> {
     IS_COMPONENT.then(tasks::current).flatten()
 }
 
-/// In a task: appends a value, as JSON, to the events of the task's object. Clients get it while the task runs.
+/// In a task: appends a value, as JSON, to the events of the task's object. Clients get it while
+/// the task runs.
 ///
 /// # Panics
 /// If the value has no JSON form. This ends the attempt.

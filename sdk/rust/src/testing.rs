@@ -47,7 +47,8 @@ const UNAVAILABLE: u16 = 503;
 /// All methods panic if the server does not do what they request.
 #[derive(Debug)]
 pub struct TestServer {
-    /// The server ends when the standard input of this process closes, so also when the tests are killed.
+    /// The server ends when the standard input of this process closes, so also when the tests are
+    /// killed.
     process: Child,
     address: String,
     control_address: String,
@@ -82,8 +83,9 @@ pub struct Event {
 }
 
 impl TestServer {
-    /// The server that all tests of this process share. It has the classes of this project, which is built first if it has
-    /// changed. Tests also share the clock: one that advances it can make the timers of others run.
+    /// The server that all tests of this process share. It has the classes of this project, which
+    /// is built first if it has changed. Tests also share the clock: one that advances it can make
+    /// the timers of others run.
     pub fn shared() -> &'static Self {
         static SHARED: LazyLock<TestServer> =
             LazyLock::new(|| TestServer::start(&[Path::new(".")]));
@@ -148,7 +150,8 @@ impl TestServer {
         }
     }
 
-    /// Calls a function of a class, which runs without an object. `arguments` is a tuple such as `(3, "red")`, or `()`.
+    /// Calls a function of a class, which runs without an object. `arguments` is a tuple such as
+    /// `(3, "red")`, or `()`.
     ///
     /// # Errors
     /// If the function returns an error or cannot run, or if its result is not an `R`.
@@ -162,7 +165,8 @@ impl TestServer {
         self.invoke(&path, function, &to_payload(function, &arguments))
     }
 
-    /// Advances the clock, and waits until the messages, timers, schedules and workflows that are due have run.
+    /// Advances the clock, and waits until the messages, timers, schedules and workflows that are
+    /// due have run.
     pub fn advance(&self, time: Duration) {
         self.control(
             "advance",
@@ -180,7 +184,8 @@ impl TestServer {
         self.control("restart", &json!({}));
     }
 
-    /// Lets the server crash when it reaches `point` for the next time, such as `after-turn`. It starts again by itself.
+    /// Lets the server crash when it reaches `point` for the next time, such as `after-turn`. It
+    /// starts again by itself.
     pub fn crash_at(&self, point: &str) {
         self.control("crash", &json!({ "at": point }));
     }
@@ -199,7 +204,8 @@ impl TestServer {
         assert!(status == 200, "{path}: {}", String::from_utf8_lossy(&body));
     }
 
-    /// Makes a call and waits for its result, also if the server only accepts it because it is a workflow.
+    /// Makes a call and waits for its result, also if the server only accepts it because it is a
+    /// workflow.
     fn invoke<R: DeserializeOwned>(
         &self,
         path: &str,
@@ -270,7 +276,8 @@ impl<'s> TestObject<'s> {
         &self.id
     }
 
-    /// Calls a method and waits for the result. `arguments` is a tuple such as `(3, "red")`, or `()`.
+    /// Calls a method and waits for the result. `arguments` is a tuple such as `(3, "red")`, or
+    /// `()`.
     ///
     /// # Errors
     /// If the method returns an error or cannot run, or if its result is not an `R`.
@@ -298,8 +305,8 @@ impl<'s> TestObject<'s> {
         TestWorkflow::accepted(self.server, method, &body)
     }
 
-    /// Returns the events of this object and the output of its tasks, from the first one. They have no end, so `take` those
-    /// that you expect.
+    /// Returns the events of this object and the output of its tasks, from the first one. They have
+    /// no end, so `take` those that you expect.
     ///
     /// # Panics
     /// If the next one does not come in time, or the server restarts.

@@ -1,4 +1,5 @@
-//! Workflows: methods that wait for days, while their object answers other calls. The manifest lists them in `workflows`.
+//! Workflows: methods that wait for days, while their object answers other calls. The manifest
+//! lists them in `workflows`.
 //!
 //! ```
 //! use std::time::Duration;
@@ -35,9 +36,10 @@
 //! # shipped("P-1".to_owned());
 //! ```
 //!
-//! **Each wait ends the turn.** Later the method runs again from its beginning, in the newest code, and the steps that have
-//! ended return their recorded results. So give each step its own name, and use fields, the time and random numbers only in
-//! [`Flow::step`]. A change outside a step fails the next wait. HTTP requests belong in a [task](Flow::task).
+//! **Each wait ends the turn.** Later the method runs again from its beginning, in the newest code,
+//! and the steps that have ended return their recorded results. So give each step its own name, and
+//! use fields, the time and random numbers only in [`Flow::step`]. A change outside a step fails
+//! the next wait. HTTP requests belong in a [task](Flow::task).
 
 use std::cell::RefCell;
 use std::fmt;
@@ -52,8 +54,9 @@ use crate::class::{Class, Target};
 use crate::object::{self, Due, Object, to_payload};
 use crate::{IS_COMPONENT, abort, storage};
 
-/// Runs the body of a workflow, and returns its value. If the body returns the failure of a step, the workflow ends with that.
-/// A method with an error of its own returns it as `Ok(Err(error))`. The changes of steps stay in all these cases.
+/// Runs the body of a workflow, and returns its value. If the body returns the failure of a step,
+/// the workflow ends with that. A method with an error of its own returns it as `Ok(Err(error))`.
+/// The changes of steps stay in all these cases.
 ///
 /// # Panics
 /// In a unit test.
@@ -71,7 +74,8 @@ pub fn run<T>(body: impl FnOnce(&Flow) -> Result<T, StepError>) -> T {
     })
 }
 
-/// In any method: sends a signal to all workflows of this object. Each keeps it until it waits for it.
+/// In any method: sends a signal to all workflows of this object. Each keeps it until it waits for
+/// it.
 pub fn signal(name: &str, value: &impl Serialize) {
     send_signal(None, name, value);
 }
@@ -81,7 +85,8 @@ pub fn signal_one(id: &str, name: &str, value: &impl Serialize) {
     send_signal(Some(id), name, value);
 }
 
-/// In any method: cancels all workflows of this object. The steps that they wait for fail, and later ones work as usual.
+/// In any method: cancels all workflows of this object. The steps that they wait for fail, and
+/// later ones work as usual.
 pub fn cancel() {
     if IS_COMPONENT {
         workflows::cancel(None);
@@ -104,7 +109,8 @@ fn send_signal(id: Option<&str>, name: &str, value: &impl Serialize) {
 
 /// Begins the steps of a workflow.
 ///
-/// A result that does not have the declared type ends the turn like a panic. The workflow can then go on in corrected code.
+/// A result that does not have the declared type ends the turn like a panic. The workflow can then
+/// go on in corrected code.
 pub struct Flow {
     /// The steps that have ended before the code waited for them, in that order.
     ended: RefCell<Vec<Completion>>,
@@ -116,7 +122,8 @@ impl Flow {
         workflows::id()
     }
 
-    /// Runs `body` once, which can read and change this object. Later turns get its value without running it.
+    /// Runs `body` once, which can read and change this object. Later turns get its value without
+    /// running it.
     ///
     /// Its changes also stay if that value is an `Err`.
     pub fn step<T: Serialize + DeserializeOwned>(&self, name: &str, body: impl FnOnce() -> T) -> T {
@@ -139,7 +146,8 @@ impl Flow {
         })
     }
 
-    /// Like [`Self::call`], without a declared class. `arguments` is a tuple such as `(3, "red")`, or `()`.
+    /// Like [`Self::call`], without a declared class. `arguments` is a tuple such as `(3, "red")`,
+    /// or `()`.
     pub fn call_object<R: DeserializeOwned>(
         &self,
         name: &str,
@@ -151,7 +159,8 @@ impl Flow {
         self.begun(name)
     }
 
-    /// Returns the functions of this object's class `C`, which begin a step that runs them as a [task](crate::task).
+    /// Returns the functions of this object's class `C`, which begin a step that runs them as a
+    /// [task](crate::task).
     #[must_use = "call the function that is to run"]
     pub fn task<C: Class>(&self, name: &str) -> C::Methods<TaskStep<'_>> {
         C::methods(TaskStep {
@@ -166,7 +175,8 @@ impl Flow {
         self.begun(name)
     }
 
-    /// Begins a step that takes the oldest [`signal`] with its name. Without one, it fails after the `timeout`.
+    /// Begins a step that takes the oldest [`signal`] with its name. Without one, it fails after
+    /// the `timeout`.
     pub fn signal<T: DeserializeOwned>(
         &self,
         name: &str,
@@ -175,7 +185,8 @@ impl Flow {
         self.signal_as(name, name, timeout)
     }
 
-    /// Like [`Self::signal`], with another name for the step. So a loop can wait for the same signal again.
+    /// Like [`Self::signal`], with another name for the step. So a loop can wait for the same
+    /// signal again.
     pub fn signal_as<T: DeserializeOwned>(
         &self,
         name: &str,
@@ -186,7 +197,8 @@ impl Flow {
         self.begun(name)
     }
 
-    /// Waits for the first of these steps, and drops the others. [`Step::map`] gives their results one type.
+    /// Waits for the first of these steps, and drops the others. [`Step::map`] gives their results
+    /// one type.
     ///
     /// # Errors
     /// If that step has failed.
@@ -234,7 +246,8 @@ impl Flow {
 
 /// A step that has begun. To run several at once, begin them all before you wait for one.
 ///
-/// Dropping it abandons the step: its task is cancelled, and it takes no signal from then on. A call goes on.
+/// Dropping it abandons the step: its task is cancelled, and it takes no signal from then on. A
+/// call goes on.
 #[must_use = "a step is abandoned unless you `wait` for it"]
 pub struct Step<'f, T> {
     flow: &'f Flow,
@@ -245,7 +258,8 @@ pub struct Step<'f, T> {
 /// Makes a result from the name of its step and its JSON.
 type ReadResult<'f, T> = Box<dyn FnOnce(&str, &[u8]) -> T + 'f>;
 
-/// The name of a step, which is abandoned with this value. That has no effect if the step has ended.
+/// The name of a step, which is abandoned with this value. That has no effect if the step has
+/// ended.
 struct Begun(String);
 
 impl Drop for Begun {
@@ -287,12 +301,14 @@ impl StepError {
         &self.step
     }
 
-    /// `function-error` for the own error of a method or task, `cancelled`, `timeout`, or the code of a problem such as `trap`.
+    /// `function-error` for the own error of a method or task, `cancelled`, `timeout`, or the code
+    /// of a problem such as `trap`.
     pub fn code(&self) -> &str {
         &self.failure.code
     }
 
-    /// The own error of the method or task; none after any other failure. One that is no `E` ends the turn.
+    /// The own error of the method or task; none after any other failure. One that is no `E` ends
+    /// the turn.
     pub fn method_error<E: DeserializeOwned>(&self) -> Option<E> {
         let json = self.failure.error.as_ref()?;
         Some(parse("error", &self.step, json.as_bytes()))
@@ -347,8 +363,8 @@ impl<'f> Target for TaskStep<'f> {
     }
 }
 
-/// Parses the result or the error of a step. Another type is no [`StepError`]: compensation would take a call that has
-/// succeeded for one that has failed.
+/// Parses the result or the error of a step. Another type is no [`StepError`]: compensation would
+/// take a call that has succeeded for one that has failed.
 fn parse<T: DeserializeOwned>(part: &str, step: &str, json: &[u8]) -> T {
     object::parse(part, &format!("the step `{step}`"), json).unwrap_or_else(|detail| abort(&detail))
 }

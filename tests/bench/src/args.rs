@@ -38,8 +38,8 @@ pub(crate) struct BenchArgs {
     pub(crate) objects: u32,
     /// Measure this call: CLASS/ID METHOD [JSON]
     ///
-    /// $1 and $2 stand for the numbers of two random objects. If the flag is repeated, each client sends the calls one
-    /// after the other, with the same two objects.
+    /// $1 and $2 stand for the numbers of two random objects. If the flag is repeated, each client
+    /// sends the calls one after the other, with the same two objects.
     #[arg(long = "call", value_name = "CALL")]
     pub(crate) calls: Vec<CallTemplate>,
     /// Measure POST requests of this path and body: PATH [JSON]
@@ -53,13 +53,15 @@ pub(crate) struct BenchArgs {
     /// Exponent of Zipf's law, by which --call chooses objects: 0 chooses all equally often
     #[arg(long, value_name = "N", default_value = "0", requires = "calls", value_parser = exponent)]
     pub(crate) zipf: f64,
-    /// Create the objects of the first --call with these fields before the measurement; $1 is the number of each
+    /// Create the objects of the first --call with these fields before the measurement; $1 is the
+    /// number of each
     #[arg(long, value_name = "JSON", requires = "calls", value_parser = fields)]
     pub(crate) create: Option<String>,
     /// Send and accept raw bytes instead of JSON
     #[arg(long)]
     pub(crate) raw: bool,
-    /// Report the processor time that these processes and their descendants use for each request (Linux)
+    /// Report the processor time that these processes and their descendants use for each request
+    /// (Linux)
     #[arg(long, value_name = "PID,...", value_delimiter = ',')]
     pub(crate) pids: Vec<u32>,
     /// URL of the server, or several of one cluster with commas between them

@@ -1,5 +1,5 @@
-//! The arguments `CLASS/ID METHOD [JSON]` and `PATH [JSON]`: a call or a request whose objects are chosen anew each time.
-//! `$1` and `$2` stand for their numbers.
+//! The arguments `CLASS/ID METHOD [JSON]` and `PATH [JSON]`: a call or a request whose objects are
+//! chosen anew each time. `$1` and `$2` stand for their numbers.
 
 use std::str::FromStr;
 

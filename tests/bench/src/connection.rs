@@ -1,6 +1,6 @@
-//! A minimal HTTP/1.1 client connection. Requests are prepared bytes, and only the status and the length of a
-//! response are parsed. A general client would use as much processor time as the server, and hide differences
-//! between servers.
+//! A minimal HTTP/1.1 client connection. Requests are prepared bytes, and only the status and the
+//! length of a response are parsed. A general client would use as much processor time as the
+//! server, and hide differences between servers.
 
 use std::io::{Error, ErrorKind};
 use std::net::SocketAddr;
@@ -48,7 +48,8 @@ impl Route {
     }
 }
 
-/// The connections of one client. It stays with a server until that fails or says that another host leads, and then takes the next.
+/// The connections of one client. It stays with a server until that fails or says that another host
+/// leads, and then takes the next.
 pub(super) struct Connections {
     pub(super) route: Route,
     /// By server. A connection is opened when it is first needed.
@@ -82,8 +83,9 @@ impl Connections {
         }
     }
 
-    /// Sends a request and returns the status and the body of the response. If one of several servers fails meanwhile, the status
-    /// is 502: the request has no idempotency key, so it is not repeated.
+    /// Sends a request and returns the status and the body of the response. If one of several
+    /// servers fails meanwhile, the status is 502: the request has no idempotency key, so it is not
+    /// repeated.
     pub(super) async fn call(&mut self, request: &[u8]) -> Result<(u16, &[u8]), Error> {
         let mut connection = self.take().await?;
         let server = self.route.current;
@@ -121,7 +123,8 @@ impl Connection {
         })
     }
 
-    /// Sends a request with `host_header` after its first line, and reads the response into the buffer.
+    /// Sends a request with `host_header` after its first line, and reads the response into the
+    /// buffer.
     async fn call(&mut self, request: &[u8], host_header: &str) -> Result<Head, Error> {
         let line_end = request.iter().position(|byte| *byte == b'\n');
         let (line, rest) = request.split_at(line_end.map_or(0, |end| end + 1));

@@ -1,5 +1,5 @@
-//! Closed-loop load: each client has a connection and sends the next request after the response to the last
-//! one.
+//! Closed-loop load: each client has a connection and sends the next request after the response to
+//! the last one.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -17,7 +17,8 @@ const LATENCY_MAX_NS: u64 = 120_000_000_000;
 const LATENCY_DIGITS: u8 = 3;
 /// Part of an error response that is printed.
 const EXCERPT_BYTES: usize = 1_000;
-/// Minimum of the connections that create the objects. With more of them, each commit of the server contains more objects.
+/// Minimum of the connections that create the objects. With more of them, each commit of the server
+/// contains more objects.
 const CREATING_CLIENTS_MIN: u32 = 64;
 
 /// The requests to a server. Each client sends them in a cycle, beginning at a different one.
@@ -40,8 +41,8 @@ impl Target {
     }
 }
 
-/// The end of a run: a time or a number of requests, whichever is reached first. Requests that have begun are
-/// completed and counted.
+/// The end of a run: a time or a number of requests, whichever is reached first. Requests that have
+/// begun are completed and counted.
 struct RunLimit {
     end: Instant,
     /// Requests that can still begin.

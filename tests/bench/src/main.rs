@@ -1,5 +1,5 @@
-//! `oprc-bench`: measures the rate and the latency of requests to a running server. The comparisons in `tests/bench` use it as their
-//! load generator, also for other systems.
+//! `oprc-bench`: measures the rate and the latency of requests to a running server. The comparisons
+//! in `tests/bench` use it as their load generator, also for other systems.
 
 mod args;
 mod call_template;

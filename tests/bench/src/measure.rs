@@ -16,7 +16,8 @@ pub(super) struct Measurement {
     pub(super) total: Sample,
     /// Successful requests per second in each round.
     pub(super) rates: Vec<f64>,
-    /// Processor time of each process of `--pids` for a successful request, in nanoseconds. Empty if one is unknown.
+    /// Processor time of each process of `--pids` for a successful request, in nanoseconds. Empty
+    /// if one is unknown.
     pub(super) processor_ns: Vec<u64>,
 }
 

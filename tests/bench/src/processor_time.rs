@@ -1,4 +1,5 @@
-//! The processor time that measured processes have used, from `/proc/PID/stat` of Linux; see proc(5).
+//! The processor time that measured processes have used, from `/proc/PID/stat` of Linux; see
+//! proc(5).
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,13 +17,14 @@ struct Process {
     ticks: u64,
 }
 
-/// The time that these processes and their descendants have used. `None` if there are none, or one does not exist.
+/// The time that these processes and their descendants have used. `None` if there are none, or one
+/// does not exist.
 pub(super) fn of(pids: &[u32]) -> Option<Duration> {
     if pids.is_empty() {
         return None;
     }
-    // If a child exits during a reading, its time may be counted neither for it nor for its parent. Postgres has a
-    // child for each connection.
+    // If a child exits during a reading, its time may be counted neither for it nor for its parent.
+    // Postgres has a child for each connection.
     let mut earlier = family(pids, running()?)?;
     for _ in 0..READINGS_MAX {
         let ticks = family(pids, running()?)?;

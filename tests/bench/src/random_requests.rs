@@ -13,14 +13,16 @@ use crate::load::{Target, send_once};
 const JSON: &str = "application/json";
 const OCTETS: &str = "application/octet-stream";
 
-/// Random choices that are prepared before the measurement. Clients repeat them when all are used up.
+/// Random choices that are prepared before the measurement. Clients repeat them when all are used
+/// up.
 const CHOICES: usize = 1 << 17;
 
 /// Requests that each client sends one after the other, with two other objects each time.
 pub(super) fn target(args: &BenchArgs, endpoint: &Endpoint) -> Target {
     let templates = templates(args);
     let media_type = if args.raw { OCTETS } else { JSON };
-    // With a fixed seed, a short run would find all its objects in the caches that the last one has filled.
+    // With a fixed seed, a short run would find all its objects in the caches that the last one has
+    // filled.
     let mut objects = RandomObjects::new(args.objects, args.zipf, rand::random());
     let mut requests = Vec::with_capacity(CHOICES * templates.len());
     for _ in 0..CHOICES {
@@ -61,7 +63,8 @@ fn templates(args: &BenchArgs) -> Vec<RequestTemplate> {
     requests.collect()
 }
 
-/// Creates objects with these fields, a JSON object. The path and the fields can have placeholders for their numbers.
+/// Creates objects with these fields, a JSON object. The path and the fields can have placeholders
+/// for their numbers.
 pub(super) async fn create_objects(
     args: &BenchArgs,
     endpoint: &Endpoint,
@@ -108,7 +111,8 @@ pub(super) fn object_path(
 /// Chooses objects at random by Zipf's law.
 struct RandomObjects {
     rng: StdRng,
-    /// The sum of the weights of all objects up to this one. The weight of the n-th object is `n^-exponent`.
+    /// The sum of the weights of all objects up to this one. The weight of the n-th object is
+    /// `n^-exponent`.
     sums: Vec<f64>,
 }
 

@@ -1,4 +1,5 @@
-//! The audit log says who changed the cluster, and from where. It contains no secret, and remains after a crash.
+//! The audit log says who changed the cluster, and from where. It contains no secret, and remains
+//! after a crash.
 
 use oprc_tests::{Class, Http, Kind, Server, both, eventually, guests};
 use oprc_types::error::Code;

@@ -1,5 +1,5 @@
-//! Every route rejects a request without a key. The routes come from the server's OpenAPI documents and gRPC
-//! descriptors, so a new route is tested automatically.
+//! Every route rejects a request without a key. The routes come from the server's OpenAPI documents
+//! and gRPC descriptors, so a new route is tested automatically.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,8 @@ use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
 
 use crate::access::authorization::closed;
 
-/// Operations without authentication: health checks, and the document that follows from the source code.
+/// Operations without authentication: health checks, and the document that follows from the source
+/// code.
 const OPEN: [&str; 3] = ["document", "health", "readiness"];
 /// The standard gRPC services need no authentication either.
 const OPEN_SERVICES: &str = "grpc.";

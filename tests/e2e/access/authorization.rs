@@ -1,4 +1,5 @@
-//! With authentication, a request without a key reads, runs and learns nothing, and a key allows only its scopes.
+//! With authentication, a request without a key reads, runs and learns nothing, and a key allows
+//! only its scopes.
 
 use oprc_tests::{
     Call, Class, Cli, Http, Kind, Server, both, embedded, eventually, free_port, guests, run,
@@ -42,7 +43,8 @@ pub(crate) async fn key(root: &Http, scopes: &[String]) -> (String, Http) {
     (name, client)
 }
 
-/// Every operation of the REST interface, with the permission that it needs in the class or in all classes.
+/// Every operation of the REST interface, with the permission that it needs in the class or in all
+/// classes.
 fn operations(http: &Http, class: &str) -> Vec<(Call, &'static str)> {
     let at = |rest: &str| format!("/api/v1/classes/{class}{rest}");
     let by = json!({ "by": 1 });
@@ -349,7 +351,8 @@ fn command_neither_chooses_between_two_keys_nor_prints_one() {
     });
 }
 
-/// A request fails if its key is revoked while it is in progress: during a slow upload, or during a wait.
+/// A request fails if its key is revoked while it is in progress: during a slow upload, or during a
+/// wait.
 async fn revocation_ends_running_requests(kind: Kind) {
     let (server, root) = closed(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();

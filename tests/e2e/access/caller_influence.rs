@@ -1,4 +1,5 @@
-//! A caller cannot forge what a turn gets from others: not by its deadline, and not by an old idempotency key.
+//! A caller cannot forge what a turn gets from others: not by its deadline, and not by an old
+//! idempotency key.
 
 use std::time::Duration;
 
@@ -85,7 +86,8 @@ async fn guest_sees_only_its_own_time_limit(server: Server) {
     assert!(context["deadline"].as_u64().unwrap() > 30_000, "{context}");
 }
 
-/// Otherwise a payment provider would replay its success, and the new turn would commit without a payment.
+/// Otherwise a payment provider would replay its success, and the new turn would commit without a
+/// payment.
 #[test]
 #[ignore = "slow"]
 fn call_with_an_expired_key_sends_requests_with_new_keys() {

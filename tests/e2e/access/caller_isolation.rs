@@ -1,5 +1,6 @@
-//! Callers with keys of their own do not meet each other: not in an idempotency key that both chose, and not in the result
-//! of an asynchronous call, whose id follows from what another caller can know.
+//! Callers with keys of their own do not meet each other: not in an idempotency key that both
+//! chose, and not in the result of an asynchronous call, whose id follows from what another caller
+//! can know.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

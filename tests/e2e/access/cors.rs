@@ -1,5 +1,5 @@
-//! Web pages may use a gateway if the operator allows their origin. A preflight request needs no key and reveals
-//! nothing.
+//! Web pages may use a gateway if the operator allows their origin. A preflight request needs no
+//! key and reveals nothing.
 
 use oprc_tests::{Call, Class, Cli, Kind, Reply, Server, embedded, guests, run, write_secret};
 use oprc_types::error::Code;

@@ -1,6 +1,7 @@
-//! A web page in a real browser cannot use a server that requires no credentials, whatever it tries: requests that
-//! need no permission, event streams, WebSockets, another port of the same machine, and a host name that points to the
-//! server (DNS rebinding). Pages that the operator allows can. The same holds for the pages that a class serves.
+//! A web page in a real browser cannot use a server that requires no credentials, whatever it
+//! tries: requests that need no permission, event streams, WebSockets, another port of the same
+//! machine, and a host name that points to the server (DNS rebinding). Pages that the operator
+//! allows can. The same holds for the pages that a class serves.
 
 use oprc_tests::metrics::Metrics;
 use oprc_tests::{Browser, Class, Kind, PageServer, Server, eventually, guests, run};

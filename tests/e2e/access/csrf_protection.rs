@@ -1,5 +1,6 @@
-//! A server that requires no credentials serves its users and not the web pages that they visit. Every route is tried,
-//! as a page of another origin would ask, and as one whose name was made to point here (DNS rebinding).
+//! A server that requires no credentials serves its users and not the web pages that they visit.
+//! Every route is tried, as a page of another origin would ask, and as one whose name was made to
+//! point here (DNS rebinding).
 
 use std::time::Duration;
 
@@ -228,7 +229,8 @@ fn configured_origins_and_hosts_are_served() {
     });
 }
 
-/// With authentication, names are free. A page of another origin has no key, unless a proxy adds one.
+/// With authentication, names are free. A page of another origin has no key, unless a proxy adds
+/// one.
 #[test]
 fn names_are_free_with_authentication() {
     run(async {

@@ -5,7 +5,8 @@ use oprc_tests::{Cli, Kind, Server, eventually, run};
 
 use crate::access::tls::{Authority, Files, launch};
 
-/// Starts a server with this many intermediate certificates. Returns it with a URL and the file of its authority.
+/// Starts a server with this many intermediate certificates. Returns it with a URL and the file of
+/// its authority.
 async fn https_server(intermediates: usize) -> (Server, String, String) {
     let server = Server::prepare(Kind::Embedded);
     let authority = Authority::new(server.scratch(), "issuer");

@@ -1,5 +1,5 @@
-//! JWTs of the configured issuer are accepted besides API keys: within their scopes, until they expire or their key is
-//! withdrawn. All other tokens are rejected.
+//! JWTs of the configured issuer are accepted besides API keys: within their scopes, until they
+//! expire or their key is withdrawn. All other tokens are rejected.
 
 use oprc_tests::grpc::{Grpc, call, json_of, pb};
 use oprc_tests::jwt_issuer::{AUDIENCE, ISSUER, JwtIssuer, KeyServer, claims, key_set};
@@ -13,7 +13,8 @@ use tonic::{Code as Status, Request};
 
 use crate::access::authorization::close;
 
-/// Starts a server that accepts JWTs signed by the keys at `jwks`. Returns it with an administrator's client.
+/// Starts a server that accepts JWTs signed by the keys at `jwks`. Returns it with an
+/// administrator's client.
 async fn server_with_jwks(kind: Kind, jwks: impl FnOnce(&Server) -> String) -> (Server, Http) {
     let server = Server::prepare(kind);
     let jwks = jwks(&server);

@@ -1,5 +1,5 @@
-//! Other teams, and clients with only the scope `call`, can call only the public methods and functions of a class.
-//! Their failed asynchronous calls are not retried.
+//! Other teams, and clients with only the scope `call`, can call only the public methods and
+//! functions of a class. Their failed asynchronous calls are not retried.
 
 use oprc_tests::{Class, Http, HttpOrigin, Kind, embedded, eventually, guests};
 use oprc_types::error::Code;

@@ -1,5 +1,5 @@
-//! Two teams on one cluster: the code that one team deploys reaches nothing of the other, and nothing outside the cluster
-//! that its key does not name.
+//! Two teams on one cluster: the code that one team deploys reaches nothing of the other, and
+//! nothing outside the cluster that its key does not name.
 
 use oprc_tests::{Class, Http, Kind, Server, embedded, guests};
 use oprc_types::error::Code;

@@ -1,5 +1,5 @@
-//! HTTPS at the gateway: client certificates, and certificates that are replaced without a restart. Also what the logs say
-//! about failed connections of the mesh.
+//! HTTPS at the gateway: client certificates, and certificates that are replaced without a restart.
+//! Also what the logs say about failed connections of the mesh.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -80,7 +80,8 @@ impl Files {
     }
 }
 
-/// Starts the server, and waits until a command with `args` succeeds. The server does not answer plain HTTP.
+/// Starts the server, and waits until a command with `args` succeeds. The server does not answer
+/// plain HTTP.
 pub(crate) async fn launch(server: &Server, args: &[&str]) {
     server.start_host();
     if server.kind() == Kind::Apart {
@@ -142,7 +143,8 @@ fn vector(bytes: &[u8]) -> Vec<u8> {
     [&(bytes.len() as u16).to_be_bytes(), bytes].concat()
 }
 
-/// A record with a `ClientHello` for the server `name` (RFC 8446, section 4.1.2; RFC 6066, section 3).
+/// A record with a `ClientHello` for the server `name` (RFC 8446, section 4.1.2; RFC 6066, section
+/// 3).
 fn client_hello(name: &[u8]) -> Vec<u8> {
     let after = |prefix: &[u8], content: &[u8]| [prefix, &vector(content)].concat();
     let extension = after(&[0, 0], &vector(&after(&[0], name)));

@@ -1,5 +1,5 @@
-//! Without authentication, anyone can create an API key, also a web page or a guest. Such a key is worth nothing once the
-//! server requires keys, until an administrator has confirmed it.
+//! Without authentication, anyone can create an API key, also a web page or a guest. Such a key is
+//! worth nothing once the server requires keys, until an administrator has confirmed it.
 
 use oprc_tests::{Class, Cli, Http, Kind, Server, both, eventually, guests, run, write_secret};
 use oprc_types::error::Code;

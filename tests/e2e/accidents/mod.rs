@@ -1,4 +1,5 @@
-//! A class with an ordinary bug gets an error, and other classes go on. `docs/operate/security.md` lists these accidents.
+//! A class with an ordinary bug gets an error, and other classes go on. `docs/operate/security.md`
+//! lists these accidents.
 
 mod retries;
 mod runaway_code;

@@ -1,4 +1,5 @@
-//! Work that cannot end: a server or callee that never answers, and a message whose run kills the host.
+//! Work that cannot end: a server or callee that never answers, and a message whose run kills the
+//! host.
 
 use std::time::Duration;
 
@@ -87,7 +88,8 @@ fn message_that_kills_the_host_after_an_effect_becomes_a_dead_letter() {
     kill_host_during_each_run("POST", "conflict");
 }
 
-/// Each message sends an HTTP request with `method`. The dead letter of the fatal one must have the problem `code`.
+/// Each message sends an HTTP request with `method`. The dead letter of the fatal one must have the
+/// problem `code`.
 fn kill_host_during_each_run(method: &str, code: &str) {
     /// The first run, and five that are counted.
     const RUNS: usize = 6;
@@ -106,7 +108,8 @@ fn kill_host_during_each_run(method: &str, code: &str) {
             sender.invoke("post", message).await.expect(204);
         };
         let [fatal, healthy] = ["fatal", "healthy"].map(|id| class.object(id));
-        // The first crash also interrupts a healthy message, and another one waits behind the fatal one.
+        // The first crash also interrupts a healthy message, and another one waits behind the fatal
+        // one.
         send(&healthy, "/slow-once").await;
         eventually("the healthy message runs", || async {
             origin.received("/slow-once").pop()

@@ -41,8 +41,9 @@ fn endless_loops_in_64_objects_end_at_the_cpu_limit() {
         let class = Class::deploy(&server, "Buggy", guests::prober(), "").await;
         let neighbour = Neighbour::start(&server).await;
         for reply in call_objects(&class, "spin", 64).await {
-            // 64 loops need 32 s of processor time, so most are still queued at their deadline. On a busy machine, even the first
-            // ones can reach the default `wall_ms` before their `cpu_ms`.
+            // 64 loops need 32 s of processor time, so most are still queued at their deadline. On
+            // a busy machine, even the first ones can reach the default `wall_ms` before their
+            // `cpu_ms`.
             let code = reply.json()["code"].take();
             if code != "overloaded" && code != "wall-limit" {
                 reply.problem(Code::CpuLimit);
@@ -68,7 +69,8 @@ fn endless_allocation_in_64_objects_fits_into_a_host_with_1_gib() {
         let class = Class::deploy(&server, "Buggy", guests::prober(), ample_time).await;
         let neighbour = Neighbour::start(&server).await;
         for reply in call_objects(&class, "hoard-without-end", 64).await {
-            // the calls together can reach the quota of their class before one reaches its own limit
+            // the calls together can reach the quota of their class before one reaches its own
+            // limit
             if reply.json()["code"] != "overloaded" {
                 reply.problem(Code::MemoryLimit);
             }

@@ -1,4 +1,5 @@
-//! The archive restores the state of each of its restore points: for a cluster, a class or an object. Gaps and damage are never silent.
+//! The archive restores the state of each of its restore points: for a cluster, a class or an
+//! object. Gaps and damage are never silent.
 
 use std::fs;
 

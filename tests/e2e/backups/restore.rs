@@ -1,4 +1,5 @@
-//! A backup has everything that was acknowledged before it, and a new server continues with it. A damaged backup is noticed.
+//! A backup has everything that was acknowledged before it, and a new server continues with it. A
+//! damaged backup is noticed.
 
 use std::fs;
 

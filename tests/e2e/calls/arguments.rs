@@ -1,5 +1,5 @@
-//! A body that does not match the method's signature is rejected before the method runs. The error names the parameter
-//! and the expected type.
+//! A body that does not match the method's signature is rejected before the method runs. The error
+//! names the parameter and the expected type.
 
 use oprc_tests::{Class, Server, both, embedded, guests};
 use oprc_types::error::Code;
@@ -295,8 +295,8 @@ async fn no_json(server: Server) {
         .problem(Code::Invalid);
 }
 
-/// Clients send JSON with the default type of their language, and editors add a byte order mark. Other bodies are refused with a
-/// reason that names them.
+/// Clients send JSON with the default type of their language, and editors add a byte order mark.
+/// Other bodies are refused with a reason that names them.
 async fn bodies_of_other_programs(server: Server) {
     let class = types(&server).await;
     let form = "application/x-www-form-urlencoded";

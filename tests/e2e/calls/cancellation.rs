@@ -1,5 +1,6 @@
-//! If a client disconnects before the commit, the host cancels its turn. The turn writes nothing, and its object is
-//! free at once. Without cancellation, the turns in these tests would sleep for a minute.
+//! If a client disconnects before the commit, the host cancels its turn. The turn writes nothing,
+//! and its object is free at once. Without cancellation, the turns in these tests would sleep for a
+//! minute.
 
 use std::time::Duration;
 
@@ -43,8 +44,8 @@ async fn runs(server: &Server, object: &Object) {
 
 /// Checks that the turn ended early and wrote nothing.
 async fn assert_cancelled(object: &Object) {
-    // Turns run one at a time. This call times out before the sleep would end, so it succeeds only after a
-    // cancellation.
+    // Turns run one at a time. This call times out before the sleep would end, so it succeeds only
+    // after a cancellation.
     let next = object
         .method("run")
         .json(&json!([[{ "scan": ["", "", 10] }, { "set": ["end", "1"] }]]));
@@ -120,7 +121,8 @@ async fn over_http_2(server: Server) {
 
 async fn over_http_2_with_its_connection(server: Server) {
     let object = object(&server).await;
-    // the client's tasks keep the connection open while a call waits, so the test closes the socket directly
+    // the client's tasks keep the connection open while a call waits, so the test closes the socket
+    // directly
     let stream = std::net::TcpStream::connect(server.http().address()).unwrap();
     let cut = stream.try_clone().unwrap();
     stream.set_nonblocking(true).unwrap();

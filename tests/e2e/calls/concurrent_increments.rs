@@ -1,5 +1,5 @@
-//! No increment is lost or duplicated, with any number of clients. The version of an object is the number of its
-//! commits.
+//! No increment is lost or duplicated, with any number of clients. The version of an object is the
+//! number of its commits.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! The deadline of a call applies while it runs, waits for its object, or is in transit. A call whose deadline expires
-//! in the queue never runs.
+//! The deadline of a call applies while it runs, waits for its object, or is in transit. A call
+//! whose deadline expires in the queue never runs.
 
 use std::time::Duration;
 
@@ -34,7 +34,8 @@ async fn while_running(server: Server) {
         .json(&json!({ "ms": 3_600_000 }))
         .header("x-request-timeout-ms", 300);
     nap.send().await.problem(Code::Deadline);
-    // The turn has ended: it wrote nothing, and the object is free before the wall time limit would free it.
+    // The turn has ended: it wrote nothing, and the object is free before the wall time limit would
+    // free it.
     object.get().await.problem(Code::NotFound);
     let add = object
         .method("add")
@@ -110,7 +111,8 @@ async fn disconnect_drops_a_waiting_call(server: Server) {
     assert_eq!(seen, json!(["none"]));
 }
 
-/// Without a deadline from its client, a call may take longer than the default one, if its class allows that.
+/// Without a deadline from its client, a call may take longer than the default one, if its class
+/// allows that.
 async fn long_turn_has_its_time(server: Server) {
     let object = sleepy(&server).await;
     object

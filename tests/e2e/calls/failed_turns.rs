@@ -1,5 +1,6 @@
-//! A failed turn has no effect: fields and version are unchanged, and no object is created. The process keeps running,
-//! and other objects keep responding. Each kind of failure has its own error code.
+//! A failed turn has no effect: fields and version are unchanged, and no object is created. The
+//! process keeps running, and other objects keep responding. Each kind of failure has its own error
+//! code.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -29,8 +30,8 @@ embedded!(
     many_endless_loops
 );
 
-/// Small limits, so that guests exceed them quickly. The wall time limit is generous, because a busy machine grants
-/// processor time slowly.
+/// Small limits, so that guests exceed them quickly. The wall time limit is generous, because a
+/// busy machine grants processor time slowly.
 const LIMITS: &str = "[class.limits]
 cpu_ms = 300
 wall_ms = 60000
@@ -177,8 +178,9 @@ async fn not_a_number(server: Server) {
     }
 }
 
-/// More guests loop than there are cores. Each ends at its limit, and other calls are answered meanwhile: the loops
-/// start again until then, so these calls cannot succeed by waiting for the last loop.
+/// More guests loop than there are cores. Each ends at its limit, and other calls are answered
+/// meanwhile: the loops start again until then, so these calls cannot succeed by waiting for the
+/// last loop.
 async fn many_endless_loops(server: Server) {
     let class = Class::deploy(
         &server,
@@ -216,8 +218,8 @@ async fn fails(server: &Server, method: &str, arguments: Value, code: Code) -> V
     fails_under(server, LIMITS, method, arguments, code).await
 }
 
-/// Checks that the call fails with `code`, leaves an existing object unchanged, and creates no new one. Another object
-/// of the class must respond throughout.
+/// Checks that the call fails with `code`, leaves an existing object unchanged, and creates no new
+/// one. Another object of the class must respond throughout.
 async fn fails_under(
     server: &Server,
     limits: &str,

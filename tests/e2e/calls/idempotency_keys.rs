@@ -1,6 +1,6 @@
-//! A call with an idempotency key takes effect once, and every retry gets the same result. This holds while it runs,
-//! after it failed, after a host crash, and after its object was deleted. Reuse of the key for another call is
-//! rejected.
+//! A call with an idempotency key takes effect once, and every retry gets the same result. This
+//! holds while it runs, after it failed, after a host crash, and after its object was deleted.
+//! Reuse of the key for another call is rejected.
 
 use std::time::Duration;
 
@@ -275,7 +275,8 @@ async fn key_limits(server: Server) {
     assert_eq!(object.fields().await, json!({ "n": 1 }));
 }
 
-/// With its stored outcomes, a class forgets its keys. Then a call under an old key is a new one, and so are the calls that it makes.
+/// With its stored outcomes, a class forgets its keys. Then a call under an old key is a new one,
+/// and so are the calls that it makes.
 async fn calls_of_a_purged_class(server: Server) {
     let class = Class::deploy(&server, "Purged", guests::caller(), "").await;
     let called = Class::deploy(&server, "Kept", guests::caller(), "").await;

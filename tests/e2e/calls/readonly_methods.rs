@@ -17,7 +17,8 @@ embedded!(
 const MANIFEST: &str =
     "readonly = [\"value\", \"run\", \"peek-twice\"]\n[class.limits]\nwall_ms = 60000";
 
-/// A read-only method responds while a turn of the same object runs, and sees the state before that turn.
+/// A read-only method responds while a turn of the same object runs, and sees the state before that
+/// turn.
 async fn reads_run_beside_a_turn(server: Server) {
     let class = Class::deploy(&server, "Readonly", guests::prober(), MANIFEST).await;
     let object = class.object("o");

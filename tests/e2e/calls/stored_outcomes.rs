@@ -1,4 +1,5 @@
-//! A call under a key takes effect once and keeps its result, however many calls with large results follow in its partition.
+//! A call under a key takes effect once and keeps its result, however many calls with large results
+//! follow in its partition.
 
 use futures::StreamExt as _;
 use futures::stream;

@@ -75,7 +75,8 @@ async fn a_turn_without_writes(server: Server) {
     assert_eq!(object.version().await, 2);
 }
 
-/// Turns of one object never overlap: each reads, waits and writes, and no other turn runs in between.
+/// Turns of one object never overlap: each reads, waits and writes, and no other turn runs in
+/// between.
 async fn one_at_a_time(server: Server) {
     let class = Class::deploy(&server, "Turns", guests::prober(), "").await;
     let mut calls = JoinSet::new();

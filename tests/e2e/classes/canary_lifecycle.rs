@@ -1,4 +1,5 @@
-//! Starting, growing, promoting and ending a canary fails no call. Each change is atomic across crashes.
+//! Starting, growing, promoting and ending a canary fails no call. Each change is atomic across
+//! crashes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -177,15 +178,16 @@ async fn cli_commands(server: Server) {
     );
 }
 
-/// The failpoints of a deployment, and whether it has taken effect there. It has only at the last one.
+/// The failpoints of a deployment, and whether it has taken effect there. It has only at the last
+/// one.
 const STEPS: [(&str, bool); 3] = [
     ("before-spread", false),
     ("before-revision", false),
     ("after-revision", true),
 ];
 
-/// The versions of the class, and the objects that run the second generation. The versions come from a host, because a
-/// gateway's copy of the catalog may lag.
+/// The versions of the class, and the objects that run the second generation. The versions come
+/// from a host, because a gateway's copy of the catalog may lag.
 async fn seen(class: &Class) -> (Value, BTreeSet<String>) {
     let versions = class
         .http

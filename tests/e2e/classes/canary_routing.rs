@@ -1,4 +1,5 @@
-//! A canary serves its share of a class's objects. They are always the same objects, however they are called.
+//! A canary serves its share of a class's objects. They are always the same objects, however they
+//! are called.
 
 use std::collections::BTreeSet;
 
@@ -29,7 +30,8 @@ fn of_canary(class: &Class, count: usize, share: u32) -> BTreeSet<String> {
     ids(count).filter(|id| class.is_canary(id, share)).collect()
 }
 
-/// The objects for which `method` runs the second generation. The version in each response must be the one that ran.
+/// The objects for which `method` runs the second generation. The version in each response must be
+/// the one that ran.
 async fn second(class: &Class, method: &str, versions: (u64, u64)) -> BTreeSet<String> {
     let requests = stream::iter(ids(OBJECTS)).map(|id| async move {
         let reply = class
@@ -143,7 +145,8 @@ async fn canary_serves_its_share_of_objects(server: Server) {
     assert_eq!(described(&class).await.get("canary"), None);
 }
 
-/// Covers turns, read-only methods (also with stale reads), asynchronous calls, messages and nested calls.
+/// Covers turns, read-only methods (also with stale reads), asynchronous calls, messages and nested
+/// calls.
 async fn all_call_kinds_run_the_same_version(server: Server) {
     const SOME: usize = 40;
     let caller = Class::deploy(&server, "Caller", guests::caller(), "")
@@ -212,7 +215,8 @@ async fn all_call_kinds_run_the_same_version(server: Server) {
     }
 }
 
-/// A function has no object. Its calls are assigned by their ids, so that a retry runs the same code.
+/// A function has no object. Its calls are assigned by their ids, so that a retry runs the same
+/// code.
 async fn function_calls_are_split_by_id(server: Server) {
     let class = Class::deploy(&server, "Functions", guests::prober_generation(1), "").await;
     class
@@ -232,7 +236,8 @@ async fn function_calls_are_split_by_id(server: Server) {
     assert!((25..=95).contains(&canary), "{canary} of 200");
 }
 
-/// Limits, triggers and read-only methods come from the version that serves the object, also for external writes.
+/// Limits, triggers and read-only methods come from the version that serves the object, also for
+/// external writes.
 async fn each_version_uses_its_manifest(server: Server) {
     const SOME: usize = 24;
     let audit = Class::deploy(&server, "Audit", guests::mailer(), "").await;

@@ -1,5 +1,5 @@
-//! A component that no compiler finishes is refused, and disturbs nothing else: no calls, no other deployments, no restart
-//! and no shutdown. A deployment ends without its request.
+//! A component that no compiler finishes is refused, and disturbs nothing else: no calls, no other
+//! deployments, no restart and no shutdown. A deployment ends without its request.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -137,7 +137,8 @@ fn refusal_is_remembered_until_the_deployment_is_forced() {
     });
 }
 
-/// Begins the deployment of an endless component, and returns the path of its state once it compiles.
+/// Begins the deployment of an endless component, and returns the path of its state once it
+/// compiles.
 async fn begin_endless(class: &Class) -> String {
     let upload = class.upload(heavy_components::endless(0), None);
     let accepted = upload.header("prefer", "respond-async").send().await;

@@ -1,5 +1,5 @@
-//! Configuration and secrets: the code of a class reads them, they change without a deployment, and no secret is stored in plain
-//! text.
+//! Configuration and secrets: the code of a class reads them, they change without a deployment, and
+//! no secret is stored in plain text.
 
 use std::path::Path;
 use std::process::Command;

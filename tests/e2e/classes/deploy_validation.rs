@@ -1,4 +1,5 @@
-//! An invalid component is rejected at deployment with a reason. The deployed version of the class keeps working.
+//! An invalid component is rejected at deployment with a reason. The deployed version of the class
+//! keeps working.
 
 use bytes::Bytes;
 use oprc_tests::{Class, Server, both, embedded, guests, seed, unique};
@@ -20,8 +21,8 @@ embedded!(
     unknown_readonly_method
 );
 
-/// Deploys `component` under a new name and over a running class, and expects two rejections. Returns the problem's
-/// detail.
+/// Deploys `component` under a new name and over a running class, and expects two rejections.
+/// Returns the problem's detail.
 async fn refused(server: &Server, component: impl Into<Bytes>) -> String {
     let component = component.into();
     let fresh = Class {
@@ -223,7 +224,8 @@ async fn import_with_wrong_type(server: Server) {
     );
 }
 
-/// A class may serve HTTP and send requests, but cannot be a proxy between a client and another handler.
+/// A class may serve HTTP and send requests, but cannot be a proxy between a client and another
+/// handler.
 async fn unsupported_capabilities(server: Server) {
     let import = "(import \"wasi:http/incoming-handler@0.2.0\" (instance (export \"handle\" (func (result u32)))))";
     let detail = refused_text(&server, &format!("(component {import} {GO})")).await;

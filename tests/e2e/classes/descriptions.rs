@@ -221,7 +221,8 @@ async fn one_component_many_classes(server: Server) {
     );
 }
 
-/// Each of many concurrent deployments of a class creates a version, unless a later one has replaced it. The last version runs.
+/// Each of many concurrent deployments of a class creates a version, unless a later one has
+/// replaced it. The last version runs.
 async fn concurrent_deployments(server: Server) {
     let class = Class::deploy(&server, "Crowd", guests::prober_generation(1), "").await;
     let mut deployments = tokio::task::JoinSet::new();

@@ -1,5 +1,5 @@
-//! A new deployment replaces the code of a class under load. No call fails, and the state is kept. Every call that
-//! begins after the acknowledgement runs the new code.
+//! A new deployment replaces the code of a class under load. No call fails, and the state is kept.
+//! Every call that begins after the acknowledgement runs the new code.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -141,7 +141,8 @@ async fn limits_change(server: Server) {
     write().await.expect(204);
 }
 
-/// A call that began with the old code finishes with it, or runs again with the new code. It takes effect once.
+/// A call that began with the old code finishes with it, or runs again with the new code. It takes
+/// effect once.
 async fn while_a_call_runs(server: Server) {
     let class = Class::deploy(&server, "Swap", guests::prober_generation(1), "").await;
     let object = class.object("o");

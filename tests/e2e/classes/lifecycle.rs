@@ -39,7 +39,8 @@ async fn versions(class: &Class) -> Vec<Value> {
     listed["items"].as_array().unwrap().clone()
 }
 
-/// A rollback creates a new version with the component, methods and manifest of an earlier one. Objects are unchanged.
+/// A rollback creates a new version with the component, methods and manifest of an earlier one.
+/// Objects are unchanged.
 async fn rolled_back(server: Server) {
     let class = Class::deploy(
         &server,
@@ -136,7 +137,8 @@ async fn invalid_rollbacks_are_rejected(server: Server) {
 
 const GENERATIONS: u32 = 6;
 
-/// No call fails during a rollback. Every call that begins after its acknowledgement runs the restored code.
+/// No call fails during a rollback. Every call that begins after its acknowledgement runs the
+/// restored code.
 async fn rolled_back_under_load(server: Server) {
     let class = Class::deploy(&server, "Back", guests::prober_generation(1), "").await;
     for generation in 2..=GENERATIONS {
@@ -370,8 +372,8 @@ async fn cli_commands(server: Server) {
     );
 }
 
-/// A purge is atomic across SIGKILL: the class keeps all its objects, or it is gone and a new deployment has no
-/// objects. Rollbacks survive the crash like deployments.
+/// A purge is atomic across SIGKILL: the class keeps all its objects, or it is gone and a new
+/// deployment has no objects. Rollbacks survive the crash like deployments.
 async fn purge_is_atomic_across_a_crash(kind: Kind) {
     let server = Server::start(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();

@@ -1,4 +1,5 @@
-//! A purge concerns its own class only, also if the host crashes and replays its log: messages of other classes arrive once.
+//! A purge concerns its own class only, also if the host crashes and replays its log: messages of
+//! other classes arrive once.
 
 use std::path::Path;
 use std::process::Command;
@@ -11,9 +12,11 @@ use serde_json::json;
 /// Messages of the purged class to each receiver, before the purge.
 const OLD_MESSAGES: u64 = 400;
 const RECEIVERS: [&str; 3] = ["r0", "r1", "r2"];
-/// With this number, some are in the partition of the purged class's object, and some receivers in another one.
+/// With this number, some are in the partition of the purged class's object, and some receivers in
+/// another one.
 const SENDERS: u64 = 160;
-/// Starts from the same copy of the crashed directory. Each of them replays the log with other delays.
+/// Starts from the same copy of the crashed directory. Each of them replays the log with other
+/// delays.
 const STARTS: u64 = 8;
 
 #[test]

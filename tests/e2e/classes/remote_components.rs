@@ -1,4 +1,5 @@
-//! `oprc deploy` with components from web servers and OCI registries: the command downloads and checks them.
+//! `oprc deploy` with components from web servers and OCI registries: the command downloads and
+//! checks them.
 
 use std::path::Path;
 
@@ -155,7 +156,8 @@ fn image_of_a_registry_is_deployed() {
     });
 }
 
-/// The registry sends other content than its manifest, or its manifest is another one than expected.
+/// The registry sends other content than its manifest, or its manifest is another one than
+/// expected.
 #[test]
 fn changed_image_is_rejected() {
     run(async {

@@ -1,4 +1,5 @@
-//! A removed class cannot be used. Unless it was purged, its objects are available again after a new deployment.
+//! A removed class cannot be used. Unless it was purged, its objects are available again after a
+//! new deployment.
 
 use oprc_tests::{Class, Object, Server, both, embedded, eventually, guests};
 use oprc_types::error::Code;
@@ -24,7 +25,8 @@ async fn filled(server: &Server) -> Class {
     class
 }
 
-/// Waits until the class is gone. The gateway may learn of a removal shortly after its acknowledgement.
+/// Waits until the class is gone. The gateway may learn of a removal shortly after its
+/// acknowledgement.
 async fn gone(class: &Class) {
     eventually("the class is gone", || async {
         (class.http.get(class.path()).send().await.status == 404).then_some(())
@@ -168,7 +170,8 @@ async fn removed_twice(server: Server) {
     );
 }
 
-/// A call that races with the removal either succeeds or finds no class. It never has a partial effect.
+/// A call that races with the removal either succeeds or finds no class. It never has a partial
+/// effect.
 async fn under_load(server: Server) {
     let class = filled(&server).await;
     for (object, done) in remove_during_calls(&class, "").await {
@@ -197,8 +200,8 @@ async fn purged_under_load(server: Server) {
     }
 }
 
-/// Removes the class while clients increment, and deploys it again. Returns each client's object and its number of
-/// acknowledged calls.
+/// Removes the class while clients increment, and deploys it again. Returns each client's object
+/// and its number of acknowledged calls.
 async fn remove_during_calls(class: &Class, query: &str) -> Vec<(Object, u64)> {
     let mut clients = tokio::task::JoinSet::new();
     for client in 0..8 {

@@ -1,5 +1,5 @@
-//! Older code never writes after newer code. In the order of an object's versions, the generation of the writing code
-//! never decreases, however often the class is deployed.
+//! Older code never writes after newer code. In the order of an object's versions, the generation
+//! of the writing code never decreases, however often the class is deployed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,5 @@
-//! `oprc dev`: each change of a project is built and deployed, the objects keep their state, and nothing runs afterwards.
+//! `oprc dev`: each change of a project is built and deployed, the objects keep their state, and
+//! nothing runs afterwards.
 
 use std::fs;
 use std::net::TcpStream;

@@ -1,4 +1,5 @@
-//! `oprc cluster doctor` finds what is wrong with a server, its settings and its data directory, and changes nothing.
+//! `oprc cluster doctor` finds what is wrong with a server, its settings and its data directory,
+//! and changes nothing.
 
 use oprc_tests::{Cli, Kind, Server, both, eventually, free_port, run};
 

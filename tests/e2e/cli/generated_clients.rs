@@ -1,4 +1,5 @@
-//! `oprc class client`: the generated client of a deployed class calls its methods, with values of every type.
+//! `oprc class client`: the generated client of a deployed class calls its methods, with values of
+//! every type.
 
 use std::fs;
 use std::process::Command;

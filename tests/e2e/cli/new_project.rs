@@ -7,7 +7,8 @@ use std::path::Path;
 use oprc_tests::guests::{self, Project};
 use oprc_tests::{Cli, HttpOrigin, Kind, Server, root, run};
 
-/// A fixed folder that is emptied for each run, so that Cargo's target folder does not gain a project each time.
+/// A fixed folder that is emptied for each run, so that Cargo's target folder does not gain a
+/// project each time.
 fn empty_folder() -> &'static Path {
     let folder = Path::new(concat!(env!("CARGO_TARGET_TMPDIR"), "/new-project"));
     if folder.exists() {
@@ -28,7 +29,8 @@ fn add_configured_start(source: &Path) {
     .unwrap();
 }
 
-/// Adds the method `share`, which appends a word to a list. It calls a function, which sends the list to a URL.
+/// Adds the method `share`, which appends a word to a list. It calls a function, which sends the
+/// list to a URL.
 fn add_method_with_request(project: &Path, origin: &str) {
     let insert_after = |file: &str, line: &str, addition: &str| {
         let text = fs::read_to_string(project.join(file)).unwrap();

@@ -5,8 +5,9 @@ use std::process::Command;
 
 use oprc_tests::{Cli, oprc, require_program, run};
 
-/// Runs the completion function that the script registers for `oprc`, as bash does at Tab, and returns what it offers.
-/// `words` are those after `oprc` up to the cursor; bash passes each `:` and `=` as a word of its own.
+/// Runs the completion function that the script registers for `oprc`, as bash does at Tab, and
+/// returns what it offers. `words` are those after `oprc` up to the cursor; bash passes each `:`
+/// and `=` as a word of its own.
 fn offered(words: &[&str]) -> Vec<String> {
     const SCRIPT: &str = r#"
         source <("$0" completions bash) || exit 3

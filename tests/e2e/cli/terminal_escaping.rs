@@ -1,5 +1,5 @@
-//! What guests and users write cannot control the terminal on which a client command shows it. Programs that read the
-//! output get it unchanged.
+//! What guests and users write cannot control the terminal on which a client command shows it.
+//! Programs that read the output get it unchanged.
 
 use oprc_tests::{Class, Server, embedded, guests, in_terminal};
 use serde_json::json;
@@ -9,10 +9,12 @@ embedded!(
     text_cannot_control_the_terminal
 );
 
-/// Sets the title, clears the screen, changes the color with an 8-bit code, and reverses what follows.
+/// Sets the title, clears the screen, changes the color with an 8-bit code, and reverses what
+/// follows.
 const HARMFUL: &str = "\u{1b}]0;owned\u{7}\u{1b}[2J\u{9b}31m\u{202e}text";
 
-/// A component whose function traps in another one with a harmful name, which is part of the backtrace.
+/// A component whose function traps in another one with a harmful name, which is part of the
+/// backtrace.
 const TRAPS: &str = r#"(component
     (core module $m
         (func (export "explode") call $"\1b]0;owned\07\1b[2J\c2\9b31m")

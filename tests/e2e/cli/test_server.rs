@@ -1,4 +1,5 @@
-//! `oprc test-server`: tests advance its clock, restart it and make it crash, and it leaves nothing behind.
+//! `oprc test-server`: tests advance its clock, restart it and make it crash, and it leaves nothing
+//! behind.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};

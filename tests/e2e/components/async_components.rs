@@ -1,4 +1,5 @@
-//! Components for WASI 0.3: async functions are methods like any other, and `wasi:http` has the same rules as in 0.2.
+//! Components for WASI 0.3: async functions are methods like any other, and `wasi:http` has the
+//! same rules as in 0.2.
 
 use oprc_tests::{Class, Events, HttpOrigin, Kind, Server, guests, run, unique};
 use oprc_types::error::Code;

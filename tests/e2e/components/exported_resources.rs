@@ -1,4 +1,5 @@
-//! The methods of exported resources, and functions of the same name in two interfaces, are methods like all others.
+//! The methods of exported resources, and functions of the same name in two interfaces, are methods
+//! like all others.
 
 use oprc_tests::openapi::Document;
 use oprc_tests::{Class, Kind, Server, guests, run_on};

@@ -1,5 +1,5 @@
-//! `wasi:keyvalue` reads and writes the fields of the object, with their rules and limits. A guest gets its mistakes as
-//! errors.
+//! `wasi:keyvalue` reads and writes the fields of the object, with their rules and limits. A guest
+//! gets its mistakes as errors.
 
 use oprc_tests::{Class, Kind, Object, Server, embedded, guests, run_on};
 use oprc_types::limits::{

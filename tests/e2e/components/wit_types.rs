@@ -1,4 +1,5 @@
-//! Every WIT type round-trips as JSON: in functions and methods, exported by the world or by an interface.
+//! Every WIT type round-trips as JSON: in functions and methods, exported by the world or by an
+//! interface.
 
 use oprc_tests::{Class, Server, embedded, guests};
 use oprc_types::error::Code;
@@ -282,7 +283,8 @@ async fn several_parameters(server: Server) {
     }
 }
 
-/// A top-level result decides the outcome: `ok` returns its value, and an error becomes the problem `function-error`.
+/// A top-level result decides the outcome: `ok` returns its value, and an error becomes the problem
+/// `function-error`.
 async fn results(server: Server) {
     let class = Class::deploy(&server, "Types", guests::types(), "").await;
     let call = |method: &'static str, body: Value| class.function(method).json(&body).send();

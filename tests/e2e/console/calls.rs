@@ -1,4 +1,5 @@
-//! The console shows the past of an object, what waits for an object or a class, failed calls, workflows, and the states of indexes.
+//! The console shows the past of an object, what waits for an object or a class, failed calls,
+//! workflows, and the states of indexes.
 
 use oprc_tests::{Class, Kind, WebPage, guests, review_page, run_on, saga};
 use serde_json::json;
@@ -94,7 +95,8 @@ fn class_shows_its_inbox_and_its_indexes() {
         page.see(".empty", "No message").await;
         class.object("carol").get().await.expect(404);
 
-        // The index of so few objects is built at once, so the test changes the state in the responses.
+        // The index of so few objects is built at once, so the test changes the state in the
+        // responses.
         page.evaluate(
             "window.realFetch = fetch;
             window.fetch = async (...request) =>

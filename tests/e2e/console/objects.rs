@@ -1,4 +1,5 @@
-//! The console's page of an object while the object changes: edits, conflicts, events, and a gateway that is lost.
+//! The console's page of an object while the object changes: edits, conflicts, events, and a
+//! gateway that is lost.
 
 use oprc_tests::{Class, Key, Kind, Server, WebPage, guests, review_page, run, run_on};
 use serde_json::json;
@@ -37,7 +38,8 @@ fn fields_are_edited_with_the_keyboard_and_a_conflict_writes_nothing() {
         page.see_focus("Edit count").await;
         assert_eq!(alice.fields().await, json!({ "count": 10 }));
 
-        // The page shows the other write at once, but the edit is still based on the version before it.
+        // The page shows the other write at once, but the edit is still based on the version before
+        // it.
         edit(&mut page, "20").await;
         alice
             .patch(&json!({ "count": 11, "colour": "red" }))

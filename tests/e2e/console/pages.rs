@@ -1,4 +1,5 @@
-//! All pages of the console with content: what they show, what their buttons do, and whether they are accessible.
+//! All pages of the console with content: what they show, what their buttons do, and whether they
+//! are accessible.
 
 use std::collections::BTreeSet;
 
@@ -258,7 +259,8 @@ async fn class_with_a_stuck_turn(root: &Http) -> Class {
     class
 }
 
-/// Sends messages with the numbers from 1 to `count` from `alice` to `bob`, which fail until it has the field `ok`.
+/// Sends messages with the numbers from 1 to `count` from `alice` to `bob`, which fail until it has
+/// the field `ok`.
 async fn add_dead_letters(class: &Class, count: usize) {
     for n in 1..=count {
         let payload = json!({ "n": n }).to_string();

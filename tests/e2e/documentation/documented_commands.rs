@@ -1,9 +1,10 @@
 //! Runs the commands of a page of the guide or of `guest-examples`, and compares what they print.
 //!
-//! Each page is one session of bash in a copy of the repository; [`oprc_tests::page_steps`] says which commands it has.
+//! Each page is one session of bash in a copy of the repository; [`oprc_tests::page_steps`] says
+//! which commands it has.
 //!
-//! The session has its own process namespace, so no process outlives the test. A page that installs no packages has
-//! its own network, too, in which port 8080 is free.
+//! The session has its own process namespace, so no process outlives the test. A page that installs
+//! no packages has its own network, too, in which port 8080 is free.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -15,7 +16,8 @@ use oprc_tests::{copy, free_port, guests, oprc, require, root};
 
 /// What the commands need of the repository.
 const COPIED: [&str; 5] = ["Makefile", "guest-examples", "scripts", "sdk", "wit"];
-/// A session ends after this time, whatever it is doing. The test runner would stop all tests a minute later.
+/// A session ends after this time, whatever it is doing. The test runner would stop all tests a
+/// minute later.
 const SESSION_SECONDS_MAX: &str = "840";
 
 #[test]
@@ -29,8 +31,8 @@ fn shop_works_as_printed() {
 pub(crate) enum Network {
     /// Its own. Port 8080 is free, and no other machine can be reached.
     Isolated,
-    /// That of this machine, for package registries. The server listens on a free port, which replaces
-    /// `localhost:8080` in the commands.
+    /// That of this machine, for package registries. The server listens on a free port, which
+    /// replaces `localhost:8080` in the commands.
     Shared,
 }
 
@@ -119,8 +121,8 @@ impl Session {
         Err(format!("{page}:\n\n{}", failures.join("\n\n")))
     }
 
-    /// Runs all commands in one shell. Each one has its own files for standard output, standard error and
-    /// exit code.
+    /// Runs all commands in one shell. Each one has its own files for standard output, standard
+    /// error and exit code.
     fn run(&self, steps: &[Step], network: Network) {
         let mut script = String::new();
         let results = self.dir.path().display();
@@ -151,7 +153,8 @@ impl Session {
                 shell.env_remove(name);
             }
         }
-        // the dependencies of guests are in the target folder that `add_compiled_dependencies` prepared
+        // the dependencies of guests are in the target folder that `add_compiled_dependencies`
+        // prepared
         shell.env("CARGO_BUILD_BUILD_DIR", "{workspace-root}/target");
         // so that `make cluster` does not build the product; warnings are what a terminal shows
         shell
@@ -198,7 +201,8 @@ impl Session {
     }
 }
 
-/// A line of bash that waits up to a minute until a command in the background has printed `expected`, as a reader does.
+/// A line of bash that waits up to a minute until a command in the background has printed
+/// `expected`, as a reader does.
 fn wait_for_output(result: &str, expected: &str) -> String {
     let parts = expected.lines().flat_map(|line| line.split("..."));
     let longest = parts.max_by_key(|part| part.len()).unwrap_or_default();

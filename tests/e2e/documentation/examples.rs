@@ -66,8 +66,8 @@ async fn account(server: Server) {
     class.object("nobody").get().await.problem(Code::NotFound);
 }
 
-/// A paid order stays paid. An unpaid order expires after a reminder, and its reserved items return to the stock. The
-/// audit object records all of it.
+/// A paid order stays paid. An unpaid order expires after a reminder, and its reserved items return
+/// to the stock. The audit object records all of it.
 async fn order_and_audit(server: Server) {
     let audit = Class::deploy(&server, "Audit", guests::audit(), "").await;
     let trigger = format!(

@@ -3,8 +3,9 @@
 //! The tests find the pages by themselves. To run one page:
 //! `OPRC_TEST_PAGE=docs/build/http.md scripts/test --all --test e2e guide_commands`.
 //!
-//! Most pages assume a server with some classes. Their hidden commands create these with the functions of `guide_commands.sh`.
-//! Commands that need other machines or systemd do not run; `cli/src/command_line/documented_tests.rs` parses them.
+//! Most pages assume a server with some classes. Their hidden commands create these with the
+//! functions of `guide_commands.sh`. Commands that need other machines or systemd do not run;
+//! `cli/src/command_line/documented_tests.rs` parses them.
 
 use std::path::Path;
 use std::{env, fs};
@@ -17,10 +18,12 @@ use crate::documentation::documented_commands::{Network, Session};
 /// The folders in `docs` whose commands run.
 const PARTS: [&str; 5] = ["start", "concepts", "build", "call", "operate"];
 
-/// The guide's directories of a real machine. The tests use directories of the same names below their own.
+/// The guide's directories of a real machine. The tests use directories of the same names below
+/// their own.
 const DIRECTORIES: [&str; 3] = ["/backup", "/etc/oprc", "/var/lib/oprc"];
 
-/// The methods that the guide calls on classes that it only imagines, and those of a counter with another result type.
+/// The methods that the guide calls on classes that it only imagines, and those of a counter with
+/// another result type.
 const EMPTY_COMPONENT: &str = r#"(component
     (core module $code (func (export "none")) (func (export "one") (param i32))
         (func (export "same") (param i64) (result i64) local.get 0) (func (export "zero") (result i32) i32.const 0))
@@ -62,8 +65,8 @@ fn operate() {
     check_part("operate");
 }
 
-/// Runs the page that `OPRC_TEST_PAGE` names, if it is in `part`. Without the variable, runs the pages of `part` that build no
-/// component; `guest_languages` runs the others.
+/// Runs the page that `OPRC_TEST_PAGE` names, if it is in `part`. Without the variable, runs the
+/// pages of `part` that build no component; `guest_languages` runs the others.
 fn check_part(part: &str) {
     let mut pages = Page::all();
     if let Ok(path) = env::var("OPRC_TEST_PAGE") {

@@ -10,7 +10,8 @@ use tempfile::TempDir;
 
 const LZ4: &str = "LZ4_compress_fast";
 
-/// A folder with the scripts and the lock file, so that the tests leave the repository's own settings as they are.
+/// A folder with the scripts and the lock file, so that the tests leave the repository's own
+/// settings as they are.
 struct Checkout(TempDir);
 
 impl Checkout {
@@ -23,7 +24,8 @@ impl Checkout {
         Self(dir)
     }
 
-    /// Installs a library that has only this function, with a file for pkg-config. Returns its prefix.
+    /// Installs a library that has only this function, with a file for pkg-config. Returns its
+    /// prefix.
     fn install(&self, version: &str, function: &str) -> PathBuf {
         let prefix = self.0.path().join(version);
         let lib = prefix.join("lib");

@@ -1,4 +1,5 @@
-//! The site of `make docs`: its links lead somewhere, its search finds pages, and its code is readable.
+//! The site of `make docs`: its links lead somewhere, its search finds pages, and its code is
+//! readable.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

@@ -14,7 +14,8 @@ enum Accounts {
     TwoLogs,
 }
 
-/// Kills the host at `place` during a transfer of 4. Then it has happened, or has not, and a retry gives the outcome.
+/// Kills the host at `place` during a transfer of 4. Then it has happened, or has not, and a retry
+/// gives the outcome.
 async fn transfer_survives(accounts: Accounts, place: &str) {
     let server = match accounts {
         Accounts::OnePartition | Accounts::OneLog => Server::start(Kind::Embedded).await,

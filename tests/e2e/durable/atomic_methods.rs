@@ -1,5 +1,5 @@
-//! Atomic methods: what they call commits with them or not at all, in one partition and over several. The partitions
-//! of the shared servers use one log.
+//! Atomic methods: what they call commits with them or not at all, in one partition and over
+//! several. The partitions of the shared servers use one log.
 
 use std::time::Duration;
 
@@ -48,7 +48,8 @@ pub(crate) async fn open_bank(server: &Server) -> Class {
     Class::deploy(server, "Account", guests::account(), ACCOUNT).await
 }
 
-/// A server whose partitions share no log, so that atomic methods over several of them take two phases.
+/// A server whose partitions share no log, so that atomic methods over several of them take two
+/// phases.
 pub(crate) async fn server_with_separate_logs(kind: Kind) -> Server {
     let server = Server::prepare(kind);
     server.start_host_with(&[("OPRC_LOGS", "16")]);
@@ -256,7 +257,8 @@ async fn functions_take_part(server: Server) {
     }
 }
 
-/// Both accounts count their transfers. A client that has read a transfer at the payer must also read it at the receiver.
+/// Both accounts count their transfers. A client that has read a transfer at the payer must also
+/// read it at the receiver.
 async fn only_committed_transfers_are_seen(server: Server) {
     let class = open_bank(&server).await;
     let [alice, bob] = pair(&class, false);

@@ -1,6 +1,6 @@
-//! Accounts pay each other on one host while clients disconnect, the class is deployed, and the host is killed: no money
-//! is lost or made, and each transfer has one answer. Atomic transfers take one log entry at first. After a split of the log,
-//! some of them take two phases.
+//! Accounts pay each other on one host while clients disconnect, the class is deployed, and the
+//! host is killed: no money is lost or made, and each transfer has one answer. Atomic transfers
+//! take one log entry at first. After a split of the log, some of them take two phases.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Turns that call each other's objects at the same time: none of them blocks the others or is passed over, and they cost
-//! few commits.
+//! Turns that call each other's objects at the same time: none of them blocks the others or is
+//! passed over, and they cost few commits.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,8 +26,8 @@ async fn start_callers() -> (Server, Class) {
     (server, class)
 }
 
-/// Sends a call that has to wait, and returns once it does. `waiting` calls wait then. On a slow machine, the call may have
-/// ended before.
+/// Sends a call that has to wait, and returns once it does. `waiting` calls wait then. On a slow
+/// machine, the call may have ended before.
 async fn begin_to_wait(
     server: &Server,
     class: &Class,
@@ -48,7 +48,8 @@ async fn begin_to_wait(
     call
 }
 
-/// The chain `first` -> `second` -> `last` waits for an older turn at `last`, which then calls `first`.
+/// The chain `first` -> `second` -> `last` waits for an older turn at `last`, which then calls
+/// `first`.
 #[test]
 fn chain_aborts_for_an_older_turn_as_a_whole() {
     run(async {
@@ -119,7 +120,8 @@ fn call_reaches_an_object_whose_turns_always_call_several_others() {
     });
 }
 
-/// A call costs three commits, and two more for each time that its turn had locked its object and had to abort.
+/// A call costs three commits, and two more for each time that its turn had locked its object and
+/// had to abort.
 #[test]
 fn two_objects_that_call_each_other_cost_few_commits() {
     const LANES: usize = 16;

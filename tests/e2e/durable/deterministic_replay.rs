@@ -1,4 +1,5 @@
-//! A turn that is interrupted after a call runs again with the same inputs, whatever has changed meanwhile.
+//! A turn that is interrupted after a call runs again with the same inputs, whatever has changed
+//! meanwhile.
 
 use oprc_tests::metrics::Metrics;
 use oprc_tests::{Call, Class, Kind, Server, embedded, eventually, guests, run};
@@ -48,8 +49,8 @@ async fn failure_of_a_call_that_could_not_run(server: Server) {
     );
 }
 
-/// A method calls another object because it has cancelled a timer. But the timer fires before the call, so that the method runs
-/// again without one.
+/// A method calls another object because it has cancelled a timer. But the timer fires before the
+/// call, so that the method runs again without one.
 #[test]
 fn timer_that_fired_before_the_call() {
     run(async {
@@ -67,7 +68,8 @@ fn timer_that_fired_before_the_call() {
                 .await
                 .sum("oprc_host_turns_retried_total", &[("cause", "base")])
         };
-        // On a busy machine the timer may fire before the method begins, or after its call. Then the next round has more time.
+        // On a busy machine the timer may fire before the method begins, or after its call. Then
+        // the next round has more time.
         for delay_ms in [500, 1_000, 2_000, 4_000, 8_000] {
             let a = class.object(format!("a{delay_ms}"));
             let b = class.object(format!("b{delay_ms}"));

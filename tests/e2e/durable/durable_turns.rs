@@ -1,4 +1,5 @@
-//! A turn that calls others is finished whatever happens: other turns of its object wait for it, and no client is needed.
+//! A turn that calls others is finished whatever happens: other turns of its object wait for it,
+//! and no client is needed.
 
 use std::time::Duration;
 
@@ -52,7 +53,8 @@ async fn balances(class: &Class, accounts: &[String]) -> Vec<i64> {
     found
 }
 
-/// After a transfer of 40 was lost behind its deposit, one of 30 must not go through: only 10 are left.
+/// After a transfer of 40 was lost behind its deposit, one of 30 must not go through: only 10 are
+/// left.
 async fn check_after_lost_transfer(class: &Class) {
     transfer(class, "a", "c", 30, "second")
         .send()

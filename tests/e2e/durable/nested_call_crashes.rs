@@ -1,5 +1,5 @@
-//! A turn that called others and died before it was committed is run again with the same inputs: what it called has taken
-//! effect once, and it gets the same answers.
+//! A turn that called others and died before it was committed is run again with the same inputs:
+//! what it called has taken effect once, and it gets the same answers.
 
 use std::time::Duration;
 
@@ -17,7 +17,8 @@ async fn prepared(kind: Kind) -> (Server, Class) {
     (server, class)
 }
 
-/// Restarts the host with the failpoint `place`, triggers it by `call`, and restarts the host normally.
+/// Restarts the host with the failpoint `place`, triggers it by `call`, and restarts the host
+/// normally.
 pub(crate) async fn dies_at(server: &Server, place: &str, call: impl AsyncFnOnce()) {
     stops_at(server, place, call).await;
     server.launch().await;

@@ -1,4 +1,5 @@
-//! Nested calls: the results that a turn gets, what it may call, and the limits of a chain of calls.
+//! Nested calls: the results that a turn gets, what it may call, and the limits of a chain of
+//! calls.
 
 use oprc_tests::{Class, Object, Server, embedded, guests};
 use oprc_types::error::Code;
@@ -176,7 +177,8 @@ async fn functions_are_called_and_call(server: Server) {
         (&a.fields().await["calls"], &b.fields().await["n"]),
         (&json!(2), &json!(4))
     );
-    // a retry with the same key runs a deterministic function again, but its nested calls take effect once
+    // a retry with the same key runs a deterministic function again, but its nested calls take
+    // effect once
     for _ in 0..2 {
         let again = class
             .function("relay")

@@ -1,4 +1,5 @@
-//! An operator sees the effects of a durable turn, and of one that has failed for good. Nothing repeats them by accident.
+//! An operator sees the effects of a durable turn, and of one that has failed for good. Nothing
+//! repeats them by accident.
 
 use bytes::Bytes;
 use oprc_tests::metrics::Metrics;
@@ -22,7 +23,8 @@ embedded!(
 
 const ADD_ONE: &str = "{\"by\": 1}";
 
-/// An object that calls `add` of `called`, and then sends a request that gets no response the first time.
+/// An object that calls `add` of `called`, and then sends a request that gets no response the first
+/// time.
 struct Scene {
     origin: HttpOrigin,
     object: Object,
@@ -80,7 +82,8 @@ async fn called(server: &Server) -> Object {
         .object("b")
 }
 
-/// Deploys a class again, with a trigger for this event of all methods. Its receiver accepts no callers.
+/// Deploys a class again, with a trigger for this event of all methods. Its receiver accepts no
+/// callers.
 async fn add_denied_trigger(
     server: &Server,
     class: &Class,
@@ -300,7 +303,8 @@ async fn message_that_cannot_commit_does_not_repeat_its_call(server: Server) {
     );
 }
 
-/// Messages to a purged class go to the next class of its name. This one has had its effect already.
+/// Messages to a purged class go to the next class of its name. This one has had its effect
+/// already.
 async fn message_of_a_purged_turn_is_hidden_from_the_next_class(server: Server) {
     let scene = Scene::new(&server).await;
     let class = &scene.object.class;

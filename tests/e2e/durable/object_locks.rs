@@ -1,4 +1,5 @@
-//! Turns that are not finished: an operator sees them, runs them again, continues them with newer code, or gives them up.
+//! Turns that are not finished: an operator sees them, runs them again, continues them with newer
+//! code, or gives them up.
 
 use oprc_tests::{
     Class, HttpOrigin, Kind, Object, Server, both, embedded, eventually, guests, run,
@@ -18,7 +19,8 @@ embedded!(
 
 /// Longer than a test needs to see a turn that waits for it.
 pub(crate) const LONG_MS: u64 = 50_000;
-/// The arguments are part of the durable turn, with their white space. Three such calls use more than half of the capacity.
+/// The arguments are part of the durable turn, with their white space. Three such calls use more
+/// than half of the capacity.
 const ARGUMENT_BYTES: usize = 12 * 1024 * 1024;
 /// The limits of such calls. Objects whose ids have the same prefix are in the same partition.
 const LARGE_CALLS: &str =
@@ -203,7 +205,8 @@ async fn slow_turn_is_released_after_three_runs(server: Server) {
     );
 }
 
-/// The turn of a waits for the stuck one of b again and again. Then it is slow once, because its request gets no answer.
+/// The turn of a waits for the stuck one of b again and again. Then it is slow once, because its
+/// request gets no answer.
 async fn runs_that_wait_for_others_are_not_slow(server: Server) {
     let origin = HttpOrigin::new().await;
     let manifest = format!(

@@ -1,5 +1,5 @@
-//! Calls by gRPC on the port of REST, from a client that has only the `.proto` files. Each protocol sees the effects and
-//! the idempotency keys of the other one.
+//! Calls by gRPC on the port of REST, from a client that has only the `.proto` files. Each protocol
+//! sees the effects and the idempotency keys of the other one.
 
 use oprc_tests::grpc::pb;
 use oprc_tests::grpc::{Grpc, call, json_of, problem_of};

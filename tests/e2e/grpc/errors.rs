@@ -1,5 +1,5 @@
-//! A failing call has the same error code over REST, gRPC and the CLI. Each reports it in its own format, with the
-//! function's complete error.
+//! A failing call has the same error code over REST, gRPC and the CLI. Each reports it in its own
+//! format, with the function's complete error.
 
 use oprc_tests::grpc::{Grpc, call, problem_of};
 use oprc_tests::{Class, Server, both, embedded, guests};
@@ -180,7 +180,8 @@ async fn of_objects(server: Server) {
     assert_eq!(rest["detail"], problem_of(&status).detail.as_str());
 }
 
-/// A function's own error and the backtrace of a trap are complete, up to the size limit of a header.
+/// A function's own error and the backtrace of a trap are complete, up to the size limit of a
+/// header.
 async fn guest_errors_are_passed_on(server: Server) {
     let class = Class::deploy(&server, "Words", guests::prober(), "").await;
     let grpc = Grpc::to(&server).await;

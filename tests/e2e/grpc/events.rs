@@ -1,5 +1,5 @@
-//! gRPC event streams have the same events and ids as REST, so a subscriber can switch protocols without a gap. Streams
-//! end with a reason, also when the gateway stops.
+//! gRPC event streams have the same events and ids as REST, so a subscriber can switch protocols
+//! without a gap. Streams end with a reason, also when the gateway stops.
 
 use oprc_tests::grpc::Grpc;
 use oprc_tests::grpc::pb::{self, watch_request::Scope, watch_response::Content};
@@ -254,7 +254,8 @@ async fn refusals(server: Server) {
     );
 }
 
-/// A stopping gateway ends streams of every kind with a reason, and does not wait for their clients.
+/// A stopping gateway ends streams of every kind with a reason, and does not wait for their
+/// clients.
 #[test]
 fn a_gateway_that_stops_ends_its_streams() {
     use tonic_health::pb::HealthCheckRequest;

@@ -1,4 +1,5 @@
-//! The gRPC protocol: deadlines, health checks, reflection, and requests that are unknown or damaged.
+//! The gRPC protocol: deadlines, health checks, reflection, and requests that are unknown or
+//! damaged.
 
 use bytes::Bytes;
 use oprc_tests::grpc::pb::{self, invocation_service_client::InvocationServiceClient};

@@ -1,6 +1,6 @@
-//! Compares the throughput of gRPC and REST for the echo function. This is a measurement: run it by name, with
-//! `--ignored --nocapture`. The clients share the processors with the server, and account for much of the measured
-//! time.
+//! Compares the throughput of gRPC and REST for the echo function. This is a measurement: run it by
+//! name, with `--ignored --nocapture`. The clients share the processors with the server, and
+//! account for much of the measured time.
 
 use std::future::Future;
 use std::time::{Duration, Instant};

@@ -1,5 +1,6 @@
-//! Requests to the HTTP handler of a class. The handler gets them unchanged, except for headers meant for the gateway.
-//! Its response is passed on unchanged, and failures become problem documents.
+//! Requests to the HTTP handler of a class. The handler gets them unchanged, except for headers
+//! meant for the gateway. Its response is passed on unchanged, and failures become problem
+//! documents.
 
 use oprc_tests::{
     Class, Events, Http, HttpOrigin, Kind, Reply, Server, both, embedded, guests, run,

@@ -129,7 +129,8 @@ impl Pipe {
     }
 }
 
-/// Checks that the handler at `path` returns each piece before the client sends the next one, in both versions of HTTP.
+/// Checks that the handler at `path` returns each piece before the client sends the next one, in
+/// both versions of HTTP.
 pub(crate) async fn echoes_an_upload(class: &Class, path: &str) {
     for version in [Version::HTTP_11, Version::HTTP_2] {
         let pipe = Pipe::open(class, version, path).await;

@@ -95,7 +95,8 @@ async fn only_origins_of_the_manifest_are_allowed(server: Server) {
     );
 }
 
-/// The name `localhost` allows this machine. No other name does, even if it resolves to a loopback address.
+/// The name `localhost` allows this machine. No other name does, even if it resolves to a loopback
+/// address.
 async fn name_of_an_internal_address_is_denied(server: Server) {
     let origin = HttpOrigin::new().await;
     let named = |name: &str| format!("http://{name}:{}", origin.port());
@@ -343,7 +344,8 @@ async fn invalid_origin_is_rejected(server: Server) {
     }
 }
 
-/// The host verifies a certificate with the authorities of its machine, for the name or address in the URL.
+/// The host verifies a certificate with the authorities of its machine, for the name or address in
+/// the URL.
 #[test]
 fn only_certificates_that_the_machine_trusts_are_accepted() {
     run(async {

@@ -1,5 +1,6 @@
-//! A turn that sent a request and died before its commit is run again, also without its client. It sends the request again
-//! under the same key, so that the receiver can recognise it, and commits once.
+//! A turn that sent a request and died before its commit is run again, also without its client. It
+//! sends the request again under the same key, so that the receiver can recognise it, and commits
+//! once.
 
 use std::time::Duration;
 

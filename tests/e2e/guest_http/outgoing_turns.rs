@@ -1,5 +1,5 @@
-//! Outgoing HTTP requests and their turns: timeouts, failures, retries and idempotency keys. A request that was sent stays
-//! sent, even if its turn fails.
+//! Outgoing HTTP requests and their turns: timeouts, failures, retries and idempotency keys. A
+//! request that was sent stays sent, even if its turn fails.
 
 use oprc_tests::{Call, Class, HttpOrigin, Object, Server, embedded, eventually, guests};
 use oprc_types::error::Code;

@@ -1,4 +1,5 @@
-//! A turn that got a response and then called another object is finished with this response, and its request is sent once.
+//! A turn that got a response and then called another object is finished with this response, and
+//! its request is sent once.
 
 use oprc_tests::{
     Call, Class, HttpOrigin, Kind, Object, Server, embedded, eventually, guests, run,
@@ -41,7 +42,8 @@ async fn killed_turn_ends_with_the_first_response(kind: Kind) {
     let class = deploy(&server, &origin).await;
     let a = class.object("a");
     let b = class.object("b");
-    // b sends a request of its own. It shows that a's call has left, and gets no response before the kill.
+    // b sends a request of its own. It shows that a's call has left, and gets no response before
+    // the kill.
     let payload = json!({ "wish": post(&origin, "/slow-once") });
     let call = fetch_and_call(
         &a,

@@ -1,4 +1,5 @@
-//! The state of a class changes between deployments without loss, in the three SDKs. `tests/sdks/order.wit` describes both versions.
+//! The state of a class changes between deployments without loss, in the three SDKs.
+//! `tests/sdks/order.wit` describes both versions.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};

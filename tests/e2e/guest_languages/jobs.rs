@@ -1,6 +1,8 @@
-//! Tasks, requests and workflows behave alike in all SDKs. `tests/guests/saga/wit/world.wit` describes the class.
+//! Tasks, requests and workflows behave alike in all SDKs. `tests/guests/saga/wit/world.wit`
+//! describes the class.
 //!
-//! The scenarios are one test, because they share a cluster, its compiled interpreters and its elections.
+//! The scenarios are one test, because they share a cluster, its compiled interpreters and its
+//! elections.
 
 use bytes::Bytes;
 use oprc_tests::saga::{self, call, notes, outcome, send, start};
@@ -201,7 +203,8 @@ async fn dead_letter_goes_on_in_corrected_code(saga: &Saga) {
     assert_result(class, &workflow, "fixed").await;
 }
 
-/// Before each signal, the leader is killed and the other edition is deployed. The workflows begin in the edition 2.
+/// Before each signal, the leader is killed and the other edition is deployed. The workflows begin
+/// in the edition 2.
 async fn kills_and_deployments_repeat_no_step(cluster: &Cluster, sagas: &[Saga]) {
     let mut relays = Vec::new();
     for saga in sagas {
@@ -229,7 +232,8 @@ async fn kills_and_deployments_repeat_no_step(cluster: &Cluster, sagas: &[Saga])
         assert_eq!(total(&object).await, 2);
         assert_notes(&object, &["v1"]).await;
         assert_notes(&peer, &["v2"]).await;
-        // The deletion marks the end of the events, so a second run of the task would show before it.
+        // The deletion marks the end of the events, so a second run of the task would show before
+        // it.
         send(|| object.delete()).await;
         assert_eq!(tokens(&mut watch(&object).await, 3).await, ["a", "b"]);
     }

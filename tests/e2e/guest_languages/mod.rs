@@ -1,4 +1,5 @@
-//! The pages that build components work as printed, and the SDKs for TypeScript and Python pass their unit tests. A guest in C runs.
+//! The pages that build components work as printed, and the SDKs for TypeScript and Python pass
+//! their unit tests. A guest in C runs.
 
 mod evolution;
 mod jobs;

@@ -1,4 +1,5 @@
-//! Builds the classes of `tests/sdks` in each language, in a project of `oprc new`, as a user would.
+//! Builds the classes of `tests/sdks` in each language, in a project of `oprc new`, as a user
+//! would.
 
 use std::fs;
 use std::path::Path;
@@ -137,7 +138,8 @@ impl Language {
     }
 }
 
-/// Copies each of `sources` to the file `main` of the project, and runs `build`. That gets the class, and returns the path of the component.
+/// Copies each of `sources` to the file `main` of the project, and runs `build`. That gets the
+/// class, and returns the path of the component.
 fn build_each(
     project: &Path,
     sources: &str,

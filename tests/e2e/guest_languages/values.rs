@@ -1,5 +1,6 @@
-//! One suite for the three SDKs: a value that a method stores, passes or returns arrives as it was, or the method fails before its
-//! commit. `docs/reference/values.md` is the specification, and `tests/sdks/values.wit` describes the class.
+//! One suite for the three SDKs: a value that a method stores, passes or returns arrives as it was,
+//! or the method fails before its commit. `docs/reference/values.md` is the specification, and
+//! `tests/sdks/values.wit` describes the class.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

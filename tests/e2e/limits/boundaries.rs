@@ -79,7 +79,8 @@ async fn default_request_bytes(server: Server) {
         .problem(Code::PayloadTooLarge);
 }
 
-/// Payloads of the largest size that a class may allow pass through all components, in both directions.
+/// Payloads of the largest size that a class may allow pass through all components, in both
+/// directions.
 async fn largest_payloads(server: Server) {
     let limits = format!(
         "[class.limits]\npayload_kib = {}\nmemory_mib = 256\ncpu_ms = 10000\nwall_ms = 30000",
@@ -258,7 +259,8 @@ async fn memory_pages(server: Server) {
             .json(),
         256
     );
-    // A failed `memory.grow` leaves the guest its memory. `failed_turns` covers guests that cannot continue.
+    // A failed `memory.grow` leaves the guest its memory. `failed_turns` covers guests that cannot
+    // continue.
     let reply = object.invoke("grow-to", json!({ "pages": 257 })).await;
     if reply.status == 200 {
         assert!(reply.json().as_u64() <= Some(256), "{reply:?}");

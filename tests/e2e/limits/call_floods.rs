@@ -10,8 +10,8 @@ pub(crate) const GATEWAY_CALLS_MAX: usize = 1024;
 /// Concurrent calls on one HTTP/2 connection. Servers allow somewhat more.
 const PER_CONNECTION: usize = 100;
 
-/// Sends `count` concurrent calls of `method`, over as many connections as needed. Returns how many succeeded, and how
-/// many were rejected as overloaded. Any other response fails the test.
+/// Sends `count` concurrent calls of `method`, over as many connections as needed. Returns how many
+/// succeeded, and how many were rejected as overloaded. Any other response fails the test.
 pub(crate) async fn flood(
     gateways: &[Http],
     class: &Class,
@@ -73,7 +73,8 @@ pub(crate) async fn asleep(server: &Server, class: &Class) -> tokio::task::JoinH
 /// The value of `max-concurrency` for [`fill_class`].
 pub(crate) const FEW_CALLS: usize = 64;
 
-/// Occupies all [`FEW_CALLS`] slots of a [`SLEEPY`] class for a minute, or until the returned calls are dropped.
+/// Occupies all [`FEW_CALLS`] slots of a [`SLEEPY`] class for a minute, or until the returned calls
+/// are dropped.
 pub(crate) async fn fill_class(class: &Class) -> JoinSet<Reply> {
     let nap = class
         .object("o")

@@ -1,4 +1,5 @@
-//! A gateway answers excess calls with 429, and a class that uses its whole limit does not lock out others.
+//! A gateway answers excess calls with 429, and a class that uses its whole limit does not lock out
+//! others.
 
 use oprc_tests::{Class, Kind, Object, Server, embedded, eventually, guests};
 use oprc_types::error::Code;
@@ -12,7 +13,8 @@ embedded!(
     class_at_its_limit_does_not_lock_out_another
 );
 
-/// The 1,200 clients share HTTP/2 connections, because a test process may be limited to 1,024 files.
+/// The 1,200 clients share HTTP/2 connections, because a test process may be limited to 1,024
+/// files.
 async fn more_clients_than_slots_get_only_results_and_rejections(kind: Kind) {
     const CONNECTIONS: usize = 24;
     const CLIENTS_PER_CONNECTION: usize = 50;

@@ -17,7 +17,8 @@ fn start(kind: Kind, files: usize) -> Server {
     server
 }
 
-/// Starts a host with [`FILES`] and a gateway. Also returns the guard that shows their logs, and the address of the mesh.
+/// Starts a host with [`FILES`] and a gateway. Also returns the guard that shows their logs, and
+/// the address of the mesh.
 async fn launch_apart() -> (Server, impl Drop, String) {
     let server = start(Kind::Apart, FILES);
     let logs_on_panic = server.show_logs_on_panic();

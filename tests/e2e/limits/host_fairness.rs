@@ -1,4 +1,5 @@
-//! A class that uses all slots of a host that it can get leaves some for others: for calls, messages and deployments.
+//! A class that uses all slots of a host that it can get leaves some for others: for calls,
+//! messages and deployments.
 
 use oprc_tests::metrics::Metrics;
 use oprc_tests::{Call, Class, Kind, Reply, Server, eventually, guests, heavy_components, run};

@@ -1,5 +1,5 @@
-//! Identifiers at and past each limit, and with forbidden characters. Errors say what is allowed. Identifiers are never
-//! normalised.
+//! Identifiers at and past each limit, and with forbidden characters. Errors say what is allowed.
+//! Identifiers are never normalised.
 
 use oprc_tests::{Class, Server, embedded, encode, guests, unique};
 use oprc_types::error::Code;
@@ -429,7 +429,8 @@ async fn broken_escapes(server: Server) {
         .expect(200);
 }
 
-/// A proxy that publishes only the HTTP handler of `Shop` forwards these paths, because it resolves them to that of the handler.
+/// A proxy that publishes only the HTTP handler of `Shop` forwards these paths, because it resolves
+/// them to that of the handler.
 async fn paths_that_proxies_resolve(server: Server) {
     let class = Class::deploy(&server, "Bank", guests::prober(), "").await;
     let id = "../../Shop/http";

@@ -30,8 +30,8 @@ fn gateway_concurrency_is_limited() {
     });
 }
 
-/// The mailbox limit of an object, reached through two gateways: one turn runs, the mailbox is full, and a further call
-/// is rejected. Other objects are not affected.
+/// The mailbox limit of an object, reached through two gateways: one turn runs, the mailbox is
+/// full, and a further call is rejected. Other objects are not affected.
 #[test]
 #[ignore = "slow"]
 fn mailbox_is_limited() {

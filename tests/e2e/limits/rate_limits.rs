@@ -1,4 +1,5 @@
-//! A gateway applies the limits that a key or a class has on its rate, its concurrent calls and its bodies.
+//! A gateway applies the limits that a key or a class has on its rate, its concurrent calls and its
+//! bodies.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! A client that is slow, stalls, sends too much or finds no free connection gets a clear answer or a closed connection.
-//! The server goes on.
+//! A client that is slow, stalls, sends too much or finds no free connection gets a clear answer or
+//! a closed connection. The server goes on.
 
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use oprc_tests::metrics::Metrics;
@@ -108,7 +108,8 @@ fn client_that_stops_reading_is_disconnected() {
     });
 }
 
-/// The client keeps the window of its stream at the initial 64 KiB, so the socket itself never stalls.
+/// The client keeps the window of its stream at the initial 64 KiB, so the socket itself never
+/// stalls.
 #[test]
 fn http2_client_that_stops_reading_is_disconnected() {
     run(async {

@@ -1,5 +1,5 @@
-//! An accepted asynchronous call is as durable as a write: it survives SIGKILL and runs exactly once. The number of
-//! waiting calls is limited.
+//! An accepted asynchronous call is as durable as a write: it survives SIGKILL and runs exactly
+//! once. The number of waiting calls is limited.
 
 use std::time::Duration;
 
@@ -27,8 +27,8 @@ fn accepted_calls_survive_a_host_crash() {
     run(survive_crashes(Kind::Apart));
 }
 
-/// Submits calls until the host is killed at an arbitrary point. After the restart each call has one result, and each
-/// running sum was returned exactly once.
+/// Submits calls until the host is killed at an arbitrary point. After the restart each call has
+/// one result, and each running sum was returned exactly once.
 async fn survive_crashes(kind: Kind) {
     let server = Server::start(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();

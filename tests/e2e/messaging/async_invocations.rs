@@ -1,4 +1,5 @@
-//! Asynchronous calls: the server accepts them at once and runs them later. Clients read or await them by their ids.
+//! Asynchronous calls: the server accepts them at once and runs them later. Clients read or await
+//! them by their ids.
 
 use std::time::{Duration, Instant};
 
@@ -101,7 +102,8 @@ async fn outcome_equals_that_of_a_synchronous_call(server: Server) {
         (again.json(), again.header("idempotency-replayed")),
         (json!(5), Some("true"))
     );
-    // without a key the gateway generates one; the calls of an object run in the order of their acceptance
+    // without a key the gateway generates one; the calls of an object run in the order of their
+    // acceptance
     let mut locations = Vec::new();
     for _ in 0..10 {
         locations.push(accepted(&later(add(&object, 1)).send().await));
@@ -314,7 +316,8 @@ async fn call_is_pending_behind_a_running_turn(server: Server) {
         .expect(200);
     assert_eq!(reply.json()["state"], "pending", "it waits for its turn");
     assert!(begin.elapsed() >= Duration::from_millis(300));
-    // The longest wait outlasts the patience of the test, so only the end of the call can end it in time.
+    // The longest wait outlasts the patience of the test, so only the end of the call can end it in
+    // time.
     let longest = format!("{location}?wait={INVOCATION_WAIT_MS_MAX}ms");
     let reply = timeout(PATIENCE, class.http.get(longest).send())
         .await

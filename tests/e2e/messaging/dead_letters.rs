@@ -115,7 +115,8 @@ async fn dead_letters_are_listed_retried_and_purged(server: Server) {
     bad.problem(Code::Invalid);
 }
 
-/// Messages to a missing class wait briefly and then become dead letters. They can be retried once the class exists.
+/// Messages to a missing class wait briefly and then become dead letters. They can be retried once
+/// the class exists.
 async fn messages_to_a_missing_class(server: Server) {
     let class = deploy(&server, "").await;
     let late = Class {
@@ -155,7 +156,8 @@ fn next_class_of_a_name_gets_no_messages_of_the_purged_one() {
         post(&class, "stubborn", 2).await;
         dies(&other, 1).await;
         dies(&class, 1).await;
-        // It waits during the purge. On a slow machine the purged class runs it, with the same result.
+        // It waits during the purge. On a slow machine the purged class runs it, with the same
+        // result.
         let late = note(&class, &class.object("r"), 3, 3_000, None);
         sender.invoke("post", late).await.expect(204);
 

@@ -1,4 +1,5 @@
-//! Operators list and cancel tasks and workflows, and see the steps of a workflow. Callers start workflows, but no tasks.
+//! Operators list and cancel tasks and workflows, and see the steps of a workflow. Callers start
+//! workflows, but no tasks.
 
 use std::net::TcpListener;
 
@@ -17,7 +18,8 @@ embedded!(callers_start_workflows_and_no_tasks);
 
 const DAY_MS: u64 = 86_400_000;
 
-/// Deploys the class Saga with one attempt for each message. A task with the returned URL waits as long as the listener lives.
+/// Deploys the class Saga with one attempt for each message. A task with the returned URL waits as
+/// long as the listener lives.
 pub(crate) async fn deploy(server: &Server) -> (Class, String, TcpListener) {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", silent.local_addr().unwrap());

@@ -1,5 +1,5 @@
-//! The host crashes at each step of a message's delivery. After the restart, each message has taken effect exactly
-//! once.
+//! The host crashes at each step of a message's delivery. After the restart, each message has taken
+//! effect exactly once.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -48,14 +48,16 @@ fn the_host_dies_at_each_step() {
                 assert!(!ended.success(), "{step}:{times} was met: {ended}");
                 drop(host);
                 server.launch().await;
-                // after the restart, pending messages are delivered, and delivered ones are not repeated
+                // after the restart, pending messages are delivered, and delivered ones are not
+                // repeated
                 check(&class, &expected, &format!("{step}:{times}")).await;
             }
         }
     });
 }
 
-/// Waits until the host is ready. Returns false if it crashes first, because a pending message reached the failpoint.
+/// Waits until the host is ready. Returns false if it crashes first, because a pending message
+/// reached the failpoint.
 pub(crate) async fn ready(server: &Server, host: &mut Process) -> bool {
     let http = server.http();
     loop {
@@ -78,7 +80,8 @@ fn object(class: &Class, n: usize) -> Object {
     class.object(format!("o{n}"))
 }
 
-/// Each object sends to the others. A failed call may have committed; the sender's field `sent` shows that.
+/// Each object sends to the others. A failed call may have committed; the sender's field `sent`
+/// shows that.
 async fn send(class: &Class, first: u32, expected: &mut BTreeMap<(usize, usize), Vec<u64>>) {
     for from in 0..OBJECTS {
         let to = (from + 1) % OBJECTS;
@@ -115,7 +118,8 @@ async fn send(class: &Class, first: u32, expected: &mut BTreeMap<(usize, usize),
     }
 }
 
-/// Checks that acknowledged messages have arrived once and in order. Unacknowledged ones may have arrived.
+/// Checks that acknowledged messages have arrived once and in order. Unacknowledged ones may have
+/// arrived.
 async fn check(class: &Class, expected: &BTreeMap<(usize, usize), Vec<u64>>, step: &str) {
     for to in 0..OBJECTS {
         let from = (to + OBJECTS - 1) % OBJECTS;

@@ -1,5 +1,5 @@
-//! Durable messages are sent atomically with their turn, and run once, in order for each pair of sender and receiver.
-//! Also timers, failures and dead letters.
+//! Durable messages are sent atomically with their turn, and run once, in order for each pair of
+//! sender and receiver. Also timers, failures and dead letters.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,5 @@
-//! Schedules: each time of a cron expression causes one call, also if the server was stopped at that time.
+//! Schedules: each time of a cron expression causes one call, also if the server was stopped at
+//! that time.
 
 use std::time::Duration;
 
@@ -93,7 +94,8 @@ async fn schedules_are_checked_at_deploy(server: Server) {
     }
 }
 
-/// The server is stopped at the times of two daily schedules. Its clock is then one or two days ahead.
+/// The server is stopped at the times of two daily schedules. Its clock is then one or two days
+/// ahead.
 #[test]
 fn times_during_a_stop_run_once_or_are_skipped() {
     run(async {

@@ -37,7 +37,8 @@ async fn reply(owner: &Object) -> Value {
     .await
 }
 
-/// Starts a task. Returns its owner, and the server's end of its connection once the request has begun to arrive.
+/// Starts a task. Returns its owner, and the server's end of its connection once the request has
+/// begun to arrive.
 async fn connected(server: &Server) -> (Object, TcpStream) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());

@@ -1,4 +1,5 @@
-//! Triggers: a change sends one message to the target in the manifest, in the same commit or not at all.
+//! Triggers: a change sends one message to the target in the manifest, in the same commit or not at
+//! all.
 
 use oprc_tests::{Class, Object, Server, embedded, eventually, guests};
 use oprc_types::error::Code;
@@ -18,7 +19,8 @@ fn trigger(on: &str, subject: &str, to: &str) -> String {
     format!("[[class.trigger]]\non = [{on}]\n{subject}\nvalues = true\ncall = {{ {to} }}\n")
 }
 
-/// Deploys the class that receives triggers. Also returns its log object, and the trigger target for a manifest.
+/// Deploys the class that receives triggers. Also returns its log object, and the trigger target
+/// for a manifest.
 async fn audit(server: &Server) -> (Class, Object, String) {
     let class = Class::deploy(server, "Audit", guests::mailer(), "").await;
     let to = format!(
@@ -168,7 +170,8 @@ async fn methods_fire_triggers(server: Server) {
 async fn trigger_can_call_a_function(server: Server) {
     let class = Class::deploy(&server, "Told", guests::kv(), "").await;
     let shout = Class::deploy(&server, "Shout", guests::mailer(), "").await;
-    // without an object, the target runs as a function; it fails because it uses fields, and leaves a dead letter
+    // without an object, the target runs as a function; it fails because it uses fields, and leaves
+    // a dead letter
     let to = format!("class = \"{}\", method = \"record\"", shout.name);
     let manifest = trigger("\"create\"", "field = \"a\"", &to) + "[class.messages]\nattempts = 1";
     class.redeploy(guests::kv(), &manifest).await.ok();

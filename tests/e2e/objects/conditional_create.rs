@@ -1,4 +1,5 @@
-//! Of many concurrent requests with `If-None-Match: *`, one creates the object. The others learn that it exists.
+//! Of many concurrent requests with `If-None-Match: *`, one creates the object. The others learn
+//! that it exists.
 
 use oprc_tests::{Class, Server, embedded, guests};
 use oprc_types::error::Code;

@@ -1,5 +1,6 @@
-//! An object of a class with `expire_after_hours` is deleted like by a client, and not before that time has passed since its
-//! last write. A field is deleted after the time that `fields.expire` has set.
+//! An object of a class with `expire_after_hours` is deleted like by a client, and not before that
+//! time has passed since its last write. A field is deleted after the time that `fields.expire` has
+//! set.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -205,7 +206,8 @@ fn what_expires_in_a_removed_class_is_deleted_after_the_next_deployment() {
     });
 }
 
-/// The object has 500 fields that expire, so the first reads after the restart come before the timers have deleted them.
+/// The object has 500 fields that expire, so the first reads after the restart come before the
+/// timers have deleted them.
 #[test]
 fn expired_field_is_not_read_before_it_is_deleted() {
     run(async {
@@ -254,7 +256,8 @@ fn expired_field_is_not_read_before_it_is_deleted() {
             object.invoke("count", json!([])).await.expect(200).json(),
             0
         );
-        // The new value does not have the old time. The timers run in their order, so the one set here is the last.
+        // The new value does not have the old time. The timers run in their order, so the one set
+        // here is the last.
         object.invoke("bump", json!([])).await.expect(204);
         let version = object.version().await;
         object

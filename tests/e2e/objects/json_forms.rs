@@ -1,5 +1,5 @@
-//! Objects as JSON documents: writing a document back stores the same bytes. Reserved forms are rejected, never
-//! reinterpreted.
+//! Objects as JSON documents: writing a document back stores the same bytes. Reserved forms are
+//! rejected, never reinterpreted.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

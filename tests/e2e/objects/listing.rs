@@ -1,4 +1,5 @@
-//! Listings of objects, classes and versions have each item once and in order, over all partitions and during writes.
+//! Listings of objects, classes and versions have each item once and in order, over all partitions
+//! and during writes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -134,7 +135,8 @@ async fn objects_over_all_partitions(server: Server) {
     assert_eq!(exact.len(), 20);
 }
 
-/// Objects that exist during the whole listing appear exactly once, while others are created and deleted.
+/// Objects that exist during the whole listing appear exactly once, while others are created and
+/// deleted.
 async fn objects_during_writes(server: Server) {
     let class = Class::deploy(&server, "List", guests::prober(), "").await;
     let stable: Vec<String> = (0..200).map(|n| format!("s{n:03}")).collect();

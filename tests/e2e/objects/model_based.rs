@@ -1,5 +1,5 @@
-//! Runs a random sequence of operations on a few objects and on a model in memory. After each operation, status,
-//! version, incarnation and fields must match the model.
+//! Runs a random sequence of operations on a few objects and on a model in memory. After each
+//! operation, status, version, incarnation and fields must match the model.
 
 use std::collections::BTreeMap;
 
@@ -184,8 +184,8 @@ impl Model {
     }
 }
 
-/// Runs random steps within one turn and on a map. Reads see the turn's own writes above the committed state, and the
-/// commit stores exactly the turn's final view.
+/// Runs random steps within one turn and on a map. Reads see the turn's own writes above the
+/// committed state, and the commit stores exactly the turn's final view.
 async fn steps_within_turns(server: Server) {
     let class = Class::deploy(&server, "Steps", guests::prober(), "").await;
     let mut rng = seed::rng("steps_within_turns");

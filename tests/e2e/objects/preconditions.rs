@@ -1,4 +1,5 @@
-//! `If-Match` and `If-None-Match`: compare-and-set with any number of clients, and conditional reads.
+//! `If-Match` and `If-None-Match`: compare-and-set with any number of clients, and conditional
+//! reads.
 
 use oprc_tests::{Class, Object, Server, both, embedded, guests, tag};
 use oprc_types::error::Code;
@@ -79,7 +80,8 @@ async fn compare_and_set(server: Server) {
     object.get().await.problem(Code::NotFound);
 }
 
-/// Many clients read, increment and write back conditionally. Each success adds one, so no update was lost.
+/// Many clients read, increment and write back conditionally. Each success adds one, so no update
+/// was lost.
 async fn each_version_is_won_once(server: Server) {
     let object = fresh(&server).await;
     object.put(&json!({ "n": 0 })).send().await.ok();

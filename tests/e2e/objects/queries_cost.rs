@@ -32,7 +32,8 @@ impl Cost {
     }
 }
 
-/// Repeats a query until it costs no more than `expected`. A late or repeated request can add to a single measurement.
+/// Repeats a query until it costs no more than `expected`. A late or repeated request can add to a
+/// single measurement.
 async fn costs<F: Future<Output = ()>>(server: &Server, expected: Cost, query: impl Fn() -> F) {
     eventually(&format!("a query costs {expected:?}"), || async {
         let before = Cost::total(server).await;

@@ -1,5 +1,5 @@
-//! An object that is created with the id of a deleted one shares nothing with it. It has no old fields and another
-//! `ETag`, and preconditions on the old object fail.
+//! An object that is created with the id of a deleted one shares nothing with it. It has no old
+//! fields and another `ETag`, and preconditions on the old object fail.
 
 use oprc_tests::{Class, Object, Server, embedded, guests, tag};
 use oprc_types::error::Code;

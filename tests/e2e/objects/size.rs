@@ -1,4 +1,5 @@
-//! An object can be read as a whole up to a limit of fields and of bytes. Larger objects must be listed.
+//! An object can be read as a whole up to a limit of fields and of bytes. Larger objects must be
+//! listed.
 
 use oprc_tests::{Class, Server, embedded, guests};
 use oprc_types::error::Code;

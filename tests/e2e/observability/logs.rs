@@ -1,4 +1,5 @@
-//! The host's log has the output and the traps of guests, with class, object, method and invocation id.
+//! The host's log has the output and the traps of guests, with class, object, method and invocation
+//! id.
 
 use oprc_tests::{Class, Server, embedded, guests, unique};
 use oprc_types::error::Code;

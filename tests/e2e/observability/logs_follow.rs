@@ -1,4 +1,5 @@
-//! Authorized clients can read and follow the output of guests. The newest lines of each class are kept.
+//! Authorized clients can read and follow the output of guests. The newest lines of each class are
+//! kept.
 
 use oprc_tests::{Class, Events, Kind, Object, Server, both, embedded, eventually, guests, unique};
 use oprc_types::error::Code;

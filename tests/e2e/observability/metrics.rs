@@ -1,5 +1,5 @@
-//! `/metrics` counts each call once, by its outcome. Names that callers invent add no series, and removed classes have
-//! none. With authentication, the page requires a key.
+//! `/metrics` counts each call once, by its outcome. Names that callers invent add no series, and
+//! removed classes have none. With authentication, the page requires a key.
 
 use std::collections::BTreeSet;
 

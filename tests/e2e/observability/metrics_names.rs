@@ -1,4 +1,5 @@
-//! The guide's table lists exactly the metrics that a server exports. The dashboard and the alerts use only these.
+//! The guide's table lists exactly the metrics that a server exports. The dashboard and the alerts
+//! use only these.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

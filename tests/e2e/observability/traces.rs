@@ -1,4 +1,5 @@
-//! A traced call is one trace: each span is a child of the span that caused it, in one process or in several.
+//! A traced call is one trace: each span is a child of the span that caused it, in one process or
+//! in several.
 
 use std::collections::BTreeMap;
 

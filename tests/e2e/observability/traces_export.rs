@@ -1,4 +1,5 @@
-//! Which spans are exported: only those of sampled calls, and only with a collector. A broken collector fails no call.
+//! Which spans are exported: only those of sampled calls, and only with a collector. A broken
+//! collector fails no call.
 
 use std::time::Duration;
 

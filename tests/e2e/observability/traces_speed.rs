@@ -1,6 +1,6 @@
-//! Measures the cost of tracing for durable increments: without a collector, with 1 % of the calls sampled, and with
-//! all. This is a measurement: run it by name, with `--ignored --nocapture`. Clients and the collector share the
-//! processors with the server.
+//! Measures the cost of tracing for durable increments: without a collector, with 1 % of the calls
+//! sampled, and with all. This is a measurement: run it by name, with `--ignored --nocapture`.
+//! Clients and the collector share the processors with the server.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,4 +1,5 @@
-//! A partition whose clock was a day ahead for a while: nothing waits until the real time has caught up.
+//! A partition whose clock was a day ahead for a while: nothing waits until the real time has
+//! caught up.
 
 use std::time::Duration;
 

@@ -148,8 +148,8 @@ async fn change_objects(class: &Class) -> [oprc_tests::Object; 4] {
     [called, written, deleted, recreated]
 }
 
-/// Writes more large values than one checkpoint covers, and kills the host during further writes. Each acknowledged
-/// value is intact.
+/// Writes more large values than one checkpoint covers, and kills the host during further writes.
+/// Each acknowledged value is intact.
 #[test]
 fn large_values() {
     run(async {

@@ -1,4 +1,5 @@
-//! Only one process can use a data directory. A second one fails with a clear error and does not disturb the first.
+//! Only one process can use a data directory. A second one fails with a clear error and does not
+//! disturb the first.
 
 use oprc_tests::{Class, Cli, Kind, Server, free_port, guests, run};
 use serde_json::json;

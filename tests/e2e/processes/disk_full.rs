@@ -1,4 +1,5 @@
-//! A host whose disk is almost full serves reads and deletions, also after a restart. Its metrics warn before that.
+//! A host whose disk is almost full serves reads and deletions, also after a restart. Its metrics
+//! warn before that.
 
 use oprc_tests::metrics::Metrics;
 use oprc_tests::{Class, Kind, Server, both, embedded, eventually, guests};

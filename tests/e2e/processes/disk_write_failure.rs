@@ -1,4 +1,5 @@
-//! A failed disk write stops the host with an error message. Writes that were acknowledged before survive the restart.
+//! A failed disk write stops the host with an error message. Writes that were acknowledged before
+//! survive the restart.
 
 use oprc_tests::{Kind, Ledger, STOP_PATIENCE, Server, run};
 use serde_json::json;

@@ -1,5 +1,6 @@
-//! Under load, the network between gateway and host fails, and the host is paused. Calls may fail meanwhile, but report
-//! a correct outcome. Afterwards the server recovers without an operator. `Ledger` describes the comparison.
+//! Under load, the network between gateway and host fails, and the host is paused. Calls may fail
+//! meanwhile, but report a correct outcome. Afterwards the server recovers without an operator.
+//! `Ledger` describes the comparison.
 
 use std::time::Duration;
 
@@ -109,8 +110,9 @@ fn pauses_of_an_embedded_server() {
     });
 }
 
-/// A pause of the process does not count as processor time of a turn. The turn takes 6 s of wall time, including a
-/// pause of 4.5 s. Its wall time exceeds the limit, but its processor time stays far below it.
+/// A pause of the process does not count as processor time of a turn. The turn takes 6 s of wall
+/// time, including a pause of 4.5 s. Its wall time exceeds the limit, but its processor time stays
+/// far below it.
 #[test]
 fn pause_does_not_count_as_processor_time() {
     run(async {

@@ -172,8 +172,8 @@ fn graceful_restart_keeps_all_data() {
     }
 }
 
-/// Compiled code is only a cache: if it is damaged or missing, the host compiles again. A damaged component is detected
-/// and never run.
+/// Compiled code is only a cache: if it is damaged or missing, the host compiles again. A damaged
+/// component is detected and never run.
 #[test]
 fn damaged_files() {
     run(async {

@@ -1,4 +1,5 @@
-//! Gateways and a host in separate processes: several gateways for one host, and a host that dies with calls in flight.
+//! Gateways and a host in separate processes: several gateways for one host, and a host that dies
+//! with calls in flight.
 
 use std::time::Duration;
 
@@ -33,8 +34,8 @@ pub(crate) async fn gateway_joining(server: &Server, endpoint: &str) -> (Process
     (gateway, http)
 }
 
-/// Clients of two gateways increment one object. A class that is deployed through one gateway can be called through the
-/// other.
+/// Clients of two gateways increment one object. A class that is deployed through one gateway can
+/// be called through the other.
 #[test]
 fn two_gateways() {
     run(async {
@@ -89,7 +90,8 @@ fn two_gateways() {
     });
 }
 
-/// `oprc up` joins a cluster if it has the same number of partitions. Its gateway says whether another host leads.
+/// `oprc up` joins a cluster if it has the same number of partitions. Its gateway says whether
+/// another host leads.
 #[test]
 fn hosts_are_their_own_gateways() {
     run(async {
@@ -154,7 +156,8 @@ pub(crate) fn router_joining(server: &Server) -> (Process, String) {
     )
 }
 
-/// A gateway that reaches only a router works with the host behind it, and the router stops on SIGTERM.
+/// A gateway that reaches only a router works with the host behind it, and the router stops on
+/// SIGTERM.
 #[test]
 fn a_gateway_behind_a_router() {
     run(async {

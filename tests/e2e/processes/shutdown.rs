@@ -4,7 +4,8 @@ use oprc_tests::{Class, Kind, STOP_PATIENCE, Server, guests, run};
 use serde_json::json;
 use tokio::task::JoinSet;
 
-/// Checks in the log of a stopped process that its gateway did not wait for a request or connection until the drain timeout.
+/// Checks in the log of a stopped process that its gateway did not wait for a request or connection
+/// until the drain timeout.
 #[track_caller]
 pub(crate) fn assert_drained(log: &str) {
     assert!(!log.contains("drain timeout expired"), "{log}");
@@ -79,8 +80,8 @@ fn host_drains_behind_its_gateway() {
     });
 }
 
-/// During a shutdown under load, each unacknowledged call gets a clear error or no response. Acknowledged writes are
-/// stored.
+/// During a shutdown under load, each unacknowledged call gets a clear error or no response.
+/// Acknowledged writes are stored.
 #[test]
 fn under_load() {
     run(async {
@@ -160,7 +161,8 @@ fn during_the_start() {
             tokio::time::sleep(std::time::Duration::from_millis(ms)).await;
             let mut process = server.take_host();
             process.terminate();
-            // the signal may kill the process before it has installed its handler; afterwards it exits gracefully
+            // the signal may kill the process before it has installed its handler; afterwards it
+            // exits gracefully
             process.ended(STOP_PATIENCE).await;
         }
         server.launch().await;

@@ -1,5 +1,5 @@
-//! Repeated SIGKILL under load: after each restart, every acknowledged write is stored exactly once. `Ledger` describes
-//! the comparison.
+//! Repeated SIGKILL under load: after each restart, every acknowledged write is stored exactly
+//! once. `Ledger` describes the comparison.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Noise, by REST, by gRPC and on every key of the mesh, ends no process, stays in none, and harms no data.
+//! Noise, by REST, by gRPC and on every key of the mesh, ends no process, stays in none, and harms
+//! no data.
 //!
 //! `OPRC_FUZZ_REQUESTS` says how many requests each client sends, 500 by default.
 
@@ -51,7 +52,8 @@ fn corrupted(rng: &mut StdRng, mut bytes: Vec<u8>) -> Vec<u8> {
     bytes
 }
 
-/// A request for the object `noise`. Its first line is not spoilt: it could name the class instead, and delete it.
+/// A request for the object `noise`. Its first line is not spoilt: it could name the class instead,
+/// and delete it.
 fn rest_request(rng: &mut StdRng, class: &Class) -> Vec<u8> {
     let methods = ["GET", "HEAD", "PUT", "POST", "PATCH", "DELETE", "NOISE"];
     let paths = [
@@ -428,7 +430,8 @@ async fn noise_does_no_harm(kind: Kind) {
     assert_clean_shutdown(&server).await;
 }
 
-/// Checks that no task is left at shutdown. The server waits for all tasks, and logs those that remain.
+/// Checks that no task is left at shutdown. The server waits for all tasks, and logs those that
+/// remain.
 async fn assert_clean_shutdown(server: &Server) {
     let status = server.stop().await;
     let log = server.host_log() + &server.gateway_log();

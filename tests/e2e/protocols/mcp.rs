@@ -1,4 +1,5 @@
-//! A class as a server of the Model Context Protocol, message by message. The cluster tests use the official clients.
+//! A class as a server of the Model Context Protocol, message by message. The cluster tests use the
+//! official clients.
 
 use oprc_tests::metrics::Metrics;
 use oprc_tests::{Call, Class, Kind, Server, embedded, eventually, guests, saga};

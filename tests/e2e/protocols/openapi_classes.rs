@@ -36,7 +36,8 @@ async fn examples_work(server: Server) {
                 .send()
                 .await;
             document.expect(&reply);
-            // 400 means invalid arguments, or a function that needs an object; other statuses come from the method
+            // 400 means invalid arguments, or a function that needs an object; other statuses come
+            // from the method
             let needs_object = || {
                 reply.json()["detail"]
                     .as_str()
@@ -55,8 +56,8 @@ async fn examples_work(server: Server) {
     }
 }
 
-/// A method accepts random values of its schema, and its results match the schema of the response. It rejects other
-/// values as `invalid`.
+/// A method accepts random values of its schema, and its results match the schema of the response.
+/// It rejects other values as `invalid`.
 async fn methods_accept_exactly_the_values_of_their_schemas(server: Server) {
     let class = Class::deploy(&server, "Values", guests::types(), "").await;
     let http = server.http();
@@ -89,7 +90,8 @@ async fn methods_accept_exactly_the_values_of_their_schemas(server: Server) {
             let reply = class.function(method).json(&arguments).send().await;
             document.expect(&reply);
             assert_ne!(reply.status, 400, "{method} takes {arguments}: {reply:?}");
-            // the result is a valid argument; it is sent as text, since not every reader of JSON keeps the last bit of a double
+            // the result is a valid argument; it is sent as text, since not every reader of JSON
+            // keeps the last bit of a double
             if method.starts_with("echo-") {
                 let text = String::from_utf8(reply.expect(200).body.to_vec()).unwrap();
                 // these two wrap their argument

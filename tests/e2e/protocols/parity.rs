@@ -1,5 +1,5 @@
-//! The same call by REST, by gRPC, by the command and by a Zenoh query has the same result, or the same error with the
-//! same text. Each error code has a case here, or a reason why it has none.
+//! The same call by REST, by gRPC, by the command and by a Zenoh query has the same result, or the
+//! same error with the same text. Each error code has a case here, or a reason why it has none.
 
 use futures::future::BoxFuture;
 use oprc_tests::protocols::{Outcome, Protocol, ProtocolCall, Protocols};
@@ -251,7 +251,8 @@ fn grown(class: Class, object: String) -> BoxFuture<'static, ()> {
     })
 }
 
-/// Runs a function that makes another call in each run. It fails after this call, because a function has no fields.
+/// Runs a function that makes another call in each run. It fails after this call, because a
+/// function has no fields.
 fn rolled(class: Class, object: String) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let roll = class

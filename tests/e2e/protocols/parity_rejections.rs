@@ -10,8 +10,8 @@ use crate::protocols::parity::without_timed_detail;
 
 embedded!(missing_key_or_scope_is_rejected_alike);
 
-/// Makes a call by every protocol, and returns their common problem. It has no operation and no subject, because gRPC
-/// knows only the path of a call until it has read the message.
+/// Makes a call by every protocol, and returns their common problem. It has no operation and no
+/// subject, because gRPC knows only the path of a call until it has read the message.
 async fn common_problem(protocols: &Protocols, protocol_call: &ProtocolCall) -> Value {
     let mut first: Option<Value> = None;
     for protocol in Protocol::ALL {

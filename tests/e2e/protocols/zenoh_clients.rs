@@ -280,7 +280,8 @@ async fn events_are_received(kind: Kind) {
     while watched.event().await["version"] != heard["version"] {}
 }
 
-/// A client without the secret gets no link, at any port of the mesh; a client with it still needs a key.
+/// A client without the secret gets no link, at any port of the mesh; a client with it still needs
+/// a key.
 async fn secret_and_key_are_required(kind: Kind) {
     let server = Server::prepare(kind);
     let root = close(&server, &["--mesh-listen", &server.query_endpoint()]).await;
@@ -361,7 +362,8 @@ async fn secret_and_key_are_required(kind: Kind) {
     assert_eq!(class.object("o").fields().await, json!({ "n": 5 }));
 }
 
-/// Connects to every port of the mesh without the right secret. Clients fail; returns the peers, which keep trying.
+/// Connects to every port of the mesh without the right secret. Clients fail; returns the peers,
+/// which keep trying.
 async fn connect_without_secret(server: &Server, kind: Kind) -> Vec<ForeignClient> {
     let mut endpoints = vec![server.query_endpoint()];
     if kind == Kind::Apart {

@@ -1,8 +1,8 @@
-//! A task streams the answer of a model to sockets and event streams, also to those that join late, and replies once whatever happens to
-//! its host.
+//! A task streams the answer of a model to sockets and event streams, also to those that join late,
+//! and replies once whatever happens to its host.
 //!
-//! These tests mostly wait. So they are in this binary, which runs more tests at a time than that of the clusters, and in a module whose
-//! name lets them start early.
+//! These tests mostly wait. So they are in this binary, which runs more tests at a time than that
+//! of the clusters, and in a module whose name lets them start early.
 
 use std::time::Duration;
 
@@ -21,7 +21,8 @@ use tokio_tungstenite::tungstenite::Message;
 use crate::streams::web_sockets::connect;
 
 const TOKENS: usize = 5_000;
-/// Tokens come in bursts, which need a third of the commits of an even flow, and so less processor time.
+/// Tokens come in bursts, which need a third of the commits of an even flow, and so less processor
+/// time.
 const BURST_TOKENS: usize = 10;
 /// Two minutes for all tokens.
 const BURST_INTERVAL: Duration = Duration::from_millis(240);

@@ -1,5 +1,6 @@
-//! Every commit has one event, with the changes of the object and its fields, and the guest's own events. A subscriber
-//! of an object, a class or an id prefix gets each event once, in commit order.
+//! Every commit has one event, with the changes of the object and its fields, and the guest's own
+//! events. A subscriber of an object, a class or an id prefix gets each event once, in commit
+//! order.
 
 use std::time::Duration;
 

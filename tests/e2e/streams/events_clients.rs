@@ -16,7 +16,8 @@ use crate::streams::events::{path, summary};
 both!(stream_ends_with_its_class);
 embedded!(watch_command_prints_events, head_request_gets_no_body);
 
-/// A stream ends with a reason when its class is removed. A redeployed class needs a new subscription.
+/// A stream ends with a reason when its class is removed. A redeployed class needs a new
+/// subscription.
 async fn stream_ends_with_its_class(server: Server) {
     let class = Class::deploy(&server, "Watched", guests::counter(), "").await;
     let mut events = Events::watch(&class.http, &path(&class, "o"), None).await;
@@ -155,7 +156,8 @@ fn stopping_gateway_ends_its_streams() {
     }
 }
 
-/// Any Zenoh client gets the same events as JSON, in order, once the host has seen its subscription.
+/// Any Zenoh client gets the same events as JSON, in order, once the host has seen its
+/// subscription.
 #[test]
 fn zenoh_client_gets_events() {
     run_on(Kind::Apart, |server| async move {

@@ -1,5 +1,5 @@
-//! A stream resumes after the subscriber's last event, without losses or duplicates, across failures of host and
-//! gateway. Events that are no longer retained are reported as a gap.
+//! A stream resumes after the subscriber's last event, without losses or duplicates, across
+//! failures of host and gateway. Events that are no longer retained are reported as a gap.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -88,7 +88,8 @@ async fn class_event_id_resumes_an_object_stream(server: Server) {
     }
     let mut one = Events::watch(&class.http, &of_object(&class, "c"), Some(&last)).await;
     assert_eq!(brief(&one.event().await).0, "c");
-    // conversely, the id of an object's stream has no positions for the other partitions of the class
+    // conversely, the id of an object's stream has no positions for the other partitions of the
+    // class
     let mut all = Events::watch(&class.http, &of_class(&class), Some(one.last())).await;
     assert_eq!(all.named("gap").await["reason"], "unknown-id");
 }
@@ -152,7 +153,8 @@ async fn gap_is_reported(server: Server) {
     assert_eq!(oldest.event().await["action"], "none");
 }
 
-/// Under repeated SIGKILL and load, the subscriber sees every version of every object once and in order.
+/// Under repeated SIGKILL and load, the subscriber sees every version of every object once and in
+/// order.
 async fn resumes_across_host_crashes(kind: Kind) {
     const OBJECTS: usize = 12;
     let mut rng = seed::rng("resumes_across_host_crashes");
@@ -207,7 +209,8 @@ async fn resumes_across_host_crashes(kind: Kind) {
     }
 }
 
-/// Reads one event, which must be the next one of its object. Resumes on a new stream if this one breaks.
+/// Reads one event, which must be the next one of its object. Resumes on a new stream if this one
+/// breaks.
 async fn follow(
     server: &Server,
     class: &Class,

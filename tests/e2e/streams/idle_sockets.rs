@@ -1,4 +1,5 @@
-//! Many idle WebSockets on one gateway: the flag that limits them, their memory, and the time of one event to all.
+//! Many idle WebSockets on one gateway: the flag that limits them, their memory, and the time of
+//! one event to all.
 
 #![allow(
     clippy::cast_precision_loss,
@@ -63,7 +64,8 @@ impl IdleSockets {
         }
     }
 
-    /// Changes the object. Returns the milliseconds from the beginning of this call until the last socket had the event.
+    /// Changes the object. Returns the milliseconds from the beginning of this call until the last
+    /// socket had the event.
     async fn send_event(&mut self) -> f64 {
         let begin = Instant::now();
         increment(&self.class).await;

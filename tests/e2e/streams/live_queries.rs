@@ -1,5 +1,5 @@
-//! A live query streams the objects that meet its conditions, and then each change of this result. It misses nothing
-//! that happens while it begins.
+//! A live query streams the objects that meet its conditions, and then each change of this result.
+//! It misses nothing that happens while it begins.
 
 use std::collections::BTreeSet;
 

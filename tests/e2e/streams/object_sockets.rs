@@ -1,4 +1,5 @@
-//! A class serves the WebSockets of its objects: each message is a call, and an object sends messages by emitting events.
+//! A class serves the WebSockets of its objects: each message is a call, and an object sends
+//! messages by emitting events.
 
 use futures::{SinkExt as _, StreamExt as _};
 use oprc_tests::{

@@ -1,5 +1,5 @@
-//! One WebSocket carries many subscriptions and calls. They have the permissions and limits of REST, and web pages of other
-//! origins cannot open one.
+//! One WebSocket carries many subscriptions and calls. They have the permissions and limits of
+//! REST, and web pages of other origins cannot open one.
 
 use futures::{SinkExt as _, StreamExt as _};
 use oprc_tests::{Class, Events, Http, Kind, PATIENCE, Server, both, embedded, guests, run};

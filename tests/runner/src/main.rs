@@ -1,5 +1,5 @@
-//! Builds the test binaries, runs them, and reports the result and the time of each test. `scripts/test` starts it in the root
-//! of the repository.
+//! Builds the test binaries, runs them, and reports the result and the time of each test.
+//! `scripts/test` starts it in the root of the repository.
 //!
 //! The quick suite is what `cargo test` runs. The long suite adds fuzzing, and the tests that have
 //! `#[ignore]` because they are slow or need more than the build tools: see [`Suite`].
@@ -23,8 +23,9 @@ use test_run::Test;
 const USAGE: &str = "usage: scripts/test [--all] [--lib | --bins | --test NAME]... [FILTER]...";
 /// The module whose tests build components of up to 19 MB, and have hosts compile them.
 ///
-/// A host compiles with low priority, so beside other work of normal priority a compilation takes 10 to 40 times as long. These tests
-/// therefore run after the others, and with the lowest priority: then their build tools and the compilers get equal shares.
+/// A host compiles with low priority, so beside other work of normal priority a compilation takes
+/// 10 to 40 times as long. These tests therefore run after the others, and with the lowest
+/// priority: then their build tools and the compilers get equal shares.
 const LANGUAGE_TESTS: &str = "guest_languages";
 /// The options of Cargo that select the tests of real processes.
 const PROCESS_TESTS: [&str; 4] = ["--test", "cluster", "--test", "e2e"];
@@ -110,7 +111,8 @@ fn main() -> ExitCode {
     }
 }
 
-/// Runs the selected tests, and adds their results to `report`. Fails if the tests do not build, or if none is selected.
+/// Runs the selected tests, and adds their results to `report`. Fails if the tests do not build, or
+/// if none is selected.
 fn run(options: &Options, report: &mut Report) -> io::Result<()> {
     let binaries = if options.targets.is_empty() && options.filters.is_empty() {
         let binaries = run_whole_quick_suite(options, report)?;

@@ -8,7 +8,8 @@ use std::time::Duration;
 /// Has the time of each test of the last run. The path is relative to the repository.
 pub(crate) const TIMES_FILE: &str = "target/test-times.tsv";
 const SLOWEST_SHOWN: usize = 20;
-/// The output of a failed test is cut to this many lines from its start, where the panic is, and as many from its end.
+/// The output of a failed test is cut to this many lines from its start, where the panic is, and as
+/// many from its end.
 const OUTPUT_LINES_SHOWN: usize = 80;
 
 /// How a test ended.
@@ -38,7 +39,8 @@ impl TestResult {
     }
 }
 
-/// The results of a run. Its text ends with the line `N passed, N failed`, and `, N ignored` if there are any.
+/// The results of a run. Its text ends with the line `N passed, N failed`, and `, N ignored` if
+/// there are any.
 #[derive(Default)]
 pub(crate) struct Report {
     results: Vec<TestResult>,

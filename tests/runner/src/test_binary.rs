@@ -12,7 +12,8 @@ const BUILD: [&str; 4] = ["test", "--workspace", "--locked", "--no-run"];
 /// A program with the tests of one target.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TestBinary {
-    /// The folder of its package, and the name of its target unless it has the unit tests: `odgm`, `tests/e2e`.
+    /// The folder of its package, and the name of its target unless it has the unit tests: `odgm`,
+    /// `tests/e2e`.
     pub(crate) name: String,
     program: PathBuf,
     package_dir: PathBuf,
@@ -39,7 +40,8 @@ struct Profile {
 }
 
 impl TestBinary {
-    /// Builds the binaries that the options `targets` of Cargo select, or all. Fails if one does not compile.
+    /// Builds the binaries that the options `targets` of Cargo select, or all. Fails if one does
+    /// not compile.
     pub(crate) fn build(targets: &[String]) -> io::Result<Vec<Self>> {
         let done = Command::new("cargo")
             .args(BUILD)
@@ -58,7 +60,8 @@ impl TestBinary {
         Ok(binaries)
     }
 
-    /// Starts to build all binaries, with the processor time that nothing else wants. [`Self::build`] reports the errors afterwards.
+    /// Starts to build all binaries, with the processor time that nothing else wants.
+    /// [`Self::build`] reports the errors afterwards.
     pub(crate) fn build_all_in_idle_time() -> io::Result<Child> {
         Command::new("chrt")
             .args(["--idle", "0", "cargo"])
@@ -80,8 +83,8 @@ impl TestBinary {
         })
     }
 
-    /// How many of its tests run at a time. Most tests wait for much of their time, but one of a cluster has five
-    /// processes under load.
+    /// How many of its tests run at a time. Most tests wait for much of their time, but one of a
+    /// cluster has five processes under load.
     pub(crate) fn concurrent_tests(&self, cores: usize) -> usize {
         match self.name.as_str() {
             "tests/cluster" => cores,
@@ -90,7 +93,8 @@ impl TestBinary {
         }
     }
 
-    /// The command that starts the binary as `cargo test` does. A `niceness` from 1 to 19 lowers the priority of all its processes.
+    /// The command that starts the binary as `cargo test` does. A `niceness` from 1 to 19 lowers
+    /// the priority of all its processes.
     pub(crate) fn command(&self, niceness: u8) -> Command {
         let mut command = Command::new("nice");
         command.arg(format!("-n{niceness}")).arg(&self.program);

@@ -93,16 +93,18 @@ pub(crate) fn list(mut command: Command) -> io::Result<Vec<Test>> {
 /// Makes a test binary print JSON.
 ///
 /// That is an unstable option of libtest, which any value of `RUSTC_BOOTSTRAP` permits. The value
-/// names the crates that rustc would treat as unstable, so guests that tests build are not affected.
+/// names the crates that rustc would treat as unstable, so guests that tests build are not
+/// affected.
 fn request_json(command: &mut Command) {
     command.env("RUSTC_BOOTSTRAP", "no_crate");
     command.args(["-Zunstable-options", "--format=json"]);
 }
 
-/// Runs the test binary of `command`, and returns a result for each test that began. `binary` is the start of their names.
+/// Runs the test binary of `command`, and returns a result for each test that began. `binary` is
+/// the start of their names.
 ///
-/// The binary is killed if a test takes longer than `time_max`. If it ends early for any reason, its running tests have failed,
-/// and one more failure stands for the tests that did not begin.
+/// The binary is killed if a test takes longer than `time_max`. If it ends early for any reason,
+/// its running tests have failed, and one more failure stands for the tests that did not begin.
 pub(crate) fn run(
     binary: &str,
     mut command: Command,
@@ -123,7 +125,8 @@ pub(crate) fn run(
         match events.recv_timeout(CHECK_INTERVAL) {
             Ok(event) => run.record(event),
             Err(RecvTimeoutError::Disconnected) => break,
-            // If the binary has ended and a process of a test keeps the pipe open, the time limit ends this loop.
+            // If the binary has ended and a process of a test keeps the pipe open, the time limit
+            // ends this loop.
             Err(RecvTimeoutError::Timeout) => {}
         }
         if let Some(name) = run.running_longer_than(time_max) {
@@ -145,7 +148,8 @@ pub(crate) fn run(
     Ok(run.results)
 }
 
-/// Reads events in a thread, until the pipe closes. Other text comes from processes that tests started, and is printed.
+/// Reads events in a thread, until the pipe closes. Other text comes from processes that tests
+/// started, and is printed.
 fn read_events(pipe: ChildStdout) -> Receiver<Event> {
     let (sender, receiver) = mpsc::channel();
     thread::spawn(move || {

@@ -1,4 +1,5 @@
-//! The test kit with tasks and workflows. `tests/saga` of the project is a link to the guest of that name.
+//! The test kit with tasks and workflows. `tests/saga` of the project is a link to the guest of
+//! that name.
 
 use std::path::Path;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Simulated time. While a process runs, it is that of the process's Tokio runtime, whose clock is paused.
+//! Simulated time. While a process runs, it is that of the process's Tokio runtime, whose clock is
+//! paused.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -34,7 +35,8 @@ pub(crate) fn set(elapsed: Duration) {
     ELAPSED.set(Some(elapsed));
 }
 
-/// Calls `run`, which drives the runtime of a process. The time is the same afterwards, because the next process runs in the same interval.
+/// Calls `run`, which drives the runtime of a process. The time is the same afterwards, because the
+/// next process runs in the same interval.
 pub(crate) fn follow_runtime(ahead_ms: i64, run: impl FnOnce()) {
     let before = now();
     AHEAD_MS.set(Some(ahead_ms));
@@ -45,7 +47,8 @@ pub(crate) fn follow_runtime(ahead_ms: i64, run: impl FnOnce()) {
 
 /// The time since the run began.
 pub(crate) fn now() -> Duration {
-    // Outside its runtime, Tokio reads the system's clock, which calls this function. Taking the value ends that recursion.
+    // Outside its runtime, Tokio reads the system's clock, which calls this function. Taking the
+    // value ends that recursion.
     if let Some(ahead_ms) = AHEAD_MS.take() {
         let of_runtime = Instant::now() - instant(Duration::ZERO);
         set(of_runtime.max(now()));

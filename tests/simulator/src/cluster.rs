@@ -1,4 +1,5 @@
-//! Hosts and gateways on simulated machines. A gateway here is only its part that faces the hosts: a mesh node and a cluster client.
+//! Hosts and gateways on simulated machines. A gateway here is only its part that faces the hosts:
+//! a mesh node and a cluster client.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -121,7 +122,8 @@ impl Cluster {
         self.world.spawn(machine, process.run());
     }
 
-    /// Kills the process of a host. The next one gets a copy of the files, so the destructors of this one cannot change them.
+    /// Kills the process of a host. The next one gets a copy of the files, so the destructors of
+    /// this one cannot change them.
     pub(crate) fn crash(&mut self, machine: MachineId, is_power_cut: bool) {
         let copy = self.new_dir();
         let host = self.hosts.get_mut(&machine).unwrap();
@@ -188,7 +190,8 @@ impl Cluster {
         true
     }
 
-    /// Runs until a new task of a machine has its result. Returns `None` if that takes longer than `limit`.
+    /// Runs until a new task of a machine has its result. Returns `None` if that takes longer than
+    /// `limit`.
     pub(crate) fn complete<T: Send + 'static>(
         &mut self,
         machine: MachineId,

@@ -1,6 +1,7 @@
 //! The disk of a machine: files in memory, below the real RocksDB.
 //!
-//! A power cut keeps each file up to its last fsync, and a random part of the rest. The names in a directory are always durable.
+//! A power cut keeps each file up to its last fsync, and a random part of the rest. The names in a
+//! directory are always durable.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -21,7 +22,8 @@ const TOTAL_BYTES: u64 = 100 << 30;
 /// Half the reserve of a host on such a disk.
 const LOW_BYTES: u64 = 1 << 30;
 
-/// The disk of the running process. The threads of RocksDB use it too: they only work while that process waits for them.
+/// The disk of the running process. The threads of RocksDB use it too: they only work while that
+/// process waits for them.
 static CURRENT: Mutex<Disk> = Mutex::new(Disk::Healthy);
 /// The length of each file at its last fsync, by its inode.
 static SYNCED: Mutex<BTreeMap<u64, u64>> = Mutex::new(BTreeMap::new());
@@ -98,7 +100,8 @@ pub(crate) fn create_dir(path: &Path) {
     fs::DirBuilder::new().mode(0o700).create(path).unwrap();
 }
 
-/// Copies a data directory as the next process finds it. Without a power cut, unsynced data is kept, and remains unsynced.
+/// Copies a data directory as the next process finds it. Without a power cut, unsynced data is
+/// kept, and remains unsynced.
 pub(crate) fn copy_after_crash(from: &Path, to: &Path, is_power_cut: bool) {
     // One number for all files, because the sizes of RocksDB's own text logs differ between runs.
     let kept_percent = if is_power_cut {
@@ -131,7 +134,8 @@ fn copy(from: &Path, to: &Path, kept_percent: u64) {
     }
 }
 
-/// Inverts a byte in the first record of a file: a table of the state, or the write-ahead log of the Raft entries.
+/// Inverts a byte in the first record of a file: a table of the state, or the write-ahead log of
+/// the Raft entries.
 pub(crate) fn damage_file(data_dir: &Path) {
     let of_kind = |folder, kind: &'static str| {
         let files = entries(&data_dir.join(folder)).into_iter();

@@ -106,7 +106,8 @@ impl Fault {
     }
 }
 
-/// Ends the faults of a host and its links, and starts it if it has crashed. Its links to `except` stay as they are.
+/// Ends the faults of a host and its links, and starts it if it has crashed. Its links to `except`
+/// stay as they are.
 pub(crate) fn heal(cluster: &mut Cluster, host: MachineId, except: Option<MachineId>) {
     tracing::info!(host, "healed");
     let stays = |ends: [MachineId; 2]| {
@@ -152,7 +153,8 @@ pub(crate) fn partition_network(cluster: &Cluster) {
 pub(crate) fn replace_host(cluster: &mut Cluster, old: MachineId) {
     tracing::info!(old, "replacing a host");
     cluster.add_host(JoinConfig::Join);
-    // Before the new host has joined, a drain would leave groups with two replicas, which cannot lose one.
+    // Before the new host has joined, a drain would leave groups with two replicas, which cannot
+    // lose one.
     let has_spare = |cluster: &Cluster| {
         let catalog = cluster.catalog();
         catalog.nodes.len() == cluster.hosts.len()

@@ -1,4 +1,5 @@
-//! The class of the workload: `tests/guests/ledger`. It is compiled once, and all hosts of all runs load the same code.
+//! The class of the workload: `tests/guests/ledger`. It is compiled once, and all hosts of all runs
+//! load the same code.
 
 use std::path::Path;
 

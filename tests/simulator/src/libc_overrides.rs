@@ -1,7 +1,9 @@
-//! Functions of the C library that this program replaces, for itself and for all libraries that it links.
+//! Functions of the C library that this program replaces, for itself and for all libraries that it
+//! links.
 //!
-//! So the standard library, `uuid`, openraft and RocksDB get simulated clocks, seeded random numbers and a simulated disk without knowing
-//! it. Only the thread of the simulation gets the clocks and the random numbers.
+//! So the standard library, `uuid`, openraft and RocksDB get simulated clocks, seeded random
+//! numbers and a simulated disk without knowing it. Only the thread of the simulation gets the
+//! clocks and the random numbers.
 #![allow(unsafe_code, reason = "replaces C functions")]
 
 use std::cell::RefCell;
@@ -93,13 +95,15 @@ extern "C" fn fdatasync(file: c_int) -> c_int {
     fsync(file)
 }
 
-/// Does nothing. RocksDB reserves 50 MB for each log, and a file system in memory would have to clear them.
+/// Does nothing. RocksDB reserves 50 MB for each log, and a file system in memory would have to
+/// clear them.
 #[unsafe(no_mangle)]
 extern "C" fn fallocate(_file: c_int, _mode: c_int, _offset: off_t, _length: off_t) -> c_int {
     0
 }
 
-/// Fails. After `ENOSPC`, a thread of RocksDB waits for free space, and would then flush and delete files at any moment of the run.
+/// Fails. After `ENOSPC`, a thread of RocksDB waits for free space, and would then flush and delete
+/// files at any moment of the run.
 #[unsafe(no_mangle)]
 extern "C" fn statvfs(_path: *const c_char, _result: *mut libc::statvfs) -> c_int {
     fail_with(libc::EIO)

@@ -1,6 +1,8 @@
-//! Deterministic simulation of whole clusters: `docs/internals/simulator.md` describes it, and `scenario.rs` is one run.
+//! Deterministic simulation of whole clusters: `docs/internals/simulator.md` describes it, and
+//! `scenario.rs` is one run.
 //!
-//! This process prepares the guest, and starts itself once for each seed. So no static variable carries anything from one run to the next.
+//! This process prepares the guest, and starts itself once for each seed. So no static variable
+//! carries anything from one run to the next.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -32,7 +34,8 @@ use tracing_subscriber::fmt::format::Writer;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// The real time without a step after which a run counts as hung. A whole run can take any time on a busy machine.
+/// The real time without a step after which a run counts as hung. A whole run can take any time on
+/// a busy machine.
 const STEP_TIME_MAX: Duration = Duration::from_mins(2);
 
 /// Simulates clusters with faults, and checks their results. One seed always gives the same run.
@@ -47,7 +50,8 @@ struct Options {
     /// The size of the cluster [default: 3 to 5, by the seed]
     #[arg(long, value_parser = clap::value_parser!(u32).range(3..=100))]
     hosts: Option<u32>,
-    /// Prints the log of all processes, with a filter such as `info` or `simulate=debug,oprc_odgm=debug`
+    /// Prints the log of all processes, with a filter such as `info` or
+    /// `simulate=debug,oprc_odgm=debug`
     #[arg(long, value_name = "FILTER")]
     log: Option<String>,
     /// Goes on after a failed run

@@ -1,4 +1,5 @@
-//! The network, in place of Zenoh: publications and liveliness tokens over reliable links with a lease.
+//! The network, in place of Zenoh: publications and liveliness tokens over reliable links with a
+//! lease.
 //!
 //! | state of one direction of a link | messages | tokens of the sender |
 //! | --- | --- | --- |
@@ -113,7 +114,8 @@ impl Network {
             .unwrap_or_default()
     }
 
-    /// Moves the messages that arrive until `now` to their receivers. Returns when the next one arrives.
+    /// Moves the messages that arrive until `now` to their receivers. Returns when the next one
+    /// arrives.
     pub(crate) fn advance(&mut self, now: Duration) -> Option<Duration> {
         if now >= self.next_keep_alive {
             self.next_keep_alive = now + KEEP_ALIVE_INTERVAL;

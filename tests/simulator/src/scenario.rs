@@ -1,10 +1,12 @@
 //! One run. Its seed decides the cluster, the calls and the faults.
 //!
 //! 1. One host of a healthy cluster gets one fault. Writes must go on within [`FAILOVER_MAX`].
-//! 2. Any hosts get any faults, also all at once, while hosts are replaced and groups are split. Only safety is required.
-//! 3. All hosts but one are healed. All calls must end within [`RECOVERY_MAX`], and have the right effects. Nested calls must work again,
-//!    and leaders must stay.
-//! 4. The last host is healed. All conditions must end, all replicas must become equal, and no call may take effect again.
+//! 2. Any hosts get any faults, also all at once, while hosts are replaced and groups are split.
+//!    Only safety is required.
+//! 3. All hosts but one are healed. All calls must end within [`RECOVERY_MAX`], and have the right
+//!    effects. Nested calls must work again, and leaders must stay.
+//! 4. The last host is healed. All conditions must end, all replicas must become equal, and no call
+//!    may take effect again.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -27,7 +29,8 @@ use crate::world::World;
 const FAILOVER_MAX: Duration = Duration::from_secs(5);
 /// Longer, because locks of interrupted turns must expire, and retries have backed off.
 const RECOVERY_MAX: Duration = Duration::from_mins(1);
-/// The time in which leaderships must settle after the last fault, and for which they are watched then.
+/// The time in which leaderships must settle after the last fault, and for which they are watched
+/// then.
 const STEADY: Duration = Duration::from_secs(40);
 /// For one group in that time: the return to its preferred leader, with a split vote.
 const ELECTIONS_MAX: u64 = 2;
@@ -44,7 +47,8 @@ pub(crate) struct Summary {
 struct Scenario {
     cluster: Cluster,
     workload: Workload,
-    /// The only host whose disk is damaged and whose clock is wrong. If a majority had such faults, there would be no right result.
+    /// The only host whose disk is damaged and whose clock is wrong. If a majority had such faults,
+    /// there would be no right result.
     unlucky: MachineId,
 }
 
@@ -89,7 +93,8 @@ pub(crate) fn run(hosts: Option<u32>, dir: &Path, guest_dir: &Path) -> Summary {
 }
 
 impl Scenario {
-    /// Begins some calls, and returns while they run. So a fault that follows meets them at any of their steps.
+    /// Begins some calls, and returns while they run. So a fault that follows meets them at any of
+    /// their steps.
     fn burst(&mut self) {
         let latency_ms = self.cluster.world.network.lock().latency.as_millis() as u32;
         for _ in 0..random_range(3..8) {
@@ -142,14 +147,16 @@ impl Scenario {
         self.workload.may_time_out.store(true, Ordering::Relaxed);
         fault.inject(&mut self.cluster, self.unlucky);
         let mut longest = Duration::ZERO;
-        // Some runs go on for long enough to meet late effects, such as a transfer of the leadership.
+        // Some runs go on for long enough to meet late effects, such as a transfer of the
+        // leadership.
         for round in 0..pick(&[2, 4, 4, 14]) {
             let gateway = self.cluster.gateways[round % 2].clone();
             let begun = clock::now();
             let write = self.workload.clone().call(gateway.clone(), Kind::Write);
             self.cluster.complete(gateway.machine, RECOVERY_MAX, write);
             longest = longest.max(clock::now().saturating_sub(begun));
-            // Between distant hosts, each step takes a round trip, and several elections in a row can end with a split vote.
+            // Between distant hosts, each step takes a round trip, and several elections in a row
+            // can end with a split vote.
             let limit = FAILOVER_MAX + 40 * self.cluster.world.network.lock().latency;
             assert!(
                 longest <= limit,
@@ -220,7 +227,8 @@ impl Scenario {
         }
     }
 
-    /// Lets the leaderships settle, and then requires that none moves back and forth, neither while awake nor in hibernation.
+    /// Lets the leaderships settle, and then requires that none moves back and forth, neither while
+    /// awake nor in hibernation.
     fn require_steady_leaders(&mut self) {
         self.cluster.run_for(STEADY);
         let before = self.cluster.terms();
@@ -295,7 +303,8 @@ impl Scenario {
         checked.expect("no progress: the results cannot be read");
     }
 
-    /// Has the hosts compare their checksums, as `oprc cluster verify` does, until all replicas of each group have reported one.
+    /// Has the hosts compare their checksums, as `oprc cluster verify` does, until all replicas of
+    /// each group have reported one.
     fn compare_replicas(&mut self) {
         let mut groups: BTreeSet<GroupId> = self
             .cluster

@@ -1,6 +1,7 @@
 //! The calls of clients, and the checks of their results.
 //!
-//! Each write has a key, and its client repeats it until it has a result. So the final balance of each object is known exactly.
+//! Each write has a key, and its client repeats it until it has a result. So the final balance of
+//! each object is known exactly.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -60,9 +61,11 @@ impl Kind {
 pub(crate) struct Workload {
     /// The calls that have no result yet.
     pub(crate) pending: TaskTracker,
-    /// Set from the first fault until a majority has recovered. At other times no nested call may fail.
+    /// Set from the first fault until a majority has recovered. At other times no nested call may
+    /// fail.
     pub(crate) may_time_out: Arc<AtomicBool>,
-    /// Set while a majority may need a host whose disk is full. At other times no call may be refused.
+    /// Set while a majority may need a host whose disk is full. At other times no call may be
+    /// refused.
     pub(crate) may_refuse: Arc<AtomicBool>,
     registers: History,
     /// The balances after all calls that have a result.
@@ -138,7 +141,8 @@ impl Workload {
         self.answered.lock().push((call, result));
     }
 
-    /// Whether the result of a method stands for a failed nested call that the faults so far explain.
+    /// Whether the result of a method stands for a failed nested call that the faults so far
+    /// explain.
     fn is_allowed_failure(&self, result: i64) -> bool {
         match result {
             TIMED_OUT => self.may_time_out.load(Ordering::Relaxed),
@@ -168,7 +172,8 @@ impl Workload {
         *self.balances.lock().entry(object).or_default() += amount;
     }
 
-    /// Checks that the calls were linearizable, and that each has taken effect exactly once. No call may be pending.
+    /// Checks that the calls were linearizable, and that each has taken effect exactly once. No
+    /// call may be pending.
     pub(crate) async fn check(self, gateway: Gateway) {
         self.registers.check(State {
             value: 0,

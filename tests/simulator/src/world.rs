@@ -1,7 +1,8 @@
 //! Machines that take turns on one thread.
 //!
-//! Each process has a Tokio runtime with a paused clock. In a step, all runtimes run through the same few milliseconds, one after another.
-//! Messages arrive only between steps, so no process sees the future of another. Dropping a runtime kills its process.
+//! Each process has a Tokio runtime with a paused clock. In a step, all runtimes run through the
+//! same few milliseconds, one after another. Messages arrive only between steps, so no process sees
+//! the future of another. Dropping a runtime kills its process.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,7 +19,8 @@ use crate::network::{MachineId, Network};
 /// Set by each step, and cleared by the thread that looks for a hung run.
 pub(crate) static HAS_STEPPED: AtomicBool = AtomicBool::new(true);
 
-/// The length of a step in which no message is due. A message that is sent during a step is late by up to this time.
+/// The length of a step in which no message is due. A message that is sent during a step is late by
+/// up to this time.
 const STEP_MS_MAX: u64 = 10;
 
 #[derive(Default)]

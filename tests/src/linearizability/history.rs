@@ -9,7 +9,8 @@ use super::model::{Action, Outcome, State};
 use super::operation::Operation;
 use super::search::check;
 
-/// The operations on all objects. All objects started in the same state. A clone is the same history.
+/// The operations on all objects. All objects started in the same state. A clone is the same
+/// history.
 #[derive(Clone)]
 pub struct History(Arc<Inner>);
 
@@ -64,8 +65,8 @@ impl History {
     /// Checks every object. All were in state `initial` when the history began.
     ///
     /// # Panics
-    /// If the history of an object is not linearizable. The message says where the search ends, and which file has the
-    /// whole history of the object.
+    /// If the history of an object is not linearizable. The message says where the search ends, and
+    /// which file has the whole history of the object.
     pub fn check(&self, initial: State) {
         let objects = self.objects().clone();
         for (object, operations) in objects {

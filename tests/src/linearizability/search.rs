@@ -1,10 +1,13 @@
-//! Searches for a linearization of a history, with the algorithm of Wing and Gong and the additions of Lowe ("Testing
-//! for linearizability", 2017): a list of the operations not yet placed, and a cache of visited positions.
+//! Searches for a linearization of a history, with the algorithm of Wing and Gong and the additions
+//! of Lowe ("Testing for linearizability", 2017): a list of the operations not yet placed, and a
+//! cache of visited positions.
 //!
-//! A position is the set of placed operations and the resulting state. The next operation can be any that was invoked
-//! before the earliest completion among the unplaced ones. Four rules prune the search:
+//! A position is the set of placed operations and the resulting state. The next operation can be
+//! any that was invoked before the earliest completion among the unplaced ones. Four rules prune
+//! the search:
 //! - An operation that fits and changes nothing is placed at once. This never excludes a solution.
-//! - An operation that can never fit again, because versions only grow, makes the search backtrack at once.
+//! - An operation that can never fit again, because versions only grow, makes the search backtrack
+//!   at once.
 //! - Operations with an unknown outcome are placed only if no other choice makes progress.
 //! - Among those with the same action, only the earliest is tried. It can replace any later one.
 
@@ -14,8 +17,8 @@ use std::fmt;
 use super::model::{Action, Outcome, State, Step, step};
 use super::operation::Operation;
 
-/// The search gives up after this many positions, which take some hundred MiB. A typical history needs about one
-/// position for each operation.
+/// The search gives up after this many positions, which take some hundred MiB. A typical history
+/// needs about one position for each operation.
 const POSITIONS_MAX: usize = 8_000_000;
 
 /// Why a history is not accepted. `Display` shows where the longest partial linearization ends.
@@ -33,8 +36,8 @@ pub struct Violation {
     pub stuck: Vec<Operation>,
 }
 
-/// Searches for a linearization of `operations` that begins with the state `initial`. Returns the number of visited
-/// positions.
+/// Searches for a linearization of `operations` that begins with the state `initial`. Returns the
+/// number of visited positions.
 ///
 /// # Errors
 /// [`Violation`] if none is found.
@@ -43,7 +46,8 @@ pub fn check(initial: State, operations: &[Operation]) -> Result<usize, Violatio
 }
 
 struct Search {
-    /// The operations that must be placed, ordered by invocation, followed by those with an unknown outcome.
+    /// The operations that must be placed, ordered by invocation, followed by those with an unknown
+    /// outcome.
     operations: Vec<Operation>,
     /// The number of operations that must be placed.
     required: usize,
@@ -309,8 +313,8 @@ impl Search {
     }
 }
 
-/// A fixed pseudo-random number for an operation (splitmix64, twice). Two different sets of operations have the same
-/// exclusive or with a probability of 2^-128.
+/// A fixed pseudo-random number for an operation (splitmix64, twice). Two different sets of
+/// operations have the same exclusive or with a probability of 2^-128.
 fn mark(operation: usize) -> u128 {
     let mix = |seed: u64| {
         let mut z = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
@@ -328,8 +332,9 @@ enum Event {
     Completed(usize),
 }
 
-/// The invocations and completions of the unplaced operations, ordered by time: a doubly linked list in arrays. Element
-/// 0 is the sentinel. Removed elements keep their links, and are restored in reverse order.
+/// The invocations and completions of the unplaced operations, ordered by time: a doubly linked
+/// list in arrays. Element 0 is the sentinel. Removed elements keep their links, and are restored
+/// in reverse order.
 struct Events {
     all: Vec<Option<Event>>,
     next: Vec<usize>,

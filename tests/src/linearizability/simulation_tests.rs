@@ -1,4 +1,5 @@
-//! Random histories: the checker detects the bugs of a simulated register, and agrees with trying every order.
+//! Random histories: the checker detects the bugs of a simulated register, and agrees with trying
+//! every order.
 
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -52,8 +53,9 @@ struct Client {
     effect: u64,
 }
 
-/// Simulates sequential clients of one register. Each operation takes effect at a random moment, and these moments
-/// define the true order. If there is a `bug`, it occurs once, in the middle of the run.
+/// Simulates sequential clients of one register. Each operation takes effect at a random moment,
+/// and these moments define the true order. If there is a `bug`, it occurs once, in the middle of
+/// the run.
 fn simulate(rng: &mut StdRng, run: &Run, bug: Option<Bug>) -> Vec<Operation> {
     let mut register = START;
     // acknowledged states, by the time from which a read must show them or later ones
@@ -345,7 +347,8 @@ fn any_operation(rng: &mut StdRng) -> Operation {
     op(invoked, completed, action, outcome)
 }
 
-/// Whether the operations in the bit set `left` have a valid order. Tries all orders, without a cache.
+/// Whether the operations in the bit set `left` have a valid order. Tries all orders, without a
+/// cache.
 fn brute_force(state: State, history: &[Operation], left: u32) -> bool {
     let is_left = |at: usize| left & (1 << at) != 0;
     let must = |one: &Operation| !matches!(one.outcome, Failed | Unknown);

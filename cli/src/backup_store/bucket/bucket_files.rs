@@ -10,7 +10,8 @@ use super::bucket_url::BucketUrl;
 use super::{environment, store_error};
 use crate::failure::{Failure, Result};
 
-/// The files below a prefix in a bucket. Each is written by one request, which all providers apply as a whole or not at all.
+/// The files below a prefix in a bucket. Each is written by one request, which all providers apply
+/// as a whole or not at all.
 #[derive(Clone)]
 pub(crate) struct Bucket {
     url: BucketUrl,

@@ -38,7 +38,8 @@ impl BucketUrl {
     /// Parses a location. Returns `None` if it is not a URL, and so names a directory.
     ///
     /// # Errors
-    /// The URL is not that of a bucket. The message does not repeat it, because it may have a password or a token.
+    /// The URL is not that of a bucket. The message does not repeat it, because it may have a
+    /// password or a token.
     pub(crate) fn parse(location: &str) -> Result<Option<Self>> {
         let url = location.split_once("://");
         let Some((scheme, rest)) = url.filter(|(scheme, _)| !scheme.contains('/')) else {

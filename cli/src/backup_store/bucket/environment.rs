@@ -59,7 +59,8 @@ fn shared(client: impl ObjectStore) -> Arc<dyn ObjectStore> {
     Arc::new(client)
 }
 
-/// Whether the user has chosen an endpoint without encryption. The library allows only HTTPS by default.
+/// Whether the user has chosen an endpoint without encryption. The library allows only HTTPS by
+/// default.
 fn names_http_endpoint(provider: Provider) -> bool {
     checked_variables(provider)
         .iter()
@@ -67,7 +68,8 @@ fn names_http_endpoint(provider: Provider) -> bool {
         .any(|name| env::var(name).is_ok_and(|value| value.starts_with("http://")))
 }
 
-/// Variables whose values become part of a URL or a header. The library panics if that is not possible.
+/// Variables whose values become part of a URL or a header. The library panics if that is not
+/// possible.
 fn checked_variables(provider: Provider) -> &'static [&'static str] {
     match provider {
         Provider::S3 => &[

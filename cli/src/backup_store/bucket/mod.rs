@@ -1,4 +1,5 @@
-//! The files of backups in a bucket of S3, Google Cloud Storage or Azure Blob Storage, through the crate `object_store`.
+//! The files of backups in a bucket of S3, Google Cloud Storage or Azure Blob Storage, through the
+//! crate `object_store`.
 
 mod bucket_files;
 mod bucket_url;

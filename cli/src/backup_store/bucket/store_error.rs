@@ -1,7 +1,8 @@
 //! Why a request to an object store failed, in words that have no secret.
 //!
-//! The messages of `object_store` have whole URLs and responses. A URL can have an Azure token, and S3 repeats a session
-//! token in its response to a wrong signature. So only the status and the error code are kept.
+//! The messages of `object_store` have whole URLs and responses. A URL can have an Azure token, and
+//! S3 repeats a session token in its response to a wrong signature. So only the status and the
+//! error code are kept.
 
 use std::error::Error;
 use std::iter;
@@ -60,14 +61,16 @@ impl Rejection {
     }
 }
 
-/// Whether the error says that a file does not exist. The library reports a missing bucket in the same way.
+/// Whether the error says that a file does not exist. The library reports a missing bucket in the
+/// same way.
 pub(super) fn is_missing_file(error: &object_store::Error) -> bool {
     let rejection = failed_request(error).and_then(Rejection::of);
     matches!(error, object_store::Error::NotFound { .. })
         && !rejection.is_some_and(|rejection| rejection.has_code(&MISSING_BUCKET))
 }
 
-/// The failure of `operation`, such as "cannot read FILE". `default_hint` is for errors other than a failed request.
+/// The failure of `operation`, such as "cannot read FILE". `default_hint` is for errors other than
+/// a failed request.
 pub(super) fn failure(
     provider: Provider,
     operation: &str,

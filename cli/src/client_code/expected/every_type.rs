@@ -33,8 +33,8 @@ const UNCERTAIN: [&str; 5] = ["call-timeout", "deadline", "internal", "no-quorum
 /// A call that failed.
 #[derive(Debug, Clone)]
 pub struct CallError {
-    /// Stable: `function-error` if the method returned its own error. `unreachable` and `unexpected-response` come from
-    /// this client, all others from the server.
+    /// Stable: `function-error` if the method returned its own error. `unreachable` and
+    /// `unexpected-response` come from this client, all others from the server.
     pub code: String,
     pub detail: String,
     /// The outcome is unknown. If this is false, the call has changed nothing.
@@ -217,8 +217,8 @@ impl fmt::Debug for EveryTypeClient {
 }
 
 impl EveryTypeClient {
-    /// `url` can be several URLs with commas between them. The client stays with a server until that fails or says that
-    /// another host leads, and then takes the next one.
+    /// `url` can be several URLs with commas between them. The client stays with a server until
+    /// that fails or says that another host leads, and then takes the next one.
     pub fn new(url: &str) -> Self {
         let urls = url.split(',').map(|one| one.trim().trim_end_matches('/').to_owned()).collect();
         let current = std::sync::Arc::default();
@@ -250,7 +250,8 @@ impl EveryTypeClient {
         self.target(format!("classes/Every-type/objects/{id}/invoke"), true)
     }
 
-    /// The functions of the class. They have no object, so a call is only retried if it did not run.
+    /// The functions of the class. They have no object, so a call is only retried if it did not
+    /// run.
     pub fn functions(&self) -> EveryType {
         self.target("classes/Every-type/functions".to_owned(), false)
     }
@@ -270,8 +271,8 @@ pub struct EveryType {
 }
 
 impl EveryType {
-    /// Each call has a random key, so that its retries take effect once. Set it for a single call that must take effect
-    /// once even if your program restarts and repeats it.
+    /// Each call has a random key, so that its retries take effect once. Set it for a single call
+    /// that must take effect once even if your program restarts and repeats it.
     pub fn with_idempotency_key(self, key: &str) -> Self {
         Self { idempotency_key: Some(key.to_owned()), ..self }
     }
@@ -347,7 +348,8 @@ impl EveryType {
         self.send_retrying(method, Some(&body), is_readonly).await
     }
 
-    /// Sends a request until it has an outcome or the time is over: a POST, or a GET if there is no body.
+    /// Sends a request until it has an outcome or the time is over: a POST, or a GET if there is no
+    /// body.
     async fn send_retrying<T: DeserializeOwned>(&self, path: &str, body: Option<&str>, is_readonly: bool) -> Result<T, CallError> {
         let key = self.idempotency_key.clone().unwrap_or_else(|| format!("{:016x}{:016x}", random(), random()));
         let end = Instant::now() + self.client.timeout;

@@ -1,6 +1,8 @@
-//! `oprc backup archive`: stores the entries of all logs beside the backups, so that the times between them can be restored.
+//! `oprc backup archive`: stores the entries of all logs beside the backups, so that the times
+//! between them can be restored.
 //!
-//! Each round finds a restore point, which is a consistent position of all logs, and stores the entries up to it as a segment.
+//! Each round finds a restore point, which is a consistent position of all logs, and stores the
+//! entries up to it as a segment.
 
 use std::collections::{BTreeSet, HashMap};
 use std::convert::Infallible;
@@ -30,7 +32,8 @@ use crate::terminal::{message, output};
 const PATH: [&str; 2] = ["cluster", "archive"];
 /// A file of entries ends when it reaches this size.
 const FILE_BYTES: usize = 4 * 1024 * 1024;
-/// Rounds that may fail before the first one succeeds. A log may have no leader at the moment, or be split.
+/// Rounds that may fail before the first one succeeds. A log may have no leader at the moment, or
+/// be split.
 const FAILED_ROUNDS_MAX: u32 = 20;
 /// Pause after such a round.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -48,7 +51,8 @@ pub(crate) struct ArchiveArgs {
     /// Continue until the command is interrupted
     #[arg(long, short)]
     pub(crate) follow: bool,
-    /// With --follow, the pause between two times that can be restored; at each of them, writes wait for some milliseconds
+    /// With --follow, the pause between two times that can be restored; at each of them, writes
+    /// wait for some milliseconds
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = duration::parse)]
     pub(crate) interval: Duration,
 }
@@ -106,7 +110,8 @@ pub(super) async fn run(client: &Client, args: ArchiveArgs) -> Result<()> {
     Ok(())
 }
 
-/// The newest backup, and the last usable restore point. The restore point comes first, so that its range of times continues.
+/// The newest backup, and the last usable restore point. The restore point comes first, so that its
+/// range of times continues.
 async fn starts(store: &BackupStore) -> Result<Vec<Manifest>> {
     let timeline = store.timeline().await?;
     let mut starts = Vec::new();
@@ -146,7 +151,8 @@ fn warn_of_gap(after_ms: u64, reason: &str) {
 }
 
 impl Archiver {
-    /// Archives until the key is refused. All other errors may pass, and the hosts keep the entries meanwhile.
+    /// Archives until the key is refused. All other errors may pass, and the hosts keep the entries
+    /// meanwhile.
     async fn follow(&mut self) -> Result<Infallible> {
         let mut has_failed = false;
         loop {
@@ -173,7 +179,8 @@ impl Archiver {
         }
     }
 
-    /// Stores the next segment, after a new backup if there is a gap. Returns the time of its restore point.
+    /// Stores the next segment, after a new backup if there is a gap. Returns the time of its
+    /// restore point.
     async fn round(&mut self) -> Result<PastTime> {
         let mut has_backed_up = false;
         loop {
@@ -205,8 +212,8 @@ impl Archiver {
         }
     }
 
-    /// Creates a backup, and stores the entries after it meanwhile: the hosts cannot keep all of them during a long backup.
-    /// Returns the backup or the last restore point.
+    /// Creates a backup, and stores the entries after it meanwhile: the hosts cannot keep all of
+    /// them during a long backup. Returns the backup or the last restore point.
     async fn back_up(&self) -> Result<Manifest> {
         let backup = self
             .while_pinned(&[], BegunBackup::begin(&self.client, &self.store))
@@ -232,7 +239,8 @@ impl Archiver {
         Ok(last)
     }
 
-    /// Runs `work`. The hosts keep the entries after `logs` meanwhile, and all entries of other logs.
+    /// Runs `work`. The hosts keep the entries after `logs` meanwhile, and all entries of other
+    /// logs.
     async fn while_pinned<T, E: From<Failure>>(
         &self,
         logs: &[LogState],
@@ -270,7 +278,8 @@ impl Archiver {
             ));
         }
         let name = SegmentName {
-            // A clock may step back. A later time is safe: the state has no call that began after it.
+            // A clock may step back. A later time is safe: the state has no call that began after
+            // it.
             to_ms: restore_point.time_ms.max(origin.time_ms.saturating_add(1)),
             from_ms: origin.time_ms,
             cluster: restore_point.cluster.clone(),
@@ -305,7 +314,8 @@ impl Archiver {
         Ok(segment.restore_point)
     }
 
-    /// Stores the entries after `start` up to a restore point. Adds the digest of each stored file to `digests`.
+    /// Stores the entries after `start` up to a restore point. Adds the digest of each stored file
+    /// to `digests`.
     async fn store_entries(
         &self,
         name: &SegmentName,
@@ -338,7 +348,8 @@ impl Archiver {
         Ok(())
     }
 
-    /// Appends entries from the index `first` on to `file`. `term` is that of the entry before. Returns the index of the last one.
+    /// Appends entries from the index `first` on to `file`. `term` is that of the entry before.
+    /// Returns the index of the last one.
     async fn read_entries(
         &self,
         log: &LogStateDocument,
@@ -377,13 +388,15 @@ impl Archiver {
     }
 }
 
-/// The pause before a round. It doubles with each backup that ended in a gap, because the round begins with another backup.
+/// The pause before a round. It doubles with each backup that ended in a gap, because the round
+/// begins with another backup.
 fn pause(interval: Duration, backups_with_gap: u32) -> Duration {
     let doubled = interval.saturating_mul(2_u32.saturating_pow(backups_with_gap));
     doubled.min(BACKUP_PAUSE_MAX).max(interval)
 }
 
-/// Whether a log can have come from one state to another. It cannot if its hosts have started with rolled-back data directories.
+/// Whether a log can have come from one state to another. It cannot if its hosts have started with
+/// rolled-back data directories.
 fn is_continued(before: &LogState, now: &LogStateDocument) -> bool {
     before.index < now.index || (before.index == now.index && before.term == now.term)
 }

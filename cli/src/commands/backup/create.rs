@@ -20,14 +20,15 @@ use crate::client::Client;
 use crate::failure::{Failure, Result};
 use crate::terminal::output;
 
-/// The header that says where the next piece begins. It is absent if the state or component ends before this piece.
+/// The header that says where the next piece begins. It is absent if the state or component ends
+/// before this piece.
 pub(super) const PIECE_END: &str = "oprc-piece-end";
 
 /// The only argument of a command about all backups.
 #[derive(Debug, Args)]
 pub(crate) struct InLocation {
-    /// Location of the backups: a directory, which is created if it does not exist, or a bucket as `s3://BUCKET/PREFIX`,
-    /// `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`
+    /// Location of the backups: a directory, which is created if it does not exist, or a bucket as
+    /// `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`
     pub(super) location: PathBuf,
 }
 
@@ -87,7 +88,8 @@ impl BegunBackup {
     pub(super) async fn finish(mut self, client: &Client) -> Result<()> {
         let mut manifest = self.manifest;
         let of_components = self.writer.fork();
-        // At the same time, because neither can wait long: hosts give up states that no client reads, and delete unused components.
+        // At the same time, because neither can wait long: hosts give up states that no client
+        // reads, and delete unused components.
         tokio::try_join!(
             copy_states(client, &mut self.writer, self.number, &mut self.logs),
             copy_components(client, of_components, &manifest.components)

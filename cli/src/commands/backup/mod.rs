@@ -1,5 +1,6 @@
-//! `oprc backup`: backs up a running cluster to a directory or a bucket, and creates a new cluster from a backup. See
-//! [`restore_objects`] for single objects, and [`archive`] for the times between backups.
+//! `oprc backup`: backs up a running cluster to a directory or a bucket, and creates a new cluster
+//! from a backup. See [`restore_objects`] for single objects, and [`archive`] for the times between
+//! backups.
 
 mod archive;
 mod create;
@@ -32,13 +33,14 @@ use crate::terminal::output;
 pub(crate) enum BackupCommand {
     /// Back up the running cluster to a directory or an object store
     ///
-    /// What an earlier backup in the location has already is not stored again. Credentials and endpoint of an object store come
-    /// from the standard environment variables, such as `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and `AWS_ENDPOINT_URL`.
+    /// What an earlier backup in the location has already is not stored again. Credentials and
+    /// endpoint of an object store come from the standard environment variables, such as
+    /// `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and `AWS_ENDPOINT_URL`.
     Create(Remote<InLocation>),
     /// Store the changes since the last backup, so that the times between backups can be restored
     ///
-    /// Each run adds one time that can be restored; --follow adds one in each interval. If there is no backup yet, or the hosts
-    /// no longer have all changes, the command creates a backup.
+    /// Each run adds one time that can be restored; --follow adds one in each interval. If there is
+    /// no backup yet, or the hosts no longer have all changes, the command creates a backup.
     Archive(Remote<ArchiveArgs>),
     /// Delete the part of the archive that only earlier times need; this needs no server
     ///
@@ -54,12 +56,13 @@ pub(crate) enum BackupCommand {
     Restore(RestoreArgs),
     /// Write objects of a backup into the running cluster
     ///
-    /// Only their fields are restored. The class must be deployed. Objects that exist are not changed, unless --overwrite is set.
+    /// Only their fields are restored. The class must be deployed. Objects that exist are not
+    /// changed, unless --overwrite is set.
     RestoreObjects(Remote<RestoreObjectsArgs>),
     /// Give an object, or all objects of a class, the fields that they had at an earlier time
     ///
-    /// This needs the archive of `oprc backup archive`. Objects that were deleted since are created again. Objects that did not
-    /// exist at that time are not changed.
+    /// This needs the archive of `oprc backup archive`. Objects that were deleted since are created
+    /// again. Objects that did not exist at that time are not changed.
     Rewind(Remote<RewindArgs>),
 }
 

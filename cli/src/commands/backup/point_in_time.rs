@@ -1,5 +1,6 @@
-//! Turns a time into a backup: applies the archive to the backup before that time, and stores the result as a temporary backup.
-//! So the commands that read backups need not know about archives. Also lists, checks and prunes the archive.
+//! Turns a time into a backup: applies the archive to the backup before that time, and stores the
+//! result as a temporary backup. So the commands that read backups need not know about archives.
+//! Also lists, checks and prunes the archive.
 
 use std::collections::{BTreeMap, HashSet};
 use std::fs;
@@ -35,7 +36,8 @@ pub(crate) struct BackupChoice {
     pub(super) at: Option<PastTime>,
 }
 
-/// A restore point that is older at the requested time is restored only if no log has changed until the next restore point.
+/// A restore point that is older at the requested time is restored only if no log has changed until
+/// the next restore point.
 const RESTORE_POINT_AGE_MS_MAX: u64 = 60_000;
 
 /// `oprc backup prune-archive`.
@@ -59,8 +61,9 @@ pub(crate) struct SelectedBackup {
 }
 
 impl SelectedBackup {
-    /// Without a time, selects the backup with this name, or the newest. With a time, makes a backup of the last restore point up to it;
-    /// the name then restricts which backup is continued. Prints a note if no time is named and the archive has later changes.
+    /// Without a time, selects the backup with this name, or the newest. With a time, makes a
+    /// backup of the last restore point up to it; the name then restricts which backup is
+    /// continued. Prints a note if no time is named and the archive has later changes.
     ///
     /// # Errors
     /// The time cannot be restored; a file is missing or damaged.
@@ -101,7 +104,8 @@ impl SelectedBackup {
         })
     }
 
-    /// Names the newest archived time if it is after this backup. An unreadable archive must not prevent a restore of the backup.
+    /// Names the newest archived time if it is after this backup. An unreadable archive must not
+    /// prevent a restore of the backup.
     async fn note_later_changes(&self, name: Option<&str>) {
         let newest = match timeline_from(&self.store, name).await {
             Ok(timeline) => timeline.ranges().pop(),
@@ -161,7 +165,8 @@ impl SelectedBackup {
         })
     }
 
-    /// Restores the logs that still exist at `restore_point` into `data_dir`, and applies segments to them.
+    /// Restores the logs that still exist at `restore_point` into `data_dir`, and applies segments
+    /// to them.
     async fn replay(
         &self,
         segments: &[&SegmentName],
@@ -195,7 +200,8 @@ impl SelectedBackup {
         Ok(replayed)
     }
 
-    /// Gives a new cluster the state of one of this backup's logs. Each piece is a step of `progress`.
+    /// Gives a new cluster the state of one of this backup's logs. Each piece is a step of
+    /// `progress`.
     pub(super) async fn restore_log(
         &self,
         log: &LogState,
@@ -226,7 +232,8 @@ async fn timeline_from(store: &BackupStore, name: Option<&str>) -> Result<Timeli
     Ok(timeline)
 }
 
-/// Fails if the state of a plan may lack much of what happened before `time`, as when the archiver was not running.
+/// Fails if the state of a plan may lack much of what happened before `time`, as when the archiver
+/// was not running.
 async fn check_restore_point_age(
     store: &BackupStore,
     plan: &ReplayPlan<'_>,
@@ -297,7 +304,8 @@ pub(super) async fn prune_archive(args: &PruneArchiveArgs) -> Result<()> {
     output::line(&format!("deleted {segments} of the archive; {times}"))
 }
 
-/// Checks all files of the archive, if there is one, and prints the result. Fails with the last damage.
+/// Checks all files of the archive, if there is one, and prints the result. Fails with the last
+/// damage.
 pub(super) async fn verify_archive(store: &BackupStore) -> Result<()> {
     let segments = store.timeline().await?.segments;
     let mut components = HashSet::new();
@@ -363,7 +371,8 @@ mod tests {
         }
     }
 
-    /// A backup at the time 0, and a restore point after each of three hours. The log does not change in the second hour.
+    /// A backup at the time 0, and a restore point after each of three hours. The log does not
+    /// change in the second hour.
     async fn hourly_archive(dir: &Path) -> BackupStore {
         let store = BackupStore::open(dir).unwrap();
         store.add("first", &manifest(0, 5)).await.unwrap();

@@ -1,4 +1,5 @@
-//! `oprc backup restore-objects` and `oprc backup rewind`: write objects of a backup into a running cluster, as a client would.
+//! `oprc backup restore-objects` and `oprc backup rewind`: write objects of a backup into a running
+//! cluster, as a client would.
 
 use std::path::PathBuf;
 
@@ -166,7 +167,8 @@ impl ObjectWriter {
         Ok(())
     }
 
-    /// Writes consecutive parts of one object. Prints a failure that may concern only this object, and skips its other parts.
+    /// Writes consecutive parts of one object. Prints a failure that may concern only this object,
+    /// and skips its other parts.
     async fn write_object(&self, parts: &[ObjectPart]) -> Result<Option<Progress>> {
         let mut progress = self.last.clone();
         for part in parts {

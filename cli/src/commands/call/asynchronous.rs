@@ -13,8 +13,8 @@ use crate::terminal::output;
 /// Longest wait of one request; a longer one takes several requests.
 const REQUEST_WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// Prints the call. A failed call is an error, like that of a synchronous call. A successful call has a problem if its result was
-/// too large to be stored.
+/// Prints the call. A failed call is an error, like that of a synchronous call. A successful call
+/// has a problem if its result was too large to be stored.
 pub(super) async fn show(client: &Client, id: &str, wait: Option<Duration>) -> Result<()> {
     let deadline = Instant::now() + wait.unwrap_or_default();
     let (call, response) = loop {

@@ -23,7 +23,8 @@ pub(crate) struct DeadLettersArgs {
     pub(crate) action: DeadLetterAction,
     /// The class that the messages were sent to
     pub(crate) class: ClassName,
-    /// Ids of messages, as `oprc call dead-letters ls` shows them [default: all messages of the class]
+    /// Ids of messages, as `oprc call dead-letters ls` shows them [default: all messages of the
+    /// class]
     #[arg(value_name = "ID")]
     pub(crate) ids: Vec<String>,
 }
@@ -62,7 +63,8 @@ fn table(letters: Vec<DeadLetterDocument>) -> String {
     output::table(header, letters.into_iter().map(row)) + &causes + &released
 }
 
-/// A paragraph for each stack or error of a method. Many letters often have the same one, so only the first of them gets it.
+/// A paragraph for each stack or error of a method. Many letters often have the same one, so only
+/// the first of them gets it.
 fn causes(letters: &[DeadLetterDocument]) -> String {
     let mut seen = HashSet::new();
     let paragraphs = letters.iter().filter_map(|letter| {

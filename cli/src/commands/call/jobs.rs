@@ -1,4 +1,5 @@
-//! `oprc call tasks` and `oprc call workflows`: lists and cancels those that are unfinished, and shows the steps of a workflow.
+//! `oprc call tasks` and `oprc call workflows`: lists and cancels those that are unfinished, and
+//! shows the steps of a workflow.
 
 use clap::{Args, Subcommand};
 use oprc_gateway::documents::{JobDocument, StepDocument, TimelineDocument};

@@ -1,4 +1,5 @@
-//! `oprc call locks`: shows, retries or releases turns that have locked their objects because they called others.
+//! `oprc call locks`: shows, retries or releases turns that have locked their objects because they
+//! called others.
 
 use clap::Subcommand;
 use oprc_gateway::documents::{ObjectLockDocument, TurnEffectDocument, TurnEffectsDocument};

@@ -1,4 +1,5 @@
-//! `oprc class config` and `oprc class secret`: change and list what the code of a class reads as its configuration.
+//! `oprc class config` and `oprc class secret`: change and list what the code of a class reads as
+//! its configuration.
 
 use std::io::{self, IsTerminal as _};
 
@@ -45,8 +46,8 @@ pub(crate) struct SecretArgs {
     pub(crate) action: ConfigAction,
     /// The class
     pub(crate) class: ClassName,
-    /// With set and rm: the name of the secret. The value is read from standard input; a terminal does not show it. A single
-    /// line loses its line break
+    /// With set and rm: the name of the secret. The value is read from standard input; a terminal
+    /// does not show it. A single line loses its line break
     #[arg(value_name = "NAME", required_if_eq_any([("action", "set"), ("action", "rm")]))]
     pub(crate) name: Option<Secret>,
 }
@@ -129,7 +130,8 @@ fn utf8(bytes: Vec<u8>, name: &str) -> Result<String> {
         .map_err(|_| Failure::Usage(format!("the value of {name} is not UTF-8")))
 }
 
-/// A single line loses the break that `echo` or the Enter key has added. A document, such as a key in PEM, keeps all its bytes.
+/// A single line loses the break that `echo` or the Enter key has added. A document, such as a key
+/// in PEM, keeps all its bytes.
 fn without_entered_break(secret: &str) -> &str {
     match secret.strip_suffix('\n') {
         Some(line) if !line.contains('\n') => line.strip_suffix('\r').unwrap_or(line),

@@ -103,7 +103,8 @@ fn canary(canary: &CanaryDocument) -> String {
     format!("version {version} for {share}%, deployed {age} ago: ") + &canary.digest
 }
 
-/// A limit with its value. The server describes an optional limit that the manifest does not set as 0, which no other limit can be.
+/// A limit with its value. The server describes an optional limit that the manifest does not set as
+/// 0, which no other limit can be.
 fn limit(key: &str, value: u64) -> String {
     match value {
         0 => format!("{key}=default"),

@@ -37,16 +37,20 @@ pub(crate) enum ClassCommand {
     Secret(SecretArgs),
     /// Generate a typed client for the callers of a class
     ///
-    /// Prints one source file, with a function for each exported method. Generate it again when the methods have changed.
+    /// Prints one source file, with a function for each exported method. Generate it again when the
+    /// methods have changed.
     Client(ClientCodeArgs),
-    /// Bring all objects of a class to its state version, and store the initial values of new fields
+    /// Bring all objects of a class to its state version, and store the initial values of new
+    /// fields
     ///
-    /// Calls go on meanwhile, and each object is upgraded in a turn of its own. Afterwards queries find the new values. It is safe to
-    /// interrupt and to repeat: an object that is up to date is not written.
+    /// Calls go on meanwhile, and each object is upgraded in a turn of its own. Afterwards queries
+    /// find the new values. It is safe to interrupt and to repeat: an object that is up to date is
+    /// not written.
     Upgrade(ClassUpgradeArgs),
     /// Refuse writes of a class's objects and calls of methods that may write, or permit them again
     ///
-    /// Reads, read-only methods, queries, events and backups go on. Messages, asynchronous calls and timers wait.
+    /// Reads, read-only methods, queries, events and backups go on. Messages, asynchronous calls
+    /// and timers wait.
     ReadOnly(ReadOnlyArgs),
     /// Refuse the calls of a method or function, or permit them again
     ///

@@ -17,7 +17,8 @@ use crate::failure::{Failure, Result};
 use crate::terminal::message;
 use crate::terminal::output::counted;
 
-/// Objects that are upgraded at the same time. Few, so that the calls of users keep most of the hosts.
+/// Objects that are upgraded at the same time. Few, so that the calls of users keep most of the
+/// hosts.
 const CONCURRENT_OBJECTS: usize = 8;
 /// How long a request is repeated while the server restarts, elects a leader or is overloaded.
 const RETRY_TIME: Duration = Duration::from_mins(1);

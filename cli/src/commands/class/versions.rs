@@ -25,8 +25,8 @@ pub(crate) struct RollbackArgs {
     pub(crate) class: ClassName,
     /// Version to restore, as `oprc class versions` lists it
     ///
-    /// The default is the version before the current one. While the class has a canary, the default is the
-    /// current version, which ends the canary.
+    /// The default is the version before the current one. While the class has a canary, the default
+    /// is the current version, which ends the canary.
     #[arg(long, value_name = "VERSION", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) to: Option<u64>,
 }

@@ -42,7 +42,8 @@ pub(crate) struct AuditArgs {
     /// Only records with a higher number, to continue an export
     #[arg(long, value_name = "NUMBER")]
     pub(crate) after: Option<u64>,
-    /// Show up to this number of records: the newest, or the next ones with --after [default: 100; all with --since or --after]
+    /// Show up to this number of records: the newest, or the next ones with --after [default: 100;
+    /// all with --since or --after]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) limit: Option<u32>,
     /// Keep printing new records
@@ -132,7 +133,8 @@ fn print(client: &Client, records: &[AuditRecordDocument], last: &mut u64) -> Re
     Ok(())
 }
 
-/// `12 2026-10-14T12:03:07Z key:ci deploy Counter version=3 digest=5f0c6a1be2d9 from 10.0.0.7:50412`, in UTC.
+/// `12 2026-10-14T12:03:07Z key:ci deploy Counter version=3 digest=5f0c6a1be2d9 from
+/// 10.0.0.7:50412`, in UTC.
 fn shown(it: &AuditRecordDocument) -> String {
     let at = UNIX_EPOCH + Duration::from_millis(it.at_ms.min(DATE_MS_MAX));
     let at = humantime::format_rfc3339_seconds(at);

@@ -20,7 +20,8 @@ use crate::server::command::ServerSettings;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterCommand {
-    /// Check a data directory, the settings of a server, this machine and a cluster, and say what to do
+    /// Check a data directory, the settings of a server, this machine and a cluster, and say what
+    /// to do
     ///
     /// Changes nothing. The exit code is 1 if there is an error, and 0 with warnings only.
     Doctor(Remote<DoctorArgs>),
@@ -40,9 +41,11 @@ pub(crate) enum ClusterCommand {
     Undrain(Remote<OfHost>),
     /// Remove a host for good; it must be drained, or dead with all its data replicated elsewhere
     Remove(Remote<OfHost>),
-    /// Split the log of a partition, so that another host can lead half of the partitions that share it
+    /// Split the log of a partition, so that another host can lead half of the partitions that
+    /// share it
     Split(Remote<OfPartition>),
-    /// Check whether the hosts of the cluster can be replaced by this version of oprc now, one after the other
+    /// Check whether the hosts of the cluster can be replaced by this version of oprc now, one
+    /// after the other
     ///
     /// Changes nothing. The exit code is 1 if a problem must be solved first.
     CheckUpgrade(Remote<UpgradeArgs>),

@@ -1,4 +1,5 @@
-//! `oprc cluster recover`: continues a cluster with one host after a majority of the hosts was lost for good. It needs no server.
+//! `oprc cluster recover`: continues a cluster with one host after a majority of the hosts was lost
+//! for good. It needs no server.
 
 use std::path::PathBuf;
 
@@ -15,7 +16,8 @@ pub(crate) struct RecoverArgs {
     /// Data directory of the host that continues; the host must not run
     #[arg(long, env = "OPRC_DATA_DIR", value_name = "DIR")]
     pub(crate) data_dir: PathBuf,
-    /// Make this host the only one of the cluster; without this flag, the command only shows what would be lost
+    /// Make this host the only one of the cluster; without this flag, the command only shows what
+    /// would be lost
     #[arg(long)]
     pub(crate) discard_other_hosts: bool,
 }

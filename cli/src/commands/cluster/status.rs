@@ -97,7 +97,8 @@ impl RaftGroup<'_> {
 
 fn text(cluster: &ClusterDocument) -> String {
     let mut parts = vec![node_table(cluster), log_table(cluster)];
-    // If no host can be lost, the warnings say that, unless the cluster is meant to have only one host.
+    // If no host can be lost, the warnings say that, unless the cluster is meant to have only one
+    // host.
     if cluster.spare_hosts > 0 {
         let hosts = counted(cluster.spare_hosts as u64, "more host");
         parts.push(hosts + " can be lost, and all partitions still accept writes");

@@ -21,7 +21,8 @@ use crate::terminal::output::{self, cell};
 
 /// Interval at which the state of the cluster is read.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// The command ends if all unfinished groups have had no majority for this time. Without one, no result can be recorded.
+/// The command ends if all unfinished groups have had no majority for this time. Without one, no
+/// result can be recorded.
 const NO_MAJORITY_MAX: Duration = Duration::from_secs(20);
 
 /// `oprc cluster verify`.
@@ -30,7 +31,8 @@ pub(crate) struct VerifyArgs {
     /// Wait up to this time for the results; large partitions take longer
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration::parse)]
     pub(crate) timeout: Duration,
-    /// If no majority of the partition's replicas has the same state, replace the others by that of this host
+    /// If no majority of the partition's replicas has the same state, replace the others by that of
+    /// this host
     #[arg(long, value_name = "HOST", requires = "partition")]
     pub(crate) trust: Option<String>,
     /// The partition that `--trust` is about, such as `default/3`, or `catalog`
@@ -145,7 +147,8 @@ fn failing_hosts(group: &GroupDocument) -> Vec<String> {
     failing.map(|replica| replica.node.clone()).collect()
 }
 
-/// Whether a group of several replicas can commit. The catalog lists only the replicas that respond.
+/// Whether a group of several replicas can commit. The catalog lists only the replicas that
+/// respond.
 fn has_majority(group: &GroupDocument) -> bool {
     let working = group.replicas.len() - failing_hosts(group).len();
     working > (group.replicas.len() / 2).max(1)

@@ -44,8 +44,8 @@ const UPLOAD_TIMEOUT: Duration = DEPLOY_TIMEOUT.saturating_add(Duration::from_mi
     oprc deploy --canary 10                    # for 10% of the objects"
 )]
 pub(crate) struct DeployArgs {
-    /// The component: a file, `https://HOST/PATH.wasm` or `oci://HOST/REPOSITORY:TAG` [default: the one that the
-    /// manifest names]
+    /// The component: a file, `https://HOST/PATH.wasm` or `oci://HOST/REPOSITORY:TAG` [default: the
+    /// one that the manifest names]
     ///
     /// With `@sha256:DIGEST` at the end, a remote component is deployed only if it has this digest.
     #[arg(value_name = "FILE.wasm|URL")]
@@ -56,13 +56,14 @@ pub(crate) struct DeployArgs {
     /// The manifest [default: oprc.toml in the current directory, if it exists]
     #[arg(long, value_name = "FILE")]
     pub(crate) manifest: Option<PathBuf>,
-    /// Deploy even if methods of the running version are missing or have other types, or stored values would be lost
+    /// Deploy even if methods of the running version are missing or have other types, or stored
+    /// values would be lost
     ///
     /// Also compiles a component again that the server refused before.
     #[arg(long)]
     pub(crate) force: bool,
-    /// Deploy as a canary for this percentage of the class's objects, 1 to 99; repeat with another number to
-    /// change it
+    /// Deploy as a canary for this percentage of the class's objects, 1 to 99; repeat with another
+    /// number to change it
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(1..=i64::from(CANARY_PERCENT_MAX)))]
     pub(crate) canary: Option<u32>,
     /// Check the deployment, show what it would change, and deploy nothing
@@ -141,14 +142,15 @@ async fn publish(client: &Client, classes: &[LoadedDeployment], args: &DeployArg
 /// For whom [`deploy_project`] works.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// Results are printed. Incompatible versions are deployed too, because methods come and go while a class is developed.
+    /// Results are printed. Incompatible versions are deployed too, because methods come and go
+    /// while a class is developed.
     Development,
     /// Nothing is printed on standard output.
     Tests,
 }
 
-/// Deploys the classes of the project in `dir`, and returns their names. Unlike [`run`], it does not check all classes first,
-/// which would take further uploads.
+/// Deploys the classes of the project in `dir`, and returns their names. Unlike [`run`], it does
+/// not check all classes first, which would take further uploads.
 pub(crate) async fn deploy_project(
     client: &Client,
     dir: &Path,
@@ -170,7 +172,8 @@ pub(crate) async fn deploy_project(
     Ok(classes.into_iter().map(|it| it.deployment.class).collect())
 }
 
-/// Reads the manifest and the components. Classes with the same source get the same bytes, even if a tag moves meanwhile.
+/// Reads the manifest and the components. Classes with the same source get the same bytes, even if
+/// a tag moves meanwhile.
 async fn load(args: &DeployArgs) -> Result<Vec<LoadedDeployment>> {
     let mut classes: Vec<LoadedDeployment> = Vec::new();
     for deployment in resolve_all(args)? {
@@ -198,7 +201,8 @@ async fn load(args: &DeployArgs) -> Result<Vec<LoadedDeployment>> {
     Ok(classes)
 }
 
-/// Determines the deployment of each class in the manifest. Among several classes, `--class` selects one.
+/// Determines the deployment of each class in the manifest. Among several classes, `--class`
+/// selects one.
 fn resolve_all(args: &DeployArgs) -> Result<Vec<Deployment>> {
     let default = Some(Path::new(DEFAULT_MANIFEST)).filter(|file| file.is_file());
     let Some(path) = args.manifest.as_deref().or(default) else {
@@ -290,7 +294,8 @@ pub(crate) fn read_manifest(path: &Path) -> Result<(String, Vec<Manifest>)> {
     Ok((text.to_owned(), classes))
 }
 
-/// Determines the name of the class and the source of the component. Flags override the manifest, which is in `folder`.
+/// Determines the name of the class and the source of the component. Flags override the manifest,
+/// which is in `folder`.
 fn resolve(
     args: &DeployArgs,
     folder: &Path,

@@ -19,7 +19,8 @@ const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 /// How long the command repeats requests that fail, for example while a gateway restarts.
 const RETRY_TIME: Duration = Duration::from_secs(30);
-/// Without a terminal, the command prints a line for each new state, and repeats it after this time.
+/// Without a terminal, the command prints a line for each new state, and repeats it after this
+/// time.
 const LINE_INTERVAL_MS: u64 = 30_000;
 
 /// Decides which states get a line of their own.
@@ -29,8 +30,8 @@ struct PlainLines {
     elapsed_ms: u64,
 }
 
-/// Waits for the end of the deployment that `response` describes. Returns the response that a request without
-/// `Prefer: respond-async` would have got.
+/// Waits for the end of the deployment that `response` describes. Returns the response that a
+/// request without `Prefer: respond-async` would have got.
 ///
 /// # Errors
 /// The problem of the deployment, or its state cannot be read for [`RETRY_TIME`].

@@ -9,8 +9,8 @@ use crate::client::Client;
 use crate::commands::objects::logs::{self, LogsArgs};
 use crate::terminal::message;
 
-/// Follows the output of the current classes until the sender of `classes` is dropped. Leaves out the failure of the
-/// invocation in `reported`.
+/// Follows the output of the current classes until the sender of `classes` is dropped. Leaves out
+/// the failure of the invocation in `reported`.
 pub(super) async fn follow(
     mut classes: watch::Receiver<Vec<ClassName>>,
     reported: watch::Receiver<Option<String>>,

@@ -1,8 +1,9 @@
-//! `oprc dev`: builds and deploys a project after each change of its files, and calls its methods from a prompt.
+//! `oprc dev`: builds and deploys a project after each change of its files, and calls its methods
+//! from a prompt.
 //!
-//! Three loops run until one of them ends: [`watch_loop`] builds and deploys, [`class_output`] prints what the methods
-//! print, and [`prompt`] executes the lines of standard input. Unless a server answers, one runs in this process. So it
-//! ends with the command in any case.
+//! Three loops run until one of them ends: [`watch_loop`] builds and deploys, [`class_output`]
+//! prints what the methods print, and [`prompt`] executes the lines of standard input. Unless a
+//! server answers, one runs in this process. So it ends with the command in any case.
 
 mod class_output;
 mod prompt;
@@ -64,7 +65,8 @@ pub(crate) async fn run(dir: &Path, client: ClientArgs, settings: &ServerSetting
     }
 }
 
-/// The address for a new server. `None` if a server answers at the URL, or if no server of this command can serve the URL.
+/// The address for a new server. `None` if a server answers at the URL, or if no server of this
+/// command can serve the URL.
 async fn free_address(server: &Url) -> Option<SocketAddr> {
     let listen = local_address(server)?;
     TcpStream::connect(listen).await.is_err().then_some(listen)
@@ -131,7 +133,8 @@ async fn wait_for_signal(stop: &CancellationToken) -> Result<()> {
     Ok(())
 }
 
-/// Runs both until one ends or the server begins to drain. The session ends first, so that it sees no closed connections.
+/// Runs both until one ends or the server begins to drain. The session ends first, so that it sees
+/// no closed connections.
 async fn run_together(
     server: impl Future<Output = Result<()>>,
     session: impl Future<Output = Result<()>>,
@@ -151,8 +154,9 @@ async fn run_together(
     server.and(session)
 }
 
-/// Runs the file watcher, the printer of guest output and the prompt. After each attempt to deploy, the watcher notifies the other two
-/// through a channel with the names of the deployed classes. That list is empty until a deployment succeeds.
+/// Runs the file watcher, the printer of guest output and the prompt. After each attempt to deploy,
+/// the watcher notifies the other two through a channel with the names of the deployed classes.
+/// That list is empty until a deployment succeeds.
 async fn run_session(dir: &Path, client: &Client) -> Result<()> {
     let (deployed, classes) = watch::channel(Vec::new());
     // the invocation id of the last call whose failure the prompt has printed

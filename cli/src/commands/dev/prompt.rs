@@ -21,12 +21,13 @@ use crate::commands::objects::logs::{self, LogsArgs};
 use crate::failure::{Failure, Result};
 use crate::terminal::{message, output, standard_input};
 
-/// Time for the output of a method, which arrives on another connection than its result, before the next prompt.
+/// Time for the output of a method, which arrives on another connection than its result, before the
+/// next prompt.
 const OUTPUT_DELAY: Duration = Duration::from_millis(100);
 
-/// Executes lines until `:quit`, or until the user ends the input. If the input is not a terminal, its end has no effect, so that
-/// the command also runs without an input. Nothing is executed before the first deployment. Sends the invocation id of each
-/// failed call to `reported`.
+/// Executes lines until `:quit`, or until the user ends the input. If the input is not a terminal,
+/// its end has no effect, so that the command also runs without an input. Nothing is executed
+/// before the first deployment. Sends the invocation id of each failed call to `reported`.
 ///
 /// # Errors
 /// The input cannot be read, or the prompt cannot be written.

@@ -76,7 +76,8 @@ fn parse_call(text: &str) -> Result<Call, PromptLineError> {
 }
 
 impl Call {
-    /// Removes a leading `CLASS/` and returns the class, if it is one of `classes`. Any other slash is part of the id.
+    /// Removes a leading `CLASS/` and returns the class, if it is one of `classes`. Any other slash
+    /// is part of the id.
     pub(super) fn take_class<'c>(&mut self, classes: &'c [ClassName]) -> Option<&'c ClassName> {
         let (name, _) = self.target.split_once('/')?;
         let class = classes.iter().find(|class| class.as_str() == name)?;
@@ -84,8 +85,8 @@ impl Call {
         Some(class)
     }
 
-    /// Finds out what the call names. Both ids and names of methods can contain dots: `names_with_interface` are those of the
-    /// class that do.
+    /// Finds out what the call names. Both ids and names of methods can contain dots:
+    /// `names_with_interface` are those of the class that do.
     pub(super) fn target<'n>(
         &self,
         mut names_with_interface: impl Iterator<Item = &'n str>,

@@ -19,8 +19,9 @@ const PAUSE_MIN: Duration = Duration::from_millis(40);
 /// In a large project, the pause is four times as long as a reading, up to this time.
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 
-/// Builds and deploys the project in `dir` now and after each change, without end. Sends the names of the deployed classes to
-/// `deployed`. If the build or the deployment fails, prints the error; the previous version keeps running.
+/// Builds and deploys the project in `dir` now and after each change, without end. Sends the names
+/// of the deployed classes to `deployed`. If the build or the deployment fails, prints the error;
+/// the previous version keeps running.
 ///
 /// # Errors
 /// The project has too many files.
@@ -63,7 +64,8 @@ pub(super) async fn run(
     }
 }
 
-/// The component of a class without a build command. Another tool builds it, so it is watched like a source file.
+/// The component of a class without a build command. Another tool builds it, so it is watched like
+/// a source file.
 fn prebuilt_component(dir: &Path, manifest: &Manifest) -> Option<PathBuf> {
     let component = manifest
         .component

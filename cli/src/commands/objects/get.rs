@@ -34,7 +34,8 @@ pub(crate) struct GetArgs {
     /// Consistency of the read [default: that of the gateway]
     #[arg(long, value_name = "CONSISTENCY")]
     pub(crate) consistency: Option<Consistency>,
-    /// Show the object as of this time, such as 2026-12-01T14:05:00Z or '10m ago'; this needs --backups, and no server
+    /// Show the object as of this time, such as 2026-12-01T14:05:00Z or '10m ago'; this needs
+    /// --backups, and no server
     #[arg(long, value_name = "TIME", conflicts_with = "consistency")]
     pub(crate) at: Option<PastTime>,
     /// Location of the backups and their archive, for --at
@@ -143,7 +144,8 @@ pub(crate) fn field_path<'a>(object: &[&'a str], field: &'a FieldKey) -> Result<
     Ok([object, &["fields", field.as_str()]].concat())
 }
 
-/// A field's value for the terminal: text without quotes, the size of other bytes, and JSON unchanged.
+/// A field's value for the terminal: text without quotes, the size of other bytes, and JSON
+/// unchanged.
 fn shown(value: &RawValue) -> String {
     #[derive(Deserialize)]
     enum Bytes {

@@ -35,13 +35,15 @@ pub(crate) struct InvokeArgs {
     /// Send and receive bytes (application/octet-stream) instead of JSON
     #[arg(long)]
     pub(crate) raw: bool,
-    /// Deduplicate the call of a method: another call with the same key returns the first result. A function runs again
+    /// Deduplicate the call of a method: another call with the same key returns the first result. A
+    /// function runs again
     #[arg(long, value_name = "KEY")]
     pub(crate) idempotency_key: Option<String>,
     /// Deadline of the call, such as 5s or 500ms
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     pub(crate) timeout: Option<Duration>,
-    /// Return at once and print the id of the call, for `oprc call show`. The call of a workflow always does
+    /// Return at once and print the id of the call, for `oprc call show`. The call of a workflow
+    /// always does
     #[arg(long = "async", conflicts_with = "consistency")]
     pub(crate) asynchronous: bool,
     /// Consistency of a read-only method's reads [default: that of the gateway]

@@ -1,5 +1,5 @@
-//! `oprc logs`: prints the output of a class's methods. `--follow` reconnects after an interruption and says
-//! that lines may be missing.
+//! `oprc logs`: prints the output of a class's methods. `--follow` reconnects after an interruption
+//! and says that lines may be missing.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -48,7 +48,8 @@ pub(crate) async fn run(client: &Client, args: LogsArgs) -> Result<()> {
     Ok(())
 }
 
-/// Prints lines as they arrive. Unless the format is JSON, `text` returns what to print for a line, if anything.
+/// Prints lines as they arrive. Unless the format is JSON, `text` returns what to print for a line,
+/// if anything.
 pub(crate) async fn follow(
     client: &Client,
     args: &LogsArgs,
@@ -86,7 +87,8 @@ impl LogsArgs {
     }
 }
 
-/// `14:03:07.123456 alice.increment stderr: text`, in UTC, and the stack of a failure below. `class` precedes the object.
+/// `14:03:07.123456 alice.increment stderr: text`, in UTC, and the stack of a failure below.
+/// `class` precedes the object.
 pub(crate) fn shown(line: &LogLineDocument, class: Option<&ClassName>) -> String {
     let of_day = UNIX_EPOCH + Duration::from_micros(line.time_us % 86_400_000_000);
     let time = humantime::format_rfc3339_micros(of_day).to_string();

@@ -12,7 +12,8 @@ use crate::terminal::output;
 /// `oprc rm`.
 #[derive(Debug, Args)]
 pub(crate) struct RmArgs {
-    /// An object, or a class; the objects of a removed class are back when the class is deployed again
+    /// An object, or a class; the objects of a removed class are back when the class is deployed
+    /// again
     #[arg(value_name = "CLASS[/ID]")]
     pub(crate) address: Address,
     /// Remove only this field of the object
@@ -20,7 +21,8 @@ pub(crate) struct RmArgs {
     /// Remove the objects of the class, too
     #[arg(long, conflicts_with = "field")]
     pub(crate) purge: bool,
-    /// Purge a class with its own grid without waiting for its atomic methods and messages; needs the scope admin
+    /// Purge a class with its own grid without waiting for its atomic methods and messages; needs
+    /// the scope admin
     #[arg(long, requires = "purge")]
     pub(crate) force: bool,
 }

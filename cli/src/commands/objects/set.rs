@@ -21,7 +21,8 @@ pub(crate) struct SetArgs {
     /// The object; it is created if it does not exist
     #[arg(value_name = "CLASS/ID")]
     pub(crate) address: ObjectAddress,
-    /// The value is stored unchanged; @FILE reads a file, @- standard input, and @@ stands for a leading @
+    /// The value is stored unchanged; @FILE reads a file, @- standard input, and @@ stands for a
+    /// leading @
     #[arg(value_name = "FIELD=VALUE", required = true)]
     pub(crate) assignments: Vec<Assignment>,
 }

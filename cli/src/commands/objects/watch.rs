@@ -1,5 +1,5 @@
-//! `oprc watch`: prints the events of an object or a class. After an interruption it resumes after the last
-//! event.
+//! `oprc watch`: prints the events of an object or a class. After an interruption it resumes after
+//! the last event.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -78,7 +78,8 @@ fn print(client: &Client, event: &Event) -> Result<()> {
     output::line(&parse_json::<ObjectEvent<'_>>(event.data.as_bytes())?.line())
 }
 
-/// The members of an event that are printed. The gateway has no type to share, because it writes events directly as text.
+/// The members of an event that are printed. The gateway has no type to share, because it writes
+/// events directly as text.
 #[derive(Deserialize)]
 struct ObjectEvent<'a> {
     class: String,

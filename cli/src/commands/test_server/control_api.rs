@@ -1,4 +1,5 @@
-//! The control API of a test server, on a loopback port of its own. Each request is a `POST` with a JSON object:
+//! The control API of a test server, on a loopback port of its own. Each request is a `POST` with a
+//! JSON object:
 //!
 //! | path | body | effect |
 //! | --- | --- | --- |
@@ -7,9 +8,10 @@
 //! | `/crash` | `{"at": "after-turn", "pass": 1}` | the server crashes when it gets there, and starts again |
 //! | `/restart` | `{}` | kills the server and starts it again |
 //!
-//! The response is `{"now_ms": 1767225600000}`, or `{"detail": "..."}` with an error status. A web page cannot send these
-//! requests: browsers ask before they send JSON to another origin, and this API does not permit it. A page whose own host name
-//! points to this machine (DNS rebinding) is rejected because of this name.
+//! The response is `{"now_ms": 1767225600000}`, or `{"detail": "..."}` with an error status. A web
+//! page cannot send these requests: browsers ask before they send JSON to another origin, and this
+//! API does not permit it. A page whose own host name points to this machine (DNS rebinding) is
+//! rejected because of this name.
 
 use axum::extract::State;
 use axum::http::header::HOST;

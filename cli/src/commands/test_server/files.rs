@@ -1,5 +1,6 @@
-//! The files of a test server. Its data is in memory, if this machine permits that, and is removed with the server. Compiled
-//! code stays in the user's cache, so that a component is compiled once and not in each test run.
+//! The files of a test server. Its data is in memory, if this machine permits that, and is removed
+//! with the server. Compiled code stays in the user's cache, so that a component is compiled once
+//! and not in each test run.
 
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, ErrorKind, Write as _};
@@ -78,7 +79,8 @@ pub(super) fn data_dir(dir: &Path) -> PathBuf {
     dir.join("data")
 }
 
-/// Removes the files of a test server. If that fails because a process still writes, tries again for a second.
+/// Removes the files of a test server. If that fails because a process still writes, tries again
+/// for a second.
 pub(super) fn remove(dir: &Path) {
     for _ in 0..REMOVALS_MAX {
         match fs::remove_dir_all(dir) {

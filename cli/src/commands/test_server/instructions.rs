@@ -1,6 +1,6 @@
-//! What tests can do with a server, and the process that does it. The process reads an [`Instruction`] from each line of its
-//! standard input, and prints a [`Reply`]. When the input ends, the process removes its files and ends, so that it never
-//! outlives `oprc test-server`.
+//! What tests can do with a server, and the process that does it. The process reads an
+//! [`Instruction`] from each line of its standard input, and prints a [`Reply`]. When the input
+//! ends, the process removes its files and ends, so that it never outlives `oprc test-server`.
 
 use std::future::pending;
 use std::net::SocketAddr;
@@ -67,7 +67,8 @@ pub(super) enum Reply {
     },
 }
 
-/// The process that `oprc test-server` starts. Its first line of output is the address of the server.
+/// The process that `oprc test-server` starts. Its first line of output is the address of the
+/// server.
 pub(crate) async fn run(args: TestServerProcessArgs, settings: &ServerSettings) -> Result<()> {
     advance_clock(Duration::from_millis(args.advanced_ms));
     let (flags, tuning) = settings.up(args.listen, files::data_dir(&args.dir))?;

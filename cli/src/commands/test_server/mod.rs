@@ -1,7 +1,9 @@
-//! `oprc test-server`: a server for the tests of classes, whose data is in memory and whose clock the tests move.
+//! `oprc test-server`: a server for the tests of classes, whose data is in memory and whose clock
+//! the tests move.
 //!
-//! The command runs the server in a process of its own ([`server_process`]), so that a crash is a real one. [`control_api`]
-//! accepts requests of tests, and [`instructions`] passes them to that process.
+//! The command runs the server in a process of its own ([`server_process`]), so that a crash is a
+//! real one. [`control_api`] accepts requests of tests, and [`instructions`] passes them to that
+//! process.
 
 mod control_api;
 mod files;
@@ -78,7 +80,8 @@ async fn serve(dirs: &[PathBuf]) -> Result<()> {
     }
 }
 
-/// Executes the requests of tests one after the other. Starts the server again after a crash that a test has requested.
+/// Executes the requests of tests one after the other. Starts the server again after a crash that a
+/// test has requested.
 ///
 /// # Errors
 /// The server has ended for another reason, or does not start again.

@@ -1,5 +1,5 @@
-//! The process with the server, as `oprc test-server` sees it. After a restart or a crash, another process continues with the
-//! same address, data and clock.
+//! The process with the server, as `oprc test-server` sees it. After a restart or a crash, another
+//! process continues with the same address, data and clock.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -26,7 +26,8 @@ const CRASH_POINTS: [&str; 7] = [
     "after-decision",
 ];
 
-/// Settings of this process that the server also gets. Others would make tests depend on the environment.
+/// Settings of this process that the server also gets. Others would make tests depend on the
+/// environment.
 const INHERITED_SETTINGS: [&str; 2] = ["OPRC_LOG", "OPRC_LOG_FORMAT"];
 
 /// A request of a test.
@@ -75,8 +76,8 @@ impl ServerProcess {
         format!("http://{}", self.address)
     }
 
-    /// Executes a request. If the server crashes meanwhile because a test has requested that, starts it again, and waits until
-    /// no message is due.
+    /// Executes a request. If the server crashes meanwhile because a test has requested that,
+    /// starts it again, and waits until no message is due.
     ///
     /// # Errors
     /// The server has ended for another reason, or does not start again.

@@ -14,8 +14,8 @@ const RESPONSE_MS_MAX: u64 = 2_000;
 /// Hosts that one refresh tries.
 const HOSTS_MAX: usize = 3;
 
-/// Concurrent callers share one refresh, so a flood of unknown class names costs the hosts one read at a
-/// time.
+/// Concurrent callers share one refresh, so a flood of unknown class names costs the hosts one read
+/// at a time.
 pub(super) struct CatalogRefresher {
     mesh: Mesh,
     /// When the last successful refresh started.
@@ -57,7 +57,8 @@ impl CatalogRefresher {
         false
     }
 
-    /// Reads the catalog from `node`, which has `revision`, unless an earlier caller's read returns that revision.
+    /// Reads the catalog from `node`, which has `revision`, unless an earlier caller's read returns
+    /// that revision.
     pub(super) async fn refresh_from(&self, node: NodeId, revision: u64, deadline: Instant) {
         let Ok(mut last_start) = timeout_at(deadline, self.last_start.lock()).await else {
             return;

@@ -20,7 +20,8 @@ use super::retry::{AttemptError, Idempotency, RetryDecision, RetryState, no_host
 use crate::cluster_directory::Directory;
 use crate::mesh::Mesh;
 
-/// How often the client checks whether a host that does not respond has been replaced as the leader.
+/// How often the client checks whether a host that does not respond has been replaced as the
+/// leader.
 const LEADER_CHECK_MS: u64 = 100;
 
 /// An operation and whether it may run twice.
@@ -32,9 +33,9 @@ pub struct ClusterRequest {
 
 /// A client of the whole cluster.
 ///
-/// It is for operations whose host is not known beforehand. Two callers exist: the gateway's `GatewayState`,
-/// which admits each call first, and the host's `ObjectClient`, for objects on other hosts. A part that talks
-/// to one particular host uses [`Mesh::call`].
+/// It is for operations whose host is not known beforehand. Two callers exist: the gateway's
+/// `GatewayState`, which admits each call first, and the host's `ObjectClient`, for objects on
+/// other hosts. A part that talks to one particular host uses [`Mesh::call`].
 pub struct ClusterClient {
     mesh: Mesh,
     alive: watch::Receiver<BTreeSet<NodeId>>,
@@ -54,12 +55,12 @@ impl ClusterClient {
         }
     }
 
-    /// Sends an operation to the host that can serve it, and retries until `deadline` where that is safe.
-    /// `request` builds the operation for each attempt from the newest known catalog.
+    /// Sends an operation to the host that can serve it, and retries until `deadline` where that is
+    /// safe. `request` builds the operation for each attempt from the newest known catalog.
     ///
     /// # Errors
-    /// The problem that the host answered with; `not-found` if no host knows the class; `unavailable` or
-    /// `no-quorum` with execution `not-run` if no host could serve it; `deadline`.
+    /// The problem that the host answered with; `not-found` if no host knows the class;
+    /// `unavailable` or `no-quorum` with execution `not-run` if no host could serve it; `deadline`.
     pub async fn call(
         &self,
         target: Target<'_>,
@@ -75,8 +76,8 @@ impl ClusterClient {
         let mut refreshed = false;
         let mut redirect = None;
         loop {
-            // The idempotency must be that of the catalog before the attempt. A later one may describe
-            // another method.
+            // The idempotency must be that of the catalog before the attempt. A later one may
+            // describe another method.
             let catalog = self.directory().catalog();
             let request = request(&catalog);
             let idempotency = request.idempotency;
@@ -128,8 +129,8 @@ impl ClusterClient {
         }
     }
 
-    /// The class as it is deployed, with the catalog that contains it. Asks a host if this process does not
-    /// know it.
+    /// The class as it is deployed, with the catalog that contains it. Asks a host if this process
+    /// does not know it.
     ///
     /// # Errors
     /// `not-found` if no host knows it either; `unavailable` if no host answered.
@@ -168,9 +169,10 @@ impl ClusterClient {
         Ok(self.directory().catalog())
     }
 
-    /// A host for a task whose steps must all go to the same one: the catalog's leader if it is known,
-    /// otherwise any host that is not in `excluded`. Waits for a host to appear, but no longer than the
-    /// default deadline of a call: the deadline of an upload allows for slow connections.
+    /// A host for a task whose steps must all go to the same one: the catalog's leader if it is
+    /// known, otherwise any host that is not in `excluded`. Waits for a host to appear, but no
+    /// longer than the default deadline of a call: the deadline of an upload allows for slow
+    /// connections.
     ///
     /// # Errors
     /// `unavailable` if there is none.
@@ -201,9 +203,9 @@ impl ClusterClient {
         }
     }
 
-    /// Waits until this process knows catalog revision `revision`, so that the next call of the same client
-    /// finds what it deployed. Reads it from `node`, or any host, if necessary. Returns false if `deadline`
-    /// passed.
+    /// Waits until this process knows catalog revision `revision`, so that the next call of the
+    /// same client finds what it deployed. Reads it from `node`, or any host, if necessary. Returns
+    /// false if `deadline` passed.
     pub async fn wait_for_revision(
         &self,
         revision: u64,
@@ -231,7 +233,8 @@ impl ClusterClient {
         is_known.await
     }
 
-    /// Sends the operation to one host. The directory learns from the result whether the host leads `partition`.
+    /// Sends the operation to one host. The directory learns from the result whether the host leads
+    /// `partition`.
     async fn attempt(
         &self,
         node: NodeId,
@@ -255,8 +258,8 @@ impl ClusterClient {
         result
     }
 
-    /// Waits for the response of `node` until another host is known to lead `partition`. The old leader may hang,
-    /// and the new one can serve the operation.
+    /// Waits for the response of `node` until another host is known to lead `partition`. The old
+    /// leader may hang, and the new one can serve the operation.
     async fn while_leading(
         &self,
         node: NodeId,

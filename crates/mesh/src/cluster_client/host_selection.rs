@@ -1,7 +1,7 @@
 //! Decides which host can serve an operation: a pure function of what the directory knows.
 //!
-//! The path is class, grid, partition, leader. Each step may be out of date; the host that receives the
-//! operation decides whether it can serve it.
+//! The path is class, grid, partition, leader. Each step may be out of date; the host that receives
+//! the operation decides whether it can serve it.
 
 use std::collections::BTreeSet;
 
@@ -18,8 +18,8 @@ pub enum Target<'a> {
     ClassPartition(&'a ClassName, PartitionId),
     /// Any partition: the leader.
     Partition(PartitionId),
-    /// An asynchronous call of an object or a function, by its id: the leader of the partition that stores
-    /// it.
+    /// An asynchronous call of an object or a function, by its id: the leader of the partition that
+    /// stores it.
     Invocation(&'a ClassName, Option<&'a ObjectId>, &'a str),
     /// A stale read of an object: any replica of its partition.
     ObjectReplica(&'a ClassName, &'a ObjectId),
@@ -73,8 +73,8 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// Whether several hosts can serve the operation equally well, so that the client distributes it over
-    /// them.
+    /// Whether several hosts can serve the operation equally well, so that the client distributes
+    /// it over them.
     pub(super) fn has_many_hosts(self) -> bool {
         match self {
             Self::ObjectReplica(..)
@@ -95,7 +95,8 @@ impl<'a> Target<'a> {
 pub(super) enum Route {
     Host {
         node: NodeId,
-        /// The partition that the host should lead; `None` if any replica or host can serve the operation.
+        /// The partition that the host should lead; `None` if any replica or host can serve the
+        /// operation.
         partition: Option<PartitionId>,
     },
     /// No host that can serve it is alive.
@@ -104,8 +105,8 @@ pub(super) enum Route {
     UnknownClass,
 }
 
-/// Chooses the host for `target`. `leader` returns the known leader of a partition. `attempt` counts the
-/// attempts: if several hosts come into question, each attempt uses another one.
+/// Chooses the host for `target`. `leader` returns the known leader of a partition. `attempt`
+/// counts the attempts: if several hosts come into question, each attempt uses another one.
 pub(super) fn route(
     target: Target<'_>,
     catalog: &CatalogView,

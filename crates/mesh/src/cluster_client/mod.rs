@@ -1,8 +1,9 @@
-//! Sends operations to the host that can serve them, wherever it is, and retries where that is safe.
+//! Sends operations to the host that can serve them, wherever it is, and retries where that is
+//! safe.
 //!
-//! [`client`] holds the loop: it builds the operation, asks [`host_selection`] for a host, sends, learns from the
-//! response, and asks [`retry`] what follows a failure. [`catalog_refresh`] reads the catalog from a host if
-//! the own copy is too old.
+//! [`client`] holds the loop: it builds the operation, asks [`host_selection`] for a host, sends,
+//! learns from the response, and asks [`retry`] what follows a failure. [`catalog_refresh`] reads
+//! the catalog from a host if the own copy is too old.
 
 mod catalog_refresh;
 mod client;

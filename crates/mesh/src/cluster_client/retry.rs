@@ -1,9 +1,11 @@
-//! Decides what follows a failed attempt: a pure function of the error, the time and the attempts before.
+//! Decides what follows a failed attempt: a pure function of the error, the time and the attempts
+//! before.
 //!
-//! An operation that did not run is retried until its deadline. One that may have run is retried only if a
-//! second run changes nothing; otherwise the caller gets an error with execution `unknown`. If no host can
-//! serve the operation for 5 s, the partition has most likely lost its majority, and the call fails before
-//! its deadline. These 5 s begin again if a host has worked on the operation in between.
+//! An operation that did not run is retried until its deadline. One that may have run is retried
+//! only if a second run changes nothing; otherwise the caller gets an error with execution
+//! `unknown`. If no host can serve the operation for 5 s, the partition has most likely lost its
+//! majority, and the call fails before its deadline. These 5 s begin again if a host has worked on
+//! the operation in between.
 
 use std::time::Duration;
 
@@ -15,11 +17,13 @@ use oprc_types::id::NodeId;
 /// The first pause between attempts. It doubles with each failure.
 const BACKOFF_MS_MIN: u64 = 2;
 const BACKOFF_MS_MAX: u64 = 100;
-/// Redirects to a leader that are followed without a pause. More of them mean that the leader is changing.
+/// Redirects to a leader that are followed without a pause. More of them mean that the leader is
+/// changing.
 const IMMEDIATE_REDIRECTS_MAX: u32 = 2;
 /// How long a call searches for a host that can serve it. An election is faster.
 const SEARCH_MS_MAX: u64 = 5_000;
-/// A host that takes this long to fail an attempt had accepted the operation. A rejection is faster.
+/// A host that takes this long to fail an attempt had accepted the operation. A rejection is
+/// faster.
 const SERVED_MS_MIN: u64 = 1_000;
 
 /// Whether an operation may run again if an earlier attempt may have run (RFC 9110, 9.2).
@@ -27,10 +31,12 @@ const SERVED_MS_MIN: u64 = 1_000;
 pub enum Idempotency {
     /// A second run would have a second effect.
     None,
-    /// The operation only reads, or has no effect that its caller asks about. So its errors say that it has not run.
+    /// The operation only reads, or has no effect that its caller asks about. So its errors say
+    /// that it has not run.
     Safe,
-    /// A second run changes nothing: the operation sets an absolute state, or the host recognizes it by its id and returns the stored
-    /// result. After an attempt with an unknown outcome, its errors say that it may have run.
+    /// A second run changes nothing: the operation sets an absolute state, or the host recognizes
+    /// it by its id and returns the stored result. After an attempt with an unknown outcome, its
+    /// errors say that it may have run.
     Idempotent,
 }
 
@@ -103,7 +109,8 @@ impl RetryState {
         self.may_have_run
     }
 
-    /// The error of a call that ends with `problem`. If an earlier attempt may have run, the error says so.
+    /// The error of a call that ends with `problem`. If an earlier attempt may have run, the error
+    /// says so.
     #[must_use]
     pub(super) fn final_problem(&self, problem: Problem) -> Problem {
         if self.may_have_run {
@@ -115,8 +122,8 @@ impl RetryState {
 
     /// Records how long `node` took to fail an attempt; call it before [`Self::record_failure`].
     ///
-    /// After a long attempt, the search has found a host, and the failure begins a new one. Each host counts once: a leader without a
-    /// majority fails all attempts slowly.
+    /// After a long attempt, the search has found a host, and the failure begins a new one. Each
+    /// host counts once: a leader without a majority fails all attempts slowly.
     pub(super) fn record_duration(&mut self, node: NodeId, duration: Duration) {
         if duration >= Duration::from_millis(SERVED_MS_MIN) && !self.found_hosts.contains(&node) {
             self.found_hosts.push(node);
@@ -257,8 +264,8 @@ fn backoff_ms(earlier_failures: u32) -> u64 {
     BACKOFF_MS_MIN.saturating_mul(factor).min(BACKOFF_MS_MAX)
 }
 
-/// Sets the execution of the final error, where the host or the mesh left it unspecified or an earlier
-/// attempt may have run.
+/// Sets the execution of the final error, where the host or the mesh left it unspecified or an
+/// earlier attempt may have run.
 fn with_execution(problem: Problem, attempt: FailedAttempt) -> Problem {
     let is_safe = attempt.idempotency == Idempotency::Safe;
     match problem.kind() {

@@ -204,8 +204,8 @@ fn search_for_a_leader_ends() {
         let answer = decide(searched(SEARCH_MS_MAX), failed(code, Execution::NotRun));
         assert_eq!(execution(answer), Some(Execution::NotRun), "{code:?}");
     }
-    // the leader is gone and the others follow: that is a lost quorum, whatever the last attempt failed
-    // with
+    // the leader is gone and the others follow: that is a lost quorum, whatever the last attempt
+    // failed with
     let without_leader = FailedAttempt {
         found_follower: true,
         ..searched(SEARCH_MS_MAX)
@@ -295,7 +295,8 @@ fn search_time_starts_at_the_first_failure() {
     assert_eq!((problem.kind(), retries.failures()), (Code::NoQuorum, 2));
 }
 
-/// A follower redirects the call, the leader works on it and is lost, and the election takes a while.
+/// A follower redirects the call, the leader works on it and is lost, and the election takes a
+/// while.
 #[test]
 fn search_begins_again_after_a_host_has_served_the_call() {
     let start = Instant::now();

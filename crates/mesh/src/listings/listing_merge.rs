@@ -1,11 +1,13 @@
 //! Merges the sorted lists of the partitions into one sorted list. It does no I/O:
-//! [`ListingMerge::step`] returns the next item, or the partitions whose next page the caller must fetch
-//! first.
+//! [`ListingMerge::step`] returns the next item, or the partitions whose next page the caller must
+//! fetch first.
 //!
-//! If a partition has more items but its page is used up, the merge stops until the next page is there. So it
-//! skips no item, however unevenly the items are distributed. Partitions that one host reads together count as one.
+//! If a partition has more items but its page is used up, the merge stops until the next page is
+//! there. So it skips no item, however unevenly the items are distributed. Partitions that one host
+//! reads together count as one.
 //!
-//! One slow partition can delay the merge. [`ListingMerge::trim`] limits what it keeps meanwhile to the items of one page.
+//! One slow partition can delay the merge. [`ListingMerge::trim`] limits what it keeps meanwhile to
+//! the items of one page.
 
 use std::collections::VecDeque;
 
@@ -25,7 +27,8 @@ pub trait ListingItem {
         0
     }
 
-    /// Copies the parts that share the buffer of a host's answer. Otherwise one small item would keep the whole answer in memory.
+    /// Copies the parts that share the buffer of a host's answer. Otherwise one small item would
+    /// keep the whole answer in memory.
     fn detach(&mut self) {}
 }
 
@@ -143,8 +146,9 @@ impl<T: ListingItem> ListingMerge<T> {
         Ok(())
     }
 
-    /// Drops the waiting items that follow the first `items_max`, or that follow values of `bytes_max`. The caller must end the
-    /// merge at these limits: later steps would skip the dropped items.
+    /// Drops the waiting items that follow the first `items_max`, or that follow values of
+    /// `bytes_max`. The caller must end the merge at these limits: later steps would skip the
+    /// dropped items.
     pub(super) fn trim(&mut self, items_max: usize, bytes_max: usize) {
         let waiting = || self.cursors.iter().flat_map(|cursor| &cursor.items);
         let mut items = waiting().count();

@@ -1,5 +1,5 @@
-//! Reads a page of a listing from all partitions of a grid: fetches the pages of the partitions that the merge
-//! needs.
+//! Reads a page of a listing from all partitions of a grid: fetches the pages of the partitions
+//! that the merge needs.
 
 use futures::StreamExt as _;
 use futures::stream;
@@ -11,10 +11,11 @@ use super::listing_merge::{ListingItem, ListingMerge, MergeStep, NoProgress};
 
 /// Number of requests that a listing sends at the same time.
 pub const PARALLEL_QUERIES_MAX: usize = 32;
-/// Number of items that a listing requests from partitions in addition to twice their average share, so that it
-/// rarely needs a second request.
+/// Number of items that a listing requests from partitions in addition to twice their average
+/// share, so that it rarely needs a second request.
 const SPARE_ITEMS: usize = 8;
-/// Rounds of requests for one merged page. A host ends its page early only after it has read much, so this limits the total.
+/// Rounds of requests for one merged page. A host ends its page early only after it has read much,
+/// so this limits the total.
 pub(super) const ROUNDS_MAX: usize = 32;
 
 /// A page of items, from one host or merged.
@@ -35,11 +36,13 @@ pub struct PartialAnswer<A> {
     pub answer: A,
 }
 
-/// Merges the next `limit` items after a position. The page ends early if hosts have read values of [`PAGE_BYTES_MAX`] for its
-/// items, or have ended many of their pages early. While it waits for a host, it keeps only the items that can be in the page.
+/// Merges the next `limit` items after a position. The page ends early if hosts have read values of
+/// [`PAGE_BYTES_MAX`] for its items, or have ended many of their pages early. While it waits for a
+/// host, it keeps only the items that can be in the page.
 ///
-/// `sets` has each partition once. `fetch` gets a set, the position to begin after, and the maximum of items. It returns a
-/// page of the set, or one for each part of a set that could not be read together.
+/// `sets` has each partition once. `fetch` gets a set, the position to begin after, and the maximum
+/// of items. It returns a page of the set, or one for each part of a set that could not be read
+/// together.
 ///
 /// # Errors
 /// Those of `fetch`; `internal` if the pages of a set do not advance.
@@ -101,7 +104,8 @@ where
     })
 }
 
-/// Adds the pages of a set to the merge. The first part replaces the set, and the others become new sets.
+/// Adds the pages of a set to the merge. The first part replaces the set, and the others become new
+/// sets.
 fn add_pages<T: ListingItem>(
     merge: &mut ListingMerge<T>,
     sets: &mut Vec<Vec<PartitionId>>,
@@ -129,7 +133,8 @@ fn add_pages<T: ListingItem>(
     Ok(())
 }
 
-/// The age of data from several partitions: the maximum, or unknown if that of any partition is unknown.
+/// The age of data from several partitions: the maximum, or unknown if that of any partition is
+/// unknown.
 #[derive(Debug, Default)]
 pub struct Staleness {
     oldest_ms: u64,
@@ -163,7 +168,8 @@ mod tests {
 
     use super::*;
 
-    /// Its position, and the size of its values. All items share the size, so its references count them.
+    /// Its position, and the size of its values. All items share the size, so its references count
+    /// them.
     struct Item(u64, Rc<usize>);
 
     impl ListingItem for Item {

@@ -1,6 +1,7 @@
 //! Listings and queries that read all partitions of a class, for gateways and for guests.
 //!
-//! [`query_fan_out`] sends one request of a query for each group. [`merged_pages`] fetches the pages that [`listing_merge`] needs.
+//! [`query_fan_out`] sends one request of a query for each group. [`merged_pages`] fetches the
+//! pages that [`listing_merge`] needs.
 
 mod listing_merge;
 mod merged_pages;

@@ -1,7 +1,8 @@
 //! Sends a query to the partitions of a class with one request for each group.
 //!
-//! The catalog says which partitions share a group, but it may be out of date. So the host decides: it reads the first partition
-//! of a request together with those that still share its group, and names the others. These get a request of their own.
+//! The catalog says which partitions share a group, but it may be out of date. So the host decides:
+//! it reads the first partition of a request together with those that still share its group, and
+//! names the others. These get a request of their own.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -41,7 +42,8 @@ pub fn partition_sets(grid: &Grid, query: &QueryObjects) -> Vec<Vec<PartitionId>
 
     let mut sets: BTreeMap<GroupId, Vec<PartitionId>> = BTreeMap::new();
     for info in &grid.partitions {
-        // The limits of a scan bound the time and the memory of one request only if it reads one partition.
+        // The limits of a scan bound the time and the memory of one request only if it reads one
+        // partition.
         sets.entry(info.group).or_default().push(info.id);
     }
     sets.into_values().collect()
@@ -79,9 +81,11 @@ where
     Ok(parts)
 }
 
-/// Reads the next `limit` objects that a planned query finds after a position, in all of its [`partition_sets`].
+/// Reads the next `limit` objects that a planned query finds after a position, in all of its
+/// [`partition_sets`].
 ///
-/// `send` is that of [`read_partitions`]. It must fail for a page that is not [`QueryPage::is_built`].
+/// `send` is that of [`read_partitions`]. It must fail for a page that is not
+/// [`QueryPage::is_built`].
 ///
 /// # Errors
 /// Those of [`read_partitions`] and [`merge_pages`].
@@ -138,8 +142,9 @@ mod tests {
     const PARTITIONS: u64 = 4;
     const OBJECTS: u8 = 40;
 
-    /// Hosts that return up to `items` objects at once. Object `n` has the position `[n]`, and the partition
-    /// `n % PARTITIONS`. Their group is split into two before the request with the number `split_at`.
+    /// Hosts that return up to `items` objects at once. Object `n` has the position `[n]`, and the
+    /// partition `n % PARTITIONS`. Their group is split into two before the request with the number
+    /// `split_at`.
     struct Hosts {
         items: usize,
         value_bytes: usize,
@@ -184,7 +189,8 @@ mod tests {
             }
         }
 
-        /// The objects of the first page, and whether more follow. The catalog does not know the split.
+        /// The objects of the first page, and whether more follow. The catalog does not know the
+        /// split.
         async fn find(&self, limit: usize) -> (Vec<u8>, bool) {
             let send = |first, query| ready(Ok::<_, Problem>(self.answer(first, &query)));
             let sets = vec![(0..PARTITIONS).collect()];
@@ -274,7 +280,8 @@ mod tests {
                     .into()
             })
             .collect();
-        // As after decoding, both objects of a group share one buffer. The first one is small, and belongs to the page.
+        // As after decoding, both objects of a group share one buffer. The first one is small, and
+        // belongs to the page.
         let answer = |group: u64| {
             let buffer = &buffers[group as usize];
             let found = |position, value| QueryMatch {

@@ -1,7 +1,8 @@
 //! Finds detours: live hosts that forward calls to members to which this process has no link.
 //!
-//! The process reads the catalog of each such member through one live host after another. An answer proves the detour, and names the
-//! partitions that the member leads. Calls use only proven detours: one that was forwarded to a dead host would end with an unknown outcome.
+//! The process reads the catalog of each such member through one live host after another. An answer
+//! proves the detour, and names the partitions that the member leads. Calls use only proven
+//! detours: one that was forwarded to a dead host would end with an unknown outcome.
 
 use std::collections::BTreeSet;
 use std::sync::Weak;
@@ -42,7 +43,8 @@ pub(crate) async fn run(own: Weak<MeshNode>) {
     }
 }
 
-/// Tries the present detour to `node`, or else the host of `others` whose turn it is. Returns `node` and that host if it works.
+/// Tries the present detour to `node`, or else the host of `others` whose turn it is. Returns
+/// `node` and that host if it works.
 async fn probe(
     own: &MeshNode,
     node: NodeId,

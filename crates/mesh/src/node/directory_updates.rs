@@ -1,8 +1,8 @@
 //! Keeps the [`Directory`](crate::Directory) up to date: live hosts, leaders, and the catalog.
 //!
-//! Hosts announce leaders and catalog revisions, and declare a liveliness token for each process. A token
-//! only says that Zenoh has seen the process; [`failure_detector`](super::failure_detector) then checks whether
-//! it answers.
+//! Hosts announce leaders and catalog revisions, and declare a liveliness token for each process. A
+//! token only says that Zenoh has seen the process; [`failure_detector`](super::failure_detector)
+//! then checks whether it answers.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -26,9 +26,9 @@ use crate::transport::key_expressions::{
 use oprc_types::id::NodeId;
 use oprc_types::wire::{LeaderAnnouncement, Revision};
 
-/// How long calls wait after the token of their host has disappeared. A host that stops sends its last replies
-/// before it removes its token, but Zenoh gives the removal a higher priority, so it can arrive first. The wait is
-/// shorter than an election, and therefore does not delay a failover.
+/// How long calls wait after the token of their host has disappeared. A host that stops sends its
+/// last replies before it removes its token, but Zenoh gives the removal a higher priority, so it
+/// can arrive first. The wait is shorter than an election, and therefore does not delay a failover.
 const LAST_REPLIES_WAIT: Duration = Duration::from_millis(300);
 
 /// Subscribes to announcements and liveliness tokens.
@@ -132,7 +132,8 @@ impl TokenWatch {
         }
     }
 
-    /// Fails the calls that wait for `node` now, unless their replies arrive within [`LAST_REPLIES_WAIT`].
+    /// Fails the calls that wait for `node` now, unless their replies arrive within
+    /// [`LAST_REPLIES_WAIT`].
     fn fail_unanswered_calls(&self, own: &Arc<MeshNode>, node: NodeId) {
         let waiting = own.pending_calls.waiting_for(node);
         let own = Arc::downgrade(own);

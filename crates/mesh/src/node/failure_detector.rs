@@ -1,8 +1,8 @@
 //! Checks whether a process answers, and reads its catalog.
 //!
-//! Each process with a liveliness token has a task that pings it. Only a process that answers makes its host
-//! count as alive: Zenoh may report a process before it has a route to it, and drops messages until then. It
-//! may also fail to report that a process has gone.
+//! Each process with a liveliness token has a task that pings it. Only a process that answers makes
+//! its host count as alive: Zenoh may report a process before it has a route to it, and drops
+//! messages until then. It may also fail to report that a process has gone.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -19,8 +19,9 @@ use oprc_types::id::NodeId;
 
 /// How long the first ping waits for its answer. The time doubles with each failure ...
 const PING_MS_MIN: u64 = 250;
-/// ... up to this. A host that stops answering is lost after one pause and [`MISSED_PINGS_MAX`] such pings, which is 4.5 s. That leaves
-/// time for a detour within the 5 s after which writes must go on.
+/// ... up to this. A host that stops answering is lost after one pause and [`MISSED_PINGS_MAX`]
+/// such pings, which is 4.5 s. That leaves time for a detour within the 5 s after which writes must
+/// go on.
 const PING_MS_MAX: u64 = 1_750;
 /// The pause between pings of a process that answers.
 const PING_INTERVAL_MS: u64 = 1_000;
@@ -28,17 +29,18 @@ const PING_INTERVAL_MS: u64 = 1_000;
 const FIRST_CATALOG_INTERVAL_MS: u64 = 100;
 /// How often the catalog is read without an announcement, in case one was lost.
 const CATALOG_INTERVAL_MS: u64 = 5_000;
-/// How long a read of the catalog may take. The time doubles after each timeout: otherwise a large change would never pass a slow link,
-/// and no revocation after it.
+/// How long a read of the catalog may take. The time doubles after each timeout: otherwise a large
+/// change would never pass a slow link, and no revocation after it.
 const CATALOG_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 const CATALOG_TIMEOUT_MAX: Duration = Duration::from_mins(1);
 /// Failed pings in a row after which the host counts as lost, even if its token exists.
 const MISSED_PINGS_MAX: u32 = 2;
-/// How long a direct link may be silent although the token exists, if this process reaches no leader. Then the session is replaced.
-/// This is longer than Zenoh takes to notice a broken link.
+/// How long a direct link may be silent although the token exists, if this process reaches no
+/// leader. Then the session is replaced. This is longer than Zenoh takes to notice a broken link.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
-/// The same for a process that is or reaches a leader. A new session interrupts all its links, so it is the last resort: the silent
-/// process may only be slow or stuck, and if the link is half-open, the other end notices that first.
+/// The same for a process that is or reaches a leader. A new session interrupts all its links, so
+/// it is the last resort: the silent process may only be slow or stuck, and if the link is
+/// half-open, the other end notices that first.
 const SILENCE_WITH_LEADER_MAX: Duration = Duration::from_mins(2);
 
 /// Monitors one process of another host until its token disappears.
@@ -145,8 +147,8 @@ impl FailureDetector {
         source
     }
 
-    /// Pings the process by each route, the best one first, until it answers. That route is used from then
-    /// on.
+    /// Pings the process by each route, the best one first, until it answers. That route is used
+    /// from then on.
     async fn ping(&self, own: &MeshNode, ping_time: Duration) -> PingResult {
         let routes = self.processes.lock().routes(self.node, &self.inbox);
         let mut result = PingResult {
@@ -171,7 +173,8 @@ impl FailureDetector {
         result
     }
 
-    /// Updates the live hosts after a ping. Returns false if the token has disappeared since this monitor began.
+    /// Updates the live hosts after a ping. Returns false if the token has disappeared since this
+    /// monitor began.
     fn update_directory(&self, own: &MeshNode, missed_pings: u32) -> bool {
         let processes = self.processes.lock(); // locked, so that the process cannot disappear meanwhile
         if !processes.is_monitored_by(self.node, &self.inbox, &self.wake) {
@@ -186,8 +189,8 @@ impl FailureDetector {
         true
     }
 
-    /// Whether the direct link was silent for too long. Returns true once per process until it answers again:
-    /// if a new session does not help, the process itself hangs.
+    /// Whether the direct link was silent for too long. Returns true once per process until it
+    /// answers again: if a new session does not help, the process itself hangs.
     fn needs_new_session(
         &self,
         own: &MeshNode,

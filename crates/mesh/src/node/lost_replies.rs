@@ -1,4 +1,5 @@
-//! The warning about replies that a host could not send. Its rate is limited, because a client can cause thousands.
+//! The warning about replies that a host could not send. Its rate is limited, because a client can
+//! cause thousands.
 
 use std::time::{Duration, Instant};
 
@@ -30,7 +31,8 @@ impl LostReplies {
 }
 
 impl Losses {
-    /// Counts a loss. If a warning is due, returns the number of losses that got none since the last one.
+    /// Counts a loss. If a warning is due, returns the number of losses that got none since the
+    /// last one.
     fn count(&mut self, now: Instant) -> Option<u64> {
         if self
             .last_warning

@@ -84,8 +84,8 @@ impl MeshNode {
         self.session.as_ref()?.zenoh()
     }
 
-    /// Subscribes to replies. Zenoh's callback passes each one to its waiting call. It has a weak reference
-    /// to the node, because the node owns the session and the session owns the callback.
+    /// Subscribes to replies. Zenoh's callback passes each one to its waiting call. It has a weak
+    /// reference to the node, because the node owns the session and the session owns the callback.
     pub(crate) async fn receive_replies(
         self: &Arc<Self>,
         session: &Connection,
@@ -165,7 +165,8 @@ impl MeshNode {
             let Some(mut catalog) = read.whole_catalog(&known) else {
                 continue;
             };
-            // Its catalog may have revoked keys and replaced classes, so a gateway must not begin to serve with it.
+            // Its catalog may have revoked keys and replaced classes, so a gateway must not begin
+            // to serve with it.
             if read.is_catching_up && self.id.is_none() && known.revision == 0 {
                 self.directory.update_unconfirmed_catalog(catalog);
                 return CatalogSource::CatchingUp;
@@ -212,8 +213,8 @@ impl MeshNode {
         Box::pin(span.run(result))
     }
 
-    /// The future is boxed, and so is each of its two branches: callers nest it in large futures, which would
-    /// be copied with it.
+    /// The future is boxed, and so is each of its two branches: callers nest it in large futures,
+    /// which would be copied with it.
     fn send(
         &self,
         node: NodeId,
@@ -246,8 +247,8 @@ impl MeshNode {
         })
     }
 
-    /// Pings `node` by one route. Returns whether it answered. The mesh answers itself, with `unavailable` if the host can commit
-    /// nothing. The directory records that.
+    /// Pings `node` by one route. Returns whether it answered. The mesh answers itself, with
+    /// `unavailable` if the host can commit nothing. The directory records that.
     pub(crate) async fn ping(
         &self,
         peer_route: PeerRoute,
@@ -282,7 +283,8 @@ impl MeshNode {
             return Err(unreachable(node));
         };
         let mut call = self.pending_calls.register(node);
-        // Zenoh would drop the request silently. If the node disappears after this check, the registered call fails then.
+        // Zenoh would drop the request silently. If the node disappears after this check, the
+        // registered call fails then.
         if op.is_some() && !self.directory.is_alive(node) {
             return Err(unreachable(node));
         }
@@ -318,8 +320,8 @@ impl MeshNode {
     }
 }
 
-/// Cancels the request on the other node if the call ends without a reply: by its deadline, or because it is
-/// dropped.
+/// Cancels the request on the other node if the call ends without a reply: by its deadline, or
+/// because it is dropped.
 struct CancelGuard<'a> {
     node: &'a MeshNode,
     /// The route of the request; `None` after the reply.

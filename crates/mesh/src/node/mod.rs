@@ -1,5 +1,5 @@
-//! This process as a node of the mesh: its calls to others, the requests that it serves, and the liveness of
-//! other nodes.
+//! This process as a node of the mesh: its calls to others, the requests that it serves, and the
+//! liveness of other nodes.
 
 pub(crate) mod detours;
 pub(crate) mod directory_updates;

@@ -1,7 +1,7 @@
 //! The processes of other hosts that have a liveliness token, with the routes to each.
 //!
-//! A restarted host may appear before the token of its old process disappears, so processes are tracked, not
-//! hosts.
+//! A restarted host may appear before the token of its old process disappears, so processes are
+//! tracked, not hosts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -42,8 +42,8 @@ pub(super) enum LivenessChange {
 }
 
 impl PeerProcesses {
-    /// Whether the monitor with `wake` is the current one of a process. A token that returns gets a new monitor, so that the
-    /// missed pings of the old link do not count against the new one.
+    /// Whether the monitor with `wake` is the current one of a process. A token that returns gets a
+    /// new monitor, so that the missed pings of the old link do not count against the new one.
     pub(super) fn is_monitored_by(&self, node: NodeId, inbox: &str, wake: &Arc<Notify>) -> bool {
         self.by_node
             .get(&node)

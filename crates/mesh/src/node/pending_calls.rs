@@ -1,5 +1,5 @@
-//! Calls that wait for their reply, by correlation id. Their number is limited by the admission control of
-//! gateways and hosts.
+//! Calls that wait for their reply, by correlation id. Their number is limited by the admission
+//! control of gateways and hosts.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,7 +13,8 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::NodeId;
 use oprc_types::wire::Reply;
 
-/// A larger catalog is decoded on a thread that serves no calls. Classes with many methods take milliseconds each.
+/// A larger catalog is decoded on a thread that serves no calls. Classes with many methods take
+/// milliseconds each.
 const INLINE_DECODE_BYTES_MAX: usize = 64 * 1024;
 
 /// The encoded [`Reply`]; see [`decode_reply`].
@@ -26,7 +27,8 @@ struct ReplyHeader {
     correlation: u64,
 }
 
-/// Decodes the reply that a call has received. Other large replies than catalogs are mostly payloads, which are not copied.
+/// Decodes the reply that a call has received. Other large replies than catalogs are mostly
+/// payloads, which are not copied.
 ///
 /// # Errors
 /// `internal` if it is malformed.

@@ -1,4 +1,5 @@
-//! Logs which hosts this process reaches, and what the cluster can still lose: one line for each change.
+//! Logs which hosts this process reaches, and what the cluster can still lose: one line for each
+//! change.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -15,12 +16,14 @@ use super::mesh_node::MeshNode;
 use crate::transport::endpoint::address;
 use crate::transport::session::MeshSession;
 
-/// Redundancy is logged when nothing has changed for this time. So a host that restarts quickly causes no warning.
+/// Redundancy is logged when nothing has changed for this time. So a host that restarts quickly
+/// causes no warning.
 const STABLE: Duration = Duration::from_secs(5);
 /// Time to connect to an endpoint.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Runs until the process leaves the mesh. `join` are the endpoints that it was configured to connect to.
+/// Runs until the process leaves the mesh. `join` are the endpoints that it was configured to
+/// connect to.
 pub(crate) async fn run(node: Weak<MeshNode>, join: Vec<String>) {
     let Some(own) = node.upgrade() else { return };
     let mut nodes = own.directory.watch_live_nodes();
@@ -57,7 +60,8 @@ pub(crate) async fn run(node: Weak<MeshNode>, join: Vec<String>) {
                 if std::mem::take(&mut had_open_port) {
                     check_links(&node).await;
                 } else if std::mem::take(&mut is_first) || reachable.is_empty() {
-                    // Zenoh tries an endpoint every four seconds, so a port that has just opened needs another round.
+                    // Zenoh tries an endpoint every four seconds, so a port that has just opened
+                    // needs another round.
                     had_open_port = check_endpoints(&join).await && reachable.is_empty();
                     is_stable = !had_open_port;
                 }
@@ -82,7 +86,8 @@ fn log_hosts(before: &BTreeSet<NodeId>, now: &BTreeSet<NodeId>) {
     }
 }
 
-/// Logs the risks if there are others than before. Their numbers change often while partitions move, and are no reason.
+/// Logs the risks if there are others than before. Their numbers change often while partitions
+/// move, and are no reason.
 fn log_redundancy(redundancy: Redundancy, logged: &mut Vec<bool>) {
     let Redundancy {
         partitions,
@@ -105,7 +110,8 @@ fn log_redundancy(redundancy: Redundancy, logged: &mut Vec<bool>) {
     }
 }
 
-/// Logs if this process has no link, although an endpoint has answered. Zenoh reports a refused certificate only as `debug`.
+/// Logs if this process has no link, although an endpoint has answered. Zenoh reports a refused
+/// certificate only as `debug`.
 async fn check_links(node: &Weak<MeshNode>) {
     let session = node
         .upgrade()
@@ -144,8 +150,8 @@ async fn probe(endpoint: &str) -> io::Result<()> {
     timeout(CONNECT_TIMEOUT, answer).await?
 }
 
-/// Sends a packet of a reserved QUIC version. A listener answers with the versions that it knows, and begins no handshake (RFC 9000,
-/// sections 6 and 15).
+/// Sends a packet of a reserved QUIC version. A listener answers with the versions that it knows,
+/// and begins no handshake (RFC 9000, sections 6 and 15).
 async fn probe_quic(address: &str) -> io::Result<()> {
     /// A long header, the version, and the length of a connection id. Zeros follow.
     const HEADER: [u8; 6] = [0xc0, 0x1a, 0x2a, 0x3a, 0x4a, 8];

@@ -1,14 +1,16 @@
 //! Connects again to the hosts in the [`AddressBook`].
 //!
-//! Zenoh retries only its configured endpoints, and a running session cannot be given others. It connects to a discovered process once,
-//! when gossip names it. So each lost address goes through these steps:
+//! Zenoh retries only its configured endpoints, and a running session cannot be given others. It
+//! connects to a discovered process once, when gossip names it. So each lost address goes through
+//! these steps:
 //!
-//! 1. **Probe.** A temporary session connects to the address, and looks for the token of the expected host. Nothing more happens while
-//!    the host is down, or another process has its address.
-//! 2. **Introduce.** If this process listens, a temporary session connects to both. Its gossip makes them connect to each other, and no
-//!    other link is affected.
-//! 3. **Renew.** Otherwise this process replaces its session by one that has the address among its configured endpoints. That interrupts
-//!    its other links, but only once for each address.
+//! 1. **Probe.** A temporary session connects to the address, and looks for the token of the
+//!    expected host. Nothing more happens while the host is down, or another process has its
+//!    address.
+//! 2. **Introduce.** If this process listens, a temporary session connects to both. Its gossip
+//!    makes them connect to each other, and no other link is affected.
+//! 3. **Renew.** Otherwise this process replaces its session by one that has the address among its
+//!    configured endpoints. That interrupts its other links, but only once for each address.
 
 use std::io::{self, Write as _};
 use std::path::Path;
@@ -32,8 +34,8 @@ use crate::transport::zenoh_config;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How long a probe or an introduction waits. It is longer than one attempt of Zenoh to connect.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
-/// How long a process with other links waits before it renews its session. Gossip, or a configured endpoint that has another name for
-/// the host, restores a link within this time.
+/// How long a process with other links waits before it renews its session. Gossip, or a configured
+/// endpoint that has another name for the host, restores a link within this time.
 const RENEWAL_DELAY: Duration = Duration::from_secs(8);
 const LINK_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 const CONCURRENT_PROBES_MAX: usize = 16;
@@ -106,7 +108,8 @@ impl Reconnector {
         let mut is_running = true;
         while is_running {
             is_running = self.pause(INTERVAL).await;
-            let (path, text) = (path.clone(), self.book.lock().to_text());
+            let path = path.clone();
+            let text = self.book.lock().to_text();
             if text != stored {
                 let write = move || replace_file(&path, &text).map(|()| text);
                 match oprc_system::spawn_blocking(write).await {
@@ -118,7 +121,8 @@ impl Reconnector {
     }
 
     async fn dial(&self) {
-        // After a start, `Mesh::is_id_in_use` waits for the first round. Later, gossip gets a chance first.
+        // After a start, `Mesh::is_id_in_use` waits for the first round. Later, gossip gets a
+        // chance first.
         let mut lost_for = Duration::ZERO;
         loop {
             let reconnect = |address: Address| async move {
@@ -201,7 +205,8 @@ impl Reconnector {
         Ok(answers)
     }
 
-    /// Waits up to `time` for a link to `node`. Returns false if there is one, or if the process has left the mesh.
+    /// Waits up to `time` for a link to `node`. Returns false if there is one, or if the process
+    /// has left the mesh.
     async fn stays_lost(&self, node: NodeId, time: Duration) -> bool {
         let end = Instant::now() + time;
         while !self.shutdown.is_cancelled() && !self.book.lock().linked_hosts().contains(&node) {

@@ -1,4 +1,5 @@
-//! Sends the reply to a request. If the send queue has no capacity for it, the caller gets a small error instead.
+//! Sends the reply to a request. If the send queue has no capacity for it, the caller gets a small
+//! error instead.
 
 use prost::Message as _;
 
@@ -10,7 +11,8 @@ use crate::transport::traffic_class::TrafficClass;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::wire::{Answer, Reply, VERSION};
 
-/// The pause before a caller repeats a request whose reply did not fit. It is long, because each attempt computes the reply again.
+/// The pause before a caller repeats a request whose reply did not fit. It is long, because each
+/// attempt computes the reply again.
 const RETRY_AFTER_MS: u64 = 1_000;
 
 /// Where to send a reply.
@@ -54,7 +56,8 @@ fn send_or_replace(
     })
 }
 
-/// `unavailable`, as for a connection that is lost during a call: callers repeat only what may run twice.
+/// `unavailable`, as for a connection that is lost during a call: callers repeat only what may run
+/// twice.
 fn queue_is_full(execution: Execution) -> Problem {
     let detail = "the host dropped the response, because too many responses wait to be sent";
     Problem::new(Code::Unavailable, detail)

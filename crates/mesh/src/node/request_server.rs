@@ -1,5 +1,5 @@
-//! The serving side of a mesh call: decodes requests, runs each in a task of its own, and sends the reply.
-//! Zenoh's callback never blocks.
+//! The serving side of a mesh call: decodes requests, runs each in a task of its own, and sends the
+//! reply. Zenoh's callback never blocks.
 
 use std::collections::HashMap;
 use std::future::pending;
@@ -28,8 +28,9 @@ use oprc_types::wire::{Answer, Op, Request, UNKNOWN_OPERATION, VERSION};
 
 /// Concurrent requests of one [`RequestKind`]; one more is `overloaded`.
 const REQUESTS_MAX: usize = 8_192;
-/// Concurrent requests for streams and waiting clients; one more is `overloaded`. Clients and HTTP handlers decide how long
-/// these last, so they must not keep other requests out. By default a gateway sends up to 4,096 for event streams.
+/// Concurrent requests for streams and waiting clients; one more is `overloaded`. Clients and HTTP
+/// handlers decide how long these last, so they must not keep other requests out. By default a
+/// gateway sends up to 4,096 for event streams.
 const POLLS_MAX: usize = 32_768;
 
 /// Receives the requests of other processes.
@@ -43,7 +44,8 @@ pub(crate) struct RequestServer {
     runtime: tokio::runtime::Handle,
 }
 
-/// Requests that have one limit together. A request never has the kind of one that it waits for, so it cannot keep that one out.
+/// Requests that have one limit together. A request never has the kind of one that it waits for, so
+/// it cannot keep that one out.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum RequestKind {
     Control,
@@ -51,7 +53,8 @@ enum RequestKind {
     Call {
         depth: usize,
     },
-    /// What a running turn needs besides its calls: a step of its transaction, or the wait for a busy object.
+    /// What a running turn needs besides its calls: a step of its transaction, or the wait for a
+    /// busy object.
     TurnStep,
     Poll,
 }
@@ -124,11 +127,12 @@ tokio::task_local! {
     static CURRENT_REQUEST: Arc<RequestGuard>;
 }
 
-/// Returns a future that completes when the caller cancels the request that this task serves, even after the reply.
+/// Returns a future that completes when the caller cancels the request that this task serves, even
+/// after the reply.
 ///
-/// A cancellation can cross the reply. The caller then never learns of what the operation has left running for it.
-/// The same holds if the send queue rejects the reply, so the future completes then too.
-/// Neither can happen to a call within one process, for which the future never completes.
+/// A cancellation can cross the reply. The caller then never learns of what the operation has left
+/// running for it. The same holds if the send queue rejects the reply, so the future completes then
+/// too. Neither can happen to a call within one process, for which the future never completes.
 pub fn request_cancelled() -> impl Future<Output = ()> + Send + 'static {
     let request = CURRENT_REQUEST.try_with(Arc::clone).ok();
     async move {
@@ -150,8 +154,8 @@ impl RequestServer {
         }
     }
 
-    /// Receives one encoded request. Malformed ones are dropped: without a correlation id, there is no way to
-    /// answer.
+    /// Receives one encoded request. Malformed ones are dropped: without a correlation id, there is
+    /// no way to answer.
     pub(crate) fn accept(&self, sender: FrameSender, message: Bytes) {
         let Some(node) = self.node.upgrade() else {
             return;
@@ -189,7 +193,8 @@ impl RequestServer {
         let span = Span::from_wire(request.trace.as_ref());
         let tasks = node.tasks.clone();
         let task = async move {
-            // Pings are answered in the task, so that a host whose threads hang counts as lost, and the calls to it end.
+            // Pings are answered in the task, so that a host whose threads hang counts as lost, and
+            // the calls to it end.
             if request.op.is_none() && !handler.is_available() {
                 let problem = Problem::not_run(Code::Unavailable, "the host can commit nothing");
                 reply_route.reply(&node, Err(problem));

@@ -1,7 +1,7 @@
 //! Connects processes that cannot reach each other directly, through routers.
 //!
-//! Zenoh's peers forward nothing, and its routers forward only for clients and other routers. So oprc has its
-//! own routers.
+//! Zenoh's peers forward nothing, and its routers forward only for clients and other routers. So
+//! oprc has its own routers.
 
 pub(crate) mod peer_routes;
 mod relay;

@@ -1,7 +1,8 @@
 //! Forwards messages and announcements in a router.
 //!
-//! For each process that it sees, the router declares a liveliness token of its own. Other processes then
-//! send it messages for that process, which it forwards in order without decoding them.
+//! For each process that it sees, the router declares a liveliness token of its own. Other
+//! processes then send it messages for that process, which it forwards in order without decoding
+//! them.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;

@@ -7,8 +7,8 @@ use crate::error::MeshError;
 use crate::routing::relay::Relay;
 use crate::transport::zenoh_config;
 
-/// A router. Processes that are connected to it can reach each other. It serves all clusters, but does not
-/// connect them with each other.
+/// A router. Processes that are connected to it can reach each other. It serves all clusters, but
+/// does not connect them with each other.
 pub struct Router {
     session: Session,
     relay: Relay,

@@ -6,15 +6,16 @@ use super::local_peers::LocalPeers;
 use super::network_state::{Faults, NetworkState, SharedNetwork};
 use oprc_types::id::NodeId;
 
-/// Nodes in one process and the links between them. Cheap to clone. Needs a tokio runtime with time.
+/// Nodes in one process and the links between them. Cheap to clone. Needs a tokio runtime with
+/// time.
 #[derive(Clone)]
 pub struct LocalNetwork {
     shared: Arc<SharedNetwork>,
 }
 
 impl LocalNetwork {
-    /// Creates a network without nodes and faults. The same seed loses and delays the same messages, provided
-    /// that they are sent in the same order.
+    /// Creates a network without nodes and faults. The same seed loses and delays the same
+    /// messages, provided that they are sent in the same order.
     pub fn new(seed: u64) -> Self {
         Self {
             shared: Arc::new(SharedNetwork::new(seed)),
@@ -27,12 +28,14 @@ impl LocalNetwork {
         Arc::new(LocalPeers::new(self.shared.clone(), node, membership))
     }
 
-    /// Ends the process of `node` without a shutdown. Messages that it sent arrive; those to it are lost.
+    /// Ends the process of `node` without a shutdown. Messages that it sent arrive; those to it are
+    /// lost.
     pub fn leave(&self, node: NodeId) {
         self.shared.update(|state| state.remove_node(node));
     }
 
-    /// Loses all messages from `from` to `to`, including those in transit. Neither node sees the other alive.
+    /// Loses all messages from `from` to `to`, including those in transit. Neither node sees the
+    /// other alive.
     pub fn cut(&self, from: NodeId, to: NodeId) {
         self.shared.update(|state| state.cut(from, to));
     }

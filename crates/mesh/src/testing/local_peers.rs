@@ -17,8 +17,8 @@ use oprc_types::error::Problem;
 use oprc_types::id::NodeId;
 use oprc_types::wire::{Answer, Op};
 
-/// One process on a [`LocalNetwork`](super::LocalNetwork). It is disconnected once its node leaves, or joins
-/// again as another process.
+/// One process on a [`LocalNetwork`](super::LocalNetwork). It is disconnected once its node leaves,
+/// or joins again as another process.
 pub struct LocalPeers {
     network: Arc<SharedNetwork>,
     node: NodeId,
@@ -45,7 +45,8 @@ impl LocalPeers {
             .set_datagram_receiver(self.node, self.membership.incarnation, receiver);
     }
 
-    /// Runs the operations of this node with `handler`. Before that, calls to it fail as unreachable.
+    /// Runs the operations of this node with `handler`. Before that, calls to it fail as
+    /// unreachable.
     pub fn serve(&self, handler: Arc<dyn OperationHandler>) {
         self.network
             .set_handler(self.node, self.membership.incarnation, handler);

@@ -1,5 +1,5 @@
-//! A mesh within one process, for tests. Links can be cut in one or both directions, and a seed determines
-//! which messages are lost or late. [`ForeignClient`] is a Zenoh client for a real mesh.
+//! A mesh within one process, for tests. Links can be cut in one or both directions, and a seed
+//! determines which messages are lost or late. [`ForeignClient`] is a Zenoh client for a real mesh.
 //!
 //! ```
 //! # use oprc_mesh::testing::{Faults, LocalNetwork};

@@ -1,7 +1,8 @@
 //! The addresses of the hosts to which this process has had a link.
 //!
-//! A host declares a liveliness token for each of its addresses. So an address is *linked* while its token is present, and *lost*
-//! afterwards. It is forgotten when its host has a link under other addresses, or leaves the cluster.
+//! A host declares a liveliness token for each of its addresses. So an address is *linked* while
+//! its token is present, and *lost* afterwards. It is forgotten when its host has a link under
+//! other addresses, or leaves the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -16,7 +16,8 @@ pub type OnMessage = Arc<dyn Fn(NodeId, Bytes) + Send + Sync>;
 
 /// Replaces the Zenoh session of one process. In a pattern, `*` matches one segment of a key.
 pub trait SimulatedSession: Send + Sync {
-    /// Sends a message to the subscribers of `key`. A link transmits messages with a lower `priority` first.
+    /// Sends a message to the subscribers of `key`. A link transmits messages with a lower
+    /// `priority` first.
     fn publish(&self, key: &str, priority: u8, message: Bytes);
     /// Passes the messages whose keys match `pattern` to `receive`.
     fn subscribe(&self, pattern: String, receive: OnMessage);

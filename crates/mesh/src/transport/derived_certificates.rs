@@ -1,10 +1,12 @@
 //! Mutual TLS from the mesh secret alone.
 //!
-//! Each process derives the key of the same certificate authority from the secret, and signs a new certificate for itself. So a
-//! valid certificate proves knowledge of the secret, on both sides of a connection.
+//! Each process derives the key of the same certificate authority from the secret, and signs a new
+//! certificate for itself. So a valid certificate proves knowledge of the secret, on both sides of
+//! a connection.
 //!
-//! Zenoh also trusts the public authorities when it connects, and no setting prevents that. So the connecting side must verify the name
-//! of the listener: otherwise it would accept a public certificate for any name.
+//! Zenoh also trusts the public authorities when it connects, and no setting prevents that. So the
+//! connecting side must verify the name of the listener: otherwise it would accept a public
+//! certificate for any name.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -15,18 +17,21 @@ use serde_json::Value;
 use super::endpoint;
 use crate::mesh_secret::MeshSecret;
 
-/// Separates the authority's key from other uses of the secret. Processes that differ in it cannot connect.
+/// Separates the authority's key from other uses of the secret. Processes that differ in it cannot
+/// connect.
 const KEY_LABEL: &[u8] = b"oprc mesh certificate authority 1";
 /// The subject of the authority. Processes that differ in it cannot connect.
 const AUTHORITY_NAME: &str = "oprc mesh authority";
 const MEMBER_NAME: &str = "oprc mesh member";
-/// An Ed25519 private key in PKCS #8, without its last 32 bytes, which are the seed. From RFC 8410, section 10.3.
+/// An Ed25519 private key in PKCS #8, without its last 32 bytes, which are the seed. From RFC 8410,
+/// section 10.3.
 const ED25519_KEY_PREFIX: &[u8] =
     b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
 
 /// The names by which others can connect to the `quic/` endpoints in `listen`.
 ///
-/// Zenoh announces an endpoint as it is written. For a wildcard, it announces each address of the machine instead.
+/// Zenoh announces an endpoint as it is written. For a wildcard, it announces each address of the
+/// machine instead.
 pub(super) fn names_of(listen: &[String]) -> Vec<String> {
     let mut names = Vec::new();
     for listener in listen.iter().filter(|one| one.starts_with("quic/")) {
@@ -43,8 +48,8 @@ pub(super) fn names_of(listen: &[String]) -> Vec<String> {
     names
 }
 
-/// Returns Zenoh's settings below `transport.link.tls` for a process with `secret`, whose certificate has `names`: host names and IP
-/// addresses. The settings contain a private key.
+/// Returns Zenoh's settings below `transport.link.tls` for a process with `secret`, whose
+/// certificate has `names`: host names and IP addresses. The settings contain a private key.
 pub(super) fn tls_settings(
     secret: &MeshSecret,
     names: Vec<String>,

@@ -16,8 +16,9 @@ pub(super) fn host(endpoint: &str) -> &str {
     address.rsplit_once(':').map_or(address, |(host, _)| host)
 }
 
-/// The endpoints by which others can connect to `listener`, without its settings, which can contain a private key. A wildcard stands for
-/// the IPv4 addresses of the machine, without loopback if there are others. The result is empty if the system chooses the port.
+/// The endpoints by which others can connect to `listener`, without its settings, which can contain
+/// a private key. A wildcard stands for the IPv4 addresses of the machine, without loopback if
+/// there are others. The result is empty if the system chooses the port.
 pub(super) fn public_forms(listener: &str) -> Vec<String> {
     let listener = listener.split('#').next().unwrap_or_default();
     if address(listener).ends_with(":0") {
@@ -42,7 +43,8 @@ pub(super) fn public_forms(listener: &str) -> Vec<String> {
         .collect()
 }
 
-/// Rejects an endpoint that can never carry a link. Zenoh would try to connect to it forever, without an error.
+/// Rejects an endpoint that can never carry a link. Zenoh would try to connect to it forever,
+/// without an error.
 pub(super) fn check(endpoint: &str) -> Result<(), MeshError> {
     let host = host(endpoint);
     let reason = if endpoint.starts_with("tls/") {

@@ -71,9 +71,9 @@ pub(crate) struct ReceivedFrame {
 
 /// Decodes a frame from `key`. An invalid frame is logged and has no messages.
 ///
-/// The key must be the one that the frame was published to. Both ends of a Zenoh link replace keys by
-/// numbers, and after a reconnection they have been seen to disagree. A vote that reached another host would
-/// count twice.
+/// The key must be the one that the frame was published to. Both ends of a Zenoh link replace keys
+/// by numbers, and after a reconnection they have been seen to disagree. A vote that reached
+/// another host would count twice.
 pub(crate) fn unpack(key: &str, payload: &[u8]) -> ReceivedFrame {
     match Frame::decode(payload) {
         Ok(frame) if frame.version <= VERSION && frame.key_hash == key_hash(key) => {

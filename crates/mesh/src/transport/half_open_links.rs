@@ -1,8 +1,9 @@
 //! Detects a link that this session has lost and opened again, while the other end has kept it.
 //!
-//! The other end then does not repeat its declarations; see [`MeshSession`]. So each host and gateway has a token with its Zenoh id.
-//! A link is split if it leads to a session whose token has disappeared. Pings do not find all such links: this process pings
-//! no host without a token, and the pings of the other end can succeed.
+//! The other end then does not repeat its declarations; see [`MeshSession`]. So each host and
+//! gateway has a token with its Zenoh id. A link is split if it leads to a session whose token has
+//! disappeared. Pings do not find all such links: this process pings no host without a token, and
+//! the pings of the other end can succeed.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -19,8 +20,8 @@ use super::session::{Declaration, MeshSession};
 use crate::error::MeshError;
 
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Checks in a row that must find a link without its token. The other end may notice the split sooner by its pings. Its renewal
-/// then repairs its links to all processes.
+/// Checks in a row that must find a link without its token. The other end may notice the split
+/// sooner by its pings. Its renewal then repairs its links to all processes.
 const CHECKS: u32 = 12;
 /// Most lost sessions have ended, and never return.
 const LOST_SESSIONS_MAX: usize = 1_024;

@@ -14,8 +14,8 @@
 //! | `oprc/events/<class>/<id>` | events of an object, for Zenoh clients ([`crate::EventPublisher`]) |
 //! | `oprc/api/<class>/...` | queries of Zenoh clients ([`crate::QueryHandler`]) |
 //!
-//! Tokens, events and queries have their own format, all others are [`frame`](super::frame)s. The cluster's
-//! name is a prefix of all keys, so that clusters on one network are separate.
+//! Tokens, events and queries have their own format, all others are [`frame`](super::frame)s. The
+//! cluster's name is a prefix of all keys, so that clusters on one network are separate.
 
 use std::fmt;
 
@@ -61,7 +61,8 @@ pub(crate) enum Route {
     Leaders(NodeId),
     /// The newest catalog revision of the node, for all subscribers.
     Catalog(NodeId),
-    /// The same key for [control messages](super::traffic_class), with a queue and a priority of their own.
+    /// The same key for [control messages](super::traffic_class), with a queue and a priority of
+    /// their own.
     Control(Box<Route>),
     /// The same route through a router.
     ThroughRouter(RouterId, Box<Route>),
@@ -128,12 +129,14 @@ impl Route {
         }
     }
 
-    /// How Zenoh transmits messages of this route. Urgent ones are sent at once, and dropped if a link is
-    /// congested, because the next one replaces them. Announcements are dropped too: one thread sends them on all links, so it
-    /// must not wait for any. Processes also poll for their content. All other messages wait.
+    /// How Zenoh transmits messages of this route. Urgent ones are sent at once, and dropped if a
+    /// link is congested, because the next one replaces them. Announcements are dropped too: one
+    /// thread sends them on all links, so it must not wait for any. Processes also poll for their
+    /// content. All other messages wait.
     ///
-    /// Bulk datagrams have the priority of requests and replies. Zenoh sends nothing of a priority while a higher one
-    /// has data, and closes the link if a message waits for 5 s. Calls could otherwise stop all snapshots.
+    /// Bulk datagrams have the priority of requests and replies. Zenoh sends nothing of a priority
+    /// while a higher one has data, and closes the link if a message waits for 5 s. Calls could
+    /// otherwise stop all snapshots.
     pub(crate) fn qos(&self) -> QualityOfService {
         let (priority, congestion, express) = match self {
             Self::Datagrams(_, Priority::Urgent) => {

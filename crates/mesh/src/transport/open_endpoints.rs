@@ -17,9 +17,10 @@ pub struct OpenEndpoint {
 }
 
 impl MeshConfig {
-    /// The endpoints that accept connections without credentials. There are none if the mesh has a secret, or
-    /// if the Zenoh configuration requires passwords. Endpoints with mutual TLS do not count either. Zenoh's access
-    /// control is no protection: it accepts every connection, and does not filter gossip.
+    /// The endpoints that accept connections without credentials. There are none if the mesh has a
+    /// secret, or if the Zenoh configuration requires passwords. Endpoints with mutual TLS do not
+    /// count either. Zenoh's access control is no protection: it accepts every connection, and does
+    /// not filter gossip.
     ///
     /// # Errors
     /// [`MeshError::Setting`] or [`MeshError::Endpoint`].

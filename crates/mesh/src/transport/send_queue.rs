@@ -1,9 +1,9 @@
 //! Queues of messages that wait to be sent: one queue with a thread for each route.
 //!
 //! All messages that wait for a route are sent in one frame, so the cost of a message falls as load
-//! increases. No message waits for others to arrive. Zenoh blocks the thread while a link is congested; this
-//! delays neither callers nor other routes. A full queue rejects messages at once. A thread ends when its
-//! queue was empty for a while.
+//! increases. No message waits for others to arrive. Zenoh blocks the thread while a link is
+//! congested; this delays neither callers nor other routes. A full queue rejects messages at once.
+//! A thread ends when its queue was empty for a while.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -32,7 +32,8 @@ pub(crate) struct QueueLimits {
     pub(crate) messages: usize,
     /// Size of these messages. A single message may be larger.
     pub(crate) bytes: usize,
-    /// Only `messages` limits messages of up to this size. So an error can replace a reply that does not fit.
+    /// Only `messages` limits messages of up to this size. So an error can replace a reply that
+    /// does not fit.
     pub(crate) small_bytes: usize,
     /// Open queues. Beyond it, empty ones are closed early.
     pub(crate) queues: usize,
@@ -148,7 +149,8 @@ impl SendQueues {
     /// Queues a message. Never blocks.
     ///
     /// # Errors
-    /// [`MeshError::Congested`], [`MeshError::Thread`] or [`MeshError::Closed`]. The message was not sent.
+    /// [`MeshError::Congested`], [`MeshError::Thread`] or [`MeshError::Closed`]. The message was
+    /// not sent.
     pub(crate) fn push(&self, route: &Route, message: Bytes) -> Result<(), MeshError> {
         let queue = self.queue(route)?;
         let mut state = queue.state.lock();
@@ -275,8 +277,8 @@ impl SendQueue {
         }
     }
 
-    /// Waits for messages, and returns as many as fit into one frame. Returns `None` when the queue is
-    /// closed, also by the idle timeout.
+    /// Waits for messages, and returns as many as fit into one frame. Returns `None` when the queue
+    /// is closed, also by the idle timeout.
     fn next_frame(&self) -> Option<Vec<Bytes>> {
         let mut state = self.state.lock();
         state.sending = false;
@@ -300,8 +302,8 @@ impl SendQueue {
         self.filled.notify_one();
     }
 
-    /// Closes the queue if it has nothing to send. The messages of a later queue for this route can therefore
-    /// not overtake others.
+    /// Closes the queue if it has nothing to send. The messages of a later queue for this route can
+    /// therefore not overtake others.
     fn close_if_idle(&self) -> bool {
         let mut state = self.state.lock();
         let is_idle = state.len() == 0 && !state.sending;

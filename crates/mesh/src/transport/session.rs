@@ -26,17 +26,19 @@ use crate::transport::zenoh_config;
 
 /// How long a replaced session may take to close.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long the last messages may travel before the links close. Unlike TCP, QUIC discards what it has not delivered by then.
+/// How long the last messages may travel before the links close. Unlike TCP, QUIC discards what it
+/// has not delivered by then.
 const CLOSE_LINGER: Duration = Duration::from_millis(100);
-/// The pause before another attempt to open a session. A UDP port is free only when its last connection has ended.
+/// The pause before another attempt to open a session. A UDP port is free only when its last
+/// connection has ended.
 const REOPEN_PAUSE: Duration = Duration::from_millis(250);
 
 /// A Zenoh session that can be replaced.
 ///
-/// [`Self::renew`] replaces it to work around a problem of Zenoh. If one side of a link loses it before the
-/// other, the other side takes the new link for a second one of the same peer, and does not repeat its
-/// declarations on it. Almost no message arrives from then on, and neither side notices
-/// (<https://github.com/eclipse-zenoh/zenoh/issues/2806>).
+/// [`Self::renew`] replaces it to work around a problem of Zenoh. If one side of a link loses it
+/// before the other, the other side takes the new link for a second one of the same peer, and does
+/// not repeat its declarations on it. Almost no message arrives from then on, and neither side
+/// notices (<https://github.com/eclipse-zenoh/zenoh/issues/2806>).
 pub(crate) struct MeshSession {
     config: MeshConfig,
     /// Endpoints that each new session connects to, besides the configured ones.
@@ -64,7 +66,8 @@ struct Declarations {
     declare_fns: Vec<Box<DeclareFn>>,
     /// Dropping an element undeclares it.
     active: Vec<Declaration>,
-    /// The [token of the session](super::half_open_links). It must outlast the links, or others would take them for split.
+    /// The [token of the session](super::half_open_links). It must outlast the links, or others
+    /// would take them for split.
     token: Option<LivelinessToken>,
 }
 
@@ -175,7 +178,8 @@ impl MeshSession {
         let declare = move |session: Session| {
             let changed = changed.clone();
             let present = present.clone();
-            // a new session reports its tokens again, but not the removal of those that the old one had
+            // a new session reports its tokens again, but not the removal of those that the old one
+            // had
             for key in std::mem::take(&mut *present.lock()) {
                 changed(&key, false);
             }
@@ -213,13 +217,15 @@ impl MeshSession {
         self.current.get().generation
     }
 
-    /// Replaces the session with this generation, unless that has happened already. All links are connected
-    /// again, and messages in transit are lost. Returns when there is a new session or this one was closed.
+    /// Replaces the session with this generation, unless that has happened already. All links are
+    /// connected again, and messages in transit are lost. Returns when there is a new session or
+    /// this one was closed.
     pub(crate) async fn renew(&self, generation: u64) {
         self.renew_with(generation, None).await;
     }
 
-    /// As [`Self::renew`]. If this call replaces the session, it first adds `endpoint` to [`Self::more_endpoints`].
+    /// As [`Self::renew`]. If this call replaces the session, it first adds `endpoint` to
+    /// [`Self::more_endpoints`].
     pub(crate) async fn renew_with(&self, generation: u64, endpoint: Option<&str>) {
         let mut declarations = self.declarations.lock().await;
         if self.generation() == generation {
@@ -230,8 +236,8 @@ impl MeshSession {
         while !declarations.closed && self.generation() == generation {
             declarations.active.clear();
             let old_session = self.session();
-            // a task, so that it completes even after the timeout: a half-closed session would still connect
-            // to others
+            // a task, so that it completes even after the timeout: a half-closed session would
+            // still connect to others
             let closing = tokio::spawn(async move { old_session.close().await });
             if timeout(CLOSE_TIMEOUT, closing).await.is_err() {
                 tracing::warn!("closing the old mesh session takes long");
@@ -264,8 +270,8 @@ impl MeshSession {
         Ok(session)
     }
 
-    /// Sends the waiting messages, undeclares everything, and closes. Other processes fail their calls to
-    /// this one when the liveliness token disappears, so the token is among the last.
+    /// Sends the waiting messages, undeclares everything, and closes. Other processes fail their
+    /// calls to this one when the liveliness token disappears, so the token is among the last.
     pub(crate) async fn close(&self) {
         self.send_queues.close().await;
         let mut declarations = self.declarations.lock().await;
@@ -366,7 +372,8 @@ fn declare_publisher(session: &Session, route: &Route) -> zenoh::Result<Publishe
 mod tests {
     use super::*;
 
-    /// A UDP port is free only when all its connections have ended, and a publisher of the old session must not keep one.
+    /// A UDP port is free only when all its connections have ended, and a publisher of the old
+    /// session must not keep one.
     #[tokio::test(flavor = "multi_thread")]
     async fn renewed_session_listens_on_the_same_quic_port() {
         let config = MeshConfig::on_free_quic_port();

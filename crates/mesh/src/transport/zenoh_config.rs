@@ -1,9 +1,10 @@
 //! Creates Zenoh's configuration.
 //!
-//! Hosts and gateways are Zenoh *peers*. Each connects to all others that it learns of, and since Zenoh 1.9
-//! peers communicate only over these direct links. Messages for other peers go through our own routers; see
-//! [`crate::routing`]. Hosts and gateways are not Zenoh *routers*, which would forward messages themselves:
-//! in 1.10, routers that reconnect quickly may keep a link that transmits nothing.
+//! Hosts and gateways are Zenoh *peers*. Each connects to all others that it learns of, and since
+//! Zenoh 1.9 peers communicate only over these direct links. Messages for other peers go through
+//! our own routers; see [`crate::routing`]. Hosts and gateways are not Zenoh *routers*, which would
+//! forward messages themselves: in 1.10, routers that reconnect quickly may keep a link that
+//! transmits nothing.
 
 use serde_json::Value;
 use zenoh::Session;
@@ -22,14 +23,15 @@ const _: () = assert!(
      without it, Zenoh loses routes when a link is restored quickly"
 );
 
-/// Connections whose handshake is not complete. Strangers can open them without the mesh secret, so that no member can
-/// connect while there are too many. Zenoh's default is 100, for 10 s each.
+/// Connections whose handshake is not complete. Strangers can open them without the mesh secret, so
+/// that no member can connect while there are too many. Zenoh's default is 100, for 10 s each.
 const HANDSHAKES_MAX: usize = 4_096;
 /// Time for a handshake.
 const HANDSHAKE_MS_MAX: u64 = 5_000;
-/// Time for one attempt to connect. Nothing refuses a QUIC connection to a closed port: the attempt repeats its first packet after 1, 3
-/// and 7 s. Ending it before the longest pause finds a restarted process about as soon as over TCP. It also frees the listener of the
-/// other side if only one direction works, because a QUIC listener completes one handshake at a time.
+/// Time for one attempt to connect. Nothing refuses a QUIC connection to a closed port: the attempt
+/// repeats its first packet after 1, 3 and 7 s. Ending it before the longest pause finds a
+/// restarted process about as soon as over TCP. It also frees the listener of the other side if
+/// only one direction works, because a QUIC listener completes one handshake at a time.
 const CONNECT_MS_MAX: u64 = 3_500;
 /// User names and passwords in Zenoh's configuration.
 const CREDENTIALS: &str = "transport/auth/usrpwd";
@@ -37,7 +39,8 @@ const CREDENTIALS: &str = "transport/auth/usrpwd";
 const TLS: &str = "transport/link/tls";
 /// The kinds of endpoints that Zenoh uses.
 const PROTOCOLS: &str = "transport/link/protocols";
-/// How long a silent link counts as connected. It only lets calls fail early; safety does not depend on it.
+/// How long a silent link counts as connected. It only lets calls fail early; safety does not
+/// depend on it.
 const LINK_LEASE_MS: u64 = 2_000;
 
 /// Opens a session, for a router or for another process.
@@ -58,7 +61,8 @@ pub(super) async fn open_dialing(
     open_with(config, settings).await
 }
 
-/// Opens a further session with the credentials of this process, which has links only to `endpoints`.
+/// Opens a further session with the credentials of this process, which has links only to
+/// `endpoints`.
 pub(crate) async fn open_temporary(
     config: &MeshConfig,
     endpoints: &[String],
@@ -77,7 +81,8 @@ pub(crate) async fn open_temporary(
     open_with(config, settings).await
 }
 
-/// The endpoints by which others can connect to this process. `None` if its configuration file restricts it to the configured links.
+/// The endpoints by which others can connect to this process. `None` if its configuration file
+/// restricts it to the configured links.
 pub(crate) fn public_endpoints(config: &MeshConfig) -> Result<Option<Vec<String>>, MeshError> {
     let settings = build(config, false)?;
     let discovers = value(&settings, "mode") == "peer"
@@ -107,8 +112,8 @@ async fn open_with(config: &MeshConfig, mut settings: zenoh::Config) -> Result<S
     })
 }
 
-/// Zenoh's configuration: the configuration file, our defaults where the file has Zenoh's default, and the
-/// fields of `config`, which take precedence.
+/// Zenoh's configuration: the configuration file, our defaults where the file has Zenoh's default,
+/// and the fields of `config`, which take precedence.
 pub(crate) fn build(config: &MeshConfig, router: bool) -> Result<zenoh::Config, MeshError> {
     let mut settings = match &config.zenoh_config {
         Some(path) => zenoh::Config::from_file(path).map_err(|source| MeshError::Setting {
@@ -151,8 +156,8 @@ pub(crate) fn build(config: &MeshConfig, router: bool) -> Result<zenoh::Config, 
     Ok(settings)
 }
 
-/// Makes `secret` the credentials of this session, and the only ones that it accepts. The returned file must
-/// exist until the session is open.
+/// Makes `secret` the credentials of this session, and the only ones that it accepts. The returned
+/// file must exist until the session is open.
 fn require_secret(
     secret: &MeshSecret,
     settings: &mut zenoh::Config,
@@ -186,8 +191,8 @@ fn require_secret(
     Ok(credentials)
 }
 
-/// Enables mutual TLS with certificates from `secret`, unless the operator has configured TLS. The certificate of this process has the
-/// names of its listeners, and `other_names`.
+/// Enables mutual TLS with certificates from `secret`, unless the operator has configured TLS. The
+/// certificate of this process has the names of its listeners, and `other_names`.
 fn derive_certificates(
     secret: &MeshSecret,
     other_names: &[String],
@@ -254,13 +259,15 @@ pub(super) fn texts(value: &Value) -> Vec<String> {
     }
 }
 
-/// Our defaults that differ from Zenoh's. `can_be_called` says whether others can connect to this process.
+/// Our defaults that differ from Zenoh's. `can_be_called` says whether others can connect to this
+/// process.
 fn defaults(
     router: bool,
     can_be_called: bool,
     handshakes_max: usize,
 ) -> [(&'static str, String); 12] {
-    // hosts and gateways connect to all others that they learn of; a router only accepts connections
+    // hosts and gateways connect to all others that they learn of; a router only accepts
+    // connections
     let autoconnect = if router {
         "{ router: [], peer: [], client: [] }"
     } else {
@@ -280,8 +287,8 @@ fn defaults(
         ("listen/endpoints", "[]".into()),
         ("scouting/multicast/enabled", "false".into()),
         ("scouting/gossip/autoconnect", autoconnect.into()),
-        // only one of two processes connects: a second link would cause the problem that `MeshSession`
-        // describes
+        // only one of two processes connects: a second link would cause the problem that
+        // `MeshSession` describes
         ("scouting/gossip/autoconnect_strategy", strategy.into()),
         // Zenoh would wait half a second for other processes, which are also found later
         ("scouting/delay", "0".into()),

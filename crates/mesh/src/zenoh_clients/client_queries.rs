@@ -1,7 +1,7 @@
 //! Answers queries of Zenoh clients, each in a task of its own.
 //!
-//! Zenoh's callback never blocks. Replies are sent from a blocking thread, because a congested link may delay
-//! them. A slow client therefore delays only its own replies.
+//! Zenoh's callback never blocks. Replies are sent from a blocking thread, because a congested link
+//! may delay them. A slow client therefore delays only its own replies.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Weak};
@@ -80,14 +80,14 @@ pub trait QueryHandler: Send + Sync + 'static {
 /// Answers queries until it is dropped.
 pub struct QueryServer {
     receiver: Arc<QueryReceiver>,
-    /// The receiver has a weak reference to it: the session owns the receiver, and the handler may own the
-    /// session.
+    /// The receiver has a weak reference to it: the session owns the receiver, and the handler may
+    /// own the session.
     _handler: Arc<dyn QueryHandler>,
 }
 
 impl Mesh {
-    /// Answers queries on keys that match `key`. Several processes may do so, and one of them answers each
-    /// query.
+    /// Answers queries on keys that match `key`. Several processes may do so, and one of them
+    /// answers each query.
     ///
     /// # Errors
     /// [`MeshError::Declare`] or [`MeshError::Closed`].

@@ -7,7 +7,8 @@ use crate::config::MeshConfig;
 use crate::testing::{ForeignClient, ForeignQuery, ForeignReply, LinkOptions};
 use oprc_types::id::{ClassName, MethodName};
 
-/// Class names and method names are valid chunks of Zenoh keys without escaping, and `**` matches them.
+/// Class names and method names are valid chunks of Zenoh keys without escaping, and `**` matches
+/// them.
 #[test]
 fn names_are_valid_in_keys() {
     let any = KeyExpr::try_from("oprc/api/**").unwrap();

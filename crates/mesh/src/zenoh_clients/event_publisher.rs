@@ -17,7 +17,8 @@ use crate::mesh::Mesh;
 use crate::transport::session::Declaration;
 
 const EVENTS_KEY: &str = "oprc/events";
-/// Bytes of an id that are percent-encoded: all except the unreserved ones of RFC 3986. Zenoh gives some others a meaning.
+/// Bytes of an id that are percent-encoded: all except the unreserved ones of RFC 3986. Zenoh gives
+/// some others a meaning.
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'.')
@@ -51,7 +52,8 @@ impl Mesh {
     }
 }
 
-/// Declares a publisher that never publishes, only to learn from Zenoh whether there are subscribers.
+/// Declares a publisher that never publishes, only to learn from Zenoh whether there are
+/// subscribers.
 async fn detect_subscribers(
     session: Session,
     has_subscribers: Arc<watch::Sender<bool>>,
@@ -95,7 +97,8 @@ impl EventPublisher {
         self.has_subscribers.subscribe()
     }
 
-    /// Publishes an event of an object. Does not wait: if a link is congested, the event is dropped.
+    /// Publishes an event of an object. Does not wait: if a link is congested, the event is
+    /// dropped.
     pub fn publish(&self, class: &str, object: &str, document: Vec<u8>) {
         let Some(session) = self.mesh.session() else {
             return;

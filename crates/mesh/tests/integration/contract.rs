@@ -25,7 +25,8 @@ const LEADERSHIP: Leadership = Leadership {
     node: NODE.0,
 };
 
-/// Answers reads of its status and catalog, rejects reads of fields, and never answers other operations.
+/// Answers reads of its status and catalog, rejects reads of fields, and never answers other
+/// operations.
 #[derive(Default)]
 struct Host {
     /// Number of operations without an answer.
@@ -69,7 +70,8 @@ fn soon(ms: u64) -> Instant {
     Instant::now() + Duration::from_millis(ms)
 }
 
-/// The port is below the range of ephemeral ports, so that no client gets it before the host uses it.
+/// The port is below the range of ephemeral ports, so that no client gets it before the host uses
+/// it.
 fn free_endpoint() -> String {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let begin = 10_000 + (std::process::id() % 2_000) as u16;

@@ -1,5 +1,6 @@
-//! Datagrams behave alike over a real link and on the network for tests. They keep their order per priority,
-//! have any size, and none is lost without a fault. Those to the sending host arrive at once.
+//! Datagrams behave alike over a real link and on the network for tests. They keep their order per
+//! priority, have any size, and none is lost without a fault. Those to the sending host arrive at
+//! once.
 
 use std::sync::Arc;
 

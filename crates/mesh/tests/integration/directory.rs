@@ -65,7 +65,8 @@ impl OperationHandler for Member {
     }
 }
 
-/// Starts a host that has not caught up. Only host 1 listens, so the other processes have no links to each other.
+/// Starts a host that has not caught up. Only host 1 listens, so the other processes have no links
+/// to each other.
 async fn member(id: u64, endpoint: &str) -> (Mesh, Arc<Member>) {
     let mut config = MeshConfig {
         node: Some(NodeId(id)),

@@ -1,5 +1,5 @@
-//! Zenoh clients can subscribe to events under `oprc/events/<class>/<id>`, and hosts know whether there are
-//! subscribers.
+//! Zenoh clients can subscribe to events under `oprc/events/<class>/<id>`, and hosts know whether
+//! there are subscribers.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The network for tests has exactly the faults that it is configured for, reproducibly by its seed.
+//! The network for tests has exactly the faults that it is configured for, reproducibly by its
+//! seed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Links over QUIC, with mutual TLS. The certificates come from the mesh secret, or from `--zenoh-config`.
+//! Links over QUIC, with mutual TLS. The certificates come from the mesh secret, or from
+//! `--zenoh-config`.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -33,7 +34,8 @@ fn member(listen: &[&str], connect: &[&str]) -> MeshConfig {
     }
 }
 
-/// Asserts that `outsider` cannot connect to host one at `endpoint`, although a member that begins later can.
+/// Asserts that `outsider` cannot connect to host one at `endpoint`, although a member that begins
+/// later can.
 async fn assert_refused(outsider: MeshConfig, endpoint: &str) {
     let outsider = Mesh::open(outsider).await.unwrap();
     let late = Mesh::open(member(&[], &[endpoint])).await.unwrap();
@@ -57,7 +59,8 @@ async fn other_secret_is_refused() {
     one.close().await;
 }
 
-/// All of 127.0.0.0/8 reaches a wildcard listener, but only 127.0.0.1 is an address of an interface.
+/// All of 127.0.0.0/8 reaches a wildcard listener, but only 127.0.0.1 is an address of an
+/// interface.
 #[tokio::test(flavor = "multi_thread")]
 async fn listener_is_accepted_only_by_its_addresses_and_names() {
     let _zenoh = exclusive_zenoh().await;
@@ -74,7 +77,8 @@ async fn listener_is_accepted_only_by_its_addresses_and_names() {
     one.close().await;
 }
 
-/// A host forwards nothing, so two and three reach each other only by the endpoints that they have announced.
+/// A host forwards nothing, so two and three reach each other only by the endpoints that they have
+/// announced.
 #[tokio::test(flavor = "multi_thread")]
 async fn gossip_forms_a_full_mesh() {
     let _zenoh = exclusive_zenoh().await;
@@ -156,7 +160,8 @@ fn authority(folder: &Path, name: &str) -> CertifiedIssuer<'static, KeyPair> {
     issuer
 }
 
-/// A Zenoh configuration for mutual TLS that trusts `trusted`. With `issuer`, the process has a certificate.
+/// A Zenoh configuration for mutual TLS that trusts `trusted`. With `issuer`, the process has a
+/// certificate.
 fn settings(
     folder: &Path,
     name: &str,
@@ -228,7 +233,8 @@ async fn only_processes_with_a_trusted_certificate_can_connect() {
     until_received(ONE, &one, TWO, &at_two, Priority::Data).await;
     assert_eq!(name_of(&two, ONE).await.unwrap(), ONE.to_string());
 
-    // the others have retried all the time; a later process with a certificate connects and they do not
+    // the others have retried all the time; a later process with a certificate connects and they do
+    // not
     let late = Mesh::open(config(settings(folder, "late", "ours", Some(&ours))))
         .await
         .unwrap();

@@ -30,16 +30,17 @@ async fn hosts_that_disagree_about_their_link_reconnect() {
     leave_half_open_and_wait(0).await;
 }
 
-/// Host two drops the frames of host one until their sequence numbers have caught up. Then its pings succeed again.
+/// Host two drops the frames of host one until their sequence numbers have caught up. Then its
+/// pings succeed again.
 #[tokio::test(flavor = "multi_thread")]
 async fn link_that_works_in_one_direction_is_repaired() {
     let _zenoh = exclusive_zenoh().await;
     leave_half_open_and_wait(200).await;
 }
 
-/// Two hosts have two connections, one opened by each. Both become silent, so that host one notices first and
-/// reconnects before host two has lost both. Host two then treats the new connection as an additional one.
-/// Meanwhile host one sends `datagrams` with the priority of replies.
+/// Two hosts have two connections, one opened by each. Both become silent, so that host one notices
+/// first and reconnects before host two has lost both. Host two then treats the new connection as
+/// an additional one. Meanwhile host one sends `datagrams` with the priority of replies.
 async fn leave_half_open_and_wait(datagrams: usize) {
     let folder = tempfile::tempdir().unwrap();
     let without_gossip = folder.path().join("zenoh.json5");
@@ -69,7 +70,8 @@ async fn leave_half_open_and_wait(datagrams: usize) {
     until_received(ONE, &one, TWO, &at_two, Priority::Data).await;
     until_received(TWO, &two, ONE, &at_one, Priority::Data).await;
 
-    // host one receives nothing any longer; host two still receives on the connection that it opened
+    // host one receives nothing any longer; host two still receives on the connection that it
+    // opened
     from_two.silence_to_server();
     from_one.silence_to_server();
     from_one.silence_to_client();
@@ -82,7 +84,8 @@ async fn leave_half_open_and_wait(datagrams: usize) {
     };
     tokio::join!(send, sleep(Duration::from_secs(3))); // host two has lost both old connections
 
-    // a host that is alive again can be lost once more while both reconnect, so a single call may fail
+    // a host that is alive again can be lost once more while both reconnect, so a single call may
+    // fail
     let both_answer = async {
         while !(answers(&one, TWO).await && answers(&two, ONE).await) {
             sleep(Duration::from_millis(20)).await;

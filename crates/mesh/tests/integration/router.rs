@@ -1,5 +1,5 @@
-//! Processes that are only connected to a router can reach each other. Direct connections are preferred, and
-//! clusters on one router are separate.
+//! Processes that are only connected to a router can reach each other. Direct connections are
+//! preferred, and clusters on one router are separate.
 
 use std::collections::BTreeSet;
 
@@ -98,7 +98,8 @@ async fn direct_connection_is_preferred_and_survives_the_router() {
     let _zenoh = exclusive_zenoh().await;
     let (router, endpoint) = router().await;
     let proxy = TcpProxy::to(&endpoint).await;
-    // both connect only to the router, and learn of each other from it; one of them accepts connections
+    // both connect only to the router, and learn of each other from it; one of them accepts
+    // connections
     let (one, at_one) = host(
         ONE,
         MeshConfig {
@@ -111,8 +112,10 @@ async fn direct_connection_is_preferred_and_survives_the_router() {
     until_alive(&one, TWO, true).await;
     until_alive(&two, ONE, true).await;
     until_direct(&one, &at_two, &proxy).await;
-    // Zenoh may still be sending a copy of the last datagram to the router. If a link closes while a sender waits for it, Zenoh stalls
-    // all links of the process for 5 s (docs/internals/upstream.md). Datagrams leave in order, so the sender is idle once another has arrived.
+    // Zenoh may still be sending a copy of the last datagram to the router. If a link closes while
+    // a sender waits for it, Zenoh stalls all links of the process for 5 s
+    // (docs/internals/upstream.md). Datagrams leave in order, so the sender is idle once another
+    // has arrived.
     let received = at_two.bytes();
     one.send_datagram(TWO, Priority::Data, Bytes::from_static(b"last"))
         .unwrap();

@@ -83,7 +83,8 @@ async fn only_processes_with_the_secret_can_connect() {
     router.close().await;
 }
 
-/// Zenoh accepts a limited number of handshakes at a time, and a stranger needs no secret to begin one.
+/// Zenoh accepts a limited number of handshakes at a time, and a stranger needs no secret to begin
+/// one.
 #[tokio::test(flavor = "multi_thread")]
 async fn silent_connections_keep_no_member_out() {
     let _zenoh = exclusive_zenoh().await;

@@ -1,7 +1,8 @@
 //! The calls of one method in the last hour, by interval.
 //!
-//! The counters of a method only grow. The first call of an interval stores their values, and the calls of an interval are the
-//! difference to the next stored values. So all other calls cost one comparison.
+//! The counters of a method only grow. The first call of an interval stores their values, and the
+//! calls of an interval are the difference to the next stored values. So all other calls cost one
+//! comparison.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -39,7 +40,8 @@ struct IntervalStart {
 }
 
 impl CallHistory {
-    /// Stores the counters if this is the first call of an interval. They must not contain the call yet.
+    /// Stores the counters if this is the first call of an interval. They must not contain the call
+    /// yet.
     pub(super) fn before_call(&self, now_ms: u64, totals: impl FnOnce() -> CallTotals) {
         let number = now_ms / STATISTICS_INTERVAL_MS;
         if number <= self.newest.load(Ordering::Relaxed) {
@@ -59,7 +61,8 @@ impl CallHistory {
         self.newest.store(number, Ordering::Relaxed);
     }
 
-    /// The intervals of the last hour that have calls, oldest first. `current` has the present counters.
+    /// The intervals of the last hour that have calls, oldest first. `current` has the present
+    /// counters.
     pub(super) fn intervals(&self, now_ms: u64, current: &CallTotals) -> Vec<CallInterval> {
         let end = now_ms / STATISTICS_INTERVAL_MS + 1;
         let starts = self.starts.lock();

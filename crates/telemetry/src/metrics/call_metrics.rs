@@ -1,7 +1,8 @@
 //! Metrics of calls by class and method.
 //!
-//! Only classes and methods of the catalog get series of their own, and only once they are called. All other
-//! calls are counted in one overflow series, as OpenTelemetry does beyond a cardinality limit.
+//! Only classes and methods of the catalog get series of their own, and only once they are called.
+//! All other calls are counted in one overflow series, as OpenTelemetry does beyond a cardinality
+//! limit.
 
 use std::fmt;
 use std::sync::Arc;
@@ -20,9 +21,9 @@ use oprc_types::clock::now_ms;
 use oprc_types::error::Code;
 use oprc_types::wire::{ClassStatistics, MethodStatistics};
 
-/// Counts and durations of calls. Recording costs a lookup by name, a read of the clock and three atomic
-/// additions; only the first call of an interval takes a lock. Memory is allocated only at the first call of a
-/// method, and at the first one of an interval.
+/// Counts and durations of calls. Recording costs a lookup by name, a read of the clock and three
+/// atomic additions; only the first call of an interval takes a lock. Memory is allocated only at
+/// the first call of a method, and at the first one of an interval.
 pub struct CallMetrics {
     registry: ArcSwap<MethodRegistry>,
     /// Locked while the registry is replaced.
@@ -61,7 +62,8 @@ impl CallMetrics {
         }
     }
 
-    /// Records a completed call of a method. `source` is an index into [`CallMetricNames::sources`].
+    /// Records a completed call of a method. `source` is an index into
+    /// [`CallMetricNames::sources`].
     pub fn record(
         &self,
         view: &CatalogView,

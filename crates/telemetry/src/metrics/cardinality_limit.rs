@@ -1,14 +1,14 @@
 //! Limits the number of metric series by class and method.
 //!
-//! Each method, class and outcome reserves its series from a [`SeriesBudget`]. What gets none is counted in
-//! the overflow series.
+//! Each method, class and outcome reserves its series from a [`SeriesBudget`]. What gets none is
+//! counted in the overflow series.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use oprc_types::error::Code;
 
-/// The label value of the overflow series. No class or method has this name, because names start with a
-/// letter.
+/// The label value of the overflow series. No class or method has this name, because names start
+/// with a letter.
 pub const OVERFLOW: &str = "_other";
 
 /// Number of sources that calls can have, such as protocols.

@@ -19,7 +19,8 @@ pub trait MetricSource: Send + Sync + 'static {
 /// Names and values of a series' labels.
 type Labels<'l, const N: usize> = [(&'l str, &'l str); N];
 
-/// Writes metric families. Each family must be written once. `_total` is added to the names of counters.
+/// Writes metric families. Each family must be written once. `_total` is added to the names of
+/// counters.
 pub struct Encoder<'a>(pub(super) DescriptorEncoder<'a>);
 
 impl Encoder<'_> {

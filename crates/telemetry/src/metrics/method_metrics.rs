@@ -1,5 +1,5 @@
-//! The metrics of one method: its calls by source and outcome, and their durations. Also the sizes of one
-//! class.
+//! The metrics of one method: its calls by source and outcome, and their durations. Also the sizes
+//! of one class.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

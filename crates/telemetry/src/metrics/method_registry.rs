@@ -154,7 +154,8 @@ impl ClassEntry {
         Some(&self.methods[at])
     }
 
-    /// The metrics of a method, or those of the class's unlisted methods. `None` if the limit is reached.
+    /// The metrics of a method, or those of the class's unlisted methods. `None` if the limit is
+    /// reached.
     pub(super) fn method_metrics(&self, method: &str) -> Option<&MethodMetrics> {
         let entry = self.find(method).unwrap_or(&self.unlisted);
         if entry.metrics.get().is_none() {

@@ -1,10 +1,10 @@
-//! Metrics for Prometheus, in the `OpenMetrics` text format. Each part of a process is a [`MetricSource`]; a
-//! [`MetricsPage`] combines them.
+//! Metrics for Prometheus, in the `OpenMetrics` text format. Each part of a process is a
+//! [`MetricSource`]; a [`MetricsPage`] combines them.
 //!
-//! Recording must be cheap compared to a call, and memory must not grow with names that clients invent. So
-//! counters and [`Histogram`]s are plain atomics. Metrics by class and method ([`CallMetrics`]) exist only
-//! for what the catalog contains, up to a limit. State such as queue lengths is read when a page is
-//! requested.
+//! Recording must be cheap compared to a call, and memory must not grow with names that clients
+//! invent. So counters and [`Histogram`]s are plain atomics. Metrics by class and method
+//! ([`CallMetrics`]) exist only for what the catalog contains, up to a limit. State such as queue
+//! lengths is read when a page is requested.
 
 mod call_history;
 mod call_metrics;

@@ -31,14 +31,14 @@ pub enum PageError {
 /// The metrics page of a process.
 pub struct MetricsPage {
     registry: Arc<Registry>,
-    /// When the latest page was started, and its text. Locked while a page is written, so that concurrent
-    /// readers cause one page at a time.
+    /// When the latest page was started, and its text. Locked while a page is written, so that
+    /// concurrent readers cause one page at a time.
     latest: Mutex<Option<(Instant, Arc<str>)>>,
 }
 
 impl MetricsPage {
-    /// Creates a page of these sources and of the build's version. Each metric family must belong to one
-    /// source only.
+    /// Creates a page of these sources and of the build's version. Each metric family must belong
+    /// to one source only.
     pub fn new(sources: impl IntoIterator<Item = Arc<dyn MetricSource>>) -> Self {
         let mut registry = Registry::default();
         let build = Info::new([("version", env!("CARGO_PKG_VERSION"))]);
@@ -52,7 +52,8 @@ impl MetricsPage {
         }
     }
 
-    /// The current metrics. Concurrent readers may share a page that was started after both requests.
+    /// The current metrics. Concurrent readers may share a page that was started after both
+    /// requests.
     ///
     /// # Errors
     /// [`PageError`].

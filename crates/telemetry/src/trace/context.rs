@@ -1,5 +1,6 @@
-//! Parses and writes the W3C trace context (Trace Context, Level 1: <https://www.w3.org/TR/trace-context/>)
-//! as headers and as a mesh message. OpenTelemetry's propagator parses the headers.
+//! Parses and writes the W3C trace context (Trace Context, Level 1:
+//! <https://www.w3.org/TR/trace-context/>) as headers and as a mesh message. OpenTelemetry's
+//! propagator parses the headers.
 
 use opentelemetry::Context;
 use opentelemetry::propagation::{Extractor, TextMapPropagator as _};
@@ -10,7 +11,8 @@ use oprc_types::wire;
 
 /// Digits of the fields of a `traceparent`: version, trace id, span id and flags.
 const FIELD_DIGITS: [usize; 4] = [2, 32, 16, 2];
-/// Length of a `tracestate` that must be passed on. A longer one is omitted, which the specification allows.
+/// Length of a `tracestate` that must be passed on. A longer one is omitted, which the
+/// specification allows.
 const TRACESTATE_BYTES_MAX: usize = 512;
 
 /// The trace context of a request.
@@ -25,8 +27,8 @@ pub enum TraceParent {
 }
 
 impl TraceParent {
-    /// Parses the headers. Several `traceparent`s are malformed. Several `tracestate`s are one list, which is
-    /// omitted if it is malformed.
+    /// Parses the headers. Several `traceparent`s are malformed. Several `tracestate`s are one
+    /// list, which is omitted if it is malformed.
     pub fn parse<'h>(
         mut traceparents: impl Iterator<Item = &'h [u8]>,
         tracestates: impl Iterator<Item = &'h [u8]>,

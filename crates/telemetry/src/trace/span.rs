@@ -1,7 +1,8 @@
-//! Spans. A [`Span`] may be one of this process, the context of one in another process, or empty. Callers
-//! treat all alike.
+//! Spans. A [`Span`] may be one of this process, the context of one in another process, or empty.
+//! Callers treat all alike.
 //!
-//! Clients and guests control names, attributes and events, and no quota counts their memory. So all of them are limited here.
+//! Clients and guests control names, attributes and events, and no quota counts their memory. So
+//! all of them are limited here.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -40,8 +41,8 @@ struct InstalledTracer {
     sample_ratio: f64,
 }
 
-/// Installs the tracer of this process, and the fraction of new traces to record, from 0 to 1. Later calls
-/// have no effect.
+/// Installs the tracer of this process, and the fraction of new traces to record, from 0 to 1.
+/// Later calls have no effect.
 pub fn install(tracer: BoxedTracer, sample_ratio: f64) {
     let _ = TRACER.set(InstalledTracer {
         tracer,
@@ -49,8 +50,8 @@ pub fn install(tracer: BoxedTracer, sample_ratio: f64) {
     });
 }
 
-/// A span, a remote span's context, or nothing. Clones refer to the same span. It ends with [`Span::end`] or
-/// when its last clone is dropped.
+/// A span, a remote span's context, or nothing. Clones refer to the same span. It ends with
+/// [`Span::end`] or when its last clone is dropped.
 #[derive(Clone, Default)]
 pub struct Span(Option<Arc<SpanData>>);
 
@@ -90,7 +91,8 @@ impl Span {
         }
     }
 
-    /// The span of a client's request: a child of the client's span, or the first one of a new trace.
+    /// The span of a client's request: a child of the client's span, or the first one of a new
+    /// trace.
     pub fn server(request: SampledRequest, name: impl FnOnce() -> Cow<'static, str>) -> Self {
         if let Some(parent) = request.0 {
             return parent.child(SpanKind::Server, name);
@@ -104,8 +106,8 @@ impl Span {
         )
     }
 
-    /// Creates a child of this span; empty if this span is empty. Without a tracer, it has the context of
-    /// this span.
+    /// Creates a child of this span; empty if this span is empty. Without a tracer, it has the
+    /// context of this span.
     #[must_use]
     pub fn child(&self, kind: SpanKind, name: impl FnOnce() -> Cow<'static, str>) -> Self {
         let Some(parent) = &self.0 else {
@@ -120,8 +122,8 @@ impl Span {
         )
     }
 
-    /// Creates the first span of a new trace, with a link to this one, for work that runs much later. Empty
-    /// if this span is empty.
+    /// Creates the first span of a new trace, with a link to this one, for work that runs much
+    /// later. Empty if this span is empty.
     #[must_use]
     pub fn linked_span(&self, kind: SpanKind, name: impl FnOnce() -> Cow<'static, str>) -> Self {
         let Some(context) = self.context() else {
@@ -313,7 +315,8 @@ fn text_of(value: &Value) -> &str {
     }
 }
 
-/// Returns the beginning of a text that is too long. It is a copy, so that the memory of the rest is freed.
+/// Returns the beginning of a text that is too long. It is a copy, so that the memory of the rest
+/// is freed.
 fn truncated(text: &str) -> Option<String> {
     (text.len() > TEXT_BYTES_MAX).then(|| text[..text.floor_char_boundary(TEXT_BYTES_MAX)].into())
 }

@@ -51,8 +51,8 @@ impl ApiKey {
         self.tokens.iter().any(|token| token.is_unconfirmed)
     }
 
-    /// Whether the presented token is a valid one of this key at `now_ms`. The comparison takes the same time
-    /// for all hashes, so that timing reveals nothing about them.
+    /// Whether the presented token is a valid one of this key at `now_ms`. The comparison takes the
+    /// same time for all hashes, so that timing reveals nothing about them.
     pub fn accepts(&self, presented: &TokenHash, now_ms: u64) -> bool {
         let is_valid = |until_ms: u64| until_ms == 0 || now_ms < until_ms;
         let is_equal = |left: &[u8], right: &[u8]| {

@@ -11,7 +11,8 @@ pub struct ClassReach {
     /// Classes whose objects it may read.
     #[prost(message, required, tag = "2")]
     pub readable: ClassPatterns,
-    /// Classes that the deployer can deploy too. If absent, the class shares its owner with no other.
+    /// Classes that the deployer can deploy too. If absent, the class shares its owner with no
+    /// other.
     #[prost(message, optional, tag = "3")]
     pub deployable: Option<ClassPatterns>,
 }

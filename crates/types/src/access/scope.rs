@@ -13,7 +13,8 @@ pub const SCOPES_MAX: usize = 64;
 const HTTP: &str = "http";
 const METRICS: &str = "metrics";
 
-/// What a scope permits. The catalog parses scopes when it applies its log, so a new action needs a new cluster version.
+/// What a scope permits. The catalog parses scopes when it applies its log, so a new action needs a
+/// new cluster version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Action {
     /// Read classes, objects, fields and events.
@@ -60,8 +61,9 @@ impl fmt::Display for Action {
     }
 }
 
-/// A permission: an action in all classes or in some, such as `read`, `invoke:Counter` or `deploy:Pay*`, or a destination
-/// that deployed classes may send HTTP requests to, such as `http:https://api.example.com`.
+/// A permission: an action in all classes or in some, such as `read`, `invoke:Counter` or
+/// `deploy:Pay*`, or a destination that deployed classes may send HTTP requests to, such as
+/// `http:https://api.example.com`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Scope {
     /// An action in the classes that match.
@@ -83,7 +85,8 @@ pub struct ScopeError {
 }
 
 impl Scope {
-    /// Parses `ACTION`, `ACTION:*`, `ACTION:CLASS`, `ACTION:PREFIX*`, `metrics`, `http` or `http:DESTINATION`.
+    /// Parses `ACTION`, `ACTION:*`, `ACTION:CLASS`, `ACTION:PREFIX*`, `metrics`, `http` or
+    /// `http:DESTINATION`.
     ///
     /// # Errors
     /// [`ScopeError`] for any other text. `admin` cannot be limited to classes.
@@ -178,7 +181,8 @@ impl Scopes {
             .any(|action| self.allow(action, Some(class)))
     }
 
-    /// Whether the holder can only use `class`: it has no right in another class, and deploys nothing.
+    /// Whether the holder can only use `class`: it has no right in another class, and deploys
+    /// nothing.
     pub fn only_use(&self, class: &ClassName) -> bool {
         self.0.iter().all(|scope| match scope {
             Scope::Classes(Action::Read | Action::Call | Action::Invoke, classes) => {
@@ -189,14 +193,15 @@ impl Scopes {
         })
     }
 
-    /// What the code of a class may reach that the holder deploys. `None` if the holder can deploy any class, and so reach
-    /// everything.
+    /// What the code of a class may reach that the holder deploys. `None` if the holder can deploy
+    /// any class, and so reach everything.
     pub fn class_reach(&self) -> Option<ClassReach> {
         if self.allow(Action::Deploy, None) {
             return None;
         }
         Some(ClassReach {
-            // code cannot write to another class except by its methods, so `invoke` gives it no more than `call`
+            // code cannot write to another class except by its methods, so `invoke` gives it no
+            // more than `call`
             callable: self.classes(&[Action::Call, Action::Invoke, Action::Deploy]),
             readable: self.classes(&[Action::Read, Action::Deploy]),
             deployable: self.deployable_classes(),

@@ -1,6 +1,7 @@
 //! Teams: the classes that keys with the same `deploy` scopes have deployed.
 //!
-//! A key for a prefix can create many classes. If each had a share of hosts and groups, the key could multiply its shares.
+//! A key for a prefix can create many classes. If each had a share of hosts and groups, the key
+//! could multiply its shares.
 
 use sha2::{Digest as _, Sha256};
 
@@ -14,7 +15,8 @@ const TEAM_BIT: u64 = 1 << 63;
 pub struct Team(u64);
 
 impl Team {
-    /// The team of the keys that can deploy exactly these classes. Logs store its number, so the formula never changes.
+    /// The team of the keys that can deploy exactly these classes. Logs store its number, so the
+    /// formula never changes.
     pub fn of(deployable: &ClassPatterns) -> Self {
         let mut hash = Sha256::new();
         for pattern in &deployable.patterns {

@@ -13,14 +13,15 @@ pub struct TokenHash {
     /// The public part of the token, which identifies it.
     #[prost(fixed64, tag = "1")]
     pub id: u64,
-    /// SHA-256 of the whole token. The secret has 256 random bits, so no slow hash function is needed.
+    /// SHA-256 of the whole token. The secret has 256 random bits, so no slow hash function is
+    /// needed.
     #[prost(bytes = "bytes", tag = "2")]
     pub hash: bytes::Bytes,
     /// When the token expires, in milliseconds since the Unix epoch; 0 for never.
     #[prost(uint64, tag = "3")]
     pub valid_until_ms: u64,
-    /// A gateway without authentication created the token. It is not valid until an administrator confirms
-    /// its key.
+    /// A gateway without authentication created the token. It is not valid until an administrator
+    /// confirms its key.
     #[prost(bool, tag = "4")]
     pub is_unconfirmed: bool,
 }
@@ -102,8 +103,8 @@ impl fmt::Debug for Token {
 #[error("the credentials are not one bearer token")]
 pub struct InvalidAuthorization;
 
-/// The bearer token in the values of the `Authorization` headers (RFC 6750, 2.1); `None` if there is no such
-/// header. A value is `None` if it is not text.
+/// The bearer token in the values of the `Authorization` headers (RFC 6750, 2.1); `None` if there
+/// is no such header. A value is `None` if it is not text.
 ///
 /// # Errors
 /// [`InvalidAuthorization`] for another scheme or several headers.

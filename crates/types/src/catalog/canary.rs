@@ -1,7 +1,8 @@
 //! Decides which version of a class serves an object or call while the class has a canary.
 //!
-//! The decision is a pure function of the class's name, the object and the percentage. Hosts and gateways
-//! therefore agree without communication, and an object is served by one version at every revision.
+//! The decision is a pure function of the class's name, the object and the percentage. Hosts and
+//! gateways therefore agree without communication, and an object is served by one version at every
+//! revision.
 
 use xxhash_rust::xxh3::Xxh3;
 
@@ -10,8 +11,8 @@ use crate::id::ObjectId;
 
 /// The largest percentage of a canary. More than that is a deployment.
 pub const CANARY_PERCENT_MAX: u32 = 99;
-/// Makes this hash independent of the slot hash, so that each partition has the same percentage of canary
-/// objects.
+/// Makes this hash independent of the slot hash, so that each partition has the same percentage of
+/// canary objects.
 const SEED: u64 = 0x6361_6e61_7279; // "canary"
 
 /// What a call is for.
@@ -39,7 +40,8 @@ impl Class {
         }
     }
 
-    /// Whether this is the variant with these numbers. A class and its canary have the same revision, but not the same version.
+    /// Whether this is the variant with these numbers. A class and its canary have the same
+    /// revision, but not the same version.
     pub fn is_variant(&self, revision: u64, version: u64) -> bool {
         self.revision == revision && self.version == version
     }
@@ -50,8 +52,9 @@ impl Class {
     }
 }
 
-/// A number from 0 to 99. The canary serves the targets below its percentage, so a larger percentage only
-/// adds targets. The hash is scaled, not truncated, so that a finer unit would not move any target.
+/// A number from 0 to 99. The canary serves the targets below its percentage, so a larger
+/// percentage only adds targets. The hash is scaled, not truncated, so that a finer unit would not
+/// move any target.
 fn percentile(class: &str, served: CallTarget<'_>) -> u32 {
     let mut hash = Xxh3::with_seed(SEED);
     hash.update(class.as_bytes());
@@ -140,7 +143,8 @@ mod tests {
         }
     }
 
-    /// With the slot hash, the canary would serve all objects of some partitions and none of others.
+    /// With the slot hash, the canary would serve all objects of some partitions and none of
+    /// others.
     #[test]
     fn each_partition_has_its_percentage_of_canary_objects() {
         const PARTITIONS: usize = 16;

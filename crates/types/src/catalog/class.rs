@@ -16,7 +16,8 @@ pub struct Class {
     /// The grid that stores its objects.
     #[prost(string, tag = "3")]
     pub grid: String,
-    /// The revision of the catalog that deployed this component and these settings, or changed the configuration.
+    /// The revision of the catalog that deployed this component and these settings, or changed the
+    /// configuration.
     #[prost(uint64, tag = "4")]
     pub revision: u64,
     /// Counts the deployments of the class from 1.
@@ -34,14 +35,15 @@ pub struct Class {
     /// The component exports `oprc:odgm/handler`, which accepts any method name.
     #[prost(bool, tag = "9")]
     pub generic: bool,
-    /// When it was deployed, in milliseconds since the Unix epoch, by the clock of the deploying host.
+    /// When it was deployed, in milliseconds since the Unix epoch, by the clock of the deploying
+    /// host.
     #[prost(uint64, tag = "10")]
     pub deployed_at_ms: u64,
     /// A version that serves some of the objects, at the same revision; see [`crate::catalog`].
     #[prost(message, optional, boxed, tag = "11")]
     pub canary: Option<Box<Canary>>,
-    /// Since when each of the schedules in the settings has its times, in their order and in milliseconds since
-    /// the Unix epoch. Earlier times do not count as missed.
+    /// Since when each of the schedules in the settings has its times, in their order and in
+    /// milliseconds since the Unix epoch. Earlier times do not count as missed.
     #[prost(uint64, repeated, tag = "12")]
     pub schedule_starts_ms: Vec<u64>,
     /// What its objects store. `None` unless the component exports `oprc:odgm/stored-state`.
@@ -50,7 +52,8 @@ pub struct Class {
     /// Its documentation; empty if the component declares none.
     #[prost(string, tag = "14")]
     pub doc: String,
-    /// The component exports `wasi:http/incoming-handler`, so the class serves HTTP requests itself.
+    /// The component exports `wasi:http/incoming-handler`, so the class serves HTTP requests
+    /// itself.
     #[prost(bool, tag = "79")]
     pub serves_http: bool,
 }
@@ -61,8 +64,8 @@ pub struct Canary {
     /// 1 to [`crate::catalog::CANARY_PERCENT_MAX`].
     #[prost(uint32, tag = "1")]
     pub percent: u32,
-    /// The class as these objects see it. Id, name, grid and revision are those of the class; the version is
-    /// its own.
+    /// The class as these objects see it. Id, name, grid and revision are those of the class; the
+    /// version is its own.
     #[prost(message, required, tag = "2")]
     pub class: Class,
 }
@@ -99,9 +102,11 @@ pub struct Param {
 }
 
 impl Class {
-    /// Copies all but the methods, the documentation, the schema of the state and the canary, for a request that keeps the class while it waits.
+    /// Copies all but the methods, the documentation, the schema of the state and the canary, for a
+    /// request that keeps the class while it waits.
     ///
-    /// The methods can take a megabyte, and each waiting request could keep those of another revision.
+    /// The methods can take a megabyte, and each waiting request could keep those of another
+    /// revision.
     #[must_use]
     pub fn without_methods(&self) -> Self {
         Self {

@@ -1,9 +1,11 @@
-//! The access rules of a class: which other classes it may call and read, and which may call and read it.
+//! The access rules of a class: which other classes it may call and read, and which may call and
+//! read it.
 
 use crate::access::{ClassPatterns, ClassReach};
 use crate::error::{Code, Problem};
 
-/// Which classes the code of a class may use, and which may use it. By default, all. A class may always use itself.
+/// Which classes the code of a class may use, and which may use it. By default, all. A class may
+/// always use itself.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct ClassAccess {
     /// The classes that it may use, by its manifest; absent for all.
@@ -15,7 +17,8 @@ pub struct ClassAccess {
     /// What the key that deployed it may use; absent if that is everything.
     #[prost(message, optional, tag = "3")]
     pub reach: Option<ClassReach>,
-    /// The classes of other owners whose atomic methods may call it, by its manifest; absent for none.
+    /// The classes of other owners whose atomic methods may call it, by its manifest; absent for
+    /// none.
     #[prost(message, optional, tag = "4")]
     pub atomic_callers: Option<ClassPatterns>,
 }
@@ -25,7 +28,8 @@ pub struct ClassAccess {
 pub enum ClassUse {
     /// Calls a method or function, directly, by a message or by a trigger.
     Call,
-    /// Calls a method or function in an atomic method, which can lock the called objects and undo what the call did.
+    /// Calls a method or function in an atomic method, which can lock the called objects and undo
+    /// what the call did.
     AtomicCall,
     /// Reads or lists its objects.
     Read,
@@ -50,8 +54,9 @@ impl ClassAccess {
             || self.atomic_callers.is_some()
     }
 
-    /// Whether `own`, whose access this is, has the same owner as `other`: the key that deployed `own` can deploy `other` too, and
-    /// so replace its code. A class without limits counts as one of every owner.
+    /// Whether `own`, whose access this is, has the same owner as `other`: the key that deployed
+    /// `own` can deploy `other` too, and so replace its code. A class without limits counts as one
+    /// of every owner.
     pub fn has_same_owner(&self, own: &str, other: &str) -> bool {
         let Some(reach) = &self.reach else {
             return true;

@@ -76,7 +76,8 @@ pub fn check_new_values(entries: &[ConfigEntry]) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Checks the number and the total size of the values of a class. For a secret, the encrypted size counts.
+/// Checks the number and the total size of the values of a class. For a secret, the encrypted size
+/// counts.
 ///
 /// # Errors
 /// `payload-too-large`.
@@ -102,8 +103,8 @@ fn too_large(detail: String) -> Problem {
     Problem::new(Code::PayloadTooLarge, detail)
 }
 
-/// The configuration that the code of a class sees, ordered by name: the values in the manifest, replaced and completed by
-/// those that were set without a deployment.
+/// The configuration that the code of a class sees, ordered by name: the values in the manifest,
+/// replaced and completed by those that were set without a deployment.
 pub fn merge_config(manifest: &[ConfigEntry], set: &[ConfigEntry]) -> Vec<ConfigEntry> {
     let mut merged = BTreeMap::new();
     for entry in manifest.iter().chain(set) {

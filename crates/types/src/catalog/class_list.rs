@@ -1,4 +1,5 @@
-//! The deployed classes of one revision of the catalog. Revisions share the classes that they have in common.
+//! The deployed classes of one revision of the catalog. Revisions share the classes that they have
+//! in common.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -6,7 +7,8 @@ use std::sync::Arc;
 
 use super::class::Class;
 
-/// A larger chunk is split. A change copies the pointers of one chunk, and a clone one pointer for each chunk.
+/// A larger chunk is split. A change copies the pointers of one chunk, and a clone one pointer for
+/// each chunk.
 const CHUNK_CLASSES_MAX: usize = 128;
 
 /// Sorted by name, and never empty.
@@ -85,8 +87,9 @@ impl ClassList {
         Some(removed)
     }
 
-    /// The classes that this list does not share with `before`. It skips shared chunks, so readers of the catalog can follow
-    /// each change. Equal classes count as changed if they are separate copies, such as after a snapshot.
+    /// The classes that this list does not share with `before`. It skips shared chunks, so readers
+    /// of the catalog can follow each change. Equal classes count as changed if they are separate
+    /// copies, such as after a snapshot.
     pub fn changes_since<'l>(&'l self, before: &'l Self) -> ClassChanges<'l> {
         let mut changes = ClassChanges::default();
         let mut old = Cursor::new(before);
@@ -234,7 +237,8 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(24))]
 
-        /// Each round puts or removes runs of classes, which are long enough to split and to empty chunks.
+        /// Each round puts or removes runs of classes, which are long enough to split and to empty
+        /// chunks.
         #[test]
         fn list_and_its_changes_agree_with_a_map(
             rounds in prop::collection::vec(prop::collection::vec((0..400_usize, 1..200_usize, any::<bool>()), 0..3), 1..8),

@@ -5,7 +5,8 @@ use super::settings::ClassSettings;
 use crate::access::{ClassPatterns, ClassReach, Team};
 
 impl ClassAccess {
-    /// The classes that the deploying key can deploy. `None` if these are all, or if the cluster has no authentication.
+    /// The classes that the deploying key can deploy. `None` if these are all, or if the cluster
+    /// has no authentication.
     pub fn team_classes(&self) -> Option<&ClassPatterns> {
         self.reach.as_ref()?.deployable.as_ref()
     }
@@ -22,7 +23,8 @@ impl ClassSettings {
         self.team_classes().map(Team::of)
     }
 
-    /// Default settings of a class that a key with only the scope `deploy:PATTERN` has deployed. For tests of other crates.
+    /// Default settings of a class that a key with only the scope `deploy:PATTERN` has deployed.
+    /// For tests of other crates.
     #[doc(hidden)]
     pub fn of_team(pattern: &str) -> Self {
         let classes = ClassPatterns {

@@ -7,8 +7,9 @@ use crate::error::{Code, Problem};
 use crate::id::ClassName;
 
 impl CatalogView {
-    /// Checks that the code of `from`, which has this access, may use `to`. Both classes have a say, and so has a canary of `to`. If `to` is not deployed, the
-    /// check passes for all that `to` would accept by default.
+    /// Checks that the code of `from`, which has this access, may use `to`. Both classes have a
+    /// say, and so has a canary of `to`. If `to` is not deployed, the check passes for all that
+    /// `to` would accept by default.
     ///
     /// # Errors
     /// `denied`.

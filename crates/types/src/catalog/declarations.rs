@@ -1,5 +1,6 @@
-//! The custom section `oprc:classes`, in which a component declares what WIT cannot say: which class has which interface, which
-//! methods are read-only, atomic, tasks or workflows, and their documentation. `docs/reference/declarations.md` has the format.
+//! The custom section `oprc:classes`, in which a component declares what WIT cannot say: which
+//! class has which interface, which methods are read-only, atomic, tasks or workflows, and their
+//! documentation. `docs/reference/declarations.md` has the format.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +25,8 @@ pub struct Declarations(BTreeMap<String, ClassDeclaration>);
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ClassDeclaration {
-    /// The exported interface with its methods, such as `local:guest/stock`. `None` for all exports.
+    /// The exported interface with its methods, such as `local:guest/stock`. `None` for all
+    /// exports.
     pub interface: Option<String>,
     /// Its documentation.
     pub doc: Option<String>,
@@ -88,7 +90,8 @@ impl Declarations {
         self.0.values()
     }
 
-    /// Returns the class that is deployed as `name`. The only class of a component can have any name.
+    /// Returns the class that is deployed as `name`. The only class of a component can have any
+    /// name.
     ///
     /// # Errors
     /// `invalid-component` if there are several, and none has this name.
@@ -103,8 +106,9 @@ impl Declarations {
 }
 
 impl ClassDeclaration {
-    /// Adds the marks to the `settings` of a manifest, and gives all methods in them their exported names. Then completes the sorted
-    /// `methods`. The deployment checks afterwards that the methods in the settings exist.
+    /// Adds the marks to the `settings` of a manifest, and gives all methods in them their exported
+    /// names. Then completes the sorted `methods`. The deployment checks afterwards that the
+    /// methods in the settings exist.
     ///
     /// # Errors
     /// `invalid-component` for a method with two marks.

@@ -13,8 +13,8 @@ use crate::id::ClassName;
 pub struct MissingScope(pub String);
 
 impl Class {
-    /// Checks that this version can reach no more than a key with these scopes. Otherwise the key could direct code that
-    /// has more rights than itself.
+    /// Checks that this version can reach no more than a key with these scopes. Otherwise the key
+    /// could direct code that has more rights than itself.
     ///
     /// # Errors
     /// `denied`, with the missing scope.
@@ -31,8 +31,8 @@ impl Class {
 }
 
 impl ClassSettings {
-    /// Checks that a key with these scopes may deploy the class, and limits the class to what the key can reach. A key that can
-    /// deploy any class can reach everything.
+    /// Checks that a key with these scopes may deploy the class, and limits the class to what the
+    /// key can reach. A key that can deploy any class can reach everything.
     ///
     /// # Errors
     /// The missing scope if the settings allow more than the key has.
@@ -49,7 +49,8 @@ impl ClassSettings {
         Ok(())
     }
 
-    /// Checks that a key with these scopes may restore, promote or configure a version with these settings, which another key may have deployed.
+    /// Checks that a key with these scopes may restore, promote or configure a version with these
+    /// settings, which another key may have deployed.
     ///
     /// # Errors
     /// The missing scope if the version can reach more than the key.

@@ -1,7 +1,9 @@
-//! Translates the spelling that a caller or a manifest has for a method to its exported name; see [`crate::loose_names`].
+//! Translates the spelling that a caller or a manifest has for a method to its exported name; see
+//! [`crate::loose_names`].
 //!
-//! A name is translated once, where it enters: in the gateway, in a guest's call or message, and in a deployment. All rules
-//! compare exact names, and a host runs only exact names. So a spelling that was not translated fails, and bypasses no rule.
+//! A name is translated once, where it enters: in the gateway, in a guest's call or message, and in
+//! a deployment. All rules compare exact names, and a host runs only exact names. So a spelling
+//! that was not translated fails, and bypasses no rule.
 
 use super::canary::CallTarget;
 use super::class::{Class, Method};
@@ -10,7 +12,8 @@ use super::view::CatalogView;
 use crate::id::{ClassName, MethodName, ObjectId};
 use crate::loose_names;
 
-/// The position in `methods`, which are sorted, of the one with this name, or else of the only one that it is a spelling of.
+/// The position in `methods`, which are sorted, of the one with this name, or else of the only one
+/// that it is a spelling of.
 pub(super) fn position_like(methods: &[Method], name: &str) -> Option<usize> {
     let exact = methods.binary_search_by(|method| method.name.as_str().cmp(name));
     let similar = || loose_names::find(0..methods.len(), |at| &methods[at].name, name);
@@ -25,7 +28,8 @@ impl Class {
 }
 
 impl CatalogView {
-    /// Returns the exported name of a method of `object`, or of a function without one. An unknown name stays as it is.
+    /// Returns the exported name of a method of `object`, or of a function without one. An unknown
+    /// name stays as it is.
     pub fn exported_name(
         &self,
         class: &ClassName,
@@ -52,7 +56,8 @@ impl CatalogView {
 }
 
 impl ClassSettings {
-    /// Gives the methods of `class` their exported names. Unknown names stay, for the checks of the deployment to report.
+    /// Gives the methods of `class` their exported names. Unknown names stay, for the checks of the
+    /// deployment to report.
     pub(super) fn use_exported_names(&mut self, class: &ClassName, methods: &[Method]) {
         let translate = |name: &mut String| {
             if let Some(at) = position_like(methods, name) {

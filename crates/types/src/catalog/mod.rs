@@ -1,7 +1,7 @@
 //! The catalog: nodes, grids with their partitions, and classes.
 //!
-//! The catalog's Raft group in `odgm` decides about changes; all hosts and gateways hold a copy. The types
-//! are sent and stored as protobuf, so their tags never change.
+//! The catalog's Raft group in `odgm` decides about changes; all hosts and gateways hold a copy.
+//! The types are sent and stored as protobuf, so their tags never change.
 
 mod canary;
 mod class;

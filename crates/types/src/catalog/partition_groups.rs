@@ -20,7 +20,8 @@ impl PartitionInfo {
 }
 
 impl CatalogView {
-    /// All groups of partitions by number, each with one of its partitions, which has the group's placement.
+    /// All groups of partitions by number, each with one of its partitions, which has the group's
+    /// placement.
     pub fn groups(&self) -> BTreeMap<GroupId, &PartitionInfo> {
         let mut groups = BTreeMap::new();
         for info in self.partitions() {

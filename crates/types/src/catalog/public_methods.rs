@@ -1,7 +1,8 @@
 //! What outside callers may call: the code of other teams, and clients with only the scope `call`.
 //!
-//! Each export can run as a method or as a function. A function has no transaction, and ends with its caller. So a caller could
-//! keep the first effects of a method, and skip the rest. Outside callers therefore get only the functions that the manifest lists.
+//! Each export can run as a method or as a function. A function has no transaction, and ends with
+//! its caller. So a caller could keep the first effects of a method, and skip the rest. Outside
+//! callers therefore get only the functions that the manifest lists.
 
 use super::canary::CallTarget;
 use super::class::Class;
@@ -11,7 +12,8 @@ use crate::error::{Code, Execution, Problem};
 use crate::id::{ClassName, MethodName, ObjectId};
 
 impl CatalogView {
-    /// Checks that an outside caller may call a method of `object`, or a function without one. Passes if `class` is not deployed.
+    /// Checks that an outside caller may call a method of `object`, or a function without one.
+    /// Passes if `class` is not deployed.
     ///
     /// # Errors
     /// `denied`.
@@ -50,7 +52,8 @@ impl CatalogView {
             .hint(hint))
     }
 
-    /// As [`Self::check_public`], for the code of `from`, which has this access. Passes if both classes have the same owner.
+    /// As [`Self::check_public`], for the code of `from`, which has this access. Passes if both
+    /// classes have the same owner.
     ///
     /// # Errors
     /// `denied`.

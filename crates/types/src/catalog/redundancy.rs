@@ -8,15 +8,18 @@ use crate::id::NodeId;
 pub struct Redundancy {
     /// All partitions that exist.
     pub partitions: usize,
-    /// They have a replica that is unhealthy or does not catch up, although its host is alive. It counts as lost.
+    /// They have a replica that is unhealthy or does not catch up, although its host is alive. It
+    /// counts as lost.
     pub with_stalled_replica: usize,
     /// Most of their replicas are not alive, so they accept no writes.
     pub without_majority: usize,
     /// They have several replicas, and accept no writes after the loss of one more host.
     pub without_spare: usize,
-    /// They have one replica, although the cluster has several hosts, or is meant to have them. With its disk, their data is lost.
+    /// They have one replica, although the cluster has several hosts, or is meant to have them.
+    /// With its disk, their data is lost.
     pub with_one_copy: usize,
-    /// Further hosts that can be lost, whichever they are, so that all partitions still accept writes.
+    /// Further hosts that can be lost, whichever they are, so that all partitions still accept
+    /// writes.
     pub spare_hosts: usize,
 }
 
@@ -95,9 +98,11 @@ impl Redundancy {
     }
 }
 
-/// Whether a cluster wants copies, and was founded with several hosts or has had three. It has one host after a restore or a recovery.
+/// Whether a cluster wants copies, and was founded with several hosts or has had three. It has one
+/// host after a restore or a recovery.
 ///
-/// The number of replicas alone does not tell: `oprc up` wants three, too. One removed host does not either: each restore leaves one.
+/// The number of replicas alone does not tell: `oprc up` wants three, too. One removed host does
+/// not either: each restore leaves one.
 fn is_meant_for_several_hosts(view: &CatalogView) -> bool {
     view.founding.is_some_and(|founding| {
         founding.replicas > 1 && (founding.expect > 1 || view.nodes.len() >= 3)

@@ -35,7 +35,8 @@ pub struct ClassSettings {
     /// Which classes it may use, and which may use it; absent for all.
     #[prost(message, optional, tag = "25")]
     pub access: Option<ClassAccess>,
-    /// Values of its configuration that apply if no others are set without a deployment, ordered by name.
+    /// Values of its configuration that apply if no others are set without a deployment, ordered by
+    /// name.
     #[prost(message, repeated, tag = "30")]
     pub config: Vec<ConfigEntry>,
     /// Indexes of the class's objects, in the order of the manifest.
@@ -50,13 +51,16 @@ pub struct ClassSettings {
     /// The methods that serve WebSockets of the class's objects; absent if the objects accept none.
     #[prost(message, optional, tag = "34")]
     pub socket: Option<SocketMethods>,
-    /// Whether a host may run several turns in one instance. A host that does not know this setting uses fresh ones.
+    /// Whether a host may run several turns in one instance. A host that does not know this setting
+    /// uses fresh ones.
     #[prost(enumeration = "InstancePolicy", tag = "35")]
     pub instances: i32,
-    /// Functions whose calls and HTTP requests depend only on their arguments, sorted. Their runs share the ids of these.
+    /// Functions whose calls and HTTP requests depend only on their arguments, sorted. Their runs
+    /// share the ids of these.
     #[prost(string, repeated, tag = "36")]
     pub deterministic: Vec<String>,
-    /// The methods that other teams and clients with only the scope `call` may call; absent for all.
+    /// The methods that other teams and clients with only the scope `call` may call; absent for
+    /// all.
     #[prost(message, optional, tag = "37")]
     pub public_methods: Option<MethodNames>,
     /// The functions that they may call, sorted.
@@ -68,7 +72,8 @@ pub struct ClassSettings {
     /// The methods that run as workflows, sorted.
     #[prost(string, repeated, tag = "40")]
     pub workflows: Vec<String>,
-    /// The methods that are tools of the Model Context Protocol; absent if the class is no MCP server.
+    /// The methods that are tools of the Model Context Protocol; absent if the class is no MCP
+    /// server.
     #[prost(message, optional, tag = "41")]
     pub mcp: Option<McpTools>,
     /// Origins that the class may send HTTP requests to, in the form of
@@ -142,8 +147,8 @@ pub struct Trigger {
     /// The class of the receiver.
     #[prost(string, tag = "3")]
     pub class: String,
-    /// The receiving object. Absent for a function, [`crate::triggers::SAME_ID`] for the id of the changed
-    /// object.
+    /// The receiving object. Absent for a function, [`crate::triggers::SAME_ID`] for the id of the
+    /// changed object.
     #[prost(string, optional, tag = "4")]
     pub object: Option<String>,
     /// The method or function that receives the message.
@@ -179,7 +184,8 @@ pub struct Index {
     /// What the objects are ordered by, each in the form of [`crate::indexes::IndexField`].
     #[prost(string, repeated, tag = "2")]
     pub fields: Vec<String>,
-    /// Those of the fields that have times, each in the form of [`crate::indexes::IndexField::path`].
+    /// Those of the fields that have times, each in the form of
+    /// [`crate::indexes::IndexField::path`].
     #[prost(string, repeated, tag = "3")]
     pub times: Vec<String>,
 }
@@ -270,8 +276,8 @@ pub struct OwnGrid {
     pub replicas: u32,
 }
 
-/// Limits of one turn and of what the class stores, and rate limits of the class at each gateway (0 for none). [`crate::limits`] describes
-/// each.
+/// Limits of one turn and of what the class stores, and rate limits of the class at each gateway (0
+/// for none). [`crate::limits`] describes each.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 #[allow(missing_docs, reason = "each is documented at its setting in `limits`")]
 pub struct ClassLimits {
@@ -378,7 +384,8 @@ impl ClassSettings {
 }
 
 impl Schedule {
-    /// Whether both have the same times and run in the same partition, so that one continues the other.
+    /// Whether both have the same times and run in the same partition, so that one continues the
+    /// other.
     pub fn continues(&self, before: &Self) -> bool {
         self.name == before.name
             && self.cron == before.cron
@@ -386,7 +393,8 @@ impl Schedule {
             && self.object == before.object
     }
 
-    /// How listings refer to it, such as `schedule:nightly`: as a timer, and as the sender of its messages.
+    /// How listings refer to it, such as `schedule:nightly`: as a timer, and as the sender of its
+    /// messages.
     pub fn label(&self) -> String {
         format!("schedule:{}", self.name)
     }

@@ -1,16 +1,20 @@
-//! Compares two JSON Schemas (draft 2020-12) of stored state: does the new one read each value of the old one as it was meant?
+//! Compares two JSON Schemas (draft 2020-12) of stored state: does the new one read each value of
+//! the old one as it was meant?
 //!
-//! A schema is taken as a list of alternatives, each with one JSON type. Every old alternative needs a new one that reads it. The
-//! keywords that count are those of `docs/reference/values.md`; others are ignored.
+//! A schema is taken as a list of alternatives, each with one JSON type. Every old alternative
+//! needs a new one that reads it. The keywords that count are those of `docs/reference/values.md`;
+//! others are ignored.
 
 use std::collections::HashMap;
 use std::ptr;
 
 use serde_json::Value;
 
-/// The nesting of types that is compared. It limits the stack, and ends references that refer to themselves.
+/// The nesting of types that is compared. It limits the stack, and ends references that refer to
+/// themselves.
 const DEPTH_MAX: usize = 64;
-/// The pairs of alternatives that one comparison looks at. The catalog compares while it applies an entry.
+/// The pairs of alternatives that one comparison looks at. The catalog compares while it applies an
+/// entry.
 const STEPS_MAX: usize = 1_000_000;
 /// The alternatives of one type, such as the cases of an enum.
 const ALTERNATIVES_MAX: usize = 10_000;
@@ -104,7 +108,8 @@ impl<'a> Schema<'a> {
             let parts: Vec<_> = branches.chain(target).collect();
             if !parts.is_empty() {
                 open.extend(parts.into_iter().rev().map(|part| (self.with(part), tag)));
-                // Members beside the parts, as of a struct with a flattened enum, need a reader too. So does each part of `allOf`.
+                // Members beside the parts, as of a struct with a flattened enum, need a reader
+                // too. So does each part of `allOf`.
                 found.extend(node.get("properties").map(|_| of("object", None)));
             } else if node.get("const").is_some() || node.get("enum").is_some() {
                 let constants = node.get("const").into_iter().chain(schema.list("enum"));
@@ -165,7 +170,8 @@ impl<'a> Alternative<'a> {
             return false;
         }
         if let Some(constant) = self.constant {
-            // The name of a number is its meaning: it changes if the cases of an enum are reordered.
+            // The name of a number is its meaning: it changes if the cases of an enum are
+            // reordered.
             let has_same_name =
                 !constant.is_number() || self.schema.node["title"] == stored.schema.node["title"];
             return stored.constant == Some(constant) && has_same_name;
@@ -258,16 +264,19 @@ fn joined(mut texts: impl Iterator<Item = String>, separator: &str) -> String {
     shown.join(separator)
 }
 
-/// One comparison of two schemas. Its methods return the first change that breaks, which begins with the path to it.
+/// One comparison of two schemas. Its methods return the first change that breaks, which begins
+/// with the path to it.
 #[derive(Default)]
 pub(super) struct Comparison {
-    /// The results for pairs of nodes, by their addresses. A pair that is still being compared counts as fine, which ends recursive types.
+    /// The results for pairs of nodes, by their addresses. A pair that is still being compared
+    /// counts as fine, which ends recursive types.
     known: HashMap<[usize; 3], Option<String>>,
     steps: usize,
 }
 
 impl Comparison {
-    /// Returns a breaking change for each field that has one. A new field breaks nothing: it has its initial value, or none.
+    /// Returns a breaking change for each field that has one. A new field breaks nothing: it has
+    /// its initial value, or none.
     pub(super) fn of_fields(&mut self, stored: Schema<'_>, read: Schema<'_>) -> Vec<String> {
         let changes = stored.properties().filter_map(|(name, field)| {
             let change = self.of_member(name, field, read, &Value::Null, 0)?;
@@ -276,7 +285,8 @@ impl Comparison {
         changes.collect()
     }
 
-    /// Compares a stored member with the one of this name in `record`. `defaults` is the initial value of the record.
+    /// Compares a stored member with the one of this name in `record`. `defaults` is the initial
+    /// value of the record.
     fn of_member(
         &mut self,
         name: &str,

@@ -8,9 +8,11 @@ use super::state_schema::{Comparison, Schema};
 use crate::error::{Code, Problem};
 use crate::limits::KIB;
 
-/// The field with the state version of an object, as a decimal number. An object without it has version 1.
+/// The field with the state version of an object, as a decimal number. An object without it has
+/// version 1.
 pub const STATE_VERSION_FIELD: &str = "$state-version";
-/// The method that only upgrades the state of its object. Each class that declares its state has it.
+/// The method that only upgrades the state of its object. Each class that declares its state has
+/// it.
 pub const UPGRADE_METHOD: &str = "oprc.upgrade";
 /// The size of a schema. The catalog stores one for each version of a class.
 const SCHEMA_BYTES_MAX: usize = 256 * KIB;
@@ -55,7 +57,8 @@ impl StateShape {
             .collect()
     }
 
-    /// Describes each change by which code with the shape `next` would lose or misread what code with this shape has stored.
+    /// Describes each change by which code with the shape `next` would lose or misread what code
+    /// with this shape has stored.
     pub fn breaking_changes(&self, next: &Self) -> Vec<String> {
         let stored = self.document();
         let read = next.document();

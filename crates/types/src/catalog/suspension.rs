@@ -1,4 +1,5 @@
-//! Refuses what an administrator has suspended: writes of a read-only class, and calls of a quarantined method.
+//! Refuses what an administrator has suspended: writes of a read-only class, and calls of a
+//! quarantined method.
 
 use super::view::{CatalogView, Suspension};
 use crate::error::{Code, Execution, Problem};

@@ -6,8 +6,9 @@ use super::settings::Schedule;
 use crate::access::ApiKey;
 use crate::id::{ClassName, GroupId, NodeId, ObjectId, PartitionId, function_call_slot};
 
-/// The version of everything that hosts store and replicate: data directories, log entries and how they are applied, snapshots,
-/// backups and archives. A program refuses data and hosts of any other version.
+/// The version of everything that hosts store and replicate: data directories, log entries and how
+/// they are applied, snapshots, backups and archives. A program refuses data and hosts of any other
+/// version.
 ///
 /// Unreleased builds have used the lower numbers.
 pub const CLUSTER_VERSION: u32 = 19;
@@ -20,7 +21,8 @@ pub const CATALOG_PARTITION: PartitionId = PartitionId(0);
 
 /// One revision of the catalog. `view_encoding.rs` has the tags of its fields.
 ///
-/// A request must not keep a view while it waits. The view keeps all classes that were replaced since, and no quota counts them.
+/// A request must not keep a view while it waits. The view keeps all classes that were replaced
+/// since, and no quota counts them.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct CatalogView {
     /// The index in the catalog's log after which it had this content; increases with each change.
@@ -99,14 +101,15 @@ pub struct HostStart {
     /// Counts the starts with this directory from 1.
     #[prost(uint64, tag = "1")]
     pub number: u64,
-    /// A random number. Two copies of a directory may count the same start, but not with the same number here.
+    /// A random number. Two copies of a directory may count the same start, but not with the same
+    /// number here.
     #[prost(fixed64, tag = "2")]
     pub id: u64,
 }
 
 impl HostStart {
-    /// Whether the host must have started from a rolled-back data directory, because it has reported the start
-    /// `known` before.
+    /// Whether the host must have started from a rolled-back data directory, because it has
+    /// reported the start `known` before.
     pub fn is_outdated(&self, known: &Self) -> bool {
         self.number < known.number || (self.number == known.number && self.id != known.id)
     }
@@ -120,8 +123,8 @@ pub enum NodeState {
     Live = 0,
     /// An operator drains it: its partitions move to other hosts.
     Draining = 1,
-    /// It was unreachable for so long that its partitions move to other hosts. When it returns, it is live
-    /// again.
+    /// It was unreachable for so long that its partitions move to other hosts. When it returns, it
+    /// is live again.
     Down = 2,
     /// It was removed. A host with this id is never admitted again.
     Removed = 3,
@@ -141,8 +144,8 @@ pub struct Grid {
     pub partitions: Vec<PartitionInfo>,
 }
 
-/// A range of slots, and the placement of the group that orders the commits to its objects. Partitions with the same group
-/// have the same placement.
+/// A range of slots, and the placement of the group that orders the commits to its objects.
+/// Partitions with the same group have the same placement.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct PartitionInfo {
     /// Its id; never [`CATALOG_PARTITION`].
@@ -157,8 +160,8 @@ pub struct PartitionInfo {
     /// The hosts that should have a replica. The first one is the preferred leader.
     #[prost(uint64, repeated, tag = "4")]
     pub desired_nodes: Vec<u64>,
-    /// The hosts that may have a replica, sorted by id. During a move these are the previous and the new
-    /// hosts.
+    /// The hosts that may have a replica, sorted by id. During a move these are the previous and
+    /// the new hosts.
     #[prost(uint64, repeated, tag = "5")]
     pub current_nodes: Vec<u64>,
     /// The only host that may create the Raft group, while [`Self::founded`] is false.
@@ -167,8 +170,8 @@ pub struct PartitionInfo {
     /// The Raft group was created. It is never created again.
     #[prost(bool, tag = "7")]
     pub founded: bool,
-    /// Counts the changes of [`Self::desired_nodes`]. A command that refers to an earlier placement has no
-    /// effect.
+    /// Counts the changes of [`Self::desired_nodes`]. A command that refers to an earlier placement
+    /// has no effect.
     #[prost(uint64, tag = "8")]
     pub placement_version: u64,
     /// The Raft group that orders its commits.
@@ -227,8 +230,8 @@ impl CatalogView {
         self.grid(&class.grid)?.owner(class.slot(name, object))
     }
 
-    /// The partition that stores an asynchronous call. This is the partition of its object; for a function,
-    /// the id of the call determines it.
+    /// The partition that stores an asynchronous call. This is the partition of its object; for a
+    /// function, the id of the call determines it.
     pub fn locate_call(
         &self,
         class: &Class,
@@ -243,7 +246,8 @@ impl CatalogView {
         self.grid(&class.grid)?.owner(slot)
     }
 
-    /// The partition that runs a schedule: that of its object. For a function, the schedule's name determines it.
+    /// The partition that runs a schedule: that of its object. For a function, the schedule's name
+    /// determines it.
     pub fn locate_schedule(&self, class: &Class, schedule: &Schedule) -> Option<&PartitionInfo> {
         let name = ClassName::parse(&class.name).ok()?;
         let object = schedule
@@ -287,7 +291,8 @@ impl PartitionInfo {
         self.desired_nodes.iter().copied().map(NodeId)
     }
 
-    /// All hosts that may have a replica, the desired ones first. During a move, any of them may lead.
+    /// All hosts that may have a replica, the desired ones first. During a move, any of them may
+    /// lead.
     pub fn replica_hosts(&self) -> impl Iterator<Item = NodeId> + Clone + '_ {
         let leaving = self
             .current_nodes

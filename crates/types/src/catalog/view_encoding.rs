@@ -1,4 +1,5 @@
-//! The protobuf form of a [`CatalogView`]. `prost` derives repeated fields only for vectors, which cannot share their classes.
+//! The protobuf form of a [`CatalogView`]. `prost` derives repeated fields only for vectors, which
+//! cannot share their classes.
 
 use std::sync::Arc;
 
@@ -54,7 +55,8 @@ impl Message for CatalogView {
             NODES => message::merge_repeated(wire_type, &mut self.nodes, buf, context),
             GRIDS => message::merge_repeated(wire_type, &mut self.grids, buf, context),
             CLASSES => {
-                // From a copy: otherwise its `Bytes` fields keep the whole message for as long as the class is deployed.
+                // From a copy: otherwise its `Bytes` fields keep the whole message for as long as
+                // the class is deployed.
                 let mut encoded = Vec::<u8>::new();
                 prost::encoding::bytes::merge(wire_type, &mut encoded, buf, context)?;
                 let class = Class::decode(encoded.as_slice())?;

@@ -1,12 +1,12 @@
-//! Classifies IP addresses as public or not. An address counts as public only if that is certain; a manifest
-//! can allow others explicitly.
+//! Classifies IP addresses as public or not. An address counts as public only if that is certain; a
+//! manifest can allow others explicitly.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::{Ipv4Net, Ipv6Net};
 
-/// Metadata services, from which cloud instances read their credentials. A network in a manifest does not
-/// allow these addresses, even if it contains them.
+/// Metadata services, from which cloud instances read their credentials. A network in a manifest
+/// does not allow these addresses, even if it contains them.
 pub(super) const CLOUD_METADATA: &[IpAddr] = &[
     // AWS, Azure, Google and others
     IpAddr::V4(Ipv4Addr::new(169, 254, 169, 254)),
@@ -53,7 +53,8 @@ const NON_PUBLIC_V6: &[Ipv6Net] = &[
     Ipv6Net::new_assert(Ipv6Addr::new(0x3fff, 0, 0, 0, 0, 0, 0, 0), 20),
 ];
 const GLOBAL_V6: Ipv6Net = Ipv6Net::new_assert(Ipv6Addr::new(0x2000, 0, 0, 0, 0, 0, 0, 0), 3);
-/// The well-known prefix of NAT64 (RFC 6052). The last four bytes are the IPv4 address of the destination.
+/// The well-known prefix of NAT64 (RFC 6052). The last four bytes are the IPv4 address of the
+/// destination.
 const NAT64: Ipv6Net = Ipv6Net::new_assert(Ipv6Addr::new(0x64, 0xff9b, 0, 0, 0, 0, 0, 0), 96);
 
 /// Converts IPv4 addresses that are mapped or translated to IPv6 back to IPv4.

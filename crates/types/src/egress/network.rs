@@ -72,7 +72,8 @@ impl Network {
         self.0.contains(&address)
     }
 
-    /// Whether the network allows the address. The metadata service of a cloud needs a network of its single address.
+    /// Whether the network allows the address. The metadata service of a cloud needs a network of
+    /// its single address.
     pub(super) fn allows(self, address: IpAddr) -> bool {
         self.is_single_address(address) || (self.contains(address) && !is_cloud_metadata(address))
     }

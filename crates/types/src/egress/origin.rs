@@ -50,8 +50,8 @@ impl Host {
     /// Parses the host of a URL: a name, an IPv4 address, or an IPv6 address in brackets.
     ///
     /// # Errors
-    /// What is wrong, in words. Numbers that some resolvers accept as addresses (`127.1`, `0x7f.1`) are
-    /// errors.
+    /// What is wrong, in words. Numbers that some resolvers accept as addresses (`127.1`, `0x7f.1`)
+    /// are errors.
     pub fn parse(text: &str) -> Result<Self, String> {
         if let Some(inner) = text.strip_prefix('[') {
             let inner = inner.strip_suffix(']').ok_or("a bracket is not closed")?;

@@ -98,9 +98,9 @@ impl EgressPolicy {
 
     /// Whether a request to `host`, whose origin is allowed, may connect to `address`.
     ///
-    /// An address in an origin allows exactly that address, and `localhost` allows this machine. Any other
-    /// name allows public addresses and those of allowed networks. Metadata services of clouds are allowed
-    /// only by a network of that single address.
+    /// An address in an origin allows exactly that address, and `localhost` allows this machine.
+    /// Any other name allows public addresses and those of allowed networks. Metadata services of
+    /// clouds are allowed only by a network of that single address.
     pub fn allows_address(&self, host: &Host, address: IpAddr) -> bool {
         let address = canonical(address);
         match host {

@@ -24,7 +24,8 @@ pub enum EgressScope {
 }
 
 impl EgressScope {
-    /// Parses `public`, an origin or a network. Without a text, it is all destinations. `None` for any other text.
+    /// Parses `public`, an origin or a network. Without a text, it is all destinations. `None` for
+    /// any other text.
     pub fn parse(text: Option<&str>) -> Option<Self> {
         match text {
             None => Some(Self::All),

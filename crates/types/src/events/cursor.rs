@@ -14,12 +14,13 @@ const ID_BYTES_MAX: usize = (GRID_PARTITIONS_MAX as usize * 20 + 16) * 4 / 3;
 
 /// A position in the event logs of some partitions.
 ///
-/// Its text is the id of an event, which is opaque to clients. It is the base64url form of a version, the
-/// number of the class, and two numbers for each partition: the difference of its id to the previous one,
-/// and the number of its last event.
+/// Its text is the id of an event, which is opaque to clients. It is the base64url form of a
+/// version, the number of the class, and two numbers for each partition: the difference of its id
+/// to the previous one, and the number of its last event.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct EventCursor {
-    /// The number of the class. A class that is deployed after a purge has the same name but other events.
+    /// The number of the class. A class that is deployed after a purge has the same name but other
+    /// events.
     pub class: ClassId,
     /// The number of the last event, by partition.
     pub positions: BTreeMap<PartitionId, u64>,

@@ -3,8 +3,9 @@
 use crate::json::{write_fields, write_string, write_value};
 use crate::wire::{Event, EventValues, Tag};
 
-/// Writes the members of an event's document after its id: `,"class":...}`. A caller that sends one event
-/// under several ids writes them once. The text has no line breaks, as server-sent events require.
+/// Writes the members of an event's document after its id: `,"class":...}`. A caller that sends one
+/// event under several ids writes them once. The text has no line breaks, as server-sent events
+/// require.
 pub fn write_members(out: &mut Vec<u8>, class: &str, event: &Event) {
     let from = out.len();
     out.extend_from_slice(b",\"class\":");

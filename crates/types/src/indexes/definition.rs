@@ -18,8 +18,8 @@ const UNIQUE_IS_UNSUPPORTED: &str = "`unique` is not supported, because each par
 
 /// A field that an index orders objects by.
 ///
-/// Manifests and queries write it as `due`, as `-due` for descending order, and as `address#/city` for a member
-/// of the JSON document in the field `address`.
+/// Manifests and queries write it as `due`, as `-due` for descending order, and as `address#/city`
+/// for a member of the JSON document in the field `address`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct IndexField<'a> {
     /// The field's key, with the JSON pointer if there is one: `address#/city`.
@@ -67,7 +67,8 @@ impl Index {
     }
 }
 
-/// Whether one of a class's indexes declares that a field has times. All queries of the class then compare it as a time.
+/// Whether one of a class's indexes declares that a field has times. All queries of the class then
+/// compare it as a time.
 pub(super) fn is_time_field(indexes: &[Index], path: &str) -> bool {
     indexes.iter().any(|index| index.has_times_in(path))
 }
@@ -124,7 +125,8 @@ pub(crate) fn check_index_tables(tables: Vec<IndexTable>) -> Result<Vec<Index>, 
     Ok(indexes)
 }
 
-/// A field has the same type in all indexes. Otherwise the result of a query would depend on the index that it reads.
+/// A field has the same type in all indexes. Otherwise the result of a query would depend on the
+/// index that it reads.
 fn check_times(index: &Index, all: &[Index]) -> Result<(), String> {
     if index.parsed_fields().filter(|field| field.is_time).count() != index.times.len() {
         return Err(

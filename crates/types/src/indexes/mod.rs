@@ -1,4 +1,5 @@
-//! Indexes of objects by the values of their fields: their form in the manifest, and which of them fits a query.
+//! Indexes of objects by the values of their fields: their form in the manifest, and which of them
+//! fits a query.
 
 mod definition;
 #[cfg(test)]

@@ -30,8 +30,8 @@ pub struct ObjectQuery {
 }
 
 impl ObjectQuery {
-    /// Checks the query and finds an index for it, or else plans a scan. The sender sets the other members of the result:
-    /// the partitions, the limit, the consistency and the revision.
+    /// Checks the query and finds an index for it, or else plans a scan. The sender sets the other
+    /// members of the result: the partitions, the limit, the consistency and the revision.
     ///
     /// # Errors
     /// `invalid` for a malformed or oversized part, and if no index could fit.
@@ -102,8 +102,8 @@ impl ObjectQuery {
 impl QueryObjects {
     /// Turns the position of the last object of a page into the cursor of the next page.
     ///
-    /// A position has a meaning only in the index and the direction that it is from, and a deployment can change both. So the cursor
-    /// also identifies them.
+    /// A position has a meaning only in the index and the direction that it is from, and a
+    /// deployment can change both. So the cursor also identifies them.
     pub fn end_page(&self, page: &mut [QueryMatch]) {
         if let Some(last) = page.last_mut() {
             last.position = [&last.position[..], &self.order_checksum()].concat().into();
@@ -122,7 +122,8 @@ impl QueryObjects {
         ))
     }
 
-    /// The error of a query that cannot be a scan, for this `reason`. The hint is the index to declare.
+    /// The error of a query that cannot be a scan, for this `reason`. The hint is the index to
+    /// declare.
     pub fn missing_index(&self, reason: &str) -> Problem {
         let Index { fields, times, .. } = &self.index;
         let keys = match (fields.is_empty(), times.is_empty()) {

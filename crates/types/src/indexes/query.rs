@@ -1,5 +1,5 @@
-//! Reads the conditions and the order of a query, and finds the index that has its objects in one range.
-//! Without such an index, the query is a scan.
+//! Reads the conditions and the order of a query, and finds the index that has its objects in one
+//! range. Without such an index, the query is a scan.
 
 use std::collections::BTreeSet;
 
@@ -86,8 +86,9 @@ pub fn parse_condition(text: &str) -> Result<Condition, Problem> {
     })
 }
 
-/// Whether a condition can only mean what it is read as. Otherwise it may be in the syntax of another query language, such as
-/// `a <> 'b'`, `a~=b`, `a=[1,2]` or `a=1 and b=2`, and would find other objects than its author meant.
+/// Whether a condition can only mean what it is read as. Otherwise it may be in the syntax of
+/// another query language, such as `a <> 'b'`, `a~=b`, `a=[1,2]` or `a=1 and b=2`, and would find
+/// other objects than its author meant.
 fn is_unambiguous(field: &str, value: &str) -> bool {
     const SYMBOLS: [char; 3] = ['=', '<', '>'];
     let is_plain_field = field == field.trim() && !field.ends_with(['!', '~', '*', '$', '|', ':']);
@@ -145,9 +146,9 @@ pub(super) fn parse_order(text: &str) -> Vec<IndexField<'_>> {
         .collect()
 }
 
-/// Finds an index that has the objects of a query in one range, in the order of the query. Without an `order`,
-/// the objects are ordered by the field that has a range, and then like the index. If the class has no such index, returns
-/// the one that it would need, for a scan.
+/// Finds an index that has the objects of a query in one range, in the order of the query. Without
+/// an `order`, the objects are ordered by the field that has a range, and then like the index. If
+/// the class has no such index, returns the one that it would need, for a scan.
 ///
 /// # Errors
 /// `invalid` if no index can have them.
@@ -217,10 +218,12 @@ pub(super) fn choose_index(
     })
 }
 
-/// The index that fits a query. It has no name, and no fields if the query has neither conditions nor an order.
+/// The index that fits a query. It has no name, and no fields if the query has neither conditions
+/// nor an order.
 ///
 /// # Errors
-/// `invalid` if a manifest cannot declare it. So a query that works as a scan also works when the class has grown.
+/// `invalid` if a manifest cannot declare it. So a query that works as a scan also works when the
+/// class has grown.
 fn needed_index(
     indexes: &[Index],
     equal: &[&str],
@@ -345,7 +348,8 @@ mod tests {
         );
     }
 
-    /// The name of the index for a query, with a `-` if it is read from its end; the fields of a scan; or the problem.
+    /// The name of the index for a query, with a `-` if it is read from its end; the fields of a
+    /// scan; or the problem.
     fn choose(conditions: &[&str], order: &str) -> String {
         let index = |name: &str, fields: &[&str]| Index {
             name: name.into(),

@@ -1,7 +1,7 @@
 //! Times in indexes: texts of RFC 3339 (section 5.6), as instants.
 //!
-//! Replicas compute the rows of indexes from these instants, so the same text must give the same instant in every
-//! version. Therefore no library decides which texts are times.
+//! Replicas compute the rows of indexes from these instants, so the same text must give the same
+//! instant in every version. Therefore no library decides which texts are times.
 
 use jiff::civil::Date;
 
@@ -20,8 +20,8 @@ pub struct IndexTime {
 impl IndexTime {
     /// Reads a time such as `2026-12-24T18:00:00.5+01:00`. Returns `None` for other texts.
     ///
-    /// A date alone is its midnight in UTC. Digits below a nanosecond are ignored. A leap second is the same as the second
-    /// after it.
+    /// A date alone is its midnight in UTC. Digits below a nanosecond are ignored. A leap second is
+    /// the same as the second after it.
     pub fn parse(text: &str) -> Option<Self> {
         let (date, rest) = text.split_at_checked("2026-12-24".len())?;
         let midnight = date_seconds(date)?;
@@ -155,7 +155,8 @@ mod fuzz_tests {
 
     use super::*;
 
-    /// Texts that are nearly times, without leap seconds. Years stay in the range of [`jiff::Timestamp`].
+    /// Texts that are nearly times, without leap seconds. Years stay in the range of
+    /// [`jiff::Timestamp`].
     const NEARLY_TIME: &str = "[0-8][0-9]{3}-[01][0-9]-[0-3][0-9]T[0-2][0-9]:[0-6][0-9]:[0-5][0-9](\\.[0-9]{0,9})?\
                                (Z|[+-][0-2][0-9]:[0-6][0-9]|[^\\[]{0,2})";
 

@@ -1,8 +1,8 @@
 //! Cron expressions with five fields, as in POSIX `crontab`, with steps and names.
 //!
 //! `croner` parses them and finds their times. It only sees local times, so its results depend on
-//! no clock and no time zone. The catalog stores expressions as text, whose meaning must not change.
-//! This module therefore keeps to the dialect of Vixie cron where that of `croner` differs.
+//! no clock and no time zone. The catalog stores expressions as text, whose meaning must not
+//! change. This module therefore keeps to the dialect of Vixie cron where that of `croner` differs.
 
 use croner::parser::CronParser;
 use croner::{Cron, YEAR_UPPER_LIMIT};

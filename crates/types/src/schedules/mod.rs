@@ -1,5 +1,5 @@
-//! Schedules of classes: their form in the manifest, the times of their cron expressions, and what becomes of
-//! missed times.
+//! Schedules of classes: their form in the manifest, the times of their cron expressions, and what
+//! becomes of missed times.
 
 mod cron_expression;
 mod decision;

@@ -1,7 +1,7 @@
 //! The times of a schedule: a cron expression in a time zone.
 //!
-//! What happens when the clocks change follows cron and systemd: a schedule that runs in every hour follows the
-//! elapsed time, and any other schedule runs once for each of its times of day.
+//! What happens when the clocks change follows cron and systemd: a schedule that runs in every hour
+//! follows the elapsed time, and any other schedule runs once for each of its times of day.
 
 use std::sync::LazyLock;
 
@@ -15,7 +15,8 @@ use crate::catalog::Schedule;
 const MINUTE_MS: u64 = 60_000;
 const MINUTE_S: i64 = 60;
 
-/// The rules of this build. Those of the operating system could differ between hosts, or be missing.
+/// The rules of this build. Those of the operating system could differ between hosts, or be
+/// missing.
 static TIME_ZONES: LazyLock<TimeZoneDatabase> = LazyLock::new(TimeZoneDatabase::bundled);
 
 /// The times of a schedule, each at the beginning of a minute.
@@ -51,8 +52,8 @@ impl Timetable {
         Self::parse(&schedule.cron, &schedule.timezone)
     }
 
-    /// The first time after `after_ms`, both in milliseconds since the Unix epoch. `None` if it is beyond the
-    /// year 4999.
+    /// The first time after `after_ms`, both in milliseconds since the Unix epoch. `None` if it is
+    /// beyond the year 4999.
     pub fn next_after(&self, after_ms: u64) -> Option<u64> {
         let minute_s = i64::try_from(after_ms / MINUTE_MS)
             .ok()?
@@ -64,7 +65,8 @@ impl Timetable {
         let mut searched = local;
         let mut found = self.times.next(local)?;
         loop {
-            // A time can be decades away. The search for it is not repeated after each change of the clocks.
+            // A time can be decades away. The search for it is not repeated after each change of
+            // the clocks.
             if !(searched..=found).contains(&local) {
                 searched = local;
                 found = self.times.next(local)?;

@@ -14,13 +14,14 @@ pub struct Initiator {
     /// The address of the gateway that has received the request; empty if it is unknown.
     #[prost(string, tag = "3")]
     pub gateway: String,
-    /// The public part of the token of an API key in the catalog; absent for the root key and for a JWT.
+    /// The public part of the token of an API key in the catalog; absent for the root key and for a
+    /// JWT.
     #[prost(fixed64, optional, tag = "5")]
     pub token_id: Option<u64>,
 }
 
-/// An operation as its initiator has requested it. `crate::audit` describes each operation. Members that do not apply
-/// are empty.
+/// An operation as its initiator has requested it. `crate::audit` describes each operation. Members
+/// that do not apply are empty.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct AuditedOperation {
     /// The client that has requested it.
@@ -41,7 +42,8 @@ pub struct AuditedOperation {
     /// The host; 0 for none.
     #[prost(uint64, tag = "6")]
     pub host: u64,
-    /// Further properties: the text of a JSON object of up to [`crate::limits::AUDIT_DETAILS_BYTES_MAX`].
+    /// Further properties: the text of a JSON object of up to
+    /// [`crate::limits::AUDIT_DETAILS_BYTES_MAX`].
     #[prost(string, tag = "7")]
     pub details: String,
 }
@@ -52,8 +54,8 @@ pub struct AuditRecord {
     /// Counts the records of the cluster from 1.
     #[prost(uint64, tag = "1")]
     pub number: u64,
-    /// When it was written, by the catalog's clock, in milliseconds since the Unix epoch. Never less than that of the
-    /// record before.
+    /// When it was written, by the catalog's clock, in milliseconds since the Unix epoch. Never
+    /// less than that of the record before.
     #[prost(uint64, tag = "2")]
     pub at_ms: u64,
     /// The operation.

@@ -1,5 +1,6 @@
-//! Backups: each host keeps the states of the groups that it leads, as of one time, and clients read them in pieces.
-//! An archiver reads the entries after them, from one restore point to the next.
+//! Backups: each host keeps the states of the groups that it leads, as of one time, and clients
+//! read them in pieces. An archiver reads the entries after them, from one restore point to the
+//! next.
 
 use bytes::Bytes;
 
@@ -23,7 +24,8 @@ pub enum BackupStep {
     /// Commit nothing until the next step, but for a second at most.
     #[prost(message, tag = "10")]
     Pause(PauseCommits),
-    /// Keep the states of the groups that the host leads, and commit again. All hosts must have paused before.
+    /// Keep the states of the groups that the host leads, and commit again. All hosts must have
+    /// paused before.
     #[prost(message, tag = "11")]
     KeepStates(KeepStates),
     /// Read a piece of a kept state.
@@ -68,7 +70,8 @@ pub struct ReadPiece {
     /// The last key of the piece before; empty for the first piece.
     #[prost(bytes = "bytes", tag = "2")]
     pub after: Bytes,
-    /// SHA-256 of a piece that the client has already. If this is the piece, the response does not repeat it.
+    /// SHA-256 of a piece that the client has already. If this is the piece, the response does not
+    /// repeat it.
     #[prost(bytes = "bytes", tag = "3")]
     pub known: Bytes,
 }

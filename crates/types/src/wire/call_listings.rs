@@ -1,4 +1,5 @@
-//! Listings of calls: those that wait, and those whose outcomes are stored. They contain neither arguments nor results.
+//! Listings of calls: those that wait, and those whose outcomes are stored. They contain neither
+//! arguments nor results.
 
 use bytes::Bytes;
 
@@ -11,7 +12,8 @@ use crate::id::PartitionId;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 pub enum CallListing {
-    /// Messages and asynchronous calls that are accepted and not finished, ordered by delivery queue.
+    /// Messages and asynchronous calls that are accepted and not finished, ordered by delivery
+    /// queue.
     Inbox = 0,
     /// Calls that run on an object or wait for it, in order of arrival.
     Mailbox = 1,
@@ -91,7 +93,8 @@ pub struct ListedCall {
     /// Its state.
     #[prost(enumeration = "InvocationState", tag = "7")]
     pub state: i32,
-    /// When it was sent, reached the mailbox, or got its outcome, in milliseconds since the Unix epoch.
+    /// When it was sent, reached the mailbox, or got its outcome, in milliseconds since the Unix
+    /// epoch.
     #[prost(uint64, optional, tag = "8")]
     pub since_ms: Option<u64>,
     /// When its outcome expires.

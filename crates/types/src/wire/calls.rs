@@ -46,47 +46,52 @@ pub struct Invoke {
     /// Request headers that the guest can read.
     #[prost(message, repeated, tag = "9")]
     pub headers: Vec<Header>,
-    /// Whether the caller considers the method read-only, and therefore retries it freely. If the host
-    /// disagrees, it rejects the call with `stale-class`. Absent if the caller does not retry.
+    /// Whether the caller considers the method read-only, and therefore retries it freely. If the
+    /// host disagrees, it rejects the call with `stale-class`. Absent if the caller does not retry.
     #[prost(bool, optional, tag = "10")]
     pub readonly: Option<bool>,
-    /// What a read-only method is guaranteed to see. A method that writes cannot use [`Consistency::Stale`].
+    /// What a read-only method is guaranteed to see. A method that writes cannot use
+    /// [`Consistency::Stale`].
     #[prost(enumeration = "Consistency", tag = "11")]
     pub consistency: i32,
-    /// The revision of the class that the caller knows; 0 for none. The host waits until it knows this
-    /// revision.
+    /// The revision of the class that the caller knows; 0 for none. The host waits until it knows
+    /// this revision.
     #[prost(uint64, tag = "12")]
     pub revision: u64,
-    /// The client chose `invocation` and may retry the call with it. The outcome is stored for longer, even
-    /// if the call wrote nothing or failed.
+    /// The client chose `invocation` and may retry the call with it. The outcome is stored for
+    /// longer, even if the call wrote nothing or failed.
     #[prost(bool, tag = "13")]
     pub keyed: bool,
     /// The callers that wait for this call, the outermost first; empty if a client made the call.
     #[prost(message, repeated, tag = "16")]
     pub chain: Vec<WaitingCaller>,
-    /// The age of the outermost turn of `chain`. It decides which of two turns aborts if each waits for the
-    /// other.
+    /// The age of the outermost turn of `chain`. It decides which of two turns aborts if each waits
+    /// for the other.
     #[prost(message, optional, tag = "17")]
     pub age: Option<TurnAge>,
-    /// The calling turn can still run again from its beginning, because nothing that it did has taken effect.
-    /// So the host may reject the call with `yield` instead of letting it wait.
+    /// The calling turn can still run again from its beginning, because nothing that it did has
+    /// taken effect. So the host may reject the call with `yield` instead of letting it wait.
     #[prost(bool, tag = "18")]
     pub may_yield: bool,
-    /// The class of the object that sent the message which this call delivers; empty if it delivers none.
+    /// The class of the object that sent the message which this call delivers; empty if it delivers
+    /// none.
     #[prost(string, tag = "19")]
     pub sending_class: String,
-    /// The [number](crate::catalog::Class::id) of the class that the caller may use; 0 for any class with the name.
-    /// After a purge, the name can have another owner. The host then answers `not-found`.
+    /// The [number](crate::catalog::Class::id) of the class that the caller may use; 0 for any
+    /// class with the name. After a purge, the name can have another owner. The host then answers
+    /// `not-found`.
     #[prost(message, required, tag = "20")]
     pub class_id: ClassId,
-    /// The caller has only the scope `call` for the class, or is the code of another team. The method must still be public
-    /// when it runs. A trap or an exceeded limit is the outcome of such an asynchronous call, and causes no retry.
+    /// The caller has only the scope `call` for the class, or is the code of another team. The
+    /// method must still be public when it runs. A trap or an exceeded limit is the outcome of such
+    /// an asynchronous call, and causes no retry.
     #[prost(bool, tag = "21")]
     pub is_from_outside: bool,
 }
 
 impl Invoke {
-    /// The names of the callee. They are checked, because the call can come from another process, but not copied.
+    /// The names of the callee. They are checked, because the call can come from another process,
+    /// but not copied.
     pub fn names(&self) -> Result<(ClassName, Option<ObjectId>, MethodName), IdError> {
         let class = ClassName::from_shared(&self.class)?;
         let method = MethodName::from_shared(&self.method)?;
@@ -106,7 +111,8 @@ pub struct TurnAge {
     pub number: u64,
 }
 
-/// Waits until an object is free for a turn that had to abort there. The turn has no lock meanwhile.
+/// Waits until an object is free for a turn that had to abort there. The turn has no lock
+/// meanwhile.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct AwaitObject {
     /// The name of the class.
@@ -118,10 +124,12 @@ pub struct AwaitObject {
     /// The age of the outermost turn. Older turns go first.
     #[prost(message, required, tag = "3")]
     pub age: TurnAge,
-    /// How often the turn has aborted. From the second time on, the object is reserved for its next run.
+    /// How often the turn has aborted. From the second time on, the object is reserved for its next
+    /// run.
     #[prost(uint32, tag = "4")]
     pub yields: u32,
-    /// The turn can be postponed. If a turn that could not be finished has locked the object, the answer is `conflict` at once.
+    /// The turn can be postponed. If a turn that could not be finished has locked the object, the
+    /// answer is `conflict` at once.
     #[prost(bool, tag = "6")]
     pub can_postpone: bool,
 }
@@ -209,7 +217,8 @@ pub struct Invoked {
     /// The encoding of `payload`.
     #[prost(enumeration = "PayloadForm", tag = "2")]
     pub form: i32,
-    /// The version of the object after the call. Absent for a function, 0 if the object does not exist.
+    /// The version of the object after the call. Absent for a function, 0 if the object does not
+    /// exist.
     #[prost(uint64, optional, tag = "3")]
     pub version: Option<u64>,
     /// See [`super::Object::stale_ms`].

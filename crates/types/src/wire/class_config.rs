@@ -11,8 +11,8 @@ pub struct ChangeConfig {
     /// The name of the class.
     #[prost(string, tag = "1")]
     pub class: String,
-    /// The new entries. They replace those with the same names. A request has secrets as texts; the host encrypts them
-    /// before the catalog gets them.
+    /// The new entries. They replace those with the same names. A request has secrets as texts; the
+    /// host encrypts them before the catalog gets them.
     #[prost(message, repeated, tag = "2")]
     pub set: Vec<ConfigEntry>,
     /// The names of the entries to remove.

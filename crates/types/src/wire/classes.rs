@@ -4,8 +4,8 @@ use bytes::Bytes;
 
 use crate::catalog::{Class, ClassSettings};
 
-/// Uploads a chunk of a component. Chunks are sent in order, and offset 0 starts again. The host checks the
-/// digest after the last one.
+/// Uploads a chunk of a component. Chunks are sent in order, and offset 0 starts again. The host
+/// checks the digest after the last one.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct PutChunk {
     /// SHA-256 of the whole component.
@@ -95,7 +95,8 @@ pub struct Rollback {
     /// The version; absent for the one before the current one.
     #[prost(uint64, optional, tag = "2")]
     pub version: Option<u64>,
-    /// The scopes of a caller that can deploy only some classes. The version must not reach more than they allow.
+    /// The scopes of a caller that can deploy only some classes. The version must not reach more
+    /// than they allow.
     #[prost(string, repeated, tag = "3")]
     pub scopes: Vec<String>,
 }
@@ -129,10 +130,12 @@ pub struct RemoveClass {
     /// Also delete its objects. Otherwise they are available again after another deployment.
     #[prost(bool, tag = "2")]
     pub purge: bool,
-    /// Refuse to purge a class that is read-only or has a quarantined method, because the caller is not an administrator.
+    /// Refuse to purge a class that is read-only or has a quarantined method, because the caller is
+    /// not an administrator.
     #[prost(bool, tag = "3")]
     pub keeps_suspended: bool,
-    /// Delete the class's own grid without waiting for its transactions and messages. Only for administrators.
+    /// Delete the class's own grid without waiting for its transactions and messages. Only for
+    /// administrators.
     #[prost(bool, tag = "4")]
     pub force: bool,
 }

@@ -4,8 +4,8 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 pub enum Consistency {
-    /// Everything that was acknowledged before the read. The leader's lease guarantees that there is no other
-    /// leader.
+    /// Everything that was acknowledged before the read. The leader's lease guarantees that there
+    /// is no other leader.
     Lease = 0,
     /// The same without relying on clocks: the leader contacts a quorum.
     Linearizable = 1,

@@ -13,7 +13,8 @@ pub struct DeploymentStart {
     /// The number of the class in that revision; 0 if it had none.
     #[prost(message, required, tag = "2")]
     pub class_id: ClassId,
-    /// The clock of the host, in milliseconds since the Unix epoch. It orders concurrent deployments.
+    /// The clock of the host, in milliseconds since the Unix epoch. It orders concurrent
+    /// deployments.
     #[prost(uint64, tag = "3")]
     pub at_ms: u64,
 }

@@ -6,7 +6,8 @@ use crate::error::Problem;
 
 /// The version of the envelope and of the meaning of the operations.
 pub const VERSION: u32 = 1;
-/// The detail of the problem with which a host answers an operation of a newer version. Never changes: callers compare it.
+/// The detail of the problem with which a host answers an operation of a newer version. Never
+/// changes: callers compare it.
 pub const UNKNOWN_OPERATION: &str = "this host does not know the requested operation";
 
 /// The envelope of a request.
@@ -24,13 +25,15 @@ pub struct Request {
     /// Time until the caller's deadline.
     #[prost(uint64, tag = "4")]
     pub timeout_ms: u64,
-    /// Cancels the request with this correlation, unless it has taken effect. Then there is no `op`.
+    /// Cancels the request with this correlation, unless it has taken effect. Then there is no
+    /// `op`.
     #[prost(bool, tag = "5")]
     pub cancelled: bool,
     /// The trace that the request belongs to; absent if it is not recorded.
     #[prost(message, optional, tag = "6")]
     pub trace: Option<Trace>,
-    /// The host to which the receiver forwards the operation, because the caller has no link to it; 0 if the receiver runs it.
+    /// The host to which the receiver forwards the operation, because the caller has no link to it;
+    /// 0 if the receiver runs it.
     #[prost(uint64, tag = "7")]
     pub forward_to: u64,
     /// The operation.

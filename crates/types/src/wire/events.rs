@@ -5,8 +5,8 @@ use bytes::Bytes;
 use super::{Condition, Field, Tag, TaskRun};
 use crate::id::{ClassId, PartitionId};
 
-/// The event of one commit. Events of a partition are numbered from 1 without gaps, in the order of their
-/// commits.
+/// The event of one commit. Events of a partition are numbered from 1 without gaps, in the order of
+/// their commits.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Event {
     /// Its number in the partition.
@@ -33,8 +33,8 @@ pub struct Event {
     /// The number of the object's class.
     #[prost(message, required, tag = "8")]
     pub class: ClassId,
-    /// The values of the changed fields. They are not stored: the leader adds them if the reader requests them
-    /// with [`ReadEvents::values`].
+    /// The values of the changed fields. They are not stored: the leader adds them if the reader
+    /// requests them with [`ReadEvents::values`].
     #[prost(message, optional, tag = "9")]
     pub values: Option<EventValues>,
     /// Set if `emitted` is the output of a task, and not of a turn.
@@ -42,10 +42,12 @@ pub struct Event {
     pub task: Option<TaskRun>,
 }
 
-/// The values of the fields that a commit changed, read from one state of the object after the commit.
+/// The values of the fields that a commit changed, read from one state of the object after the
+/// commit.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct EventValues {
-    /// The version that was read: that of the event or a newer one. Zeros if the object no longer exists.
+    /// The version that was read: that of the event or a newer one. Zeros if the object no longer
+    /// exists.
     #[prost(message, required, tag = "1")]
     pub tag: Tag,
     /// Those of the changed fields that exist in this version, up to
@@ -164,7 +166,8 @@ pub struct ReadEvents {
     /// Add [`Event::values`].
     #[prost(bool, tag = "8")]
     pub values: bool,
-    /// If there are any, the events contain only which objects changed, and [`EventValues::is_match`].
+    /// If there are any, the events contain only which objects changed, and
+    /// [`EventValues::is_match`].
     #[prost(message, repeated, tag = "9")]
     pub conditions: Vec<Condition>,
 }
@@ -175,18 +178,19 @@ pub struct EventPage {
     /// Oldest first. A page is limited in size, so there may be more events.
     #[prost(message, repeated, tag = "1")]
     pub items: Vec<Event>,
-    /// All requested events up to this number are in `items`, except those in a gap. The next read continues
-    /// after it.
+    /// All requested events up to this number are in `items`, except those in a gap. The next read
+    /// continues after it.
     #[prost(uint64, tag = "2")]
     pub read_up_to: u64,
-    /// The events after the requested number, up to this one, are no longer in the log. The items follow the
-    /// gap.
+    /// The events after the requested number, up to this one, are no longer in the log. The items
+    /// follow the gap.
     #[prost(uint64, optional, tag = "3")]
     pub gap: Option<u64>,
     /// More events are available now.
     #[prost(bool, tag = "4")]
     pub more: bool,
-    /// The tasks of the object that run at `read_up_to` and have output. Only for a read with `exact` and without `after`.
+    /// The tasks of the object that run at `read_up_to` and have output. Only for a read with
+    /// `exact` and without `after`.
     #[prost(message, repeated, tag = "5")]
     pub running: Vec<OutputStart>,
 }
@@ -197,7 +201,8 @@ pub struct OutputStart {
     /// The task and its attempt.
     #[prost(message, required, tag = "1")]
     pub task: TaskRun,
-    /// All its output follows the event with this number, and none of an earlier task with the same key does.
+    /// All its output follows the event with this number, and none of an earlier task with the same
+    /// key does.
     #[prost(uint64, tag = "2")]
     pub after: u64,
 }

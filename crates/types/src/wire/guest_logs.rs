@@ -20,7 +20,8 @@ pub struct ReadLogs {
     /// How long to wait for a line if there is none after the number.
     #[prost(uint64, tag = "5")]
     pub wait_ms: u64,
-    /// The number of the class, or 0 if it is unknown. Lines of earlier classes with this name are not returned.
+    /// The number of the class, or 0 if it is unknown. Lines of earlier classes with this name are
+    /// not returned.
     #[prost(message, required, tag = "6")]
     pub class_id: ClassId,
 }
@@ -31,8 +32,8 @@ pub struct LogPage {
     /// Oldest first. A page is limited in size, so there may be more lines.
     #[prost(message, repeated, tag = "1")]
     pub items: Vec<LogLine>,
-    /// All requested lines up to this number are in `items`, except those in a gap. The next read continues
-    /// after it.
+    /// All requested lines up to this number are in `items`, except those in a gap. The next read
+    /// continues after it.
     #[prost(uint64, tag = "2")]
     pub read_up_to: u64,
     /// Some lines between the requested number and the items are no longer stored.

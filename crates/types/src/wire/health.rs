@@ -1,7 +1,8 @@
 //! The health of a host: the conditions that keep it, or one of its replicas, from doing its work.
 //!
-//! A component reports a condition through its own state, which the grid of the host reads: the failure latch, the level of the
-//! disk, the quarantine of a replica. Leadership, status, readiness and metrics all follow from the result.
+//! A component reports a condition through its own state, which the grid of the host reads: the
+//! failure latch, the level of the disk, the quarantine of a replica. Leadership, status, readiness
+//! and metrics all follow from the result.
 
 use crate::id::GroupId;
 
@@ -19,7 +20,8 @@ pub enum ConditionKind {
     DiskLimitsClass = 3,
     /// Writes take much longer than on the other hosts.
     DiskSlow = 4,
-    /// In none of its Raft groups does the host exchange messages with a majority, in both directions.
+    /// In none of its Raft groups does the host exchange messages with a majority, in both
+    /// directions.
     Isolated = 5,
     /// The system clock differs from those of most hosts.
     WrongClock = 6,
@@ -35,7 +37,8 @@ pub enum ConditionKind {
     LinksSlow = 11,
 }
 
-/// How much a condition impairs a leader, in ascending order. The least impaired replica of a group should lead it.
+/// How much a condition impairs a leader, in ascending order. The least impaired replica of a group
+/// should lead it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum Severity {
@@ -156,7 +159,8 @@ impl Health {
         self.of_kind(kind).next().is_some()
     }
 
-    /// The highest severity among the conditions of the whole host, and those of the replica of `group`.
+    /// The highest severity among the conditions of the whole host, and those of the replica of
+    /// `group`.
     pub fn severity(&self, group: Option<GroupId>) -> Severity {
         let applies = |one: &&HealthCondition| one.group.is_none() || one.group == group;
         let conditions = self.conditions.iter().filter(applies);

@@ -1,4 +1,5 @@
-//! Requests between hosts: founding and joining a cluster, catalog changes, and messages between partitions.
+//! Requests between hosts: founding and joining a cluster, catalog changes, and messages between
+//! partitions.
 
 use bytes::Bytes;
 
@@ -40,23 +41,23 @@ pub enum PeerOperation {
     /// Commit a change of the catalog. Sent to the leader of group 0, answered by [`Proposed`].
     #[prost(message, tag = "12")]
     Propose(Propose),
-    /// Ask whether the requesting host may delete its replica of a group. Sent to the group's leader,
-    /// answered by [`LeaveGroup`] if it may.
+    /// Ask whether the requesting host may delete its replica of a group. Sent to the group's
+    /// leader, answered by [`LeaveGroup`] if it may.
     #[prost(message, tag = "13")]
     Leave(LeaveGroup),
-    /// Accept messages from an outbox of the requesting host. Sent to the partition's leader, answered by
-    /// [`Delivered`].
+    /// Accept messages from an outbox of the requesting host. Sent to the partition's leader,
+    /// answered by [`Delivered`].
     #[prost(message, tag = "14")]
     Deliver(Deliver),
     /// Read the checksum of the host's replica. Answered by [`ChecksumRead`].
     #[prost(message, tag = "15")]
     ReadChecksum(ReadChecksum),
-    /// Send the state of a group to the requesting host, whose replica is quarantined. Sent to the group's leader,
-    /// answered by [`SendState`] when the transfer has begun.
+    /// Send the state of a group to the requesting host, whose replica is quarantined. Sent to the
+    /// group's leader, answered by [`SendState`] when the transfer has begun.
     #[prost(message, tag = "16")]
     SendState(SendState),
-    /// Ask which groups can do without the replicas of the requesting host, whose files are damaged. Sent to all hosts,
-    /// answered by [`RebuildPermits`].
+    /// Ask which groups can do without the replicas of the requesting host, whose files are
+    /// damaged. Sent to all hosts, answered by [`RebuildPermits`].
     #[prost(message, tag = "17")]
     Rebuild(RequestRebuild),
 }
@@ -118,7 +119,8 @@ pub struct Greeting {
 /// Requests a bootstrap vote for the requesting host as the founder, or withdraws the request.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct BootstrapVote {
-    /// The founder chooses a new number for each attempt. The withdrawal of another attempt has no effect.
+    /// The founder chooses a new number for each attempt. The withdrawal of another attempt has no
+    /// effect.
     #[prost(uint64, tag = "1")]
     pub attempt: u64,
     /// The founder ends this attempt.
@@ -160,7 +162,8 @@ pub struct Deliver {
     /// The messages as the outbox stores them.
     #[prost(bytes = "bytes", repeated, tag = "4")]
     pub messages: Vec<Bytes>,
-    /// The number of the last message that the sender has deleted, because the receiver had accepted it.
+    /// The number of the last message that the sender has deleted, because the receiver had
+    /// accepted it.
     #[prost(uint64, tag = "5")]
     pub trimmed: u64,
 }
@@ -211,12 +214,14 @@ pub struct RebuildPermits {
     /// Permits for groups that the replying host leads.
     #[prost(message, repeated, tag = "1")]
     pub permits: Vec<RebuildPermit>,
-    /// The groups that the requesting host may have replicas of. Only together with the permit for the catalog.
+    /// The groups that the requesting host may have replicas of. Only together with the permit for
+    /// the catalog.
     #[prost(message, repeated, tag = "2")]
     pub assigned_groups: Vec<GroupId>,
 }
 
-/// An entry that was proposed after the request, and that a majority has stored without the requesting host.
+/// An entry that was proposed after the request, and that a majority has stored without the
+/// requesting host.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct RebuildPermit {
     /// The Raft group.

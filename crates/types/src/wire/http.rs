@@ -44,7 +44,8 @@ pub struct HandleHttp {
     /// The gateway can read a slow response piece by piece.
     #[prost(bool, tag = "12")]
     pub can_stream: bool,
-    /// See [`super::Invoke::class_id`]. The cookies of the request and of its response belong to this class.
+    /// See [`super::Invoke::class_id`]. The cookies of the request and of its response belong to
+    /// this class.
     #[prost(message, required, tag = "13")]
     pub class_id: ClassId,
 }

@@ -8,8 +8,9 @@ use crate::error::Problem;
 /// Accepts an asynchronous call.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Submit {
-    /// The call. `readonly`, `keyed` and `consistency` are ignored; its outcome is stored like that of a call
-    /// with a client's key. For a function, the id determines the partition that stores the call.
+    /// The call. `readonly`, `keyed` and `consistency` are ignored; its outcome is stored like that
+    /// of a call with a client's key. For a function, the id determines the partition that stores
+    /// the call.
     #[prost(message, required, tag = "1")]
     pub invoke: Invoke,
 }
@@ -72,19 +73,19 @@ pub struct Invocation {
     /// Its state.
     #[prost(enumeration = "InvocationState", tag = "1")]
     pub state: i32,
-    /// The first [`FINGERPRINT_BYTES`] of the call's hash, which distinguishes it from another call with the
-    /// same id.
+    /// The first [`FINGERPRINT_BYTES`] of the call's hash, which distinguishes it from another call
+    /// with the same id.
     #[prost(bytes = "bytes", tag = "2")]
     pub fingerprint: Bytes,
-    /// The result. Absent if the call has none yet; also if the result was too large to be stored, which
-    /// `problem` then says.
+    /// The result. Absent if the call has none yet; also if the result was too large to be stored,
+    /// which `problem` then says.
     #[prost(message, optional, tag = "3")]
     pub invoked: Option<Invoked>,
     /// The error. For a pending call, that of the last attempt.
     #[prost(message, optional, tag = "4")]
     pub problem: Option<Problem>,
-    /// For a pending call or a dead letter, the number of failed attempts. A dead letter has no more unless an operator
-    /// requests one. 0 otherwise.
+    /// For a pending call or a dead letter, the number of failed attempts. A dead letter has no
+    /// more unless an operator requests one. 0 otherwise.
     #[prost(uint32, tag = "5")]
     pub attempts: u32,
     /// For [`Submit`]: the call had been accepted before.

@@ -1,7 +1,7 @@
 //! The messages of the mesh: requests and responses between nodes.
 //!
-//! They are protobuf. Fields can be added, unknown ones are ignored, and tags never change. The envelope has
-//! a version; a node rejects an envelope with a newer version than its own.
+//! They are protobuf. Fields can be added, unknown ones are ignored, and tags never change. The
+//! envelope has a version; a node rejects an envelope with a newer version than its own.
 //!
 //! The type of a request names the type of its answer: see [`Operation`].
 

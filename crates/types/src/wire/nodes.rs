@@ -18,8 +18,9 @@ pub struct ReadCatalog {
 }
 
 impl ReadCatalog {
-    /// The answer, without leaders. If the reader has `view` already, its catalog has the revision 0 and only names the cluster.
-    /// Each request for an unknown class causes a read, and a catalog can have many megabytes.
+    /// The answer, without leaders. If the reader has `view` already, its catalog has the revision
+    /// 0 and only names the cluster. Each request for an unknown class causes a read, and a catalog
+    /// can have many megabytes.
     pub fn select(self, view: &CatalogView) -> CatalogRead {
         let mut read = CatalogRead::default();
         if view.revision <= self.known_revision {
@@ -49,20 +50,23 @@ pub struct CatalogRead {
     /// The partitions that the answering host leads.
     #[prost(message, repeated, tag = "2")]
     pub leaderships: Vec<Leadership>,
-    /// Present if the catalog has only the changed classes: the checksum of the names and revisions of all classes.
+    /// Present if the catalog has only the changed classes: the checksum of the names and revisions
+    /// of all classes.
     #[prost(fixed64, optional, tag = "3")]
     pub classes_checksum: Option<u64>,
-    /// With the checksum: the ids of all classes, in the order of their names. The reader removes its other classes.
+    /// With the checksum: the ids of all classes, in the order of their names. The reader removes
+    /// its other classes.
     #[prost(message, repeated, tag = "4")]
     pub class_ids: Vec<ClassId>,
-    /// The host has not caught up with the catalog since its start, so a class that the answer lacks may be deployed.
+    /// The host has not caught up with the catalog since its start, so a class that the answer
+    /// lacks may be deployed.
     #[prost(bool, tag = "5")]
     pub is_catching_up: bool,
 }
 
 impl CatalogRead {
-    /// The catalog with all classes. `known` is the catalog whose revision the request named. Returns `None` if the reader must
-    /// read all classes, because the checksum differs.
+    /// The catalog with all classes. `known` is the catalog whose revision the request named.
+    /// Returns `None` if the reader must read all classes, because the checksum differs.
     pub fn whole_catalog(&self, known: &CatalogView) -> Option<CatalogView> {
         let mut catalog = self.catalog.clone();
         let Some(expected) = self.classes_checksum else {
@@ -110,8 +114,8 @@ pub struct SplitGroup {
     /// The group's number.
     #[prost(message, required, tag = "1")]
     pub group: GroupId,
-    /// The number of its partitions before the split. With another number, nothing happens, so that the request can be
-    /// repeated.
+    /// The number of its partitions before the split. With another number, nothing happens, so that
+    /// the request can be repeated.
     #[prost(uint64, tag = "2")]
     pub partitions: u64,
 }
@@ -145,7 +149,8 @@ pub struct LeaderAnnouncement {
     /// The cluster of the partition; 0 if the sender does not know it yet.
     #[prost(uint64, tag = "4")]
     pub cluster: u64,
-    /// The hosts whose replicas of the partition do not catch up. While there are any, the leader repeats the announcement.
+    /// The hosts whose replicas of the partition do not catch up. While there are any, the leader
+    /// repeats the announcement.
     #[prost(uint64, repeated, tag = "5")]
     pub stalled: Vec<u64>,
 }
@@ -181,7 +186,8 @@ pub struct NodeStatus {
     /// The last verification of each group that it leads.
     #[prost(message, repeated, tag = "24")]
     pub verifications: Vec<Verification>,
-    /// Processor time that all processes of its machine have used in the last minute, in percent; absent if unknown.
+    /// Processor time that all processes of its machine have used in the last minute, in percent;
+    /// absent if unknown.
     #[prost(uint32, optional, tag = "26")]
     pub processor_percent: Option<u32>,
     /// A sentence for each limit that a class has reached on it.
@@ -196,7 +202,8 @@ pub struct NodeStatus {
     /// The hosts that it refuses, because they have started from rolled-back data directories.
     #[prost(uint64, repeated, tag = "42")]
     pub rolled_back_hosts: Vec<u64>,
-    /// The hosts from which it has got no heartbeat for some seconds. They may be down, or their link to it may be.
+    /// The hosts from which it has got no heartbeat for some seconds. They may be down, or their
+    /// link to it may be.
     #[prost(uint64, repeated, tag = "43")]
     pub unheard: Vec<u64>,
 }

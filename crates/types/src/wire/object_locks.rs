@@ -1,4 +1,5 @@
-//! Durable turns: turns that lock their objects until they are finished, because they have called others.
+//! Durable turns: turns that lock their objects until they are finished, because they have called
+//! others.
 
 use super::WaitingCaller;
 use crate::error::Problem;
@@ -109,7 +110,8 @@ pub enum EffectState {
     Unknown = 0,
     /// The call has returned, or the request got a response with a status of 2xx.
     Done = 1,
-    /// The call has failed or was cancelled. The called object is unchanged, but effects of the called code may stand.
+    /// The call has failed or was cancelled. The called object is unchanged, but effects of the
+    /// called code may stand.
     Failed = 2,
 }
 

@@ -44,7 +44,8 @@ pub struct Precondition {
     /// `If-Match: *`: the object must exist.
     #[prost(bool, tag = "2")]
     pub present: bool,
-    /// `If-Match` with tags: the object must have one of these versions. Empty for no such condition.
+    /// `If-Match` with tags: the object must have one of these versions. Empty for no such
+    /// condition.
     #[prost(message, repeated, tag = "3")]
     pub tags: Vec<Tag>,
 }
@@ -135,8 +136,8 @@ pub struct Object {
     /// Its fields in key order.
     #[prost(message, repeated, tag = "2")]
     pub fields: Vec<Field>,
-    /// For [`Consistency::Stale`]: changes that were acknowledged in the last `stale_ms` milliseconds may be
-    /// missing. Absent if that time is unknown.
+    /// For [`Consistency::Stale`]: changes that were acknowledged in the last `stale_ms`
+    /// milliseconds may be missing. Absent if that time is unknown.
     #[prost(uint64, optional, tag = "3")]
     pub stale_ms: Option<u64>,
 }

@@ -145,10 +145,12 @@ pub enum Op {
     /// Split the group of several partitions.
     #[prost(message, tag = "86")]
     SplitGroup(SplitGroup),
-    /// Change the catalog, and record that in the audit log; answered like the operation that it contains.
+    /// Change the catalog, and record that in the audit log; answered like the operation that it
+    /// contains.
     #[prost(message, tag = "90")]
     Audited(Box<AuditedRequest>),
-    /// Record an operation in the audit log that does not change the catalog. It begins only afterwards.
+    /// Record an operation in the audit log that does not change the catalog. It begins only
+    /// afterwards.
     #[prost(message, tag = "91")]
     RecordOperation(AuditedOperation),
     /// Read one page of the audit log.
@@ -169,7 +171,8 @@ pub enum Op {
     /// Read the configuration of a class, without its secrets.
     #[prost(message, tag = "97")]
     ReadConfig(ReadConfig),
-    /// Find one page of a class's objects in the partitions of one group by the values of their fields.
+    /// Find one page of a class's objects in the partitions of one group by the values of their
+    /// fields.
     #[prost(message, tag = "98")]
     QueryObjects(QueryObjects),
     /// Count the objects in the partitions of one group that a query finds.
@@ -178,7 +181,8 @@ pub enum Op {
     /// Read the next piece of an HTTP handler's response.
     #[prost(message, tag = "100")]
     ReadResponse(ReadResponse),
-    /// Check a deployment without deploying anything; answered like [`Op::Deploy`], with the class as it would be.
+    /// Check a deployment without deploying anything; answered like [`Op::Deploy`], with the class
+    /// as it would be.
     #[prost(message, tag = "102")]
     PreviewDeployment(Box<PreviewDeployment>),
     /// Read what this host has measured of the calls of a class.
@@ -202,7 +206,8 @@ pub enum Op {
     /// Read the state of a deployment that this host runs.
     #[prost(message, tag = "160")]
     ReadDeployment(ReadDeployment),
-    /// Start the HTTP handler of a class for a body that follows in pieces; answered like [`Op::HandleHttp`].
+    /// Start the HTTP handler of a class for a body that follows in pieces; answered like
+    /// [`Op::HandleHttp`].
     #[prost(message, tag = "130")]
     BeginUpload(HandleHttp),
     /// Give the next piece of an upload to its handler.

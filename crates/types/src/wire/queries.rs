@@ -12,8 +12,8 @@ pub struct QueryObjects {
     /// The name of the class.
     #[prost(string, tag = "1")]
     pub class: String,
-    /// The partitions. The host reads the first one, and those of the others that share its group: see
-    /// [`QueryPage::skipped`]. A scan reads only the first one.
+    /// The partitions. The host reads the first one, and those of the others that share its group:
+    /// see [`QueryPage::skipped`]. A scan reads only the first one.
     #[prost(message, repeated, tag = "2")]
     pub partitions: Vec<PartitionId>,
     /// The index to read, as the caller knows it.
@@ -40,7 +40,8 @@ pub struct QueryObjects {
     /// Keys of the fields to return with each object.
     #[prost(string, repeated, tag = "10")]
     pub fields: Vec<String>,
-    /// The class does not have [`Self::index`]. The partition computes its rows from the objects, if there are few.
+    /// The class does not have [`Self::index`]. The partition computes its rows from the objects,
+    /// if there are few.
     #[prost(bool, tag = "11")]
     pub is_scan: bool,
     /// See [`super::Invoke::class_id`].
@@ -57,7 +58,8 @@ pub struct Condition {
     /// How it compares.
     #[prost(enumeration = "ConditionOperator", tag = "2")]
     pub operator: i32,
-    /// The value, written like that of a field. Up to [`crate::limits::INDEX_TEXT_BYTES_MAX`] bytes.
+    /// The value, written like that of a field. Up to [`crate::limits::INDEX_TEXT_BYTES_MAX`]
+    /// bytes.
     #[prost(string, tag = "3")]
     pub value: String,
     /// The field has times, which compare by their instants.
@@ -97,12 +99,13 @@ pub struct QueryPage {
     /// See [`super::Object::stale_ms`].
     #[prost(uint64, optional, tag = "3")]
     pub stale_ms: Option<u64>,
-    /// The partitions have the whole index. Otherwise there are no items: one still builds the index, or has too many
-    /// objects for a scan.
+    /// The partitions have the whole index. Otherwise there are no items: one still builds the
+    /// index, or has too many objects for a scan.
     #[prost(bool, tag = "4")]
     pub is_built: bool,
-    /// Requested partitions that the host has not read, for example because they have moved to another group. The caller
-    /// requests them again. The first partition of a request is never among them.
+    /// Requested partitions that the host has not read, for example because they have moved to
+    /// another group. The caller requests them again. The first partition of a request is never
+    /// among them.
     #[prost(message, repeated, tag = "5")]
     pub skipped: Vec<PartitionId>,
 }
@@ -119,7 +122,8 @@ pub struct QueryMatch {
     /// The requested fields that the object has.
     #[prost(message, repeated, tag = "3")]
     pub fields: Vec<Field>,
-    /// Keys of requested fields that exceed [`crate::limits::QUERY_VALUES_BYTES_MAX`] together with the others.
+    /// Keys of requested fields that exceed [`crate::limits::QUERY_VALUES_BYTES_MAX`] together with
+    /// the others.
     #[prost(string, repeated, tag = "4")]
     pub omitted: Vec<String>,
     /// Size of the omitted values. The host has read them, so they count for the size of a page.

@@ -35,7 +35,8 @@ pub struct MethodStatistics {
 /// The calls of one method within [`crate::limits::STATISTICS_INTERVAL_MS`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct CallInterval {
-    /// The beginning, in milliseconds since the Unix epoch. Intervals of all hosts begin at the same times.
+    /// The beginning, in milliseconds since the Unix epoch. Intervals of all hosts begin at the
+    /// same times.
     #[prost(uint64, tag = "1")]
     pub start_ms: u64,
     /// The number of calls by duration, in ascending order. Every call is in one of them.

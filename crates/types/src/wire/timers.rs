@@ -31,7 +31,8 @@ pub struct TimerPage {
     pub more: bool,
 }
 
-/// A message that an object has sent with a name, and that is not due yet; or the next call of a schedule.
+/// A message that an object has sent with a name, and that is not due yet; or the next call of a
+/// schedule.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Timer {
     /// The name, unique for the object.

@@ -1,8 +1,9 @@
-//! Transactions of atomic methods: everything that such a method calls commits with it, or not at all.
+//! Transactions of atomic methods: everything that such a method calls commits with it, or not at
+//! all.
 //!
-//! The partition of the method's object coordinates the transaction. In every other partition, the objects that the
-//! method has called are one *branch*, which its leader keeps locked. Branches are prepared, the coordinator
-//! commits, and the branches follow (two-phase commit).
+//! The partition of the method's object coordinates the transaction. In every other partition, the
+//! objects that the method has called are one *branch*, which its leader keeps locked. Branches are
+//! prepared, the coordinator commits, and the branches follow (two-phase commit).
 
 use super::calls::{Invoke, Invoked, TurnAge};
 use super::empty::Empty;
@@ -32,8 +33,8 @@ pub struct Transaction {
     /// The host that runs the method.
     #[prost(uint64, tag = "3")]
     pub node: u64,
-    /// The age of the outermost turn that waits for the method. If two transactions wait for each other, the older
-    /// one goes on.
+    /// The age of the outermost turn that waits for the method. If two transactions wait for each
+    /// other, the older one goes on.
     #[prost(message, required, tag = "4")]
     pub age: TurnAge,
     /// The longest time that the method can still run, in milliseconds.
@@ -60,7 +61,8 @@ pub enum TransactionStep {
     /// Read the decision from the leader of the coordinating partition.
     #[prost(message, tag = "13")]
     ReadDecision(ReadDecision),
-    /// End all transactions that a partition coordinates, before its grid is deleted. The request names no transaction.
+    /// End all transactions that a partition coordinates, before its grid is deleted. The request
+    /// names no transaction.
     #[prost(message, tag = "14")]
     Drain(DrainPartition),
 }
@@ -121,8 +123,8 @@ pub struct CalledInTransaction {
     /// The branches that the call has used, directly or through others.
     #[prost(message, repeated, tag = "3")]
     pub branches: Vec<Branch>,
-    /// The call has failed after others that it made had changed something. That cannot be undone alone, so the
-    /// whole transaction must be rolled back.
+    /// The call has failed after others that it made had changed something. That cannot be undone
+    /// alone, so the whole transaction must be rolled back.
     #[prost(bool, tag = "4")]
     pub must_roll_back: bool,
     /// The call, or one that it made, may have changed something.
@@ -136,7 +138,8 @@ pub struct PrepareBranch {
     /// The branch.
     #[prost(message, required, tag = "1")]
     pub branch: Branch,
-    /// The transaction changes nothing: drop the changes, and only confirm what the calls have read.
+    /// The transaction changes nothing: drop the changes, and only confirm what the calls have
+    /// read.
     #[prost(bool, tag = "2")]
     pub reads_only: bool,
 }
@@ -185,7 +188,8 @@ pub enum TransactionStepResult {
     /// Of [`TransactionStep::Prepare`].
     #[prost(message, tag = "11")]
     Prepared(BranchPrepared),
-    /// Of [`TransactionStep::Finish`]: no object of the branch is locked any longer. Also of [`TransactionStep::Drain`].
+    /// Of [`TransactionStep::Finish`]: no object of the branch is locked any longer. Also of
+    /// [`TransactionStep::Drain`].
     #[prost(message, tag = "12")]
     Finished(Empty),
     /// Of [`TransactionStep::ReadDecision`].

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use crate::id::{GroupId, NodeId};
 
-/// Begins to verify the replicas of all groups that the host leads, or of one group with a trusted replica.
+/// Begins to verify the replicas of all groups that the host leads, or of one group with a trusted
+/// replica.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct BeginVerification {
     /// If present, only its group is verified.
@@ -74,8 +75,8 @@ pub struct Verification {
     /// One for each voter.
     #[prost(message, repeated, tag = "4")]
     pub replicas: Vec<ReplicaChecksum>,
-    /// The host whose replica an operator trusts. It decides if no majority has the same state, and all have reported
-    /// theirs.
+    /// The host whose replica an operator trusts. It decides if no majority has the same state, and
+    /// all have reported theirs.
     #[prost(uint64, optional, tag = "5")]
     pub trusted: Option<u64>,
 }
@@ -89,8 +90,9 @@ pub struct ReplicaChecksum {
     /// Absent if the host did not report it.
     #[prost(fixed64, optional, tag = "2")]
     pub checksum: Option<u64>,
-    /// The replica has applied each entry itself since a verification found all replicas equal. Otherwise its state may
-    /// be a copy of another one, with all damage, so it is no evidence for that one.
+    /// The replica has applied each entry itself since a verification found all replicas equal.
+    /// Otherwise its state may be a copy of another one, with all damage, so it is no evidence for
+    /// that one.
     #[prost(bool, tag = "3")]
     pub is_independent: bool,
 }
@@ -128,8 +130,9 @@ pub struct BegunVerifications {
 }
 
 impl Verification {
-    /// The checksum of the right state: more than half of all replicas have it independently of each other, or else the
-    /// trusted one. `None` if nothing tells which state is right. Replicas with other states are overwritten.
+    /// The checksum of the right state: more than half of all replicas have it independently of
+    /// each other, or else the trusted one. `None` if nothing tells which state is right. Replicas
+    /// with other states are overwritten.
     pub fn right_checksum(&self) -> Option<u64> {
         let independent = || {
             self.replicas
@@ -171,8 +174,8 @@ impl Verification {
         }
     }
 
-    /// The hosts whose replicas differ from the right state. If that is unknown, all that reported a checksum; none
-    /// if all have the same state.
+    /// The hosts whose replicas differ from the right state. If that is unknown, all that reported
+    /// a checksum; none if all have the same state.
     pub fn differing(&self) -> Vec<NodeId> {
         let right = match self.result() {
             VerificationResult::Equal | VerificationResult::Incomplete => return Vec::new(),

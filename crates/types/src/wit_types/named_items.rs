@@ -4,7 +4,8 @@ use std::ops::Deref;
 
 use crate::loose_names;
 
-/// Up to this number of items, a search compares each name. This is faster than a binary search, and needs no index.
+/// Up to this number of items, a search compares each name. This is faster than a binary search,
+/// and needs no index.
 const LINEAR_SEARCH_MAX: usize = 8;
 
 /// An item with a name that no other item of its type has.
@@ -27,8 +28,8 @@ impl<T> Named for (String, T) {
 
 /// Items in their declared order, with an index of their names.
 ///
-/// A component can declare an enum with 10,000 cases, and a call can pass millions of its values. So a search must not compare
-/// every name.
+/// A component can declare an enum with 10,000 cases, and a call can pass millions of its values.
+/// So a search must not compare every name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NamedItems<T> {
     items: Vec<T>,
@@ -56,7 +57,8 @@ impl<T: Named> NamedItems<T> {
         }
     }
 
-    /// Returns the position of the item with this name, or else of the only one that it is a spelling of; see [`loose_names`].
+    /// Returns the position of the item with this name, or else of the only one that it is a
+    /// spelling of; see [`loose_names`].
     pub fn position_like(&self, name: &str) -> Option<usize> {
         self.position_of(name).or_else(|| {
             let name_at = |position: usize| self.items[position].name();

@@ -1,6 +1,8 @@
-//! `.../inbox`, `.../mailbox` and `.../outcomes`: lists calls that wait, and calls whose outcomes are stored.
+//! `.../inbox`, `.../mailbox` and `.../outcomes`: lists calls that wait, and calls whose outcomes
+//! are stored.
 //!
-//! The scope `read` suffices, so the listings contain neither arguments nor results. A result belongs to its caller.
+//! The scope `read` suffices, so the listings contain neither arguments nor results. A result
+//! belongs to its caller.
 
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::access::{Action, JWT_CALLER_PREFIX, KEY_CALLER_PREFIX};
@@ -29,14 +31,15 @@ type CallsResult = Result<Json<Listing<ListedCallDocument>>>;
 pub struct ListedCallDocument {
     /// The id of the call or message, or the client's `Idempotency-Key`.
     pub invocation: String,
-    /// The id for `POST /api/v1/invocations/{id}/cancel`. Only an asynchronous call in the inbox has one, and only for clients that
-    /// may cancel it.
+    /// The id for `POST /api/v1/invocations/{id}/cancel`. Only an asynchronous call in the inbox
+    /// has one, and only for clients that may cancel it.
     pub id: Option<String>,
     /// Null for a function.
     pub object: Option<String>,
     /// Null for a write, and for a stored outcome.
     pub method: Option<String>,
-    /// `task` or `workflow` for a message in the inbox that runs one. It stays there until that has ended.
+    /// `task` or `workflow` for a message in the inbox that runs one. It stays there until that has
+    /// ended.
     pub job: Option<String>,
     /// The authenticated client, if it is known.
     pub caller: Option<String>,
@@ -49,7 +52,8 @@ pub struct ListedCallDocument {
     pub code: Option<String>,
     /// The failed attempts of a pending asynchronous call; otherwise 0.
     pub attempts: u32,
-    /// When it was sent, reached the mailbox, or got its outcome, in milliseconds since the Unix epoch.
+    /// When it was sent, reached the mailbox, or got its outcome, in milliseconds since the Unix
+    /// epoch.
     pub since_ms: Option<u64>,
     /// When a stored outcome expires, in milliseconds since the Unix epoch.
     pub expires_at_ms: Option<u64>,
@@ -103,7 +107,8 @@ fn key_and_owner(invocation: &str) -> (&str, &str) {
     }
 }
 
-/// The id of an asynchronous call, if `reader` may cancel it. Others must not get it: it contains a hash of the arguments.
+/// The id of an asynchronous call, if `reader` may cancel it. Others must not get it: it contains a
+/// hash of the arguments.
 fn id_to_cancel(class: &ClassName, reader: &Caller, call: &ListedCall) -> Option<String> {
     let object = call
         .object
@@ -242,7 +247,8 @@ pub(crate) async fn purge_inbox(
         .map(|partition| (Target::Partition(partition), op(partition)));
     let answers = send_changes(&context, requests.collect()).await?;
     let count = answers.iter().map(|purged| purged.count).sum();
-    // Messages can wait for a class that is not deployed. Without any, its name is probably mistyped.
+    // Messages can wait for a class that is not deployed. Without any, its name is probably
+    // mistyped.
     if count == 0 {
         context.find_class(&class).await?;
     }

@@ -1,7 +1,8 @@
-//! `/classes/{class}/dead-letters`: lists, retries and deletes messages to a class that used up their attempts.
+//! `/classes/{class}/dead-letters`: lists, retries and deletes messages to a class that used up
+//! their attempts.
 //!
-//! A dead letter is stored in the partition where it failed, possibly in another grid, and remains when the class is removed. So each
-//! request queries all partitions.
+//! A dead letter is stored in the partition where it failed, possibly in another grid, and remains
+//! when the class is removed. So each request queries all partitions.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -75,7 +76,8 @@ pub struct DeadLetterDocument {
     pub sent_at_ms: u64,
     /// The time of the last attempt, in milliseconds since the Unix epoch.
     pub dead_at_ms: u64,
-    /// Null unless its durable turn was released. Then it is retried only by its id, because a retry repeats the effects.
+    /// Null unless its durable turn was released. Then it is retried only by its id, because a
+    /// retry repeats the effects.
     pub effects: Option<TurnEffectsDocument>,
     /// Whether it records a released synchronous call. Such a dead letter cannot be retried.
     pub is_synchronous: bool,
@@ -105,8 +107,9 @@ pub struct SenderDocument {
     pub object: String,
 }
 
-/// JSON text as it is; other bytes as `{"$text": "..."}` or `{"$base64": "..."}`, like field values. Text that is
-/// larger than any field value is `$base64` if escapes would more than double it, because an escape can have six bytes.
+/// JSON text as it is; other bytes as `{"$text": "..."}` or `{"$base64": "..."}`, like field
+/// values. Text that is larger than any field value is `$base64` if escapes would more than double
+/// it, because an escape can have six bytes.
 #[derive(Serialize, Deserialize)]
 pub struct PayloadDocument(Box<RawValue>);
 
@@ -209,8 +212,8 @@ pub struct DeadLetterCount {
 
 /// Retry dead letters
 ///
-/// A dead letter with `effects` is retried only if `id` names it, because the retry repeats them. One with `is_synchronous` is never
-/// retried.
+/// A dead letter with `effects` is retried only if `id` names it, because the retry repeats them.
+/// One with `is_synchronous` is never retried.
 #[utoipa::path(post, path = "/api/v1/classes/{class}/dead-letters/retry", operation_id = "retryDeadLetters", params(Selection),
     responses((status = 200, description = "The number of affected dead letters.", body = DeadLetterCount)))]
 pub(crate) async fn retry(

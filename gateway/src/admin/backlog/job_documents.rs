@@ -17,7 +17,8 @@ pub struct JobDocument {
     pub id: String,
     /// The function or method.
     pub method: String,
-    /// `retrying` is the pause after a failed run. Only a workflow can be `waiting` or a `dead-letter`.
+    /// `retrying` is the pause after a failed run. Only a workflow can be `waiting` or a
+    /// `dead-letter`.
     #[schema(pattern = "^(pending|running|waiting|retrying|dead-letter)$")]
     pub state: String,
     /// When it was started.

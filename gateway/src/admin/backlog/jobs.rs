@@ -1,4 +1,5 @@
-//! `.../tasks` and `.../workflows`: lists and cancels those that are unfinished, and shows the steps of a workflow.
+//! `.../tasks` and `.../workflows`: lists and cancels those that are unfinished, and shows the
+//! steps of a workflow.
 
 use axum::http::StatusCode;
 use oprc_mesh::cluster_client::{Idempotency, Target};
@@ -137,13 +138,15 @@ pub(crate) async fn cancel_task(
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub(crate) struct CancelParams {
-    /// End it without running its code, so without compensation. A dead letter can only be cancelled in this way.
+    /// End it without running its code, so without compensation. A dead letter can only be
+    /// cancelled in this way.
     force: bool,
 }
 
 /// Cancel a workflow
 ///
-/// The step that it waits for fails with `cancelled`. The workflow runs on until its code has handled that.
+/// The step that it waits for fails with `cancelled`. The workflow runs on until its code has
+/// handled that.
 #[utoipa::path(post, path = "/api/v1/classes/{class}/objects/{id}/workflows/{workflow}/cancel", operation_id = "cancelWorkflow",
     params(CancelParams), responses((status = 204, description = "The cancellation is durable.")))]
 pub(crate) async fn cancel_workflow(
@@ -176,7 +179,8 @@ async fn request(
 async fn cancel(context: &Context, target: Target<'_>, job: JobRequest) -> Result<StatusCode> {
     let op = CancelJob(job);
     record(context, &op).await?;
-    // It is not repeated, because the reply to a cancelled task can start another task with the same key.
+    // It is not repeated, because the reply to a cancelled task can start another task with the
+    // same key.
     let state = &context.state;
     let deadline = context.deadline.at;
     state

@@ -1,4 +1,5 @@
-//! The work of a class that is not finished: calls that wait, tasks, workflows, turns that have locked their objects, and messages that have failed.
+//! The work of a class that is not finished: calls that wait, tasks, workflows, turns that have
+//! locked their objects, and messages that have failed.
 
 pub(crate) mod calls;
 pub(crate) mod dead_letters;

@@ -1,4 +1,5 @@
-//! `/classes/{class}/locks`: shows, retries and releases durable turns. A turn that calls others locks its object until it is finished.
+//! `/classes/{class}/locks`: shows, retries and releases durable turns. A turn that calls others
+//! locks its object until it is finished.
 
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::error::{Code, Problem};
@@ -98,8 +99,9 @@ impl From<ObjectLockStatus> for ObjectLockDocument {
 
 /// List turns that have locked objects of a class
 ///
-/// A turn that calls others locks its object until it is finished, so that a failure in between cannot separate its own writes from what
-/// it called. Usually that takes milliseconds. The turns are ordered by partition, and by object in each.
+/// A turn that calls others locks its object until it is finished, so that a failure in between
+/// cannot separate its own writes from what it called. Usually that takes milliseconds. The turns
+/// are ordered by partition, and by object in each.
 #[utoipa::path(get, path = "/api/v1/classes/{class}/locks", operation_id = "listObjectLocks", params(PageParams),
     responses((status = 200, description = "A page.", body = Listing<ObjectLockDocument>)))]
 pub(crate) async fn list(
@@ -175,8 +177,8 @@ pub(crate) async fn retry(
 
 /// Give up a durable turn
 ///
-/// The call fails with `conflict`, also for later repetitions, and its own writes are dropped. What it called stands, and a dead letter
-/// lists it.
+/// The call fails with `conflict`, also for later repetitions, and its own writes are dropped. What
+/// it called stands, and a dead letter lists it.
 #[utoipa::path(post, path = "/api/v1/classes/{class}/locks/{id}/release", operation_id = "releaseObjectLock",
     responses((status = 200, description = "The turn as it was before.", body = ObjectLockDocument)))]
 pub(crate) async fn release(context: Context, Path((class, object)): ObjectPath) -> TurnResult {

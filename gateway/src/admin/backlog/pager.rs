@@ -1,7 +1,8 @@
 //! Fills a page of a listing from several partitions, in the order of their ids.
 //!
-//! The cursor is a partition and a position there, whose form depends on the listing. A page reads each partition at most
-//! once, also if large items end the partition's answer early. This bounds the work of a request.
+//! The cursor is a partition and a position there, whose form depends on the listing. A page reads
+//! each partition at most once, also if large items end the partition's answer early. This bounds
+//! the work of a request.
 
 use bytes::Bytes;
 use oprc_types::id::PartitionId;
@@ -18,7 +19,8 @@ pub(super) struct PartitionRead {
     pub(super) limit: u32,
 }
 
-/// A page that is being filled. Call [`Self::next_read`] and [`Self::add`] in turn, then [`Self::finish`].
+/// A page that is being filled. Call [`Self::next_read`] and [`Self::add`] in turn, then
+/// [`Self::finish`].
 pub(super) struct Pager<T> {
     kind: ListingKind,
     limit: usize,
@@ -76,8 +78,8 @@ impl<T> Pager<T> {
         })
     }
 
-    /// Adds the items of a partition, each with its position. `bytes` is the size of the answer, and `more` tells whether the
-    /// partition has further items.
+    /// Adds the items of a partition, each with its position. `bytes` is the size of the answer,
+    /// and `more` tells whether the partition has further items.
     pub(super) fn add(
         &mut self,
         partition: PartitionId,
@@ -110,7 +112,8 @@ mod tests {
     use super::*;
     use crate::testing::query;
 
-    /// A page of a listing in which partitions 1 and 3 have the items 1 to 3, and partition 2 has none.
+    /// A page of a listing in which partitions 1 and 3 have the items 1 to 3, and partition 2 has
+    /// none.
     fn page(params: &str) -> Value {
         let params = query(params).unwrap();
         let mut pager = Pager::new(

@@ -10,7 +10,8 @@ use utoipa::ToSchema;
 pub struct TurnEffectsDocument {
     /// In the order in which they began.
     pub items: Vec<TurnEffectDocument>,
-    /// False if the turn may have had further effects: it had too many, or its partition has had another leader since it began.
+    /// False if the turn may have had further effects: it had too many, or its partition has had
+    /// another leader since it began.
     pub is_complete: bool,
 }
 
@@ -22,8 +23,8 @@ pub struct TurnEffectDocument {
     pub target: String,
     /// The invocation id of the call, or the `Idempotency-Key` of the request.
     pub id: String,
-    /// `done`: it took effect. `unknown`: it may have, or may still. `failed`: the called object is unchanged, but effects of
-    /// the called code may stand.
+    /// `done`: it took effect. `unknown`: it may have, or may still. `failed`: the called object is
+    /// unchanged, but effects of the called code may stand.
     #[schema(pattern = "^(done|unknown|failed)$")]
     pub state: String,
 }

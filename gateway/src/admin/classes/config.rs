@@ -1,5 +1,5 @@
-//! `/classes/{class}/config` and `/classes/{class}/secrets`: lists and changes what the code of a class reads as its configuration.
-//! No response contains a secret.
+//! `/classes/{class}/config` and `/classes/{class}/secrets`: lists and changes what the code of a
+//! class reads as its configuration. No response contains a secret.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,8 @@ const ENTRIES_MAX: usize = 2 * CONFIG_VALUES_MAX;
 pub struct ValueDocument {
     pub name: String,
     pub value: String,
-    /// When the value was set, in milliseconds since the Unix epoch; null if it is from the manifest.
+    /// When the value was set, in milliseconds since the Unix epoch; null if it is from the
+    /// manifest.
     pub changed_at_ms: Option<u64>,
 }
 

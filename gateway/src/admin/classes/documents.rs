@@ -94,12 +94,14 @@ pub struct ClassDocument {
     pub generic: bool,
     /// The component has an HTTP handler for requests to `/api/v1/classes/{class}/http`.
     pub serves_http: bool,
-    /// The version of the state that the objects store; absent if the component does not declare its state.
+    /// The version of the state that the objects store; absent if the component does not declare
+    /// its state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub state_version: Option<u32>,
     /// Origins to which the class may send HTTP requests.
     pub http_origins: Vec<String>,
-    /// Private networks to which the class may send HTTP requests. The public Internet is always allowed.
+    /// Private networks to which the class may send HTTP requests. The public Internet is always
+    /// allowed.
     pub http_networks: Vec<String>,
     /// Classes that the class may use, as in `allow.classes` of its manifest; absent for all.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -107,16 +109,19 @@ pub struct ClassDocument {
     /// Classes that may use the class, as in `allow.callers` of its manifest; absent for all.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub allowed_callers: Option<Vec<String>>,
-    /// Classes of other owners whose atomic methods may call the class, as in `allow.atomic_callers`; absent for none.
+    /// Classes of other owners whose atomic methods may call the class, as in
+    /// `allow.atomic_callers`; absent for none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub allowed_atomic_callers: Option<Vec<String>>,
-    /// Methods that other teams and clients with only the scope `call` may call, as in `allow.methods`; absent for all.
+    /// Methods that other teams and clients with only the scope `call` may call, as in
+    /// `allow.methods`; absent for all.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub public_methods: Option<Vec<String>>,
     /// Functions that they may call, as in `allow.functions`; absent for none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub public_functions: Option<Vec<String>>,
-    /// What the key that deployed the class may use, so that the class may use no more; absent for everything.
+    /// What the key that deployed the class may use, so that the class may use no more; absent for
+    /// everything.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reach: Option<ReachDocument>,
     /// The read-only methods.

@@ -44,7 +44,8 @@ pub enum IndexState {
     Unknown,
 }
 
-/// The indexes of a class. Queries each of them in all partitions, unless the caller can only call the class.
+/// The indexes of a class. Queries each of them in all partitions, unless the caller can only call
+/// the class.
 pub(super) async fn describe_indexes(
     context: &Context,
     view: &CatalogView,

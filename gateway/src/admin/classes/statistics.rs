@@ -1,5 +1,5 @@
-//! `GET /classes/{class}/statistics`: calls, errors and durations of the methods of a class in the last hour. Each host measures
-//! the calls that it runs, and the gateway adds them up.
+//! `GET /classes/{class}/statistics`: calls, errors and durations of the methods of a class in the
+//! last hour. Each host measures the calls that it runs, and the gateway adds them up.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,7 +25,8 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 pub struct StatisticsDocument {
     /// The length of the intervals.
     pub interval_ms: u64,
-    /// The methods that were called, ordered by name. `_other` stands for those that the class does not list.
+    /// The methods that were called, ordered by name. `_other` stands for those that the class does
+    /// not list.
     pub items: Vec<MethodStatisticsDocument>,
     /// Hosts that did not respond in time, so that their calls are missing.
     pub missing: Vec<String>,

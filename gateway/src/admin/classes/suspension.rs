@@ -1,4 +1,5 @@
-//! `/classes/{class}/read-only` and `/classes/{class}/quarantine/{method}`: PUT begins a suspension, and DELETE ends it.
+//! `/classes/{class}/read-only` and `/classes/{class}/quarantine/{method}`: PUT begins a
+//! suspension, and DELETE ends it.
 
 use axum::http::StatusCode;
 use oprc_mesh::cluster_client::Idempotency;

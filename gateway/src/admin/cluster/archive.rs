@@ -1,7 +1,8 @@
-//! `/cluster/archive`, for `oprc backup archive`: POST finds a restore point, GET reads the entries up to it, and PUT lets the hosts keep the
-//! entries after it.
+//! `/cluster/archive`, for `oprc backup archive`: POST finds a restore point, GET reads the entries
+//! up to it, and PUT lets the hosts keep the entries after it.
 //!
-//! The audit log records none of them. An archiver repeats them every few seconds, which would displace its other records.
+//! The audit log records none of them. An archiver repeats them every few seconds, which would
+//! displace its other records.
 
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -41,7 +42,8 @@ struct ArchivedEntry {
 
 /// Find the positions of all logs as of one time
 ///
-/// Commits wait for some milliseconds. There is one attempt, because the archiver repeats it anyway.
+/// Commits wait for some milliseconds. There is one attempt, because the archiver repeats it
+/// anyway.
 #[utoipa::path(post, path = "/api/v1/cluster/archive", operation_id = "markLogs",
     responses((status = 200, description = "The restore point.", body = RestorePointDocument)))]
 pub(crate) async fn restore_point(context: Context) -> Result<Json<RestorePointDocument>> {

@@ -1,5 +1,5 @@
-//! Backups: `POST /cluster/backup` lets the hosts keep the states of all logs as of one time. `GET /cluster/backup` reads them in
-//! pieces, and the components.
+//! Backups: `POST /cluster/backup` lets the hosts keep the states of all logs as of one time.
+//! `GET /cluster/backup` reads them in pieces, and the components.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -31,14 +31,15 @@ use crate::context::Context;
 use crate::error::{ApiError, Result};
 use crate::http::{Json, OCTETS, Octets, Query, Segment, bytes, header_value};
 
-/// Time for all hosts to take one step. A host commits nothing between the first and the second step, so this is shorter
-/// than its longest pause.
+/// Time for all hosts to take one step. A host commits nothing between the first and the second
+/// step, so this is shorter than its longest pause.
 pub(super) const STEP_MAX: Duration = Duration::from_millis(800);
 
 /// Attempts to get the states of all groups. A group may have no leader at the moment, or be split.
 const ATTEMPTS_MAX: u32 = 5;
 
-/// Mean pause between two attempts. It is random, so that two backups that have blocked each other do not meet again.
+/// Mean pause between two attempts. It is random, so that two backups that have blocked each other
+/// do not meet again.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// The `after` of the next piece. Absent if there is no further content.
@@ -60,7 +61,8 @@ pub struct BackupDocument {
 pub struct RestorePointDocument {
     /// The id of the cluster. A restore or recovery changes it.
     pub cluster: String,
-    /// The time, by the clock of the host that leads the catalog, in milliseconds since the Unix epoch.
+    /// The time, by the clock of the host that leads the catalog, in milliseconds since the Unix
+    /// epoch.
     pub time_ms: u64,
     /// The cluster version of the hosts. Only a program with this version can restore the backup.
     pub cluster_version: u32,
@@ -118,8 +120,9 @@ pub(super) fn operation<S>(backup: u64, step: S) -> InBackup<S> {
     InBackup { backup, step }
 }
 
-/// The leaders of all groups, or all reachable hosts if a leader is unknown. Commits wait for the slowest of these hosts, so mere followers
-/// are left out. A wrong guess only fails the attempt, because the state of a log is then missing.
+/// The leaders of all groups, or all reachable hosts if a leader is unknown. Commits wait for the
+/// slowest of these hosts, so mere followers are left out. A wrong guess only fails the attempt,
+/// because the state of a log is then missing.
 fn hosts_to_pause(directory: &Directory) -> BTreeSet<NodeId> {
     let catalog = directory.catalog();
     let partitions = catalog.partitions().map(|partition| partition.id);
@@ -205,7 +208,8 @@ pub(crate) struct PieceParams {
 
 /// Read a piece of a backup
 ///
-/// The query has either `component`, or `backup`, `host` and `log`, as in the response of `createBackup`.
+/// The query has either `component`, or `backup`, `host` and `log`, as in the response of
+/// `createBackup`.
 #[utoipa::path(get, path = "/api/v1/cluster/backup", operation_id = "readBackup", params(PieceParams),
     responses((status = 200, description = "A part of the state or component.", body = Octets, content_type = "application/octet-stream",
         headers(("Oprc-Piece-End")))))]

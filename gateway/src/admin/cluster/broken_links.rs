@@ -1,7 +1,8 @@
 //! The links between working hosts that carry no heartbeats.
 //!
-//! A host alone cannot tell a broken link from a dead peer, so the gateway compares the reports. Both ends may be healthy and follow the
-//! same leader, but they cannot form a majority together once that leader is lost.
+//! A host alone cannot tell a broken link from a dead peer, so the gateway compares the reports.
+//! Both ends may be healthy and follow the same leader, but they cannot form a majority together
+//! once that leader is lost.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +15,8 @@ use super::hosts::Reports;
 pub(super) struct BrokenLinks(BTreeSet<(NodeId, NodeId)>);
 
 impl BrokenLinks {
-    /// Leaves out the links of hosts that are lost, isolated, failed or stopping, because their state explains the silence.
+    /// Leaves out the links of hosts that are lost, isolated, failed or stopping, because their
+    /// state explains the silence.
     pub(super) fn of(reported: &Reports, is_alive: impl Fn(NodeId) -> bool) -> Self {
         let works = |node| {
             let severity = reported.get(&node).map(|it| it.health.severity(None));
@@ -38,8 +40,9 @@ impl BrokenLinks {
         (!senders.is_empty()).then(|| format!("it gets no heartbeats from {}", senders.join(", ")))
     }
 
-    /// Whether `node` counts as lost in a group with these `replicas`. One end of each broken link between them does, so that the rest
-    /// are fully connected. That is the end with more broken links, which is the likely cause.
+    /// Whether `node` counts as lost in a group with these `replicas`. One end of each broken link
+    /// between them does, so that the rest are fully connected. That is the end with more broken
+    /// links, which is the likely cause.
     pub(super) fn counts_as_lost(
         &self,
         node: NodeId,

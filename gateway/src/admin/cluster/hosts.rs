@@ -1,4 +1,5 @@
-//! The hosts: drains one, returns it to service or removes it from the cluster, and reads what they report.
+//! The hosts: drains one, returns it to service or removes it from the cluster, and reads what they
+//! report.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
@@ -28,7 +29,8 @@ pub(super) type Reports = HashMap<NodeId, NodeStatus>;
 #[schema(as = NodeState)]
 pub struct NodeStateDocument {
     pub id: String,
-    /// The state in the catalog. `GET /api/v1/cluster` shows the progress, such as moved partitions.
+    /// The state in the catalog. `GET /api/v1/cluster` shows the progress, such as moved
+    /// partitions.
     #[schema(pattern = "^(draining|live|removed)$")]
     pub state: String,
     /// False if the host had this state before the request.
@@ -56,14 +58,16 @@ pub(crate) async fn remove(context: Context, Path(node): Path<NodeId>) -> NodeRe
     change(&context, node, NodeState::Removed, "removed").await
 }
 
-/// Responds once the catalog has the `wanted` state, which has this `name`. The partitions move later.
+/// Responds once the catalog has the `wanted` state, which has this `name`. The partitions move
+/// later.
 async fn change(
     context: &Context,
     node: NodeId,
     wanted: NodeState,
     name: &'static str,
 ) -> NodeResult {
-    // The reply of the catalog cannot tell this: an earlier attempt of this request may have made the change.
+    // The reply of the catalog cannot tell this: an earlier attempt of this request may have made
+    // the change.
     let before = context.state.catalog().node(node).map(Node::state);
     let op = SetHost {
         node: node.0,
@@ -87,8 +91,8 @@ pub(super) async fn read_statuses(context: &Context, hosts: BTreeSet<NodeId>) ->
         .collect()
 }
 
-/// The size in bytes of each group that a host has measured. Each partition counts with its largest replica: hosts compact
-/// at different times, and any of them can become the leader.
+/// The size in bytes of each group that a host has measured. Each partition counts with its largest
+/// replica: hosts compact at different times, and any of them can become the leader.
 pub(super) fn group_sizes(view: &CatalogView, reported: &Reports) -> HashMap<GroupId, u64> {
     let mut largest: HashMap<PartitionId, Option<u64>> = HashMap::new();
     for replica in reported.values().flat_map(|status| &status.replicas) {

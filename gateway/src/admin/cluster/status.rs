@@ -1,6 +1,6 @@
-//! `GET /cluster`: the hosts, grids, logs and partitions, with the leader and the lag of each replica. The catalog
-//! contains the intended state. The hosts report the actual state; a host that does not respond in time is
-//! shown as unknown.
+//! `GET /cluster`: the hosts, grids, logs and partitions, with the leader and the lag of each
+//! replica. The catalog contains the intended state. The hosts report the actual state; a host that
+//! does not respond in time is shown as unknown.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -42,13 +42,15 @@ pub struct ClusterDocument {
     pub catalog: GroupDocument,
     pub logs: Vec<LogDocument>,
     pub partitions: Vec<PartitionDocument>,
-    /// Further hosts that can be lost, whichever they are, so that all partitions still accept writes.
+    /// Further hosts that can be lost, whichever they are, so that all partitions still accept
+    /// writes.
     pub spare_hosts: usize,
     /// Partitions that accept no writes or lose data if one more host is lost, or already now.
     pub warnings: Vec<String>,
     /// Read-only classes and quarantined methods, each with the command that ends this.
     pub suspended: Vec<String>,
-    /// Classes that have reached their storage quota, or their limit of waiting messages or of outcomes, for each host.
+    /// Classes that have reached their storage quota, or their limit of waiting messages or of
+    /// outcomes, for each host.
     pub exceeded_quotas: Vec<String>,
 }
 
@@ -71,7 +73,8 @@ pub struct NodeDocument {
     /// The number of its replicas; absent if unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub holds: Option<usize>,
-    /// Processor time that all processes of its machine have used in the last minute, in percent; absent if unknown.
+    /// Processor time that all processes of its machine have used in the last minute, in percent;
+    /// absent if unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub processor_percent: Option<u32>,
     /// Its release of oprc, such as `0.1.0`; absent if unknown.
@@ -79,7 +82,8 @@ pub struct NodeDocument {
     pub version: Option<String>,
     /// The version of the formats that it stores and replicates.
     pub cluster_version: u32,
-    /// What is wrong with the whole host, such as `disk-full`; absent if nothing is. It leads only where no healthier host can.
+    /// What is wrong with the whole host, such as `disk-full`; absent if nothing is. It leads only
+    /// where no healthier host can.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<String>,
     /// The conditions and broken links in words, or why the host is refused or its status unknown.
@@ -163,7 +167,8 @@ pub struct PartitionDocument {
     /// The index in the grid, from 0.
     #[serde(rename = "partition")]
     pub index: usize,
-    /// The Raft group of its log. Partitions with the same group share the log, so they have the same leader.
+    /// The Raft group of its log. Partitions with the same group share the log, so they have the
+    /// same leader.
     #[schema(value_type = u64)]
     pub group: GroupId,
     /// The Raft group of the log that it moves to; absent unless its log is being split.
@@ -184,7 +189,8 @@ pub struct GroupDocument {
     pub term: Option<u64>,
     /// The index of the last log entry that the leader applied; null if unknown.
     pub applied: Option<u64>,
-    /// The last verification of the replicas; absent if there was none, or if the leader is unknown.
+    /// The last verification of the replicas; absent if there was none, or if the leader is
+    /// unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub verification: Option<VerificationDocument>,
     pub replicas: Vec<ReplicaDocument>,
@@ -201,10 +207,12 @@ pub struct ReplicaDocument {
     /// Why the replica has halted; absent if it runs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub halted: Option<String>,
-    /// True while the replica is rebuilt, because its state differed from the others; otherwise absent.
+    /// True while the replica is rebuilt, because its state differed from the others; otherwise
+    /// absent.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub quarantined: bool,
-    /// True while the replica does not catch up with its leader, although its host responds and reports no cause; otherwise absent.
+    /// True while the replica does not catch up with its leader, although its host responds and
+    /// reports no cause; otherwise absent.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stalled: bool,
 }
@@ -320,7 +328,8 @@ fn partition_documents(
 fn exceeded_quotas(reported: &Reports) -> Vec<String> {
     let mut warnings = Vec::new();
     for (node, status) in reported {
-        // On a full disk every quota is 0. The warning of the host names the cause, which need not be any class.
+        // On a full disk every quota is 0. The warning of the host names the cause, which need not
+        // be any class.
         if status.health.has(ConditionKind::DiskFull) {
             continue;
         }
@@ -440,12 +449,14 @@ fn conditions(
     all.filter(move |condition| condition.group == group)
 }
 
-/// Whether a host has reported its status, and no condition keeps its replica of `group` from storing new data.
+/// Whether a host has reported its status, and no condition keeps its replica of `group` from
+/// storing new data.
 fn stores_data(status: Option<&NodeStatus>, group: GroupId) -> bool {
     status.is_some_and(|status| status.health.severity(Some(group)) < Severity::ReadOnly)
 }
 
-/// The state of the group with replicas on `hosts`. `replica` returns the status that a host reported of its replica.
+/// The state of the group with replicas on `hosts`. `replica` returns the status that a host
+/// reported of its replica.
 fn group_document<'s>(
     group: GroupId,
     hosts: impl Iterator<Item = NodeId>,
@@ -463,7 +474,8 @@ fn group_document<'s>(
     let leader = leading.map(|(node, _)| node).or(known_leader);
     let last = leading.map(|(_, status)| status.last_index);
     let lag = |node| Some(last?.saturating_sub(replica(node)?.applied_index));
-    // A leader that is deposed, stuck or isolated makes no progress with any replica, so it reports healthy replicas as stalled.
+    // A leader that is deposed, stuck or isolated makes no progress with any replica, so it reports
+    // healthy replicas as stalled.
     let terms = hosts.iter().filter_map(|&node| Some(replica(node)?.term));
     let highest_term = terms.max();
     let of_leader = leading

@@ -274,7 +274,8 @@ fn quarantined_replica_and_the_latest_verification_are_shown() {
     assert_eq!(cluster.catalog.verification, None);
 }
 
-/// The document of three live hosts. The second one has given this report, and the others are healthy.
+/// The document of three live hosts. The second one has given this report, and the others are
+/// healthy.
 fn with_second_report(status: Option<NodeStatus>) -> ClusterDocument {
     let mut view = view();
     let partition = &mut view.grids[0].partitions[0];

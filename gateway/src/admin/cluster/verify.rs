@@ -1,4 +1,5 @@
-//! The verification of replicas: `POST /cluster/verify` demands one of each group, and `GET /cluster` has the results.
+//! The verification of replicas: `POST /cluster/verify` demands one of each group, and
+//! `GET /cluster` has the results.
 
 use axum::http::StatusCode;
 use oprc_types::error::Code;
@@ -22,8 +23,8 @@ pub struct BegunVerificationsDocument {
     pub items: Vec<BegunVerification>,
 }
 
-/// A verification that was demanded. It has ended when `verification.index` of the group in `GET /api/v1/cluster` is at
-/// least `index`.
+/// A verification that was demanded. It has ended when `verification.index` of the group in
+/// `GET /api/v1/cluster` is at least `index`.
 #[derive(Serialize, Deserialize, ToSchema)]
 pub struct BegunVerification {
     /// The id of the Raft group; 0 is that of the catalog.
@@ -47,7 +48,8 @@ pub struct VerificationDocument {
     /// - `incomplete`: the state of a replica is not known, and the others have the same
     #[schema(pattern = "^(equal|differs|undecided|incomplete)$")]
     pub result: String,
-    /// The hosts whose replicas differed from the right state. If the result is `undecided`, all whose state is known.
+    /// The hosts whose replicas differed from the right state. If the result is `undecided`, all
+    /// whose state is known.
     pub differing: Vec<String>,
     /// The hosts that did not report the state of their replicas.
     pub silent: Vec<String>,
@@ -86,7 +88,8 @@ pub(crate) struct VerifyParams {
 
 /// Verify that the replicas of each partition have the same state
 ///
-/// Each host verifies the groups that it leads, a few at a time. The cluster's state has the results.
+/// Each host verifies the groups that it leads, a few at a time. The cluster's state has the
+/// results.
 #[utoipa::path(post, path = "/api/v1/cluster/verify", operation_id = "verifyReplicas", params(VerifyParams),
     responses((status = 202, description = "The verifications begin.", body = BegunVerificationsDocument)))]
 pub(crate) async fn begin(

@@ -1,7 +1,7 @@
 //! Buffers an uploaded component and sends it to a host.
 //!
-//! The host needs digest and size with the first chunk, so the gateway receives the whole component first. The component counts in the
-//! gateway's memory for request bodies.
+//! The host needs digest and size with the first chunk, so the gateway receives the whole component
+//! first. The component counts in the gateway's memory for request bodies.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -34,8 +34,8 @@ impl Component {
     /// Collects a component from its `pieces`, and takes the KiB that it occupies from `memory`.
     ///
     /// # Errors
-    /// `invalid-component` if it is empty; `payload-too-large` beyond its limit; `overloaded` without free memory; `deadline` if no piece
-    /// arrives for `pause_max`.
+    /// `invalid-component` if it is empty; `payload-too-large` beyond its limit; `overloaded`
+    /// without free memory; `deadline` if no piece arrives for `pause_max`.
     pub(super) async fn receive(
         pieces: impl Stream<Item = Result<Bytes>>,
         memory: &Pool,

@@ -13,7 +13,8 @@ use utoipa::ToSchema;
 
 use crate::admin::text::{hex, non_empty};
 
-/// The component, methods and settings of a class as texts, by name. Settings that are not set are left out.
+/// The component, methods and settings of a class as texts, by name. Settings that are not set are
+/// left out.
 type Settings = BTreeMap<String, String>;
 
 /// What a deployment would change.
@@ -30,7 +31,8 @@ pub struct DeploymentPreview {
 /// A difference between two versions of a class.
 #[derive(Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SettingChange {
-    /// `component`, `method NAME`, `field NAME`, `state version`, a key of the manifest, or a limit from the deploying key, such as `key calls`.
+    /// `component`, `method NAME`, `field NAME`, `state version`, a key of the manifest, or a limit
+    /// from the deploying key, such as `key calls`.
     pub name: String,
     /// Null if only the new version has it.
     pub before: Option<String>,

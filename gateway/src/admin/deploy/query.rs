@@ -1,7 +1,7 @@
 //! The query of a deployment: its options, and the manifest.
 //!
-//! The manifest is given by its keys, such as `?readonly=value&cpu_ms=800`, or as a whole text in `?manifest=...`. Both go through the
-//! parser for `oprc.toml`.
+//! The manifest is given by its keys, such as `?readonly=value&cpu_ms=800`, or as a whole text in
+//! `?manifest=...`. Both go through the parser for `oprc.toml`.
 
 use axum::http::Uri;
 use oprc_types::catalog::CANARY_PERCENT_MAX;
@@ -54,9 +54,11 @@ pub(crate) struct ManifestParams {
     manifest: Option<String>,
     /// Names of read-only methods, repeated or separated by commas.
     readonly: Vec<String>,
-    /// Names of methods that commit together with everything that they call, repeated or separated by commas.
+    /// Names of methods that commit together with everything that they call, repeated or separated
+    /// by commas.
     atomic: Vec<String>,
-    /// With `prefix`, objects whose ids have the same text before the first `:` are stored together.
+    /// With `prefix`, objects whose ids have the same text before the first `:` are stored
+    /// together.
     #[param(pattern = "^prefix$")]
     colocate: Option<String>,
     /// With `reused`, hosts run several turns in one instance, so its memory outlives a turn.
@@ -95,7 +97,8 @@ impl IntoParams for LimitParams {
 }
 
 impl ManifestParams {
-    /// The manifest of these parameters and of the limits in the query of `uri`; `None` if the query has no settings.
+    /// The manifest of these parameters and of the limits in the query of `uri`; `None` if the
+    /// query has no settings.
     ///
     /// # Errors
     /// `invalid`.
@@ -120,7 +123,8 @@ impl ManifestParams {
         Ok(Some(Manifest::parse(text)?))
     }
 
-    /// The parameters as lines of the section `[class]`. Texts are written as JSON, whose escapes TOML shares.
+    /// The parameters as lines of the section `[class]`. Texts are written as JSON, whose escapes
+    /// TOML shares.
     fn class_lines(&self) -> Result<Vec<String>> {
         let mut lines = Vec::new();
         for (key, lists) in [("readonly", &self.readonly), ("atomic", &self.atomic)] {

@@ -1,4 +1,5 @@
-//! The body of a deployment: the component alone, or a multipart form with the component and the manifest.
+//! The body of a deployment: the component alone, or a multipart form with the component and the
+//! manifest.
 
 use std::time::Duration;
 

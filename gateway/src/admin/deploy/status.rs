@@ -1,4 +1,5 @@
-//! `/classes/{class}/deployments/{deployment}`: the state of a deployment with `Prefer: respond-async`.
+//! `/classes/{class}/deployments/{deployment}`: the state of a deployment with
+//! `Prefer: respond-async`.
 //!
 //! The id names the host that runs the deployment, so that every gateway can ask it.
 
@@ -52,10 +53,12 @@ impl fmt::Display for DeploymentId {
 pub struct DeploymentDocument {
     /// The id for `GET /api/v1/classes/{class}/deployments/{deployment}`.
     pub id: String,
-    /// `done`, `failed` and `lost` are final. A lost deployment may have taken effect: its host has restarted or was removed.
+    /// `done`, `failed` and `lost` are final. A lost deployment may have taken effect: its host has
+    /// restarted or was removed.
     #[schema(pattern = "^(waiting|compiling|distributing|done|failed|lost)$")]
     pub state: String,
-    /// The time from the end of the upload until now, or until the end of the deployment. Absent if it is lost.
+    /// The time from the end of the upload until now, or until the end of the deployment. Absent if
+    /// it is lost.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub elapsed_ms: Option<u64>,
     /// What was deployed, in the state `done`.
@@ -101,7 +104,8 @@ pub(crate) async fn read(
     Ok(respond(&context, &class, id, status).await)
 }
 
-/// Responds with the state. Reports `done` once this gateway knows the version, so that the client's next call runs it.
+/// Responds with the state. Reports `done` once this gateway knows the version, so that the
+/// client's next call runs it.
 pub(super) async fn respond(
     context: &Context,
     class: &ClassName,

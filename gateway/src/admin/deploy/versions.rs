@@ -1,7 +1,9 @@
-//! The handlers that give a class a new version: a deployment, a rollback, and the promotion of a canary.
+//! The handlers that give a class a new version: a deployment, a rollback, and the promotion of a
+//! canary.
 //!
-//! The gateway buffers an uploaded component and sends it to a host, which compiles, checks and deploys it. If the host fails, the gateway
-//! tries another one. It responds once it has the new revision of the catalog, so that the client's next call runs the new code. With
+//! The gateway buffers an uploaded component and sends it to a host, which compiles, checks and
+//! deploys it. If the host fails, the gateway tries another one. It responds once it has the new
+//! revision of the catalog, so that the client's next call runs the new code. With
 //! `Prefer: respond-async`, it responds with the state of the deployment instead.
 
 use std::collections::BTreeSet;
@@ -38,8 +40,8 @@ use crate::http::{Json, Octets, Path, Prefer, Query, accepted, prefers_async, ti
 /// Number of further hosts that the gateway tries.
 const OTHER_HOSTS_MAX: usize = 2;
 
-/// How long the gateway keeps a component that the host has received, to send it to another one if that host fails. A long
-/// compilation must not occupy the memory for request bodies.
+/// How long the gateway keeps a component that the host has received, to send it to another one if
+/// that host fails. A long compilation must not occupy the memory for request bodies.
 const RESEND_TIME: Duration = Duration::from_secs(10);
 
 /// Time that a deployment has to finish when the gateway stops. A compilation can take much longer.
@@ -55,10 +57,11 @@ enum DeployOutcome {
 
 /// Deploy a class
 ///
-/// The body is either the component, with the manifest's settings in the query, or a multipart body with the component and the manifest.
+/// The body is either the component, with the manifest's settings in the query, or a multipart body
+/// with the component and the manifest.
 ///
-/// With `canary`, the version serves only a percentage of the class's objects until it is promoted or rolled back. Until then, deployments
-/// without `canary` are rejected.
+/// With `canary`, the version serves only a percentage of the class's objects until it is promoted
+/// or rolled back. Until then, deployments without `canary` are rejected.
 #[utoipa::path(put, path = "/api/v1/classes/{class}", operation_id = "deployClass",
     params(ManifestParams, DeployOptions, Prefer, LimitParams),
     request_body(content((Octets = "application/wasm"), (DeployForm = "multipart/form-data"))),
@@ -140,7 +143,8 @@ async fn send_deployment<O: Operation>(
     unless_stopped(context, deployment).await
 }
 
-/// Sends the component and then `op` to the catalog's leader, or to another host if that one fails. Returns the host with its answer.
+/// Sends the component and then `op` to the catalog's leader, or to another host if that one fails.
+/// Returns the host with its answer.
 ///
 /// `upload` is the request with the deadline for sending the component.
 async fn deploy_on_any_host<O: Operation>(
@@ -179,7 +183,8 @@ async fn deploy_on_any_host<O: Operation>(
     }
 }
 
-/// Whether the deployment had no effect, and failed for a reason that does not apply to other hosts.
+/// Whether the deployment had no effect, and failed for a reason that does not apply to other
+/// hosts.
 fn can_retry_elsewhere(problem: &Problem) -> bool {
     let of_one_host = [Code::Unavailable, Code::NoQuorum, Code::NotLeader];
     problem.execution() == Execution::NotRun && of_one_host.contains(&problem.kind())

@@ -11,8 +11,8 @@ pub struct JwtConfig {
     pub keys: KeySource,
     /// Required value of claim `iss`.
     pub issuer: String,
-    /// Required value of claim `aud`, which may also be an array with this value. It rejects tokens that the
-    /// issuer created for other services.
+    /// Required value of claim `aud`, which may also be an array with this value. It rejects tokens
+    /// that the issuer created for other services.
     pub audience: String,
     /// Claim with the name of the caller.
     pub subject_claim: String,

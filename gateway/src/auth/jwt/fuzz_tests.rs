@@ -1,4 +1,5 @@
-//! Tokens and key sets with any content and damage: only the token that the issuer signed is accepted.
+//! Tokens and key sets with any content and damage: only the token that the issuer signed is
+//! accepted.
 
 #![allow(clippy::unwrap_used)]
 

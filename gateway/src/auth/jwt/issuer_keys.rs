@@ -20,11 +20,12 @@ use crate::file_watcher::{LastError, reload_on_change};
 pub(super) const RETRY_WITHOUT_KEYS: Duration = Duration::from_secs(2);
 /// Pause after a failed download while older keys are still in use.
 pub(super) const RETRY_WITH_KEYS: Duration = Duration::from_secs(30);
-/// Maximum age of keys that cannot be refreshed. Without it, an attacker who blocks the connection to the
-/// issuer could keep a revoked key valid.
+/// Maximum age of keys that cannot be refreshed. Without it, an attacker who blocks the connection
+/// to the issuer could keep a revoked key valid.
 pub(super) const AGE_MAX: Duration = Duration::from_hours(24);
 
-/// Minimum time between two refreshes on demand. Anyone can make up a token that names an unknown key.
+/// Minimum time between two refreshes on demand. Anyone can make up a token that names an unknown
+/// key.
 const ON_DEMAND_INTERVAL: Duration = Duration::from_secs(30);
 
 /// What the last downloads have left.
@@ -47,8 +48,8 @@ pub(super) struct IssuerKeys {
 }
 
 impl IssuerKeys {
-    /// Loads the keys if the source is a file. Keys from a URL are loaded by [`Self::refresh_forever`],
-    /// because the server may be unavailable at the moment.
+    /// Loads the keys if the source is a file. Keys from a URL are loaded by
+    /// [`Self::refresh_forever`], because the server may be unavailable at the moment.
     ///
     /// # Errors
     /// [`IssuerKeysError`].
@@ -83,7 +84,8 @@ impl IssuerKeys {
         self.current.load()
     }
 
-    /// Refreshes the keys at once, unless a request has done so recently. Waits for a download in progress. A file is polled anyway.
+    /// Refreshes the keys at once, unless a request has done so recently. Waits for a download in
+    /// progress. A file is polled anyway.
     pub(super) async fn refresh_now(&self) {
         let Some(fetcher) = &self.fetcher else { return };
         let mut downloads = self.downloads.lock().await;
@@ -184,8 +186,8 @@ impl IssuerKeys {
         }
     }
 
-    /// Logs a failed download, and drops the keys if their `age` exceeds the maximum. Returns the pause
-    /// before the next attempt.
+    /// Logs a failed download, and drops the keys if their `age` exceeds the maximum. Returns the
+    /// pause before the next attempt.
     pub(super) fn handle_failure(
         &self,
         error: &IssuerKeysError,

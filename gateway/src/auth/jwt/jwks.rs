@@ -48,7 +48,8 @@ struct JwksDocument {
 }
 
 impl KeySet {
-    /// Parses a key set. Ignores unsupported keys, as the RFC requires: they may serve other purposes.
+    /// Parses a key set. Ignores unsupported keys, as the RFC requires: they may serve other
+    /// purposes.
     ///
     /// # Errors
     /// [`KeySetError`].
@@ -81,8 +82,8 @@ impl KeySet {
         self.text_hash == sha256(text)
     }
 
-    /// Finds the key for a token by its key id and algorithm; without a key id, by the algorithm. Returns
-    /// `None` if more than one key matches.
+    /// Finds the key for a token by its key id and algorithm; without a key id, by the algorithm.
+    /// Returns `None` if more than one key matches.
     pub(super) fn find(&self, kid: Option<&str>, algorithm: Algorithm) -> Option<&VerifyingKey> {
         let has_kid = |key: &&VerifyingKey| kid.is_none_or(|kid| key.kid.as_deref() == Some(kid));
         let mut matches = self

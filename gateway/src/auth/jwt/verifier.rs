@@ -1,6 +1,6 @@
-//! Verifies JWTs. Results are cached by the token's SHA-256, so that the signature of a token in regular use
-//! is checked once. A cached token becomes invalid when it expires or the issuer revokes its key. Rejected
-//! tokens are not cached: made-up ones would only evict valid ones.
+//! Verifies JWTs. Results are cached by the token's SHA-256, so that the signature of a token in
+//! regular use is checked once. A cached token becomes invalid when it expires or the issuer
+//! revokes its key. Rejected tokens are not cached: made-up ones would only evict valid ones.
 
 use std::sync::Arc;
 
@@ -32,10 +32,11 @@ const CACHED_TOKENS_MAX: usize = 4_096;
 const LEEWAY_S: u64 = 30;
 /// Maximum length of a subject (`OpenID` Connect Core, section 2).
 const SUBJECT_BYTES_MAX: usize = 255;
-/// Characters that are encoded in caller names, because they could forge an entry in a list or a log.
+/// Characters that are encoded in caller names, because they could forge an entry in a list or a
+/// log.
 const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
-/// Accepted values of `typ`, if present: plain JWTs and access tokens. Issuers sign other tokens with the
-/// same keys, such as logout tokens.
+/// Accepted values of `typ`, if present: plain JWTs and access tokens. Issuers sign other tokens
+/// with the same keys, such as logout tokens.
 const TYPES: [&str; 2] = ["jwt", "at+jwt"];
 
 /// Why a JWT is rejected. The reason goes to the log, not to the client.
@@ -117,7 +118,8 @@ impl JwtVerifier {
         self.keys.clone().refresh_forever().await;
     }
 
-    /// Verifies a token. If the issuer may have a new key for it, refreshes the keys and tries again.
+    /// Verifies a token. If the issuer may have a new key for it, refreshes the keys and tries
+    /// again.
     ///
     /// # Errors
     /// [`JwtRejection`].
@@ -150,7 +152,8 @@ impl JwtVerifier {
         let keys = self.keys.current();
         let keys = keys.as_ref().ok_or(JwtRejection::NoKeys)?;
         let verified = Arc::new(verify_uncached(text, keys, &self.config)?);
-        // `jsonwebtoken` compares whole seconds, and so accepts a token for which a stream has already ended
+        // `jsonwebtoken` compares whole seconds, and so accepts a token for which a stream has
+        // already ended
         self.revalidate(&verified, now_ms())?;
         self.cache.insert(digest, verified.clone());
         Ok(verified)
@@ -175,15 +178,17 @@ impl JwtVerifier {
     }
 }
 
-/// An upper bound on the levels of a token's header: its brackets and escapes. The header is parsed before any signature is checked,
-/// and `serde_json` begins its own count of levels again in certain strings.
+/// An upper bound on the levels of a token's header: its brackets and escapes. The header is parsed
+/// before any signature is checked, and `serde_json` begins its own count of levels again in
+/// certain strings.
 fn header_nesting(token: &str) -> usize {
     let header = URL_SAFE_NO_PAD.decode(token.split('.').next().unwrap_or_default());
     let bytes = header.unwrap_or_default().into_iter();
     bytes.filter(|byte| b"[{\\".contains(byte)).count()
 }
 
-/// Verifies signature and claims of a token. The key set has no symmetric keys, so only the issuer can have signed it.
+/// Verifies signature and claims of a token. The key set has no symmetric keys, so only the issuer
+/// can have signed it.
 pub(super) fn verify_uncached(
     text: &str,
     keys: &KeySet,
@@ -242,8 +247,8 @@ fn texts(claim: Option<&Value>) -> impl Iterator<Item = &str> {
     values.iter().filter_map(Value::as_str)
 }
 
-/// Finds the claim with the name `path`, or else the nested claim at this path of names separated by dots.
-/// The names may contain dots themselves.
+/// Finds the claim with the name `path`, or else the nested claim at this path of names separated
+/// by dots. The names may contain dots themselves.
 fn find<'c>(claims: &'c Value, path: &str) -> Option<&'c Value> {
     claims.get(path).or_else(|| {
         let (outer, inner) = path.split_once('.')?;

@@ -289,7 +289,8 @@ fn invalid_claims_are_rejected() {
     }
 }
 
-/// `serde_json` parses a string under this key as JSON, with a new limit on the depth. Anyone can send a header.
+/// `serde_json` parses a string under this key as JSON, with a new limit on the depth. Anyone can
+/// send a header.
 #[test]
 fn most_deeply_nested_header_does_not_overflow_the_stack() {
     let token = |nested: &str| {

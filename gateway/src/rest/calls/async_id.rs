@@ -1,9 +1,9 @@
-//! Ids of asynchronous calls, as in `/invocations/{id}`. They are opaque to clients. An id contains all that
-//! any gateway needs to find the call, so that gateways store nothing.
+//! Ids of asynchronous calls, as in `/invocations/{id}`. They are opaque to clients. An id contains
+//! all that any gateway needs to find the call, so that gateways store nothing.
 //!
-//! Format: base64url of a version byte, the first bytes of the call's fingerprint, and class, object and
-//! invocation id, separated by zero bytes. The fingerprint distinguishes the call from a later one with the same
-//! invocation id.
+//! Format: base64url of a version byte, the first bytes of the call's fingerprint, and class,
+//! object and invocation id, separated by zero bytes. The fingerprint distinguishes the call from a
+//! later one with the same invocation id.
 
 use std::fmt;
 

@@ -84,9 +84,9 @@ pub(crate) async fn read(
 
 /// Cancel an asynchronous call
 ///
-/// The call fails with `conflict` and takes no effect, and the calls that wait behind it run. A call that has finished does not change.
-/// A workflow stays `running` until its code has handled the cancellation, and decides its outcome itself.
-/// Administrators can cancel the calls of others.
+/// The call fails with `conflict` and takes no effect, and the calls that wait behind it run. A
+/// call that has finished does not change. A workflow stays `running` until its code has handled
+/// the cancellation, and decides its outcome itself. Administrators can cancel the calls of others.
 #[utoipa::path(post, path = "/api/v1/invocations/{invocation}/cancel", operation_id = "cancelInvocation",
     responses((status = 200, description = "The state afterwards.", body = InvocationDocument)))]
 pub(crate) async fn cancel(
@@ -111,8 +111,8 @@ pub(crate) async fn cancel(
     Ok(Json(InvocationDocument::new(&id, &invocation)))
 }
 
-/// Returns the state of a call once it has finished, or after `wait`. A request that waits counts as an open stream, not as a running
-/// call, so that it does not take capacity from calls.
+/// Returns the state of a call once it has finished, or after `wait`. A request that waits counts
+/// as an open stream, not as a running call, so that it does not take capacity from calls.
 ///
 /// # Errors
 /// `not-found` if another caller made the call; otherwise those of the partition that stores it.
@@ -141,8 +141,8 @@ pub(crate) async fn wait_until_finished(
     }
 }
 
-/// Reads the state from the partition that stores the call. The partition responds when the call finishes, or
-/// at `wait_until`.
+/// Reads the state from the partition that stores the call. The partition responds when the call
+/// finishes, or at `wait_until`.
 async fn read_state(
     context: &Context,
     id: &AsyncInvocationId,
@@ -212,23 +212,28 @@ fn of_another_caller() -> ApiError {
 pub struct InvocationDocument {
     /// The id for `GET /api/v1/invocations/{id}`.
     pub id: String,
-    /// `pending` until the call runs and between attempts, or `running`. `done` and `failed` are final.
+    /// `pending` until the call runs and between attempts, or `running`. `done` and `failed` are
+    /// final.
     pub state: String,
     /// The object's version after the call.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
-    /// The result of a successful call. Absent if the method has none, or if it was too large to store.
+    /// The result of a successful call. Absent if the method has none, or if it was too large to
+    /// store.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Value>)]
     pub result: Option<ResultDocument>,
-    /// The error of a failed call, or of the last attempt of a pending one. Also present if the result was too large to store.
+    /// The error of a failed call, or of the last attempt of a pending one. Also present if the
+    /// result was too large to store.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<ProblemDocument>, nullable = false)]
     pub problem: Option<Box<RawValue>>,
-    /// The number of failed attempts of a pending call, or of one that failed because it used them up.
+    /// The number of failed attempts of a pending call, or of one that failed because it used them
+    /// up.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub attempts: Option<u32>,
-    /// The id of the workflow that the call runs, until the call has finished. The response that accepts the call can lack it.
+    /// The id of the workflow that the call runs, until the call has finished. The response that
+    /// accepts the call can lack it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub workflow: Option<String>,
 }

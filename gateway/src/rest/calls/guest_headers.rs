@@ -1,4 +1,5 @@
-//! The request headers that methods get, and those that no class gets, such as the credentials that a login proxy adds.
+//! The request headers that methods get, and those that no class gets, such as the credentials that
+//! a login proxy adds.
 
 use axum::http::{HeaderMap, StatusCode};
 use oprc_types::wire::Header;
@@ -13,7 +14,8 @@ const GUEST_HEADERS_MAX: usize = 64;
 /// Maximum size of their names and values together.
 const GUEST_HEADERS_BYTES_MAX: usize = 8 * 1024;
 
-/// The beginnings of the headers in which well-known login proxies pass on the credentials of their user.
+/// The beginnings of the headers in which well-known login proxies pass on the credentials of their
+/// user.
 pub(crate) const PROXY_TOKEN_PREFIXES: [&str; 18] = [
     "cf-access-client-secret",
     "cf-access-jwt-assertion",
@@ -34,8 +36,9 @@ pub(crate) const PROXY_TOKEN_PREFIXES: [&str; 18] = [
     "x-serverless-authorization",
     "x-vouch-idp-",
 ];
-/// The beginnings of further `x-` headers that are not in the context of a call: credentials, headers of proxies, and options
-/// for the gateway. An HTTP handler needs some of them in its request, such as `X-Forwarded-For`.
+/// The beginnings of further `x-` headers that are not in the context of a call: credentials,
+/// headers of proxies, and options for the gateway. An HTTP handler needs some of them in its
+/// request, such as `X-Forwarded-For`.
 const WITHHELD_PREFIXES: [&str; 5] = [
     "x-api-key",
     "x-auth",

@@ -1,4 +1,5 @@
-//! Calls of methods and functions over REST. The gateway forwards arguments and results as bytes; the host converts them from and to JSON.
+//! Calls of methods and functions over REST. The gateway forwards arguments and results as bytes;
+//! the host converts them from and to JSON.
 
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
@@ -30,7 +31,8 @@ use crate::metrics::Protocol;
 
 /// Response header with the object's version after the call.
 const VERSION: HeaderName = HeaderName::from_static("oprc-version");
-/// Response header of a host that does not lead the object. It names no address: a client tries the next one that it was given.
+/// Response header of a host that does not lead the object. It names no address: a client tries the
+/// next one that it was given.
 const LEADER: HeaderName = HeaderName::from_static("oprc-leader");
 /// Response header with the version of the class that ran.
 const CLASS_VERSION: HeaderName = HeaderName::from_static("oprc-class-version");
@@ -48,8 +50,9 @@ impl IntoParams for GuestHeaders {
 
 /// Call a method of an object
 ///
-/// The body contains the arguments: an object by parameter name, or an array by position. Without arguments the body is optional. If the
-/// only parameter is a `list<u8>`, the body may also be raw bytes. The call of a workflow is always asynchronous.
+/// The body contains the arguments: an object by parameter name, or an array by position. Without
+/// arguments the body is optional. If the only parameter is a `list<u8>`, the body may also be raw
+/// bytes. The call of a workflow is always asynchronous.
 #[utoipa::path(post, path = "/api/v1/classes/{class}/objects/{id}/invoke/{method}", operation_id = "invokeMethod",
     params(ConsistencyParam, IdempotencyKey, Prefer, GuestHeaders),
     request_body(content((Option<Value> = JSON), (Option<Octets> = OCTETS))),
@@ -96,7 +99,8 @@ fn segments(path: &str) -> Option<(&str, Option<&str>, &str)> {
     Some((class, Some(object), rest.strip_prefix("invoke/")?))
 }
 
-/// The route of [`method`] or [`function`], if `path` matches it. Paths with empty segments are left to the router.
+/// The route of [`method`] or [`function`], if `path` matches it. Paths with empty segments are
+/// left to the router.
 pub(crate) fn route_of(path: &str) -> Option<&'static str> {
     match segments(path)? {
         ("", ..) | (_, Some(""), _) | (.., "") => None,
@@ -176,7 +180,8 @@ pub(crate) struct InvokeDocument<'a> {
     object: Option<String>,
     /// The name of the method or function.
     function: String,
-    /// The arguments: an object by parameter name, or an array by position. Absent if there are none.
+    /// The arguments: an object by parameter name, or an array by position. Absent if there are
+    /// none.
     #[serde(default, borrow, deserialize_with = "deserialize_present")]
     #[schema(value_type = Option<Value>)]
     payload: Option<&'a RawValue>,

@@ -1,4 +1,5 @@
-//! `GET .../invoke/{method}`: calls a read-only method with its arguments in the query, so that links and HTTP caches work.
+//! `GET .../invoke/{method}`: calls a read-only method with its arguments in the query, so that
+//! links and HTTP caches work.
 
 use std::collections::HashMap;
 
@@ -28,8 +29,9 @@ use crate::metrics::Protocol;
 
 /// Call a read-only method, with a result that can be cached
 ///
-/// Only for read-only methods. Each parameter of the method is a query parameter; one of a list type occurs
-/// once for each item, and records are JSON. Components with the generic handler get no arguments.
+/// Only for read-only methods. Each parameter of the method is a query parameter; one of a list
+/// type occurs once for each item, and records are JSON. Components with the generic handler get no
+/// arguments.
 #[utoipa::path(get, path = "/api/v1/classes/{class}/objects/{id}/invoke/{method}", operation_id = "readMethod",
     params(ConsistencyParam, ReadConditions, GuestHeaders,
         ("arguments" = Option<HashMap<String, String>>, Query, style = Form, explode, description = "The arguments by parameter name.")),
@@ -99,7 +101,8 @@ fn content_tag(payload: &[u8]) -> Tag {
     }
 }
 
-/// Converts the query to a JSON object of arguments. Parameters that the query lacks are absent, except for lists, which are empty.
+/// Converts the query to a JSON object of arguments. Parameters that the query lacks are absent,
+/// except for lists, which are empty.
 ///
 /// # Errors
 /// `invalid` for an unknown parameter, and if one occurs several times and is not a list.
@@ -149,7 +152,8 @@ fn arguments(params: &[Param], uri: &Uri) -> Result<Bytes> {
     Ok(out.into())
 }
 
-/// The text of a parameter's type without `option<`. Only its beginning matters, and parsing a large type would take milliseconds.
+/// The text of a parameter's type without `option<`. Only its beginning matters, and parsing a
+/// large type would take milliseconds.
 fn required_type(param: &Param) -> &str {
     param.ty.strip_prefix("option<").unwrap_or(&param.ty)
 }
@@ -183,7 +187,8 @@ fn write_list(out: &mut Vec<u8>, item_type: &str, items: &[&str]) {
     out.push(b']');
 }
 
-/// Writes the value that a text stands for: the text itself, or the JSON in it, as the type requires.
+/// Writes the value that a text stands for: the text itself, or the JSON in it, as the type
+/// requires.
 fn write_value(out: &mut Vec<u8>, ty: &str, text: &str) {
     let can_be_json = match keyword(ty) {
         "string" | "char" | "bytes" | "enum" | "flags" => false,

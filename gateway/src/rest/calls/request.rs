@@ -39,13 +39,15 @@ impl MethodAddress<'_> {
         Ok(())
     }
 
-    /// Returns the exported name of the method, and checks that a client with the scope `call` or more may call it.
+    /// Returns the exported name of the method, and checks that a client with the scope `call` or
+    /// more may call it.
     ///
     /// # Errors
     /// `denied`, and those of [`Context::find_class`].
     pub(crate) async fn resolve(&self, context: &Context) -> Result<MethodName> {
         let mut catalog = context.state.catalog();
-        // For an unknown class, the checks pass and the name stays, and the call would then fetch the catalog.
+        // For an unknown class, the checks pass and the name stays, and the call would then fetch
+        // the catalog.
         let is_foreign_to_wit = |c: char| c == '_' || c.is_ascii_uppercase();
         if catalog.class(self.class.as_str()).is_none()
             && (!context.caller.is_admin() || self.method.as_str().contains(is_foreign_to_wit))
@@ -72,8 +74,8 @@ impl MethodAddress<'_> {
         })
     }
 
-    /// The methods of `[class.socket]` trust the id of the connection in their arguments, and clients can learn the ids of others.
-    /// So only the gateway calls them.
+    /// The methods of `[class.socket]` trust the id of the connection in their arguments, and
+    /// clients can learn the ids of others. So only the gateway calls them.
     fn check_not_for_sockets(&self, catalog: &CatalogView) -> Result<()> {
         let is_for_sockets =
             |version: &Class| version.settings.is_for_sockets(self.method.as_str());
@@ -81,7 +83,8 @@ impl MethodAddress<'_> {
             .class(self.class.as_str())
             .is_some_and(|class| match self.object {
                 Some(object) => is_for_sockets(class.serving(CallTarget::Object(object))),
-                // each method can run as a function, and the client's idempotency key chooses the version
+                // each method can run as a function, and the client's idempotency key chooses the
+                // version
                 None => class.variants().any(is_for_sockets),
             });
         if !is_denied {
@@ -125,8 +128,8 @@ pub(crate) struct InvocationRequest<'a> {
 }
 
 impl InvocationRequest<'_> {
-    /// The call as a message to a host. `readonly` and `revision` are what the gateway knows of the class;
-    /// the host rejects the call if they are out of date. `method` is the exported name.
+    /// The call as a message to a host. `readonly` and `revision` are what the gateway knows of the
+    /// class; the host rejects the call if they are out of date. `method` is the exported name.
     pub(crate) fn invoke(
         &self,
         method: &MethodName,
@@ -166,8 +169,9 @@ impl InvocationRequest<'_> {
         self.run_any_method(&method, consistency, None).await
     }
 
-    /// As [`Self::run`], without the check of the method. For a method of `[class.socket]`, `socket_class` is the number of the class
-    /// that the WebSocket has connected to. Such a method need not be public.
+    /// As [`Self::run`], without the check of the method. For a method of `[class.socket]`,
+    /// `socket_class` is the number of the class that the WebSocket has connected to. Such a method
+    /// need not be public.
     ///
     /// # Errors
     /// As [`Context::call`].

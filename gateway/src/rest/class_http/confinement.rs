@@ -1,8 +1,9 @@
 //! Keeps a class's HTTP handler from acting for the whole gateway.
 //!
-//! All classes, the API and the console have one origin. So the gateway checks redirects, removes headers that apply to the
-//! origin, limits cookies to the path of the class, and lets browsers show its pages in a sandbox. The class does
-//! not get the cookies of others, also of a purged class with its name, or the tokens of a login proxy.
+//! All classes, the API and the console have one origin. So the gateway checks redirects, removes
+//! headers that apply to the origin, limits cookies to the path of the class, and lets browsers
+//! show its pages in a sandbox. The class does not get the cookies of others, also of a purged
+//! class with its name, or the tokens of a login proxy.
 
 use std::borrow::Cow;
 
@@ -24,18 +25,23 @@ use crate::rest::calls::guest_headers::is_proxy_token;
 use axum::http::request::Parts;
 use axum::response::Response;
 
-/// Browsers ignore a longer `Path` of a cookie, and use one above that of the handler (RFC 6265bis, 5.6).
+/// Browsers ignore a longer `Path` of a cookie, and use one above that of the handler (RFC 6265bis,
+/// 5.6).
 const COOKIE_PATH_BYTES_MAX: usize = 1_024;
-/// Without `allow-same-origin`, the page gets an origin of its own. Browsers apply the policies of the class in addition.
+/// Without `allow-same-origin`, the page gets an origin of its own. Browsers apply the policies of
+/// the class in addition.
 const SANDBOX: HeaderValue = HeaderValue::from_static(
     "sandbox allow-scripts allow-forms allow-popups allow-modals allow-downloads",
 );
-/// Browsers accept a cookie whose name begins like this only from a secure origin; the second kind also not from scripts.
+/// Browsers accept a cookie whose name begins like this only from a secure origin; the second kind
+/// also not from scripts.
 const SECURE_PREFIXES: [&str; 2] = ["__Secure-", "__Http-"];
-/// Browsers accept such a cookie only from its own host, and only with the path `/`, which no class gets.
+/// Browsers accept such a cookie only from its own host, and only with the path `/`, which no class
+/// gets.
 const HOST_PREFIX: &str = "__Host-";
 
-/// Returns the headers of the request that a class may see. For a class whose pages the operator trusts, these are all.
+/// Returns the headers of the request that a class may see. For a class whose pages the operator
+/// trusts, these are all.
 pub(super) fn request_headers<'c>(
     context: &Context,
     parts: &'c Parts,
@@ -49,8 +55,8 @@ pub(super) fn request_headers<'c>(
     }
 }
 
-/// Returns the response of a class as its client gets it. For a class whose pages the operator trusts, only redirects are
-/// checked.
+/// Returns the response of a class as its client gets it. For a class whose pages the operator
+/// trusts, only redirects are checked.
 ///
 /// # Errors
 /// `denied` with status 502 for a redirect that the class may not send.
@@ -107,8 +113,9 @@ fn is_trusted(context: &Context, class: &ClassName) -> bool {
         .any(|classes| classes.matches(class.as_str()))
 }
 
-/// What clients store before the name of this cookie of a class. No name of a class contains `~`. If only secure origins may
-/// set the cookie, this also holds with the prefix. `None` if no prefix keeps the guarantees of the cookie's name.
+/// What clients store before the name of this cookie of a class. No name of a class contains `~`.
+/// If only secure origins may set the cookie, this also holds with the prefix. `None` if no prefix
+/// keeps the guarantees of the cookie's name.
 ///
 /// The number keeps the cookie from the next class with this name.
 fn cookie_prefix(class: &ClassName, class_id: ClassId, cookie: &[u8]) -> Option<String> {
@@ -153,7 +160,8 @@ fn confined_request_headers(
     confined
 }
 
-/// The cookies that the class has set, with the names that it has given them; `None` if there are none.
+/// The cookies that the class has set, with the names that it has given them; `None` if there are
+/// none.
 fn own_cookies(class: &ClassName, class_id: ClassId, cookies: &HeaderValue) -> Option<HeaderValue> {
     let own: Vec<&[u8]> = cookies
         .as_bytes()
@@ -211,8 +219,9 @@ fn confined_headers(class: &ClassName, class_id: ClassId, headers: &HeaderMap) -
     confined
 }
 
-/// The cookie for this host and for a path of the class (RFC 6265, 5.2). A handler sees its own path as `/`, so any other
-/// path is taken as relative to it. The name gets the prefix of the class.
+/// The cookie for this host and for a path of the class (RFC 6265, 5.2). A handler sees its own
+/// path as `/`, so any other path is taken as relative to it. The name gets the prefix of the
+/// class.
 fn confined_cookie(
     class: &ClassName,
     class_id: ClassId,

@@ -1,4 +1,5 @@
-//! The gateway's side of a running HTTP handler: it counts for its caller until it has ended on its host.
+//! The gateway's side of a running HTTP handler: it counts for its caller until it has ended on its
+//! host.
 
 use std::time::Duration;
 
@@ -13,10 +14,12 @@ use crate::context::Context;
 use crate::error::Result;
 use crate::limits::CallerSlot;
 
-/// How long the gateway tries to cancel a handler. Otherwise the host ends it, because its response is not read.
+/// How long the gateway tries to cancel a handler. Otherwise the host ends it, because its response
+/// is not read.
 const CANCEL_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// Counts a handler for its caller, and reads its response. Dropping it before the end of the response cancels the handler.
+/// Counts a handler for its caller, and reads its response. Dropping it before the end of the
+/// response cancels the handler.
 pub(super) struct HandlerGuard {
     /// Its deadline is that of the handler.
     pub(super) context: Context,
@@ -38,7 +41,8 @@ impl HandlerGuard {
         }
     }
 
-    /// Records where the response continues. Without a rest, the handler stops counting before its client can send the next request.
+    /// Records where the response continues. Without a rest, the handler stops counting before its
+    /// client can send the next request.
     pub(super) fn set_rest(&mut self, rest: Option<ResponseRest>) {
         self.rest = rest;
         if rest.is_none() {

@@ -1,13 +1,16 @@
-//! Removes the response headers with which a class would instruct a browser or a proxy beyond its own resources.
+//! Removes the response headers with which a class would instruct a browser or a proxy beyond its
+//! own resources.
 //!
-//! Applications invent their own headers, so there is no list of allowed ones. Add the headers of further proxies here.
+//! Applications invent their own headers, so there is no list of allowed ones. Add the headers of
+//! further proxies here.
 
 use axum::http::header::{
     CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY_REPORT_ONLY, CONTENT_TYPE, HeaderName,
     HeaderValue,
 };
 
-/// Headers that browsers apply to the whole origin, or that make them send requests outside the sandbox. `*` ends a prefix.
+/// Headers that browsers apply to the whole origin, or that make them send requests outside the
+/// sandbox. `*` ends a prefix.
 const FOR_BROWSERS: &[&str] = &[
     "accept-ch",
     "access-control-*", // the operator decides about CORS
@@ -24,7 +27,8 @@ const FOR_BROWSERS: &[&str] = &[
     "uri", // an obsolete name of `Location`, which some clients follow
     "use-as-dictionary",
 ];
-/// Headers that let a proxy send, include or forget another resource, or take the gateway out of service.
+/// Headers that let a proxy send, include or forget another resource, or take the gateway out of
+/// service.
 const FOR_PROXIES: &[&str] = &[
     "cache-group*",
     "edge-control",
@@ -41,7 +45,8 @@ const FOR_PROXIES: &[&str] = &[
 /// The beginning of the media types with which the body instructs the proxy of Fly.io.
 const PROXY_MEDIA_TYPE: &[u8] = b"application/vnd.fly.";
 
-/// Returns the value of a response header as the client gets it. `None` if the class may not send it.
+/// Returns the value of a response header as the client gets it. `None` if the class may not send
+/// it.
 pub(super) fn forwarded_value(name: &HeaderName, value: &HeaderValue) -> Option<HeaderValue> {
     if name == CONTENT_SECURITY_POLICY || name == CONTENT_SECURITY_POLICY_REPORT_ONLY {
         return without_reports(value);
@@ -55,7 +60,8 @@ pub(super) fn forwarded_value(name: &HeaderName, value: &HeaderValue) -> Option<
     (!is_removed).then(|| value.clone())
 }
 
-/// Policies without `report-uri`. A browser can post the report for `frame-ancestors` before the sandbox applies.
+/// Policies without `report-uri`. A browser can post the report for `frame-ancestors` before the
+/// sandbox applies.
 fn without_reports(policies: &HeaderValue) -> Option<HeaderValue> {
     let filter = |policy: &[u8]| {
         let directives = policy.split(|byte| *byte == b';');

@@ -1,4 +1,5 @@
-//! `/classes/{class}/http/...`: requests that a class handles with its own HTTP handler (`wasi:http/incoming-handler`).
+//! `/classes/{class}/http/...`: requests that a class handles with its own HTTP handler
+//! (`wasi:http/incoming-handler`).
 
 mod confinement;
 mod guard;

@@ -1,15 +1,16 @@
 //! Decides where the HTTP handler of a class may redirect its clients.
 //!
-//! Clients repeat a request with its method and its key if a redirect stays on the same origin. A class could so use the
-//! scopes of its clients on the rest of the gateway. The host of a target is ignored: behind a proxy, the gateway does not
-//! know its own names.
+//! Clients repeat a request with its method and its key if a redirect stays on the same origin. A
+//! class could so use the scopes of its clients on the rest of the gateway. The host of a target is
+//! ignored: behind a proxy, the gateway does not know its own names.
 
 use axum::http::{Method, StatusCode};
 use oprc_types::id::ClassName;
 use percent_encoding::percent_decode_str;
 use reqwest::Url;
 
-/// What follows `/api/v1` in the routes of the gateway. Other sites have paths below `/api/v1` too. A test checks that no route is missing.
+/// What follows `/api/v1` in the routes of the gateway. Other sites have paths below `/api/v1` too.
+/// A test checks that no route is missing.
 const API_RESOURCES: [&str; 7] = [
     "audit",
     "classes",
@@ -23,7 +24,8 @@ const API_RESOURCES: [&str; 7] = [
 const GRPC_PACKAGES: [&str; 3] = ["oprc.v1.", "grpc.health.", "grpc.reflection."];
 /// Maximum size of a target without its query and fragment.
 const REFERENCE_BYTES_MAX: usize = 2_048;
-/// Maximum size of its host, with user and port. The parser needs quadratic time for an international name.
+/// Maximum size of its host, with user and port. The parser needs quadratic time for an
+/// international name.
 const AUTHORITY_BYTES_MAX: usize = 512;
 
 /// Why the gateway does not forward a redirect.
@@ -52,14 +54,15 @@ pub(crate) enum RedirectError {
 pub(crate) enum Credentials<'r> {
     /// The request has no key.
     None,
-    /// The key gives the class no further rights, or the operator trusts the class. The request has this method.
+    /// The key gives the class no further rights, or the operator trusts the class. The request has
+    /// this method.
     Limited(&'r Method),
     /// Any other key.
     Powerful,
 }
 
-/// Checks the target of a redirect in the response to a request for the path `base`. The target is resolved as browsers do
-/// (WHATWG URL).
+/// Checks the target of a redirect in the response to a request for the path `base`. The target is
+/// resolved as browsers do (WHATWG URL).
 ///
 /// # Errors
 /// [`RedirectError`].
@@ -91,11 +94,12 @@ pub(crate) fn check_target(
     Ok(())
 }
 
-/// Checks a redirect whose target names a host. That site could redirect the request back to any route, where some clients
-/// send their key again. `target` must have passed [`check_target`].
+/// Checks a redirect whose target names a host. That site could redirect the request back to any
+/// route, where some clients send their key again. `target` must have passed [`check_target`].
 ///
 /// # Errors
-/// [`RedirectError::PowerfulKey`]; [`RedirectError::OtherSite`] if clients repeat a method that can change something.
+/// [`RedirectError::PowerfulKey`]; [`RedirectError::OtherSite`] if clients repeat a method that can
+/// change something.
 pub(crate) fn check_repetition(
     credentials: Credentials<'_>,
     status: StatusCode,
@@ -103,8 +107,8 @@ pub(crate) fn check_repetition(
 ) -> Result<(), RedirectError> {
     let names_host = target.trim_start().starts_with("//") || Url::parse(target).is_ok();
     let method = match credentials {
-        // No status helps: `curl -X` keeps its method after each. GET would run the handlers of other classes, or pass off
-        // their data as the response of this class.
+        // No status helps: `curl -X` keeps its method after each. GET would run the handlers of
+        // other classes, or pass off their data as the response of this class.
         Credentials::Powerful if names_host => return Err(RedirectError::PowerfulKey),
         Credentials::Limited(method) if names_host => method,
         _ => return Ok(()),
@@ -121,7 +125,8 @@ pub(crate) fn check_repetition(
     Ok(())
 }
 
-/// The part that a parser can take for the host, with user and port. After a scheme, it needs no slashes.
+/// The part that a parser can take for the host, with user and port. After a scheme, it needs no
+/// slashes.
 fn authority(reference: &str) -> &str {
     let rest = match reference.split_once(':') {
         Some((scheme, rest)) if !scheme.contains('/') => rest,
@@ -133,8 +138,8 @@ fn authority(reference: &str) -> &str {
         .unwrap_or_default()
 }
 
-/// Whether other clients, or proxies, can arrive at another path than browsers. They differ in backslashes, tabs, encoded dot
-/// segments, and in whether `..` removes an empty segment.
+/// Whether other clients, or proxies, can arrive at another path than browsers. They differ in
+/// backslashes, tabs, encoded dot segments, and in whether `..` removes an empty segment.
 fn is_ambiguous(base: &str, reference: &str) -> bool {
     let is_dots = |segment: &str| matches!(segment, "." | "..");
     let hides_dots = |segment: &str| {
@@ -156,8 +161,8 @@ fn is_ambiguous(base: &str, reference: &str) -> bool {
         || (climbs && (is_unclear_depth(reference) || is_unclear_depth(base)))
 }
 
-/// Whether a path belongs to the gateway, but not to the HTTP handler of `class`. Some clients and proxies decode a path and
-/// merge its slashes, so this does too.
+/// Whether a path belongs to the gateway, but not to the HTTP handler of `class`. Some clients and
+/// proxies decode a path and merge its slashes, so this does too.
 fn is_other_route(class: &ClassName, path: &str) -> bool {
     let decoded = percent_decode_str(path).decode_utf8_lossy();
     let segments: Vec<&str> = decoded
@@ -186,7 +191,8 @@ fn is_other_route(class: &ClassName, path: &str) -> bool {
     }
 }
 
-/// The URL in the header `Refresh`, such as `5; url='/next'` (HTML, "shared declarative refresh steps").
+/// The URL in the header `Refresh`, such as `5; url='/next'` (HTML, "shared declarative refresh
+/// steps").
 pub(crate) fn refresh_target(value: &str) -> &str {
     let rest = value
         .trim_start()

@@ -21,8 +21,9 @@ pub(super) struct StreamedResponse {
 }
 
 impl StreamedResponse {
-    /// If `head` is incomplete, `rest` has the further pieces. They end with an error when the caller may no longer call `class`. An error
-    /// ends the connection, so that the client notices that the body is incomplete.
+    /// If `head` is incomplete, `rest` has the further pieces. They end with an error when the
+    /// caller may no longer call `class`. An error ends the connection, so that the client notices
+    /// that the body is incomplete.
     pub(super) fn new(
         context: Context,
         class: ClassName,
@@ -48,7 +49,8 @@ impl StreamedResponse {
     }
 }
 
-/// Reads the rest of a response from the host that runs the handler. The next piece is read when the client has taken the one before.
+/// Reads the rest of a response from the host that runs the handler. The next piece is read when
+/// the client has taken the one before.
 pub(super) fn read_rest(handler: HandlerGuard) -> impl Stream<Item = Result<Bytes>> + Send {
     stream::try_unfold(handler, |mut handler| async {
         let piece = handler.read_piece().await;

@@ -1,5 +1,6 @@
-//! Forwards a request to the HTTP handler of a class, and its response. Both stay unchanged, except for headers of the connection
-//! (RFC 9110, 7.6.1) and credentials for the gateway itself or for a proxy.
+//! Forwards a request to the HTTP handler of a class, and its response. Both stay unchanged, except
+//! for headers of the connection (RFC 9110, 7.6.1) and credentials for the gateway itself or for a
+//! proxy.
 
 use std::collections::HashSet;
 
@@ -38,16 +39,18 @@ use oprc_types::access::Action;
 
 /// Connection headers for which hyper has no constant.
 const OTHER_CONNECTION_HEADERS: [&str; 3] = ["keep-alive", "proxy-connection", "http2-settings"];
-/// With this header, a script of the class could answer the browser's requests for the console and for other classes.
+/// With this header, a script of the class could answer the browser's requests for the console and
+/// for other classes.
 const SERVICE_WORKER_ALLOWED: &str = "service-worker-allowed";
 /// The authority of an HTTP/1.0 request without `Host`.
 const DEFAULT_AUTHORITY: &str = "localhost";
 
 /// Send a request to a class's HTTP handler
 ///
-/// Accepts any method and any path below `http`, including none. The handler receives the rest of the path and the query. It determines
-/// status, headers and body of the response. Errors of the platform are problem documents. Only classes that export
-/// `wasi:http/incoming-handler` have this resource.
+/// Accepts any method and any path below `http`, including none. The handler receives the rest of
+/// the path and the query. It determines status, headers and body of the response. Errors of the
+/// platform are problem documents. Only classes that export `wasi:http/incoming-handler` have this
+/// resource.
 #[utoipa::path(method(get, put, post, patch, delete), path = "/api/v1/classes/{class}/http/{path}",
     responses((status = 200, description = "The response of the handler.", content(("application/json"), ("application/octet-stream")),
         headers(("Oprc-Invocation-Id"), ("Content-Security-Policy")))))]
@@ -152,8 +155,9 @@ fn authority(parts: &Parts) -> Result<String> {
     }
 }
 
-/// The request headers that the handler receives. If the gateway authenticated the client (`authenticated`),
-/// the credentials in `Authorization` were for the gateway, and the class must not see them.
+/// The request headers that the handler receives. If the gateway authenticated the client
+/// (`authenticated`), the credentials in `Authorization` were for the gateway, and the class must
+/// not see them.
 fn forwarded_headers(headers: &HeaderMap, authenticated: bool) -> Result<Vec<HttpHeader>> {
     let listed = listed_in_connection(headers);
     let is_withheld = |name: &HeaderName| {
@@ -213,15 +217,16 @@ fn listed_in_connection(headers: &HeaderMap) -> HashSet<HeaderName> {
         .collect()
 }
 
-/// The handler's response. `Content-Length` is computed from the body, except for HEAD: there the handler
-/// states the length that a GET would have.
+/// The handler's response. `Content-Length` is computed from the body, except for HEAD: there the
+/// handler states the length that a GET would have.
 fn to_response(response: HttpResponse, method: &Method) -> Result<Response> {
     let malformed = ApiError::malformed_answer;
     let status = u16::try_from(response.status)
         .ok()
         .and_then(|status| StatusCode::from_u16(status).ok());
     let status = status.ok_or_else(malformed)?;
-    // Without a body whose length is known, axum adds no length of its own. A handler need not send the body that GET would have.
+    // Without a body whose length is known, axum adds no length of its own. A handler need not send
+    // the body that GET would have.
     let mut forwarded = Response::new(match allows_body(status) {
         true if *method == Method::HEAD => {
             Body::from_stream(stream::empty::<Result<Bytes, axum::Error>>())

@@ -1,7 +1,9 @@
-//! Uploads: requests to the HTTP handler of a class whose body the gateway forwards while it arrives.
+//! Uploads: requests to the HTTP handler of a class whose body the gateway forwards while it
+//! arrives.
 //!
-//! The gateway stores only the next piece, so it never repeats an upload. A task of its own serves each one. It outlives a client
-//! that disconnects, so that the handler gets an error from its body and can clean up. The handler counts for the caller meanwhile.
+//! The gateway stores only the next piece, so it never repeats an upload. A task of its own serves
+//! each one. It outlives a client that disconnects, so that the handler gets an error from its body
+//! and can clean up. The handler counts for the caller meanwhile.
 
 use std::future::pending;
 use std::pin::pin;
@@ -35,7 +37,8 @@ use crate::http::{next_chunk, too_large};
 /// Memory of an upload in the gateway: pieces of the request and of the response.
 const MEMORY_BYTES: usize = 6 * UPLOAD_PIECE_BYTES_MAX;
 
-/// Returns the size that a body with this `declared` length may have as an upload, or `None` if the gateway has to read it as a whole.
+/// Returns the size that a body with this `declared` length may have as an upload, or `None` if the
+/// gateway has to read it as a whole.
 ///
 /// # Errors
 /// Those of [`Context::find_class`].
@@ -63,7 +66,8 @@ pub(super) async fn upload_bytes_max(
     Ok(Some(context.caller.body_bytes_max(bytes_max)))
 }
 
-/// Begins an upload of up to `bytes_max` bytes, and returns the handler's response when it begins. The upload goes on meanwhile.
+/// Begins an upload of up to `bytes_max` bytes, and returns the handler's response when it begins.
+/// The upload goes on meanwhile.
 ///
 /// # Errors
 /// `payload-too-large`, `overloaded`, those of [`next_chunk`], and what the handler fails with.
@@ -166,8 +170,8 @@ impl Upload {
         }
     }
 
-    /// Runs the handler until it reads its body or responds. The client of the cluster may try several hosts, because the
-    /// body is still unread.
+    /// Runs the handler until it reads its body or responds. The client of the cluster may try
+    /// several hosts, because the body is still unread.
     async fn begin(&self, request: HandleHttp) -> Result<HttpResponse> {
         let operation = |revision| {
             BeginUpload(HandleHttp {
@@ -203,7 +207,8 @@ impl Upload {
         }
     }
 
-    /// Sends the handler's response to the client. `begun` has no status if the handler has not set one yet.
+    /// Sends the handler's response to the client. `begun` has no status if the handler has not set
+    /// one yet.
     async fn forward_response(
         &self,
         handler: &mut HandlerGuard,

@@ -1,5 +1,5 @@
-//! `GET /classes/{class}/object-count?where=status=open`: counts the objects that a query finds. It counts the rows
-//! of an index in all groups, in short steps, and ends at [`QUERY_COUNT_MAX`].
+//! `GET /classes/{class}/object-count?where=status=open`: counts the objects that a query finds. It
+//! counts the rows of an index in all groups, in short steps, and ends at [`QUERY_COUNT_MAX`].
 
 use std::mem;
 
@@ -43,10 +43,12 @@ pub(crate) async fn read(
     Ok(with_staleness(Json(count).into_response(), stale_ms))
 }
 
-/// Counts the objects of a class that meet all conditions. Returns the maximum age of the data, too.
+/// Counts the objects of a class that meet all conditions. Returns the maximum age of the data,
+/// too.
 ///
 /// # Errors
-/// `invalid` for a malformed condition or a scan beyond its limits, `unavailable` while the index is being built.
+/// `invalid` for a malformed condition or a scan beyond its limits, `unavailable` while the index
+/// is being built.
 pub(crate) async fn count_objects(
     context: &Context,
     class: &ClassName,
@@ -175,7 +177,8 @@ mod tests {
     use super::*;
     use oprc_types::limits::COUNT_STEP_MAX;
 
-    /// Counts partitions with these numbers of objects, like hosts do. Returns the number of read rows, too.
+    /// Counts partitions with these numbers of objects, like hosts do. Returns the number of read
+    /// rows, too.
     fn count(partitions: &[u64]) -> (ObjectCount, u64) {
         let sets = (0..partitions.len() as u64).map(|partition| vec![PartitionId(partition)]);
         let mut progress = CountProgress::new(sets.collect());

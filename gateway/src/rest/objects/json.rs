@@ -1,5 +1,5 @@
-//! Converts objects to JSON documents and back. Field values are bytes; their form in JSON depends on the
-//! content:
+//! Converts objects to JSON documents and back. Field values are bytes; their form in JSON depends
+//! on the content:
 //!
 //! | bytes | JSON |
 //! | --- | --- |
@@ -7,8 +7,9 @@
 //! | other UTF-8 | `{"$text": "..."}` |
 //! | other bytes | `{"$base64": "..."}` |
 //!
-//! An object with a single key that begins with `$` would be ambiguous, so it is written as `$text` too. A
-//! document that was read can be written back without changes; only white space around a JSON text is lost.
+//! An object with a single key that begins with `$` would be ambiguous, so it is written as `$text`
+//! too. A document that was read can be written back without changes; only white space around a
+//! JSON text is lost.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashSet};
@@ -28,8 +29,8 @@ use utoipa::ToSchema;
 
 use crate::error::{ApiError, Result};
 
-/// The value of a field: any JSON text, `{"$text": "..."}` for other UTF-8, or `{"$base64": "..."}` for other bytes. In a PATCH,
-/// `{"$delete": true}` deletes the field.
+/// The value of a field: any JSON text, `{"$text": "..."}` for other UTF-8, or `{"$base64": "..."}`
+/// for other bytes. In a PATCH, `{"$delete": true}` deletes the field.
 #[derive(Serialize, ToSchema)]
 #[schema(value_type = Value)]
 pub(crate) struct FieldValue(Box<RawValue>);
@@ -127,8 +128,8 @@ pub(crate) enum WriteKind {
 /// Reads the document of a write request. The values reference the memory of `body` where possible.
 ///
 /// # Errors
-/// `invalid` for a malformed document, an invalid or repeated key, a malformed `$` form, or a class or id
-/// that differs from the path; `payload-too-large` for a value that exceeds its limit.
+/// `invalid` for a malformed document, an invalid or repeated key, a malformed `$` form, or a class
+/// or id that differs from the path; `payload-too-large` for a value that exceeds its limit.
 pub(crate) fn read_object(
     body: &Bytes,
     class: &ClassName,
@@ -182,7 +183,8 @@ impl FieldWrites {
     /// Adds a field to write, or to delete if `value` is `None`.
     ///
     /// # Errors
-    /// `invalid` for an invalid or repeated key; `payload-too-large` for a value that exceeds its limit.
+    /// `invalid` for an invalid or repeated key; `payload-too-large` for a value that exceeds its
+    /// limit.
     pub(crate) fn add(&mut self, key: String, value: Option<Bytes>) -> Result<()> {
         FieldKey::parse(&key)?;
         if !self.keys.insert(key.clone()) {

@@ -1,4 +1,5 @@
-//! Lists the objects of a class, ordered by id. It queries all partitions of the class's grid and merges their lists.
+//! Lists the objects of a class, ordered by id. It queries all partitions of the class's grid and
+//! merges their lists.
 
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_mesh::listings::{ItemPage, PartialAnswer, merge_pages};

@@ -1,5 +1,6 @@
-//! `GET /classes/{class}/objects?where=status=open&order=-due`: finds objects by the values of their fields. It
-//! reads one index in all groups, or lets the partitions scan their objects, and merges the results.
+//! `GET /classes/{class}/objects?where=status=open&order=-due`: finds objects by the values of
+//! their fields. It reads one index in all groups, or lets the partitions scan their objects, and
+//! merges the results.
 
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
@@ -27,8 +28,8 @@ const BUILD_RETRY_MS: u64 = 1_000;
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct WhereParam {
-    /// Only objects that meet all these conditions: a field, one of `=`, `!=`, `<`, `<=`, `>`, `>=` and `^=` (begins with), and a value. A class
-    /// with many objects needs an index for them.
+    /// Only objects that meet all these conditions: a field, one of `=`, `!=`, `<`, `<=`, `>`, `>=`
+    /// and `^=` (begins with), and a value. A class with many objects needs an index for them.
     #[serde(default, rename = "where")]
     #[param(example = json!(["status=open"]))]
     pub(crate) conditions: Vec<String>,
@@ -37,7 +38,8 @@ pub(crate) struct WhereParam {
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct ListParams {
-    /// Order the objects by these fields of an index, separated by commas; `-` stands for descending order.
+    /// Order the objects by these fields of an index, separated by commas; `-` stands for
+    /// descending order.
     order: Option<String>,
     /// Return these fields with each object.
     #[serde(default)]
@@ -48,7 +50,8 @@ pub(crate) struct ListParams {
 
 /// List or find objects
 ///
-/// Ordered by id, or like the index that `where` and `order` need. These and `field` exclude `prefix`.
+/// Ordered by id, or like the index that `where` and `order` need. These and `field` exclude
+/// `prefix`.
 #[utoipa::path(get, path = "/api/v1/classes/{class}/objects", operation_id = "listObjects",
     params(WhereParam, ListParams, PageParams, ConsistencyParam),
     responses((status = 200, description = "A page.", body = Listing<ObjectSummary>, headers(("Oprc-Stale-Ms")))))]
@@ -112,7 +115,8 @@ pub(crate) fn next_cursor(page: &ItemPage<QueryMatch>) -> Option<String> {
 /// Reads a page of the objects that a query finds.
 ///
 /// # Errors
-/// `invalid` for a malformed query or a scan beyond its limits, `unavailable` while the index is being built.
+/// `invalid` for a malformed query or a scan beyond its limits, `unavailable` while the index is
+/// being built.
 pub(crate) async fn find(
     context: &Context,
     class: &ClassName,
@@ -187,8 +191,8 @@ impl ClassQuery {
     }
 }
 
-/// The error of a query that needs an index which a partition does not have: `invalid` for a scan beyond its limits,
-/// `unavailable` while the index is being built.
+/// The error of a query that needs an index which a partition does not have: `invalid` for a scan
+/// beyond its limits, `unavailable` while the index is being built.
 pub(crate) fn index_not_ready(class: &ClassName, query: &QueryObjects) -> ApiError {
     if query.is_scan {
         return query.scan_too_large().into();

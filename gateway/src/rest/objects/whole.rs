@@ -1,4 +1,5 @@
-//! Reads and writes whole objects as JSON documents. Each write is a turn on the object's leader, which also checks the preconditions.
+//! Reads and writes whole objects as JSON documents. Each write is a turn on the object's leader,
+//! which also checks the preconditions.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +25,8 @@ use crate::http::{
     WriteCondition, etag, with_staleness,
 };
 
-/// The values of a write up to this size are copied out of their request. The caches of a host keep no larger ones.
+/// The values of a write up to this size are copied out of their request. The caches of a host keep
+/// no larger ones.
 const DETACHED_BYTES_MAX: usize = 256 * KIB;
 
 /// The class and the object in a path.
@@ -65,7 +67,8 @@ pub(crate) async fn fetch(
     context.call(target, Idempotency::Safe, operation).await
 }
 
-/// The response to a read: `full` with the `ETag` and the age of the data, or 304 if the client has this version.
+/// The response to a read: `full` with the `ETag` and the age of the data, or 304 if the client has
+/// this version.
 pub(super) fn conditional(
     headers: &HeaderMap,
     tag: Tag,
@@ -201,8 +204,8 @@ pub(crate) struct ObjectWrite {
     pub(crate) precondition: Option<Precondition>,
 }
 
-/// Copies the values of a small write out of their request. A host in this process may keep them in its cache, and counts only their
-/// length; a slice would keep the whole body.
+/// Copies the values of a small write out of their request. A host in this process may keep them in
+/// its cache, and counts only their length; a slice would keep the whole body.
 fn with_detached_values(mut fields: Vec<FieldWrite>) -> Vec<FieldWrite> {
     let values = fields.iter().filter_map(|field| field.value.as_deref());
     if values.map(<[u8]>::len).sum::<usize>() <= DETACHED_BYTES_MAX {

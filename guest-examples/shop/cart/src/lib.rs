@@ -48,7 +48,8 @@ impl Guest for Component {
         Ok(())
     }
 
-    // The manifest lists this method as atomic. If one item is missing, the others stay in the stock.
+    // The manifest lists this method as atomic. If one item is missing, the others stay in the
+    // stock.
     fn check_out() -> Result<u64, String> {
         expect_status(OPEN)?;
         let mut total = 0;
@@ -71,8 +72,9 @@ impl Guest for Component {
         Ok(total)
     }
 
-    // The wallet is charged when the call returns, so nothing after it may fail. If the host crashes after the call, another one runs the
-    // method again. The call then returns the same result, and charges nothing.
+    // The wallet is charged when the call returns, so nothing after it may fail. If the host
+    // crashes after the call, another one runs the method again. The call then returns the same
+    // result, and charges nothing.
     fn pay(wallet: String) -> Result<(), String> {
         expect_status(RESERVED)?;
         match remote::<Wallet>(wallet).charge(TOTAL.get()) {

@@ -27,7 +27,8 @@ const REPLAY_EXTRA_MIN: Duration = Duration::from_millis(250);
 pub struct CallContext {
     /// The class.
     pub class: ClassName,
-    /// The number of the class, which the next class with its name does not share. 0 if no catalog has the class.
+    /// The number of the class, which the next class with its name does not share. 0 if no catalog
+    /// has the class.
     pub class_id: ClassId,
     /// The team of the class, if it has one.
     pub team: Option<Team>,
@@ -45,7 +46,8 @@ pub struct CallContext {
     pub accept: PayloadForm,
     /// The id of the invocation.
     pub invocation: SharedText,
-    /// A random id, if this run must not share the ids of its effects with other runs of the invocation.
+    /// A random id, if this run must not share the ids of its effects with other runs of the
+    /// invocation.
     pub run_id: Option<String>,
     /// The authenticated caller. Empty without one.
     pub caller: String,
@@ -57,7 +59,8 @@ pub struct CallContext {
     pub deadline: Instant,
     /// The call has an idempotency key, so a retry may arrive hours later.
     pub keyed: bool,
-    /// The attempt number if the call delivers a message. It stays unique if the message was a dead letter in between.
+    /// The attempt number if the call delivers a message. It stays unique if the message was a dead
+    /// letter in between.
     pub attempts: u64,
     /// The run finishes a durable turn.
     pub is_replay: bool,
@@ -79,7 +82,8 @@ pub struct CallContext {
     pub log: GuestLogContext,
 }
 
-/// A class or its canary at one revision. Each change of code, settings, configuration or secrets makes another one.
+/// A class or its canary at one revision. Each change of code, settings, configuration or secrets
+/// makes another one.
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub struct ClassRevision {
     pub class: ClassName,
@@ -129,7 +133,8 @@ impl CallContext {
         Self { is_replay, ..self }
     }
 
-    /// Returns how long the run may take. A replay gets a quarter more than `wall_ms`, so that a turn near its limit can finish.
+    /// Returns how long the run may take. A replay gets a quarter more than `wall_ms`, so that a
+    /// turn near its limit can finish.
     pub(crate) fn wall_time(&self) -> Duration {
         let wall = Duration::from_millis(self.limits.wall_ms);
         if !self.is_replay {
@@ -152,8 +157,9 @@ impl CallContext {
         self.run_id.as_deref().unwrap_or(&self.invocation)
     }
 
-    /// Returns the waiting callers, innermost first, up to the first one of another team. Such a team can repeat an id with other
-    /// arguments, like a client. Classes without a team are trusted.
+    /// Returns the waiting callers, innermost first, up to the first one of another team. Such a
+    /// team can repeat an id with other arguments, like a client. Classes without a team are
+    /// trusted.
     pub fn trusted_callers(&self) -> impl Iterator<Item = &WaitingCaller> {
         let trusted = [0, self.team.map_or(0, Team::number)];
         let callers = self.chain.iter().rev();
@@ -166,7 +172,8 @@ impl CallContext {
     }
 }
 
-/// When a call ends that begins now, in a turn with this deadline. The turn keeps some time, to cancel the call and to go on.
+/// When a call ends that begins now, in a turn with this deadline. The turn keeps some time, to
+/// cancel the call and to go on.
 pub fn call_deadline(turn_deadline: Instant) -> Instant {
     let now = Instant::now();
     let left = turn_deadline.saturating_duration_since(now);

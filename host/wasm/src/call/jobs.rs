@@ -27,7 +27,8 @@ pub enum Wait {
     Signal(FieldKey, Option<u64>),
 }
 
-/// The steps of a workflow during one of its turns. The methods are those of `oprc:odgm/workflows`. An error ends the run.
+/// The steps of a workflow during one of its turns. The methods are those of `oprc:odgm/workflows`.
+/// An error ends the run.
 pub trait WorkflowSteps {
     fn id(&self) -> &str;
     fn begin_step(&mut self, name: &FieldKey) -> Result<Option<Bytes>, Problem>;

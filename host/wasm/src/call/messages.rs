@@ -23,7 +23,8 @@ pub struct GuestMessage {
     pub purpose: Purpose,
 }
 
-/// What a message is for. Signals and cancellations are messages of an object to itself, whose method has no meaning.
+/// What a message is for. Signals and cancellations are messages of an object to itself, whose
+/// method has no meaning.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Purpose {
     /// A call without a reply.

@@ -19,11 +19,13 @@ use super::jobs::{TaskContext, WorkflowSteps};
 use super::messages::{Callee, GuestMessage};
 use crate::journal::{Answer, EffectList, Journal};
 
-/// The grid as one run of a guest sees it: its own object with the run's buffered writes, other objects, messages and HTTP.
+/// The grid as one run of a guest sees it: its own object with the run's buffered writes, other
+/// objects, messages and HTTP.
 ///
-/// The imports check keys, ids, value sizes and page limits. The implementation checks the rest: a write in a read-only
-/// method is `invalid`, too many writes are `write-limit`. An error ends the run, and its caller gets it unchanged.
-/// The default methods are those of a run that has no object and may reach nothing.
+/// The imports check keys, ids, value sizes and page limits. The implementation checks the rest: a
+/// write in a read-only method is `invalid`, too many writes are `write-limit`. An error ends the
+/// run, and its caller gets it unchanged. The default methods are those of a run that has no object
+/// and may reach nothing.
 pub trait ObjectAccess: Any + Send {
     /// The object that the method is called on. `None` for a function.
     fn object(&self) -> Option<(&ClassName, &ObjectId)> {
@@ -40,7 +42,8 @@ pub trait ObjectAccess: Any + Send {
         false
     }
 
-    /// Begins or ends the upgrade of the object's state. Meanwhile a read-only method can write too; it commits nothing.
+    /// Begins or ends the upgrade of the object's state. Meanwhile a read-only method can write
+    /// too; it commits nothing.
     fn set_upgrading(&mut self, _is_upgrading: bool) {}
 
     /// A field's value.
@@ -55,8 +58,8 @@ pub trait ObjectAccess: Any + Send {
     fn delete(&mut self, _key: &FieldKey) -> Result<bool, Problem> {
         Err(no_object())
     }
-    /// Fields in key order whose keys are greater than `after`, and whether more follow. A page may have fewer than `limit`
-    /// fields, but has at least one if more follow.
+    /// Fields in key order whose keys are greater than `after`, and whether more follow. A page may
+    /// have fewer than `limit` fields, but has at least one if more follow.
     fn list<'a>(
         &'a mut self,
         _prefix: &'a str,
@@ -69,7 +72,8 @@ pub trait ObjectAccess: Any + Send {
     fn clear(&mut self) -> Result<(), Problem> {
         Err(no_object())
     }
-    /// Sets the time after which a field is deleted, if the turn commits. `None` if the field is to remain.
+    /// Sets the time after which a field is deleted, if the turn commits. `None` if the field is to
+    /// remain.
     fn expire(&mut self, _key: FieldKey, _after_ms: Option<u64>) -> Result<(), Problem> {
         Err(no_object())
     }
@@ -99,7 +103,8 @@ pub trait ObjectAccess: Any + Send {
         None
     }
 
-    /// Reads committed fields of an object of the class of `call`, for a function. `None` if the object does not exist.
+    /// Reads committed fields of an object of the class of `call`, for a function. `None` if the
+    /// object does not exist.
     fn read_bucket(
         &self,
         _call: &CallContext,
@@ -109,7 +114,8 @@ pub trait ObjectAccess: Any + Send {
     ) -> BoxFuture<'static, Result<Option<wire::FieldPage>, Problem>> {
         Box::pin(std::future::ready(Err(no_object())))
     }
-    /// Commits fields of an object of the class of `call`, for a function. Returns `false` if the precondition fails.
+    /// Commits fields of an object of the class of `call`, for a function. Returns `false` if the
+    /// precondition fails.
     fn write_bucket(
         &mut self,
         _call: &CallContext,
@@ -119,8 +125,8 @@ pub trait ObjectAccess: Any + Send {
         Box::pin(std::future::ready(Err(no_object())))
     }
 
-    /// Makes the next nested call of the run of `call`. It ends by `deadline`. An error ends the run.
-    /// If the deadline of `call` ends the wait earlier, the result is an error.
+    /// Makes the next nested call of the run of `call`. It ends by `deadline`. An error ends the
+    /// run. If the deadline of `call` ends the wait earlier, the result is an error.
     fn call(
         &mut self,
         _call: &CallContext,
@@ -147,7 +153,8 @@ pub trait ObjectAccess: Any + Send {
         None
     }
 
-    /// Size of what the run has written and sent so far, and of what others have told it, as far as the host stores it.
+    /// Size of what the run has written and sent so far, and of what others have told it, as far as
+    /// the host stores it.
     fn buffered_bytes(&self) -> usize {
         0
     }
@@ -160,7 +167,8 @@ pub trait ObjectAccess: Any + Send {
         InstanceReuse::Never
     }
 
-    /// Forgets what the run has written and recorded, so that it can begin again; see [`InstanceReuse::UntilEffect`].
+    /// Forgets what the run has written and recorded, so that it can begin again; see
+    /// [`InstanceReuse::UntilEffect`].
     fn restart(&mut self) {}
 
     /// Takes over the lease of the instance, at the end of a successful run.
@@ -168,13 +176,15 @@ pub trait ObjectAccess: Any + Send {
         lease.release();
     }
 
-    /// The signature of a method in WIT, if the run of `call` may call its class; see `objects.signature`.
+    /// The signature of a method in WIT, if the run of `call` may call its class; see
+    /// `objects.signature`.
     fn signature(&self, _call: &CallContext, _class: &ClassName, _method: &str) -> Option<String> {
         None
     }
 
-    /// Reads committed objects of `class`, if the run of `call` may. They can be on other hosts, so this takes up to `deadline`.
-    /// The answer is never older than the state that the turn started from.
+    /// Reads committed objects of `class`, if the run of `call` may. They can be on other hosts, so
+    /// this takes up to `deadline`. The answer is never older than the state that the turn started
+    /// from.
     fn read<'a>(
         &self,
         _call: &'a CallContext,
@@ -190,13 +200,15 @@ pub trait ObjectAccess: Any + Send {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum InstanceReuse {
     Never,
-    /// Only until it calls others or uses HTTP. Then its turn may become durable, and a replay must do the same, which the memory of
-    /// earlier turns would prevent. So the run is abandoned before that, and begins again in a fresh instance.
+    /// Only until it calls others or uses HTTP. Then its turn may become durable, and a replay must
+    /// do the same, which the memory of earlier turns would prevent. So the run is abandoned before
+    /// that, and begins again in a fresh instance.
     UntilEffect,
     Always,
 }
 
-/// Keeps other turns out of an instance until its last turn has taken effect. If the lease is dropped first, so is the instance.
+/// Keeps other turns out of an instance until its last turn has taken effect. If the lease is
+/// dropped first, so is the instance.
 #[derive(Debug, Clone, Default)]
 pub struct InstanceLease(Arc<AtomicBool>);
 
@@ -234,7 +246,8 @@ fn no_object() -> Problem {
     .hint("call it as a method of an object, or address another object with `objects`")
 }
 
-/// What must be certain before a request leaves a turn, or until the given deadline; see [`OutgoingContext`].
+/// What must be certain before a request leaves a turn, or until the given deadline; see
+/// [`OutgoingContext`].
 pub type OutputGateCheck =
     Box<dyn Fn(RequestEffect, Instant) -> BoxFuture<'static, Result<(), Problem>> + Send>;
 
@@ -266,7 +279,8 @@ pub struct OutgoingContext {
     pub requests_sent: Arc<AtomicU64>,
     /// Lists the requests that may change something.
     pub effects: Arc<EffectList>,
-    /// Distinguishes the turn's idempotency keys from those of other turns with its invocation id. Can be empty.
+    /// Distinguishes the turn's idempotency keys from those of other turns with its invocation id.
+    /// Can be empty.
     pub key_salt: Bytes,
     /// An earlier run may have sent this run's requests, with the same keys.
     pub may_be_replayed: bool,
@@ -274,7 +288,8 @@ pub struct OutgoingContext {
     pub gate: OutputGateCheck,
 }
 
-/// Up to `limit` fields or objects, whose keys or ids begin with `prefix` and are greater than `after`.
+/// Up to `limit` fields or objects, whose keys or ids begin with `prefix` and are greater than
+/// `after`.
 pub struct KeyRange {
     pub prefix: String,
     pub after: String,
@@ -303,7 +318,7 @@ pub enum ObjectRead {
     Field(ObjectId, FieldKey),
     /// The objects whose ids are in a range, in id order. The answer is [`Answer::Objects`].
     List(KeyRange),
-    /// The objects whose fields match a query. The answer is [`Answer::Matches`]. It may have fewer than `limit` objects, but has
-    /// at least one if more follow.
+    /// The objects whose fields match a query. The answer is [`Answer::Matches`]. It may have fewer
+    /// than `limit` objects, but has at least one if more follow.
     Find { query: ObjectQuery, limit: usize },
 }

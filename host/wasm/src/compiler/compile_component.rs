@@ -1,7 +1,9 @@
-//! What a compiler process does: it reads a component from standard input, and writes the machine code to standard output.
+//! What a compiler process does: it reads a component from standard input, and writes the machine
+//! code to standard output.
 //!
-//! The host keeps standard input open as long as it wants the code. Its end ends the compiler, also if the host was killed.
-//! (The parent-death signal of Linux would follow the thread that started the compiler, and other systems have none.)
+//! The host keeps standard input open as long as it wants the code. Its end ends the compiler, also
+//! if the host was killed. (The parent-death signal of Linux would follow the thread that started
+//! the compiler, and other systems have none.)
 
 use std::ffi::OsString;
 use std::io::{Read as _, Write as _};
@@ -23,12 +25,14 @@ use crate::error::error_chain;
 
 /// The first argument of a compiler process. The second one is the [`CompileRequest`] in JSON.
 pub(super) const COMMAND: &str = "compile-component";
-/// The exit code for a component that does not compile. Each failure has its reason on standard error.
+/// The exit code for a component that does not compile. Each failure has its reason on standard
+/// error.
 pub(super) const EXIT_INVALID: u8 = 65;
 /// The exit code if the machine code cannot be written.
 pub(super) const EXIT_DISK: u8 = 74;
 
-/// The priority of a compiler, from 0 for other processes to 19 for the lowest. This one leaves it a tenth of a busy processor.
+/// The priority of a compiler, from 0 for other processes to 19 for the lowest. This one leaves it
+/// a tenth of a busy processor.
 const NICENESS: i32 = 10;
 /// Difference between the hard and the soft limit of a resource.
 const HARD_LIMIT_MARGIN: u64 = 5;
@@ -48,8 +52,9 @@ pub(super) struct CompileRequest {
     pub(super) limits: CompileLimits,
 }
 
-/// Compiles a component if a host started this process for that, and returns the exit code. A program that embeds a host calls
-/// this first in `main`: the limits must apply before other threads start.
+/// Compiles a component if a host started this process for that, and returns the exit code. A
+/// program that embeds a host calls this first in `main`: the limits must apply before other
+/// threads start.
 pub fn run_as_compiler(args: impl IntoIterator<Item = OsString>) -> Option<ExitCode> {
     let mut args = args.into_iter().skip(1);
     if args.next()? != COMMAND {
@@ -88,7 +93,8 @@ fn prepare(request: &CompileRequest) -> wasmtime::Result<Vec<u8>> {
     Ok(component)
 }
 
-/// Compiles a component to its [`file_content`], on several threads. The code is for the main engine if that can run it.
+/// Compiles a component to its [`file_content`], on several threads. The code is for the main
+/// engine if that can run it.
 ///
 /// # Errors
 /// The reason why the component is not valid.
@@ -116,7 +122,8 @@ pub(super) fn machine_code(component: &[u8], cache_dir: &Path) -> wasmtime::Resu
     Ok(file_content(code, is_async))
 }
 
-/// Returns the content of the section `oprc:classes`. Those of nested components describe other exports, and are ignored.
+/// Returns the content of the section `oprc:classes`. Those of nested components describe other
+/// exports, and are ignored.
 fn declarations(component: &[u8]) -> wasmtime::Result<&[u8]> {
     let mut found = None;
     let mut depth = 0;
@@ -134,8 +141,8 @@ fn declarations(component: &[u8]) -> wasmtime::Result<&[u8]> {
     Ok(found.unwrap_or(Declarations::IMPLICIT))
 }
 
-/// Returns whether a valid component, or one of its parts, imports WASI 0.3. Only the async engine links these interfaces, also
-/// those without async functions.
+/// Returns whether a valid component, or one of its parts, imports WASI 0.3. Only the async engine
+/// links these interfaces, also those without async functions.
 fn imports_wasi_0_3(component: &[u8]) -> bool {
     Parser::new(0).parse_all(component).any(|payload| {
         let Ok(Payload::ComponentImportSection(imports)) = payload else {
@@ -148,12 +155,13 @@ fn imports_wasi_0_3(component: &[u8]) -> bool {
 
 /// Applies the limits to this process, and gives it a low priority.
 fn apply(limits: &CompileLimits) -> io::Result<()> {
-    // Both only protect the rest of the machine, and a sandbox may forbid them. The second one makes the kernel end this
-    // process, and not the host, if memory runs out.
+    // Both only protect the rest of the machine, and a sandbox may forbid them. The second one
+    // makes the kernel end this process, and not the host, if memory runs out.
     let _ = nice(NICENESS);
     oprc_system::linux::prefer_for_oom_kill();
     limit(Resource::Cpu, limits.cpu_s)?;
-    // The kernel limits allocated memory, and a compiler allocates about half more than becomes resident.
+    // The kernel limits allocated memory, and a compiler allocates about half more than becomes
+    // resident.
     let resident_bytes = limits.memory_mib.saturating_mul(1024 * 1024);
     limit(
         Resource::Data,
@@ -162,8 +170,9 @@ fn apply(limits: &CompileLimits) -> io::Result<()> {
     limit(Resource::Core, 0)
 }
 
-/// Sets a limit, unless this process has a lower one. At the soft limit on processor time, the kernel sends a signal that tells
-/// the host the reason. If that is ignored, the process ends at the hard one.
+/// Sets a limit, unless this process has a lower one. At the soft limit on processor time, the
+/// kernel sends a signal that tells the host the reason. If that is ignored, the process ends at
+/// the hard one.
 fn limit(resource: Resource, value: u64) -> io::Result<()> {
     let inherited = getrlimit(resource).maximum.unwrap_or(u64::MAX);
     let current = Some(value.min(inherited));

@@ -1,12 +1,13 @@
 //! Stores compiled code on disk, so that a host compiles a component once for each engine version.
 //!
-//! A file contains the code, the section `oprc:classes` and its length in four bytes, one byte that names the engine, and the SHA-256
-//! of all that. So a load does not read the component itself. The file's name has the engine's code version and
-//! the component's digest. The process executes this code, so only its own user can access the directory and its files. A file
-//! with a wrong checksum is deleted. Any other one stays as long as the component store has its component.
+//! A file contains the code, the section `oprc:classes` and its length in four bytes, one byte that
+//! names the engine, and the SHA-256 of all that. So a load does not read the component itself. The
+//! file's name has the engine's code version and the component's digest. The process executes this
+//! code, so only its own user can access the directory and its files. A file with a wrong checksum
+//! is deleted. Any other one stays as long as the component store has its component.
 //!
-//! The engine maps the files, so the kernel can reclaim their pages. Therefore a file never changes: it is renamed into place.
-//! All functions here block on the file system.
+//! The engine maps the files, so the kernel can reclaim their pages. Therefore a file never
+//! changes: it is renamed into place. All functions here block on the file system.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -48,7 +49,8 @@ pub(crate) struct CompiledCode {
 }
 
 impl CompiledCache {
-    /// Opens or creates the directory, and deletes unfinished files and code of other engine versions.
+    /// Opens or creates the directory, and deletes unfinished files and code of other engine
+    /// versions.
     pub(crate) fn open(dir: &Path, engine: &Engine) -> io::Result<Self> {
         create_private_dir(dir)?;
         fs::set_permissions(dir, fs::Permissions::from_mode(0o700))?;
@@ -74,7 +76,8 @@ impl CompiledCache {
         self.path(digest).is_file()
     }
 
-    /// Finds and verifies the code of a component. Returns `None` if there is none, and deletes damaged code.
+    /// Finds and verifies the code of a component. Returns `None` if there is none, and deletes
+    /// damaged code.
     pub(crate) fn get(&self, digest: &Digest) -> Option<CompiledCode> {
         verify(File::open(self.path(digest)).ok()?)
             .inspect_err(|error| self.remove_unusable(digest, &error.to_string()))
@@ -85,12 +88,14 @@ impl CompiledCache {
     pub(super) fn begin(&self, digest: &Digest) -> io::Result<TemporaryFile> {
         create_private_dir(&self.dir)?; // operators may delete it while the host runs
         let output = TemporaryFile::beside(&self.path(digest))?;
-        // A full disk should fail now, and not after the compilation. The compiler overwrites this byte.
+        // A full disk should fail now, and not after the compilation. The compiler overwrites this
+        // byte.
         output.file.write_all_at(&[0], 0)?;
         Ok(output)
     }
 
-    /// Stores the complete output of a compiler. There is no fsync: the checksum detects a file that a crash left incomplete.
+    /// Stores the complete output of a compiler. There is no fsync: the checksum detects a file
+    /// that a crash left incomplete.
     pub(super) fn put(&self, digest: &Digest, output: TemporaryFile) -> io::Result<CompiledCode> {
         let code = verify(output.file.try_clone()?)?;
         // An operator may have deleted the directory. The open file is still usable.
@@ -117,8 +122,8 @@ fn create_private_dir(dir: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir)
 }
 
-/// Whether a cache has created a file with this name, and it is unfinished or of another engine version. Other files stay,
-/// because the directory can be a link.
+/// Whether a cache has created a file with this name, and it is unfinished or of another engine
+/// version. Other files stay, because the directory can be a link.
 fn is_obsolete(name: &str, code_version: &str) -> bool {
     let (stem, extension) = name.split_once('.').unwrap_or_default();
     let (version, digest) = stem.split_once('-').unwrap_or_default();
@@ -172,7 +177,8 @@ impl CompiledCode {
         Ok(section)
     }
 
-    /// Loads the code into the engine. Maps its file if possible: the file system may forbid executable files, or lack `/dev/fd`.
+    /// Loads the code into the engine. Maps its file if possible: the file system may forbid
+    /// executable files, or lack `/dev/fd`.
     ///
     /// # Errors
     /// If the code is from another engine version or configuration, or exceeds a limit of the pool.
@@ -184,7 +190,8 @@ impl CompiledCode {
         static WARNING: Once = Once::new();
         // the engine opens components only by a path
         let path = format!("/dev/fd/{}", self.file.as_raw_fd());
-        // SAFETY: see the reason above. The engine itself rejects code of another version or configuration.
+        // SAFETY: see the reason above. The engine itself rejects code of another version or
+        // configuration.
         let error = match unsafe { Component::deserialize_file(engine, path) } {
             Ok(component) => return Ok(component),
             Err(error) => error,

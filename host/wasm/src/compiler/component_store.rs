@@ -1,4 +1,5 @@
-//! Stores components on disk under their digests. A component becomes visible once it is complete, verified and durable.
+//! Stores components on disk under their digests. A component becomes visible once it is complete,
+//! verified and durable.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fs::{self, File};
@@ -20,7 +21,8 @@ use uuid::Uuid;
 use super::temporary_file::TemporaryFile;
 use crate::error::{blocking, internal};
 
-/// Concurrent uploads. A further one of a client replaces an idle upload, or is rejected with `overloaded`.
+/// Concurrent uploads. A further one of a client replaces an idle upload, or is rejected with
+/// `overloaded`.
 const UPLOADS_MAX: usize = 16;
 /// An upload is idle after this time without a chunk.
 const UPLOAD_IDLE: Duration = Duration::from_secs(30);
@@ -39,18 +41,22 @@ pub struct ComponentStore(Arc<Shared>);
 
 struct Shared {
     dir: PathBuf,
-    /// The uploads that wait for their next chunk. One is taken out while a chunk is written, so the disk never blocks the lock.
+    /// The uploads that wait for their next chunk. One is taken out while a chunk is written, so
+    /// the disk never blocks the lock.
     uploads: Mutex<HashMap<UploadKey, Upload>>,
-    /// Components whose files were found unreadable or wrong. They count as missing, so an upload or another host replaces them.
+    /// Components whose files were found unreadable or wrong. They count as missing, so an upload
+    /// or another host replaces them.
     damaged: Mutex<HashSet<Digest>>,
     /// When a component was first seen to be unused. [`ComponentStore::renew`] removes the entry.
     unused_since: Mutex<HashMap<Digest, Instant>>,
 }
 
-/// Identifies an upload: the component, and the uploader's id. Several clients may upload one component at the same time.
+/// Identifies an upload: the component, and the uploader's id. Several clients may upload one
+/// component at the same time.
 type UploadKey = (Digest, String);
 
-/// An unfinished upload. Dropping it deletes its file, unless the file was renamed to the component.
+/// An unfinished upload. Dropping it deletes its file, unless the file was renamed to the
+/// component.
 struct Upload {
     output: TemporaryFile,
     hash: Sha256,
@@ -60,7 +66,8 @@ struct Upload {
 }
 
 impl ComponentStore {
-    /// Opens the directory, creates it if it does not exist, and deletes the files of unfinished uploads.
+    /// Opens the directory, creates it if it does not exist, and deletes the files of unfinished
+    /// uploads.
     ///
     /// # Errors
     /// If the file system fails.
@@ -86,7 +93,8 @@ impl ComponentStore {
         self.path(digest).is_file() && !self.0.damaged.lock().contains(digest)
     }
 
-    /// Returns whether the component is stored. If so, it stays for at least [`UNUSED_RETENTION`], so that it can be deployed.
+    /// Returns whether the component is stored. If so, it stays for at least [`UNUSED_RETENTION`],
+    /// so that it can be deployed.
     pub fn renew(&self, digest: &Digest) -> bool {
         // the lock stops `remove_unused` until the file was checked
         let mut unused_since = self.0.unused_since.lock();
@@ -94,26 +102,27 @@ impl ComponentStore {
         self.contains(digest)
     }
 
-    /// Stores a chunk of a component. Chunks arrive in order, and a chunk at offset 0 starts the upload again. The last chunk
-    /// completes the component. If the component is already stored, any chunk completes it.
+    /// Stores a chunk of a component. Chunks arrive in order, and a chunk at offset 0 starts the
+    /// upload again. The last chunk completes the component. If the component is already stored,
+    /// any chunk completes it.
     ///
     /// # Errors
-    /// `payload-too-large`; `invalid` for a chunk out of order or a wrong digest; `overloaded` for too many uploads; `internal`
-    /// if the disk fails.
+    /// `payload-too-large`; `invalid` for a chunk out of order or a wrong digest; `overloaded` for
+    /// too many uploads; `internal` if the disk fails.
     pub async fn put(&self, chunk: PutChunk) -> Result<ChunkStored, Problem> {
         let store = self.clone();
         blocking(move || store.write_chunk(&chunk, UPLOADS_MAX)).await
     }
 
-    /// As [`Self::put`], for a chunk that this host has fetched from another one. It has a higher limit, so that the uploads
-    /// which clients have abandoned do not block it.
+    /// As [`Self::put`], for a chunk that this host has fetched from another one. It has a higher
+    /// limit, so that the uploads which clients have abandoned do not block it.
     pub async fn put_fetched(&self, chunk: PutChunk) -> Result<ChunkStored, Problem> {
         let store = self.clone();
         blocking(move || store.write_chunk(&chunk, 2 * UPLOADS_MAX)).await
     }
 
-    /// Reads a chunk of a component for another host or a backup. The whole file is verified before its first chunk, so that
-    /// the reader can turn to a host with an intact one.
+    /// Reads a chunk of a component for another host or a backup. The whole file is verified before
+    /// its first chunk, so that the reader can turn to a host with an intact one.
     ///
     /// # Errors
     /// As [`Self::read`].
@@ -148,7 +157,8 @@ impl ComponentStore {
     /// Reads a component. Blocks on the file system.
     ///
     /// # Errors
-    /// `not-found` if the component is not stored, or its file is unreadable or wrong; `internal` for lack of memory or descriptors.
+    /// `not-found` if the component is not stored, or its file is unreadable or wrong; `internal`
+    /// for lack of memory or descriptors.
     pub fn read(&self, digest: &Digest) -> Result<Vec<u8>, Problem> {
         let bytes =
             fs::read(self.path(digest)).map_err(|error| self.read_problem(&error, digest))?;
@@ -161,8 +171,9 @@ impl ComponentStore {
         Ok(bytes)
     }
 
-    /// Removes and returns the components that no class has used for [`UNUSED_RETENTION`], unless they were renewed meanwhile.
-    /// `used` contains every component that was in use at the time `as_of`. Blocks on the file system.
+    /// Removes and returns the components that no class has used for [`UNUSED_RETENTION`], unless
+    /// they were renewed meanwhile. `used` contains every component that was in use at the time
+    /// `as_of`. Blocks on the file system.
     pub(crate) fn remove_unused(
         &self,
         used: &BTreeSet<Digest>,
@@ -178,7 +189,8 @@ impl ComponentStore {
             .retain(|digest, _| unused.contains(digest));
         let mut removed = Vec::new();
         for digest in unused {
-            // Runtime threads wait for this lock in `renew`, so it is held for only one file at a time.
+            // Runtime threads wait for this lock in `renew`, so it is held for only one file at a
+            // time.
             let mut unused_since = self.0.unused_since.lock();
             let since = *unused_since.entry(digest).or_insert(now);
             if as_of >= since + UNUSED_RETENTION && self.remove(&digest).is_ok() {
@@ -269,7 +281,8 @@ impl ComponentStore {
         })
     }
 
-    /// Completes an upload. The order matters: verify, fsync the file, rename it, fsync the directory.
+    /// Completes an upload. The order matters: verify, fsync the file, rename it, fsync the
+    /// directory.
     fn finish(&self, upload: Upload, digest: &Digest) -> Result<(), Problem> {
         let Upload { output, hash, .. } = upload;
         if hash.finalize().as_slice() != digest.as_bytes() {

@@ -6,19 +6,20 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// A larger component gets more processor time: the configured time for each of these bytes that it begins. Ordinary code takes
-/// about 5 s for as many.
+/// A larger component gets more processor time: the configured time for each of these bytes that it
+/// begins. Ordinary code takes about 5 s for as many.
 const CPU_TIME_BYTES: u64 = 2 * 1024 * 1024;
-/// More processor time for the component of a deployed class. Another host has compiled it within the limit, and this one
-/// may be slower.
+/// More processor time for the component of a deployed class. Another host has compiled it within
+/// the limit, and this one may be slower.
 const DEPLOYED_FACTOR: u64 = 4;
-/// A compilation may take this many times its processor time, and [`WALL_S_MIN`], because everything else on the machine goes
-/// first. Only one that hangs takes so long.
+/// A compilation may take this many times its processor time, and [`WALL_S_MIN`], because
+/// everything else on the machine goes first. Only one that hangs takes so long.
 const WALL_FACTOR: u64 = 10;
 const WALL_S_MIN: u64 = 300;
 /// Compiler processes that run at the same time. Each one uses several threads.
 const PROCESSES_MAX: u64 = 2;
-/// The memory in which a Python or JavaScript component compiles. A small host runs fewer processes instead of giving them less.
+/// The memory in which a Python or JavaScript component compiles. A small host runs fewer processes
+/// instead of giving them less.
 const PROCESS_MIB_MIN: u64 = 512;
 
 /// How a host compiles components.
@@ -26,24 +27,27 @@ const PROCESS_MIB_MIN: u64 = 512;
 pub struct CompilerConfig {
     /// Where the compiler runs.
     pub program: CompilerProgram,
-    /// Processor time for a component of up to 2 MiB. A larger one gets more in proportion to its size.
+    /// Processor time for a component of up to 2 MiB. A larger one gets more in proportion to its
+    /// size.
     pub cpu_time: Duration,
-    /// Memory for one compilation. The host lowers it so that all together fit into their part of its memory. Enforced on Linux only.
+    /// Memory for one compilation. The host lowers it so that all together fit into their part of
+    /// its memory. Enforced on Linux only.
     pub memory_mib: u64,
 }
 
 /// Where the compiler runs.
 #[derive(Debug, Clone)]
 pub enum CompilerProgram {
-    /// In a child process for each component. The program must call [`super::run_as_compiler`] before anything else.
+    /// In a child process for each component. The program must call [`super::run_as_compiler`]
+    /// before anything else.
     ChildProcess {
         /// An absolute path.
         program: PathBuf,
         /// Arguments before those of the compiler.
         args: Vec<OsString>,
     },
-    /// In this process, without limits: a component can occupy it forever. Only for components that are trusted,
-    /// as in tests and benchmarks.
+    /// In this process, without limits: a component can occupy it forever. Only for components that
+    /// are trusted, as in tests and benchmarks.
     ThisProcess,
 }
 

@@ -1,10 +1,14 @@
-//! Keeps the compiled functions of an interpreter, so that an edit of a TypeScript or Python class does not compile it again.
+//! Keeps the compiled functions of an interpreter, so that an edit of a TypeScript or Python class
+//! does not compile it again.
 //!
-//! Wasmtime compiles only whole components, but Cranelift can look up each function by the hash of its input. The first compilation
-//! of a component with a large core module writes all its functions to one file, which is named by the hash of that module's code.
-//! Later components with the same module read the file. A function that it lacks is compiled, so the file only decides the speed.
+//! Wasmtime compiles only whole components, but Cranelift can look up each function by the hash of
+//! its input. The first compilation of a component with a large core module writes all its
+//! functions to one file, which is named by the hash of that module's code. Later components with
+//! the same module read the file. A function that it lacks is compiled, so the file only decides
+//! the speed.
 //!
-//! A file is a sequence of entries: Cranelift's key, the SHA-256 of key and value, the value's length, and the value.
+//! A file is a sequence of entries: Cranelift's key, the SHA-256 of key and value, the value's
+//! length, and the value.
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -48,7 +52,8 @@ pub(super) struct Entry {
 }
 
 impl FunctionCache {
-    /// Opens the file for `component` in `dir`, or begins it. `None` if the component has no large module, or the disk fails.
+    /// Opens the file for `component` in `dir`, or begins it. `None` if the component has no large
+    /// module, or the disk fails.
     pub(super) fn open(dir: &Path, code_version: &str, component: &[u8]) -> Option<Self> {
         let code = largest_code(component).filter(|code| code.len() >= CODE_BYTES_MIN)?;
         let path = dir.join(format!("{code_version}-{}.{EXTENSION}", Digest::of(code)));
@@ -143,7 +148,8 @@ mod tests {
     use super::*;
     use crate::compiler::compile_component::machine_code;
 
-    /// A component with a large module that returns `interpreter`, and a small one that returns `edit`.
+    /// A component with a large module that returns `interpreter`, and a small one that returns
+    /// `edit`.
     fn component(interpreter: usize, edit: u32) -> Vec<u8> {
         let padding = "f64.const 0 drop ".repeat(CODE_BYTES_MIN / 10 + 1);
         let text = format!(

@@ -1,9 +1,10 @@
 //! Compiles components to machine code, in a child process for each component.
 //!
-//! A component of a few kilobytes can keep a compiler busy for hours. In a child process, a compilation has limits on
-//! processor time and memory, a low priority, and an end with the host. [`Compiler`] shares and remembers compilations,
-//! [`process`] starts the children, and [`compile_component`] is what they run.
-//! The input comes from the [`ComponentStore`], and the output goes to the [`CompiledCache`].
+//! A component of a few kilobytes can keep a compiler busy for hours. In a child process, a
+//! compilation has limits on processor time and memory, a low priority, and an end with the host.
+//! [`Compiler`] shares and remembers compilations, [`process`] starts the children, and
+//! [`compile_component`] is what they run. The input comes from the [`ComponentStore`], and the
+//! output goes to the [`CompiledCache`].
 
 mod compile_component;
 mod compiled_cache;

@@ -41,19 +41,20 @@ const CRASHES: [Signal; 6] = [
     Signal::SEGV,
     Signal::TRAP,
 ];
-/// Makes the allocator of the compiler take memory from the system as it needs it, and not a gigabyte at a time: the limit
-/// counts what it takes.
+/// Makes the allocator of the compiler take memory from the system as it needs it, and not a
+/// gigabyte at a time: the limit counts what it takes.
 const ALLOCATOR_SETTING: (&str, &str) = ("MIMALLOC_ARENA_EAGER_COMMIT", "0");
 /// The variable with the number of threads that compile.
 const THREADS_VARIABLE: &str = "RAYON_NUM_THREADS";
-/// A compiler gets one thread for this much of its memory. Each thread allocates about 40 MiB for a Python component, which would
-/// otherwise exceed its limit on a machine with many processors.
+/// A compiler gets one thread for this much of its memory. Each thread allocates about 40 MiB for a
+/// Python component, which would otherwise exceed its limit on a machine with many processors.
 const MIB_PER_THREAD: u64 = 256;
 
 /// Why there is no machine code.
 #[derive(Debug, PartialEq)]
 pub(super) enum CompileError {
-    /// The compilation was expensive, and the next one would probably end the same way. The host starts none for this time.
+    /// The compilation was expensive, and the next one would probably end the same way. The host
+    /// starts none for this time.
     Refused(Problem, Duration),
     /// Any other problem.
     Failed(Problem),
@@ -65,11 +66,12 @@ impl From<Problem> for CompileError {
     }
 }
 
-/// Compiles a component in a child process, which writes the code to `output`. Dropping the future kills the process.
+/// Compiles a component in a child process, which writes the code to `output`. Dropping the future
+/// kills the process.
 ///
 /// # Errors
-/// [`CompileError::Refused`] past a limit or after a crash; `invalid-component`; `internal` if the program does not start;
-/// `unavailable` if the disk fails.
+/// [`CompileError::Refused`] past a limit or after a crash; `invalid-component`; `internal` if the
+/// program does not start; `unavailable` if the disk fails.
 pub(super) async fn compile(
     program: &Path,
     args: &[OsString],
@@ -86,8 +88,9 @@ pub(super) async fn compile(
     }
 }
 
-/// The child has no environment, no other files and no sockets of the host, and a process group of its own: Ctrl-C on the host's
-/// terminal does not reach it, because the host may still finish a deployment.
+/// The child has no environment, no other files and no sockets of the host, and a process group of
+/// its own: Ctrl-C on the host's terminal does not reach it, because the host may still finish a
+/// deployment.
 fn start(
     program: &Path,
     args: &[OsString],
@@ -117,7 +120,8 @@ fn thread_count(memory_mib: u64, processors: u64) -> u64 {
     (memory_mib / MIB_PER_THREAD).min(processors).max(1)
 }
 
-/// Sends the component, and waits for the end of the child. Returns its status and its standard error.
+/// Sends the component, and waits for the end of the child. Returns its status and its standard
+/// error.
 async fn finish(mut child: Child, component: Vec<u8>) -> io::Result<(ExitStatus, String)> {
     // `input` stays open until the child has ended, because its end kills the child
     let pipes = child.stdin.take().zip(child.stderr.take());

@@ -1,8 +1,9 @@
-//! The compiler of a host: compiles each component once at a time, stores the code, and remembers what it cannot compile.
+//! The compiler of a host: compiles each component once at a time, stores the code, and remembers
+//! what it cannot compile.
 //!
-//! A compilation is *queued* until its class gets a slot, and then *running*. It ends with stored code, an error, or a *refusal*,
-//! which answers further requests for some time. It is a task of its own: if its caller leaves, it goes on, and the next caller
-//! waits for the same one.
+//! A compilation is *queued* until its class gets a slot, and then *running*. It ends with stored
+//! code, an error, or a *refusal*, which answers further requests for some time. It is a task of
+//! its own: if its caller leaves, it goes on, and the next caller waits for the same one.
 
 use std::collections::HashMap;
 use std::io::Write as _;
@@ -26,8 +27,8 @@ use super::process::{self, CompileError, disk_problem};
 use crate::error::{blocking, error_chain};
 use crate::limits::ClassPool;
 
-/// Components that are being compiled or wait for it; half of them can be of one class. The host rejects further ones with
-/// `overloaded`.
+/// Components that are being compiled or wait for it; half of them can be of one class. The host
+/// rejects further ones with `overloaded`.
 pub(crate) const COMPILATIONS_MAX: usize = 64;
 /// When a rejected caller may retry.
 const RETRY_AFTER_MS: u64 = 1_000;
@@ -41,7 +42,8 @@ pub struct Compiler {
     compilations: Mutex<HashMap<Digest, Compilation>>,
     /// One entry for each of them.
     queue: ClassPool,
-    /// One slot for each compiler process. If there are two, a class gets only one, so that its slow components block no other class.
+    /// One slot for each compiler process. If there are two, a class gets only one, so that its
+    /// slow components block no other class.
     slots: ClassPool,
     refusals: Mutex<HashMap<Digest, Refusal>>,
     /// The number of refusals since the start.
@@ -90,12 +92,14 @@ impl Compiler {
         })
     }
 
-    /// Starts to compile a stored component, or joins its compilation. That counts for the class of its first caller.
+    /// Starts to compile a stored component, or joins its compilation. That counts for the class of
+    /// its first caller.
     ///
     /// # Errors
-    /// `not-found` if the host does not store the component; `invalid-component` if it does not compile within its limits;
-    /// `overloaded` if the class has its quota of [`COMPILATIONS_MAX`], or if the machine was too busy; `unavailable` if the host
-    /// is stopping, or cannot write the code.
+    /// `not-found` if the host does not store the component; `invalid-component` if it does not
+    /// compile within its limits; `overloaded` if the class has its quota of [`COMPILATIONS_MAX`],
+    /// or if the machine was too busy; `unavailable` if the host is stopping, or cannot write the
+    /// code.
     pub(crate) fn start(
         self: &Arc<Self>,
         digest: Digest,

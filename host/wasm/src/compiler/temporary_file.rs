@@ -23,7 +23,8 @@ impl TemporaryFile {
         Ok(Self { file, path })
     }
 
-    /// Creates a file whose name is that of `path` with the extension `ID.new`. It is locked while it is open.
+    /// Creates a file whose name is that of `path` with the extension `ID.new`. It is locked while
+    /// it is open.
     pub(super) fn beside(path: &Path) -> io::Result<Self> {
         let new = Self::create(path.with_extension(format!("{}.new", Uuid::new_v4())))?;
         new.file.lock()?;

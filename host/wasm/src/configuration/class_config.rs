@@ -24,7 +24,8 @@ impl ClassConfig {
         self.entries.iter().filter_map(secret_id).collect()
     }
 
-    /// The names and plain texts of `entries`, which are those of `class`, or were at an earlier time.
+    /// The names and plain texts of `entries`, which are those of `class`, or were at an earlier
+    /// time.
     ///
     /// # Errors
     /// Those of [`SecretKeys::decrypt`].
@@ -46,7 +47,8 @@ impl ClassConfig {
     }
 }
 
-/// Identifies a secret until it is set again: the beginning of its random nonce. `None` for other entries.
+/// Identifies a secret until it is set again: the beginning of its random nonce. `None` for other
+/// entries.
 pub fn secret_id(entry: &ConfigEntry) -> Option<u64> {
     match &entry.value {
         Some(ConfigValue::Secret(secret)) => {

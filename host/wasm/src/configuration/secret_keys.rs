@@ -1,5 +1,5 @@
-//! Encrypts and decrypts secrets with ChaCha20-Poly1305 (RFC 8439). The keys are in a file outside the data directory, and
-//! all hosts of a cluster have the same ones.
+//! Encrypts and decrypts secrets with ChaCha20-Poly1305 (RFC 8439). The keys are in a file outside
+//! the data directory, and all hosts of a cluster have the same ones.
 
 use std::fmt;
 use std::sync::Arc;
@@ -46,7 +46,8 @@ impl SecretKeys {
         Ok(Self(keys.collect::<Result<_, _>>()?))
     }
 
-    /// Encrypts a secret with the first key. It can be decrypted only under the same class and name.
+    /// Encrypts a secret with the first key. It can be decrypted only under the same class and
+    /// name.
     ///
     /// # Errors
     /// `conflict` without a key; `internal` if the system has no random numbers.

@@ -1,7 +1,7 @@
 //! Makes methods of the exported functions of a component, and checks their names and types.
 //!
-//! A handle cannot outlive its turn, because each turn has its own instance. So each call of a resource's method also creates the
-//! resource: see [`crate::exports::invoke`].
+//! A handle cannot outlive its turn, because each turn has its own instance. So each call of a
+//! resource's method also creates the resource: see [`crate::exports::invoke`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +27,8 @@ const _: () = assert!(
 
 /// One exported function.
 pub(crate) struct ExportedFunction {
-    /// What callers see. For a method of a resource, it includes the parameters and the error of the constructor.
+    /// What callers see. For a method of a resource, it includes the parameters and the error of
+    /// the constructor.
     pub(crate) signature: Signature,
     /// The signature in WIT, for `context.signature`.
     pub(crate) signature_text: Arc<str>,
@@ -45,13 +46,15 @@ pub(crate) struct Constructor {
     pub(crate) index: ComponentExportIndex,
     /// The number of its parameters. They are the first ones of the signature.
     pub(crate) params: usize,
-    /// Only the constructor can fail. The method returns the `ok` value of the signature's `result`.
+    /// Only the constructor can fail. The method returns the `ok` value of the signature's
+    /// `result`.
     pub(crate) wraps_result: bool,
 }
 
 /// An exported function, as the component declares it.
 pub(crate) struct FunctionExport<'a> {
-    /// The interface, such as `acme:shop/stock@1.0.0`. `None` if the world exports the function itself.
+    /// The interface, such as `acme:shop/stock@1.0.0`. `None` if the world exports the function
+    /// itself.
     pub(crate) interface: Option<&'a str>,
     index: ComponentExportIndex,
     pub(crate) name: String,
@@ -90,11 +93,12 @@ impl<'a> FunctionExport<'a> {
     }
 }
 
-/// Makes methods of the functions of a component, and checks their number, names, types and total size.
+/// Makes methods of the functions of a component, and checks their number, names, types and total
+/// size.
 ///
-/// A method has the name of its function. If there are several functions with this name, those of interfaces have their
-/// qualified names. The functions of a resource always have its name before theirs, as in `account.deposit`.
-/// `signature_bytes` counts for all classes of the component.
+/// A method has the name of its function. If there are several functions with this name, those of
+/// interfaces have their qualified names. The functions of a resource always have its name before
+/// theirs, as in `account.deposit`. `signature_bytes` counts for all classes of the component.
 pub(super) fn collect_methods(
     functions: &[&FunctionExport<'_>],
     signature_bytes: &mut usize,
@@ -203,7 +207,8 @@ fn check_parameter_names(name: &str, signature: &Signature, count: usize) -> Res
     }
 }
 
-/// Makes the result of a method a `result` with the `error` of its constructor. Returns whether it was none before.
+/// Makes the result of a method a `result` with the `error` of its constructor. Returns whether it
+/// was none before.
 fn add_constructor_error(
     name: &str,
     signature: &mut Signature,

@@ -1,6 +1,7 @@
 //! Finds and checks the exports and imports of a component when it is loaded.
 //!
-//! A component that could never run a call is rejected here, at deployment, with a message that says what to change.
+//! A component that could never run a call is rejected here, at deployment, with a message that
+//! says what to change.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +28,8 @@ const ASYNC_HTTP_HANDLER: &str = "wasi:http/handler@0.3.";
 /// Methods that an error lists.
 const LISTED_METHODS_MAX: usize = 50;
 
-/// How the names of supported imports begin. The linker checks names, versions and types. This list only serves for a clear error.
+/// How the names of supported imports begin. The linker checks names, versions and types. This list
+/// only serves for a clear error.
 const SUPPORTED_IMPORTS: &[&str] = &[
     "oprc:odgm/",
     "wasi:cli/",
@@ -93,7 +95,8 @@ pub(crate) fn check_imports(component: &Component, engine: &Engine) -> Result<()
     Err(invalid(detail).hint(hint))
 }
 
-/// Whether an import is an interface of types, which needs nothing of the host. A world imports each interface whose types it uses.
+/// Whether an import is an interface of types, which needs nothing of the host. A world imports
+/// each interface whose types it uses.
 fn has_only_types(import: &ComponentItem, engine: &Engine) -> bool {
     let ComponentItem::ComponentInstance(instance) = import else {
         return false;
@@ -107,7 +110,8 @@ impl ComponentExports {
     /// Finds and checks the exports of a component, for the classes that its `section` declares.
     ///
     /// # Errors
-    /// `invalid-component` if there is nothing to call, or an export has an unsupported type or a duplicate name.
+    /// `invalid-component` if there is nothing to call, or an export has an unsupported type or a
+    /// duplicate name.
     pub(crate) fn find(
         component: &Component,
         engine: &Engine,
@@ -131,7 +135,8 @@ impl ComponentExports {
             } else if name.starts_with(HANDLER) {
                 handler = Some(find_handler(component, name)?);
             } else if !name.starts_with("wasi:") && !is_toolchain_export(name, instance, engine) {
-                // other interfaces of WASI are entry points for other hosts, such as the `wasi:cli/run` of every command
+                // other interfaces of WASI are entry points for other hosts, such as the
+                // `wasi:cli/run` of every command
                 for (function, item) in instance.exports(engine) {
                     let found = FunctionExport::find(component, Some(name), function, item.ty)?;
                     functions.extend(found);
@@ -218,8 +223,8 @@ pub(crate) fn names(methods: &BTreeMap<String, ExportedFunction>) -> String {
     names.join(", ")
 }
 
-/// Whether a language toolchain exports this instance for itself. componentize-py calls the function while it builds the
-/// component.
+/// Whether a language toolchain exports this instance for itself. componentize-py calls the
+/// function while it builds the component.
 fn is_toolchain_export(name: &str, instance: &ComponentInstance, engine: &Engine) -> bool {
     let init = instance.get_export(engine, "init").map(|item| item.ty);
     let Some(ComponentItem::ComponentFunc(init)) = init else {
@@ -248,7 +253,8 @@ fn find_handler(component: &Component, name: &str) -> Result<ComponentExportInde
     Ok(index)
 }
 
-/// Returns the function `handle`. Linking has checked the resource types, so this checks only the number of parameters.
+/// Returns the function `handle`. Linking has checked the resource types, so this checks only the
+/// number of parameters.
 fn find_http_handler(component: &Component, name: &str) -> Result<HttpHandler, Problem> {
     let is_async = name.starts_with(ASYNC_HTTP_HANDLER);
     let version = if is_async { "0.3" } else { "0.2" };

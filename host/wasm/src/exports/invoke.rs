@@ -1,7 +1,8 @@
 //! Calls the export behind a method, and encodes its result.
 //!
-//! The turn of an `async func` ends when the function has returned: tasks that the guest left behind do not go on.
-//! The futures of rare cases are boxed, so that those of other calls stay small.
+//! The turn of an `async func` ends when the function has returned: tasks that the guest left
+//! behind do not go on. The futures of rare cases are boxed, so that those of other calls stay
+//! small.
 
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -80,8 +81,9 @@ impl Guest<'_> {
         self.encode(export, result.as_ref())
     }
 
-    /// Runs the constructor of a resource, its method, and its destructor. `args` are those of the constructor, then those of the
-    /// method. Nothing more runs after an error, because the turn then writes nothing.
+    /// Runs the constructor of a resource, its method, and its destructor. `args` are those of the
+    /// constructor, then those of the method. Nothing more runs after an error, because the turn
+    /// then writes nothing.
     async fn call_resource(
         mut self,
         constructor: &Constructor,
@@ -103,7 +105,8 @@ impl Guest<'_> {
         Ok(output)
     }
 
-    /// Calls an export whose type is not that of a method's signature. Returns its result if it has one.
+    /// Calls an export whose type is not that of a method's signature. Returns its result if it has
+    /// one.
     async fn call_export(
         &mut self,
         index: ComponentExportIndex,
@@ -136,7 +139,8 @@ fn handle_of(created: &Val) -> Option<ResourceAny> {
     }
 }
 
-/// Returns the result of a generic handler unchanged. Its form is JSON if the caller accepts JSON and the bytes are JSON.
+/// Returns the result of a generic handler unchanged. Its form is JSON if the caller accepts JSON
+/// and the bytes are JSON.
 fn handler_output(bytes: Vec<u8>, accept: PayloadForm) -> CallOutput {
     let json = accept == PayloadForm::Json && std::str::from_utf8(&bytes).is_ok_and(is_json);
     CallOutput {

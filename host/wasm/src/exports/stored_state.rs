@@ -1,4 +1,5 @@
-//! Calls the export `oprc:odgm/stored-state`: asks for the shape of a class, and upgrades an object in the turn of its next method.
+//! Calls the export `oprc:odgm/stored-state`: asks for the shape of a class, and upgrades an object
+//! in the turn of its next method.
 
 use bytes::Bytes;
 use oprc_types::catalog::{STATE_VERSION_FIELD, StateShape, stored_state_version};
@@ -57,7 +58,8 @@ impl StateExport {
         Ok(StateShape::new(shape.version, shape.schema)?)
     }
 
-    /// Brings the object of a turn to the state version of its class. With `always`, the guest also runs if the object has it.
+    /// Brings the object of a turn to the state version of its class. With `always`, the guest also
+    /// runs if the object has it.
     ///
     /// # Errors
     /// `conflict` if the object has a higher version, and the failures of the guest.
@@ -90,7 +92,8 @@ impl StateExport {
     }
 }
 
-/// Stores the state version of the class in the object of a turn, unless the object has it or does not exist.
+/// Stores the state version of the class in the object of a turn, unless the object has it or does
+/// not exist.
 pub(crate) fn record_version(data: &mut StoreData) -> Result<(), Problem> {
     let current = data.call.state_version;
     if current > 1 && data.access.exists() && stored_version(data)? != current {

@@ -1,11 +1,13 @@
 //! The client that sends the requests of guests out of the cluster.
 //!
-//! [`HttpClient::send`] takes a request through five steps: the limit on the requests of its class on this host, one DNS lookup,
-//! the egress check of every address, a connection to a checked address, and TLS with the name of the origin. The client
-//! connects only to addresses that it checked, so a second DNS answer cannot lead elsewhere. The guest follows redirects
-//! itself, under the same checks. Proxy settings in the environment are ignored.
+//! [`HttpClient::send`] takes a request through five steps: the limit on the requests of its class
+//! on this host, one DNS lookup, the egress check of every address, a connection to a checked
+//! address, and TLS with the name of the origin. The client connects only to addresses that it
+//! checked, so a second DNS answer cannot lead elsewhere. The guest follows redirects itself, under
+//! the same checks. Proxy settings in the environment are ignored.
 //!
-//! Each request has its own connection, which ends with the request, and at the latest just after its turn's `wall_ms`.
+//! Each request has its own connection, which ends with the request, and at the latest just after
+//! its turn's `wall_ms`.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -29,10 +31,12 @@ use super::connect::{DnsResolver, TlsClient, connect};
 use super::exchange::{ResponseHead, Timeouts, exchange};
 use crate::limits::ClassPool;
 
-/// Concurrent requests of all tasks of a host. Three quarters can be of one class, which is more than it can have tasks.
+/// Concurrent requests of all tasks of a host. Three quarters can be of one class, which is more
+/// than it can have tasks.
 const TASK_REQUESTS_MAX: usize = 1_536;
 
-/// The HTTP client of this host. Clones share the request limit, the resolver and the TLS configuration.
+/// The HTTP client of this host. Clones share the request limit, the resolver and the TLS
+/// configuration.
 #[derive(Clone)]
 pub(crate) struct HttpClient(Arc<Shared>);
 
@@ -42,7 +46,8 @@ struct Shared {
     task_slots: ClassPool,
     resolver: DnsResolver,
     tls: TlsClient,
-    /// The idempotency keys of requests that have no response yet. The token of a key is cancelled when its lock is dropped.
+    /// The idempotency keys of requests that have no response yet. The token of a key is cancelled
+    /// when its lock is dropped.
     locked_keys: Mutex<HashMap<HeaderValue, CancellationToken>>,
 }
 
@@ -58,8 +63,8 @@ pub(super) struct PreparedRequest {
     pub(super) egress: Arc<EgressPolicy>,
     /// How long each phase may take.
     pub(super) timeouts: Timeouts,
-    /// The host's idempotency key, also if the guest has set another one. `None` if the request only reads, or no other run
-    /// repeats it.
+    /// The host's idempotency key, also if the guest has set another one. `None` if the request
+    /// only reads, or no other run repeats it.
     pub(super) repeatable_key: Option<HeaderValue>,
 }
 
@@ -81,7 +86,8 @@ impl HttpClient {
         std::iter::from_fn(|| self.0.slots.take(class).ok()).collect()
     }
 
-    /// Waits until no request of this host with this idempotency key waits for its response, and locks the key.
+    /// Waits until no request of this host with this idempotency key waits for its response, and
+    /// locks the key.
     pub(super) async fn lock_key(&self, key: HeaderValue) -> KeyLock {
         loop {
             let unlocked = match self.0.locked_keys.lock().entry(key.clone()) {
@@ -96,11 +102,13 @@ impl HttpClient {
         }
     }
 
-    /// Sends a request, and returns once the head of the response is there. `permit` is that of the request within its turn.
+    /// Sends a request, and returns once the head of the response is there. `permit` is that of the
+    /// request within its turn.
     ///
     /// # Errors
-    /// The error code of `wasi:http` for the phase that failed. `ConnectionLimitReached` if the class has its quota of
-    /// [`HTTP_REQUESTS_PER_HOST_MAX`] requests in flight, or gets no slot for the DNS lookup in time.
+    /// The error code of `wasi:http` for the phase that failed. `ConnectionLimitReached` if the
+    /// class has its quota of [`HTTP_REQUESTS_PER_HOST_MAX`] requests in flight, or gets no slot
+    /// for the DNS lookup in time.
     pub(super) async fn send(
         &self,
         prepared: PreparedRequest,
@@ -135,7 +143,8 @@ impl HttpClient {
     }
 }
 
-/// Lets one request at a time use an idempotency key, because a server rejects a key that is in use, often with 409.
+/// Lets one request at a time use an idempotency key, because a server rejects a key that is in
+/// use, often with 409.
 pub(super) struct KeyLock {
     client: HttpClient,
     key: HeaderValue,
@@ -144,9 +153,10 @@ pub(super) struct KeyLock {
 impl KeyLock {
     /// Like [`HttpClient::send`], but a completely sent request goes on if the future is dropped.
     ///
-    /// A caller can end a run at any time, by its deadline or by disconnecting. The server still works on the request then, and would
-    /// reject its repetition. So the host waits for the head of the response without the run, and keeps the key locked meanwhile.
-    /// The timeouts of the request limit this wait.
+    /// A caller can end a run at any time, by its deadline or by disconnecting. The server still
+    /// works on the request then, and would reject its repetition. So the host waits for the head
+    /// of the response without the run, and keeps the key locked meanwhile. The timeouts of the
+    /// request limit this wait.
     pub(super) async fn send(
         self,
         mut prepared: PreparedRequest,
@@ -222,8 +232,8 @@ mod tests {
     use super::*;
     use crate::limits::test_class;
 
-    /// Starts a server on loopback that sends `response` to every client and then keeps the connection open. Returns its
-    /// address.
+    /// Starts a server on loopback that sends `response` to every client and then keeps the
+    /// connection open. Returns its address.
     async fn start_server(response: &'static str) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();

@@ -1,4 +1,5 @@
-//! Resolves the name of an origin, checks its addresses against the egress policy, connects to one of them, and adds TLS.
+//! Resolves the name of an origin, checks its addresses against the egress policy, connects to one
+//! of them, and adds TLS.
 
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, ToSocketAddrs as _};
@@ -23,8 +24,8 @@ use crate::limits::ClassPool;
 /// Addresses of one origin that are tried, one after the other.
 const ADDRESSES_MAX: usize = 4;
 
-/// Concurrent DNS lookups; half of them can be of one class. Each one occupies a thread until the system's resolver returns,
-/// even after its timeout.
+/// Concurrent DNS lookups; half of them can be of one class. Each one occupies a thread until the
+/// system's resolver returns, even after its timeout.
 const LOOKUPS_MAX: usize = 64;
 
 /// The system's DNS resolver, with a limit on concurrent lookups.
@@ -35,7 +36,8 @@ impl DnsResolver {
         Self(ClassPool::new(LOOKUPS_MAX))
     }
 
-    /// Returns all addresses of a name. The task holds the slot, so a caller that times out does not free the thread early.
+    /// Returns all addresses of a name. The task holds the slot, so a caller that times out does
+    /// not free the thread early.
     async fn resolve(
         &self,
         name: &str,
@@ -68,7 +70,8 @@ impl DnsResolver {
 /// Connects to an address of `destination` that `egress` allows. The DNS lookup counts for `class`.
 ///
 /// # Errors
-/// `DestinationIpProhibited` if `egress` allows none of the addresses; otherwise the error of the last attempt.
+/// `DestinationIpProhibited` if `egress` allows none of the addresses; otherwise the error of the
+/// last attempt.
 pub(super) async fn connect(
     destination: &Destination,
     egress: &EgressPolicy,
@@ -84,7 +87,8 @@ pub(super) async fn connect(
     let addresses = allowed(destination, egress, addresses)?;
     let mut failure = Error::DestinationNotFound;
     for (index, address) in addresses.iter().enumerate() {
-        // the remaining time is split evenly, so that an address that does not answer leaves time for the next one
+        // the remaining time is split evenly, so that an address that does not answer leaves time
+        // for the next one
         let time_left = deadline.saturating_duration_since(Instant::now());
         let time = time_left / u32::try_from(addresses.len() - index).unwrap_or(1);
         match timeout(time, connect_to(*address)).await {
@@ -130,13 +134,14 @@ fn connect_error(error: &io::Error) -> Error {
     }
 }
 
-/// A TLS client. The first connection reads the root certificates: the system's, or those in `SSL_CERT_FILE` and
-/// `SSL_CERT_DIR`.
+/// A TLS client. The first connection reads the root certificates: the system's, or those in
+/// `SSL_CERT_FILE` and `SSL_CERT_DIR`.
 #[derive(Default)]
 pub(super) struct TlsClient(OnceCell<TlsConnector>);
 
 impl TlsClient {
-    /// Performs the TLS handshake on `stream`. The limits count encrypted bytes, because a large record can contain one byte.
+    /// Performs the TLS handshake on `stream`. The limits count encrypted bytes, because a large
+    /// record can contain one byte.
     ///
     /// # Errors
     /// `TlsCertificateError` if the server's certificate is not valid for `host`.

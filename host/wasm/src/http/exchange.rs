@@ -29,7 +29,8 @@ const RESPONSE_HEADERS_MAX: usize = 256;
 pub(super) const REQUEST_TOO_LARGE: Error = Error::HttpRequestBodySize(Some(HTTP_BODY_BYTES_MAX));
 const RESPONSE_TOO_LARGE: Error = Error::HttpResponseBodySize(Some(HTTP_BODY_BYTES_MAX));
 
-/// A response, and the future that drives its connection. Dropping the future closes the connection.
+/// A response, and the future that drives its connection. Dropping the future closes the
+/// connection.
 pub(super) type ResponseHead = (
     Response<WasiBody>,
     Box<dyn Future<Output = Result<(), Error>> + Send>,
@@ -49,7 +50,8 @@ pub(super) struct Timeouts {
 }
 
 impl Timeouts {
-    /// Returns the timeouts that the guest set, each reduced to its limit. A response has all the time of its run.
+    /// Returns the timeouts that the guest set, each reduced to its limit. A response has all the
+    /// time of its run.
     pub(super) fn from_options(options: Option<RequestOptions>, turn_end: Instant) -> Self {
         let options = options.unwrap_or_default();
         let limited = |requested: Option<Duration>, ms_max| {
@@ -71,9 +73,9 @@ impl Timeouts {
     }
 }
 
-/// Sends `request` on `stream`, and returns once the head of the response is there. The response's body holds the permit of the
-/// turn and the slot on the host until it is read or dropped. The connection holds the slot too: it stays open while the
-/// request has not ended.
+/// Sends `request` on `stream`, and returns once the head of the response is there. The response's
+/// body holds the permit of the turn and the slot on the host until it is read or dropped. The
+/// connection holds the slot too: it stays open while the request has not ended.
 pub(super) async fn exchange(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     mut request: Request<WasiBody>,
@@ -90,7 +92,8 @@ pub(super) async fn exchange(
         .map_err(|error| from_hyper(&error))?;
     // a separate task, so that the guest can write the request's body while it reads the response
     let connection = AbortOnDropHandle::new(tokio::spawn(connection));
-    // The connection is not reused (RFC 9112, 9.6). If the server closes it first, no port of this host remains in `TIME_WAIT`.
+    // The connection is not reused (RFC 9112, 9.6). If the server closes it first, no port of this
+    // host remains in `TIME_WAIT`.
     let close = HeaderValue::from_static("close");
     request.headers_mut().insert(CONNECTION, close);
     let response = sender.send_request(request.map(limit_request_body));
@@ -144,10 +147,11 @@ fn copy_values(headers: &mut HeaderMap) {
     }
 }
 
-/// A response's body. It fails after [`HTTP_BODY_BYTES_MAX`] bytes, after `between_bytes` without a frame, and at the end of
-/// the turn. It holds the request's permit and slot until it is dropped.
+/// A response's body. It fails after [`HTTP_BODY_BYTES_MAX`] bytes, after `between_bytes` without a
+/// frame, and at the end of the turn. It holds the request's permit and slot until it is dropped.
 ///
-/// Its frames are copies. Those of hyper are slices, and a single byte would keep a whole read buffer allocated.
+/// Its frames are copies. Those of hyper are slices, and a single byte would keep a whole read
+/// buffer allocated.
 struct ResponseBody {
     inner: Incoming,
     bytes: u64,

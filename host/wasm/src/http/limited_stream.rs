@@ -1,7 +1,8 @@
 //! Limits what the host reads from a server.
 //!
-//! hyper accepts any number of interim responses, and any padding after the size of a chunk. No limit on headers or bodies
-//! sees these bytes. A TLS connection has these limits on both sides of the decryption.
+//! hyper accepts any number of interim responses, and any padding after the size of a chunk. No
+//! limit on headers or bodies sees these bytes. A TLS connection has these limits on both sides of
+//! the decryption.
 
 use std::io::{self, ErrorKind};
 use std::pin::Pin;
@@ -10,15 +11,18 @@ use std::task::{Context, Poll, ready};
 use oprc_types::limits::{HTTP_RESPONSE_WIRE_BYTES_MAX, KIB};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Other tasks run after this many bytes. hyper parses padding byte by byte, and yields only for a frame.
+/// Other tasks run after this many bytes. hyper parses padding byte by byte, and yields only for a
+/// frame.
 const YIELD_BYTES: usize = 64 * KIB;
-/// A smaller read counts as this many bytes towards the next yield. hyper can parse an incomplete head again after each read.
+/// A smaller read counts as this many bytes towards the next yield. hyper can parse an incomplete
+/// head again after each read.
 const READ_COST_BYTES_MIN: usize = 4 * KIB;
 
-/// A connection whose reads fail with [`ErrorKind::FileTooLarge`] beyond [`HTTP_RESPONSE_WIRE_BYTES_MAX`].
+/// A connection whose reads fail with [`ErrorKind::FileTooLarge`] beyond
+/// [`HTTP_RESPONSE_WIRE_BYTES_MAX`].
 ///
-/// It has no vectored writes, so hyper copies a request's body into one buffer. Otherwise hyper would queue 16 frames, and
-/// each can be a small slice of a large buffer.
+/// It has no vectored writes, so hyper copies a request's body into one buffer. Otherwise hyper
+/// would queue 16 frames, and each can be a small slice of a large buffer.
 pub(super) struct LimitedStream<S> {
     inner: S,
     bytes: usize,

@@ -1,9 +1,11 @@
 //! The requests that guests send with `wasi:http`, in WASI 0.2 and 0.3.
 //!
 //! A request that a guest sends passes these modules:
-//! 1. [`outgoing_handler`] checks it, adds the host's headers, and waits for the output gate. [`turn_state`] adapts it to WASI 0.3.
+//! 1. [`outgoing_handler`] checks it, adds the host's headers, and waits for the output gate.
+//!    [`turn_state`] adapts it to WASI 0.3.
 //! 2. [`recording`] answers it from the journal of a durable turn, or records its response there.
-//! 3. [`client`] takes a slot of the host, [`connect`] applies the egress policy to the addresses, and [`exchange`] speaks HTTP.
+//! 3. [`client`] takes a slot of the host, [`connect`] applies the egress policy to the addresses,
+//!    and [`exchange`] speaks HTTP.
 
 mod client;
 mod connect;

@@ -1,8 +1,10 @@
-//! Implements `wasi:http/outgoing-handler`: checks a turn's requests, adds headers, and sends them after the output gate.
+//! Implements `wasi:http/outgoing-handler`: checks a turn's requests, adds headers, and sends them
+//! after the output gate.
 //!
-//! A turn may run again after a crash or a rejected commit. Then its journal answers the requests whose responses are stored,
-//! and the others are sent again. The host gives each request the same `Idempotency-Key` in every run, so that the server can
-//! detect the repetition. If such a request fails, the guest must not conclude that the server has not got it.
+//! A turn may run again after a crash or a rejected commit. Then its journal answers the requests
+//! whose responses are stored, and the others are sent again. The host gives each request the same
+//! `Idempotency-Key` in every run, so that the server can detect the repetition. If such a request
+//! fails, the guest must not conclude that the server has not got it.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -42,7 +44,8 @@ const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 pub(super) const BODY_CHUNK_BYTES: usize = 64 * 1024;
 /// Length of a method's name.
 const METHOD_BYTES_MAX: usize = 64;
-/// A request times out this long after its run. So the run ends with an error that names the limit, and the guest sees none.
+/// A request times out this long after its run. So the run ends with an error that names the limit,
+/// and the guest sees none.
 const TIMEOUT_DELAY: Duration = Duration::from_millis(500);
 
 /// The HTTP requests of one turn.
@@ -99,7 +102,8 @@ impl OutgoingRequests {
         }
     }
 
-    /// Takes the problem of a forbidden request, or of a run that is not the same turn as an earlier one.
+    /// Takes the problem of a forbidden request, or of a run that is not the same turn as an
+    /// earlier one.
     pub(crate) fn take_misuse(&mut self) -> Option<Problem> {
         self.misuse
             .take()
@@ -133,7 +137,8 @@ impl OutgoingRequests {
             number = self.number_in_task(&target(&destination, &request));
         }
         self.add_headers(&mut request, number);
-        // A request with a locked key outlives its run, but a cancelled task must close its connections.
+        // A request with a locked key outlives its run, but a cancelled task must close its
+        // connections.
         let may_run_again = self.journal.is_some() || (self.context.may_be_replayed && !is_task);
         let repeatable_key =
             (may_run_again && !request.method().is_safe()).then(|| self.idempotency_key(number));
@@ -149,8 +154,8 @@ impl OutgoingRequests {
         })
     }
 
-    /// Returns the number for the key of a task's next request to `target`. Attempts can take different paths, so it does not
-    /// depend on requests to other targets.
+    /// Returns the number for the key of a task's next request to `target`. Attempts can take
+    /// different paths, so it does not depend on requests to other targets.
     fn number_in_task(&mut self, target: &str) -> u64 {
         let hash = Sha256::digest(target);
         let first = u64::from_le_bytes(hash.first_chunk().copied().unwrap_or_default());
@@ -191,8 +196,8 @@ impl OutgoingRequests {
             let permit = permit?;
             let key = prepared.repeatable_key.take();
             let lock = OptionFuture::from(key.map(|key| client.lock_key(key))).await;
-            // If the gate fails, the state that the turn read was not committed. The turn then runs again, whatever the guest
-            // does with this error.
+            // If the gate fails, the state that the turn read was not committed. The turn then runs
+            // again, whatever the guest does with this error.
             gate.await
                 .map_err(|problem| Error::InternalError(Some(problem.detail)))?;
             let open = open.add(target, may_change);
@@ -201,8 +206,8 @@ impl OutgoingRequests {
                 None => client.send(prepared, permit).await,
             };
             failpoint("after-request");
-            // An earlier run may have sent this request, so the guest must not treat it as failed just because the host is busy.
-            // The turn is retried instead.
+            // An earlier run may have sent this request, so the guest must not treat it as failed
+            // just because the host is busy. The turn is retried instead.
             if let (Some(journal), Err(Error::ConnectionLimitReached)) = (replay_journal, &response)
             {
                 let detail =
@@ -268,7 +273,8 @@ impl OutgoingRequests {
         }
     }
 
-    /// Returns the key of the turn's request `number`: the same in every run, and different for every other request.
+    /// Returns the key of the turn's request `number`: the same in every run, and different for
+    /// every other request.
     fn idempotency_key(&mut self, number: u64) -> HeaderValue {
         let key_hash = self.key_hash.get_or_insert_with(|| {
             hash_call(&self.call, &self.object).chain_update(&self.context.key_salt)
@@ -351,7 +357,8 @@ fn list_effect(
     effects.begin(target, &key)
 }
 
-/// What a response tells about the effect of its request. In a replay, a failure says nothing about the request of the earlier run.
+/// What a response tells about the effect of its request. In a replay, a failure says nothing about
+/// the request of the earlier run.
 fn known_effect(response: &Result<ResponseHead, Error>, is_replay: bool) -> Option<EffectState> {
     let has_failed = match response {
         Ok((head, _)) if head.status().is_success() => return Some(EffectState::Done),
@@ -369,7 +376,8 @@ fn known_effect(response: &Result<ResponseHead, Error>, is_replay: bool) -> Opti
     (has_failed && !is_replay).then_some(EffectState::Failed)
 }
 
-/// Replaces an error that implies an unsent request, for a request that an earlier run may have sent.
+/// Replaces an error that implies an unsent request, for a request that an earlier run may have
+/// sent.
 fn as_possibly_sent(error: Error) -> Error {
     match error {
         Error::ConnectionReadTimeout
@@ -383,8 +391,8 @@ fn as_possibly_sent(error: Error) -> Error {
     }
 }
 
-/// Hashes what identifies a call. Callers of a function may use one invocation id for different calls, so the hash includes the
-/// caller and the payload.
+/// Hashes what identifies a call. Callers of a function may use one invocation id for different
+/// calls, so the hash includes the caller and the payload.
 fn hash_call(call: &CallContext, object: &str) -> Sha256 {
     hash_parts(&[
         call.class.as_str().as_bytes(),

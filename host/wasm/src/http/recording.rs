@@ -1,9 +1,10 @@
-//! Gives each run of a durable turn the same HTTP responses: [`Recording`] puts a response into the turn's journal, and [`replay`]
-//! answers a later run from there.
+//! Gives each run of a durable turn the same HTTP responses: [`Recording`] puts a response into the
+//! turn's journal, and [`replay`] answers a later run from there.
 //!
-//! The host receives a response while the guest does something else. So it is usually recorded to its end when the turn has
-//! its next effect. If the responses are too large for the journal, the guest reads the rest from the connection itself.
-//! A replay requests such a response again, and compares it with the recorded digest.
+//! The host receives a response while the guest does something else. So it is usually recorded to
+//! its end when the turn has its next effect. If the responses are too large for the journal, the
+//! guest reads the rest from the connection itself. A replay requests such a response again, and
+//! compares it with the recorded digest.
 
 use std::future::{pending, ready};
 use std::sync::Arc;
@@ -25,20 +26,21 @@ use crate::journal::{
     BodyComparison, BodyHasher, ResponseJournal, ResponseRecord, ResponseRecorder,
 };
 
-/// Reads in a row that do not block and find nothing. After them, the guest seems to read without polls, and gets what has
-/// arrived.
+/// Reads in a row that do not block and find nothing. After them, the guest seems to read without
+/// polls, and gets what has arrived.
 const EMPTY_READS_MAX: u32 = 1_000;
 
 type FrameResult = Result<Frame<Bytes>, Error>;
 
-/// Reads the bodies of requests that are not sent. A guest may still write one when it gets the response, and its writes
-/// must not fail then. Ends with the turn.
+/// Reads the bodies of requests that are not sent. A guest may still write one when it gets the
+/// response, and its writes must not fail then. Ends with the turn.
 pub(super) type BodySink = Arc<Mutex<JoinSet<()>>>;
 
 /// Records one request and its response.
 pub(super) struct Recording {
     recorder: ResponseRecorder,
-    /// The response of an earlier run, if only its digest is recorded. This response must begin as that one.
+    /// The response of an earlier run, if only its digest is recorded. This response must begin as
+    /// that one.
     earlier: Option<(BodyComparison, ResponseRecord)>,
     /// The part of the request's body that was sent.
     sent: Arc<Mutex<BodyHasher>>,
@@ -71,7 +73,8 @@ impl Recording {
     /// Records the result of the request, and returns what the guest gets.
     ///
     /// # Errors
-    /// That of the request; `InternalError` if the run must fail, because an earlier one got another response.
+    /// That of the request; `InternalError` if the run must fail, because an earlier one got
+    /// another response.
     pub(super) fn response(
         mut self,
         result: Result<ResponseHead, Error>,
@@ -94,7 +97,8 @@ impl Recording {
         Ok((Response::from_parts(head, body), Box::new(driver)))
     }
 
-    /// Receives a body ahead of the guest, as long as the journal has space for it. Then hands the unread rest to the guest.
+    /// Receives a body ahead of the guest, as long as the journal has space for it. Then hands the
+    /// unread rest to the guest.
     async fn receive(
         mut self,
         mut body: WasiBody,
@@ -132,7 +136,8 @@ impl Recording {
     }
 }
 
-/// Checks the status of a response that was requested again. It gets the earlier headers, because some always differ, like `Date`.
+/// Checks the status of a response that was requested again. It gets the earlier headers, because
+/// some always differ, like `Date`.
 fn same_head(
     result: Result<ResponseHead, Error>,
     earlier: &mut ResponseRecord,
@@ -145,8 +150,8 @@ fn same_head(
     Ok((response, connection))
 }
 
-/// Reads the next frame of a response that was requested again. If the earlier body ended or broke off, so does this one, at the
-/// same byte.
+/// Reads the next frame of a response that was requested again. If the earlier body ended or broke
+/// off, so does this one, at the same byte.
 async fn same_frame(
     body: &mut WasiBody,
     comparison: &mut BodyComparison,
@@ -176,7 +181,8 @@ async fn same_frame(
 /// Answers a request from the journal, without sending it. `body` is that of the request.
 ///
 /// # Errors
-/// The recorded error; `InternalError` if the run must fail, because the earlier one sent another body.
+/// The recorded error; `InternalError` if the run must fail, because the earlier one sent another
+/// body.
 pub(super) async fn replay(
     mut body: WasiBody,
     record: ResponseRecord,
@@ -212,13 +218,15 @@ pub(super) async fn replay(
 
 /// Returns the body of a response as the guest reads it.
 ///
-/// The guest must see the same in each run. A poll or a blocking read waits for the next part of a body, so its result does not
-/// depend on time, or the journal records it. A read that does not block finds only what an earlier poll has fetched.
+/// The guest must see the same in each run. A poll or a blocking read waits for the next part of a
+/// body, so its result does not depend on time, or the journal records it. A read that does not
+/// block finds only what an earlier poll has fetched.
 fn guest_body(frames: impl Stream<Item = FrameResult> + Send + Unpin + 'static) -> WasiBody {
     let mut frames = frames.fuse();
     let mut empty_reads = 0;
     WasiBody::new(StreamBody::new(stream::poll_fn(move |cx| {
-        // `wasmtime_wasi_http` reads without blocking by a waker that wakes no task. Only such a waker has no data.
+        // `wasmtime_wasi_http` reads without blocking by a waker that wakes no task. Only such a
+        // waker has no data.
         let is_blocking = !cx.waker().data().is_null();
         if !is_blocking && empty_reads < EMPTY_READS_MAX {
             empty_reads += 1;
@@ -229,7 +237,8 @@ fn guest_body(frames: impl Stream<Item = FrameResult> + Send + Unpin + 'static) 
     })))
 }
 
-/// Makes the run fail with `problem`, and lets it have no further effects. Returns the error that its guest gets.
+/// Makes the run fail with `problem`, and lets it have no further effects. Returns the error that
+/// its guest gets.
 pub(super) fn fail_run(journal: &ResponseJournal, problem: Problem) -> Error {
     let error = Error::InternalError(Some(problem.detail.clone()));
     journal.fail_run(problem);
@@ -266,7 +275,8 @@ mod tests {
     /// More frames of one byte than the journal has space for.
     const FRAMES: usize = 17_000;
 
-    /// Returns the guest's body of a response, after the host has received as much as it does without the guest.
+    /// Returns the guest's body of a response, after the host has received as much as it does
+    /// without the guest.
     async fn unread_body() -> WasiBody {
         let Ok(NextRequest::New(recorder, None)) = Journal::new([0; 32]).request(&[]) else {
             panic!("nothing is recorded")

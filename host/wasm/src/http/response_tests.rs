@@ -69,8 +69,8 @@ struct Origin {
 }
 
 impl Origin {
-    /// Starts a server on loopback. `answer` returns the body of the response to the n-th request; without one, the
-    /// connection breaks off.
+    /// Starts a server on loopback. `answer` returns the body of the response to the n-th request;
+    /// without one, the connection breaks off.
     async fn start(answer: fn(usize) -> Option<Bytes>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());

@@ -2,8 +2,8 @@
 //!
 //! [`OutgoingRequests`] checks, sends and records each request, as for WASI 0.2.
 //!
-//! The head of a response and the end of its body are events of an [`EventOrder`]. The parts of the body are not: a response that
-//! is requested again arrives in other parts.
+//! The head of a response and the end of its body are events of an [`EventOrder`]. The parts of the
+//! body are not: a response that is requested again arrives in other parts.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -20,8 +20,8 @@ use super::exchange::ResponseHead;
 use super::outgoing_handler::{BODY_CHUNK_BYTES, OutgoingRequests, PendingResponse};
 use crate::journal::{Event, EventOrder};
 
-/// The context of `wasi:http`, and the requests that the turn sends. It belongs to the turn's store, so no other turn
-/// can see it.
+/// The context of `wasi:http`, and the requests that the turn sends. It belongs to the turn's
+/// store, so no other turn can see it.
 pub(crate) struct HttpState {
     pub(crate) ctx: WasiHttpCtx,
     pub(crate) outgoing: AsyncRequests,
@@ -42,7 +42,8 @@ impl WasiHttpHooks for AsyncRequests {
         options: Option<RequestOptions>,
         processed: Box<dyn Future<Output = Result<(), Error>> + Send>,
     ) -> PendingResponse {
-        // The event loop stands still while the guest calls another object. That call may wait for this request.
+        // The event loop stands still while the guest calls another object. That call may wait for
+        // this request.
         let response = spawn(receive(
             self.requests.send_request(request, options, processed),
         ));
@@ -68,7 +69,8 @@ impl WasiHttpHooks for AsyncRequests {
     }
 }
 
-/// Waits for the head of a response, and goes on to receive its body. The body reports a failure of the connection.
+/// Waits for the head of a response, and goes on to receive its body. The body reports a failure of
+/// the connection.
 async fn receive(response: PendingResponse) -> Result<ResponseHead, Error> {
     let (response, connection) = Box::into_pin(response).await?;
     let connection = spawn(Box::into_pin(connection)).map(|_| Ok(()));

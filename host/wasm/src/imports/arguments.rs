@@ -1,4 +1,5 @@
-//! Checks what a guest passes to an import. Each function takes the name of the import as `operation`, for its error message.
+//! Checks what a guest passes to an import. Each function takes the name of the import as
+//! `operation`, for its error message.
 
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, FieldKey, MethodName, ObjectId};
@@ -72,7 +73,8 @@ pub(super) fn check_payload(
     Err(Problem::new(Code::PayloadTooLarge, detail))
 }
 
-/// Parses the keys of a batch. Nothing interrupts the host during an import, so their number is limited.
+/// Parses the keys of a batch. Nothing interrupts the host during an import, so their number is
+/// limited.
 pub(super) fn field_keys(names: &[String], operation: &str) -> Result<Vec<FieldKey>, Problem> {
     if names.len() > PAGE_ITEMS_MAX {
         let what = format!("{} keys; allowed are {PAGE_ITEMS_MAX}", names.len());
@@ -118,7 +120,8 @@ pub(crate) fn check_values_bytes(bytes: usize, operation: &str) -> Result<(), Pr
     Err(Problem::new(Code::PayloadTooLarge, detail).hint("request fewer keys at once"))
 }
 
-/// Checks the prefix of a listing, and the name that it begins after. The host sends them to all partitions at once.
+/// Checks the prefix of a listing, and the name that it begins after. The host sends them to all
+/// partitions at once.
 pub(crate) fn check_range(
     prefix: &str,
     after: &str,

@@ -1,5 +1,5 @@
-//! Rust types and traits for the packages `oprc:odgm`, `wasi:config` and `wasi:keyvalue`, generated from their WIT at compile
-//! time.
+//! Rust types and traits for the packages `oprc:odgm`, `wasi:config` and `wasi:keyvalue`, generated
+//! from their WIT at compile time.
 
 #![allow(
     missing_docs,
@@ -23,9 +23,11 @@ pub(crate) mod keyvalue {
 
     /// An open store.
     pub struct Bucket {
-        /// An object of the class, for a run without an object. `None` for the object that the method runs on.
+        /// An object of the class, for a run without an object. `None` for the object that the
+        /// method runs on.
         pub object: Option<ObjectId>,
-        /// The cursor and the last key of the page that the guest listed last, if others follow. Only the first draft needs it.
+        /// The cursor and the last key of the page that the guest listed last, if others follow.
+        /// Only the first draft needs it.
         pub last_page: Option<(u64, String)>,
     }
 
@@ -76,7 +78,8 @@ pub(crate) mod spin_key_value {
 wasmtime::component::bindgen!({
     path: "../../wit",
     world: "oprc:odgm/generic",
-    // only imports that may call another host or need several steps are async, because synchronous calls are cheaper
+    // only imports that may call another host or need several steps are async, because synchronous
+    // calls are cheaper
     imports: {
         "oprc:odgm/fields.list": async | trappable,
         "oprc:odgm/objects.get": async | trappable,

@@ -1,4 +1,5 @@
-//! Implements `wasi:config/store` and `wasi:cli/environment`, which both show the configuration of the class.
+//! Implements `wasi:config/store` and `wasi:cli/environment`, which both show the configuration of
+//! the class.
 
 use oprc_types::error::Problem;
 use wasmtime::component::{HasSelf, Linker};
@@ -8,7 +9,8 @@ use wasmtime_wasi::p3::bindings::cli::environment as async_environment;
 use crate::imports::bindings::config::wasi::config::store;
 use crate::instance::StoreData;
 
-/// The names of `wasi:config/store`. Its drafts have the same functions; the SDKs of Spin and wasmCloud import those.
+/// The names of `wasi:config/store`. Its drafts have the same functions; the SDKs of Spin and
+/// wasmCloud import those.
 const STORE_NAMES: [&str; 4] = [
     "wasi:config/store@0.2.0-rc.1",
     "wasi:config/store@0.2.0-draft",
@@ -26,7 +28,8 @@ pub(crate) fn add_to_linker(linker: &mut Linker<StoreData>) -> wasmtime::Result<
 }
 
 impl StoreData {
-    /// The names and values of the configuration. They stay the same during the run, and in a later run of the same turn.
+    /// The names and values of the configuration. They stay the same during the run, and in a later
+    /// run of the same turn.
     fn config(&mut self) -> Result<&[(String, String)], Problem> {
         let config = match self.config.take() {
             Some(config) => config,

@@ -100,7 +100,8 @@ pub(super) fn set(
     object.set(key, value)
 }
 
-/// Returns the sum of `delta` and the number in a field, or why there is none. A missing field counts as 0.
+/// Returns the sum of `delta` and the number in a field, or why there is none. A missing field
+/// counts as 0.
 pub(super) fn add(key: &FieldKey, value: Option<&[u8]>, delta: i64) -> Result<i64, String> {
     let value = value.unwrap_or(b"0");
     let current = decimal(value).ok_or_else(|| {
@@ -112,7 +113,8 @@ pub(super) fn add(key: &FieldKey, value: Option<&[u8]>, delta: i64) -> Result<i6
     })
 }
 
-/// Parses a decimal number in ASCII. Accepts only the form that `increment` writes, without a plus sign or leading zeros.
+/// Parses a decimal number in ASCII. Accepts only the form that `increment` writes, without a plus
+/// sign or leading zeros.
 fn decimal(value: &[u8]) -> Option<i64> {
     let text = std::str::from_utf8(value).ok()?;
     let number: i64 = text.parse().ok()?;

@@ -1,6 +1,8 @@
-//! Lets a handler answer HEAD with the length of the response to GET (RFC 9110, 8.6), which has no body.
+//! Lets a handler answer HEAD with the length of the response to GET (RFC 9110, 8.6), which has no
+//! body.
 //!
-//! The implementation of `wasmtime_wasi_http` rejects a body that is not as long as `Content-Length` says.
+//! The implementation of `wasmtime_wasi_http` rejects a body that is not as long as
+//! `Content-Length` says.
 
 use hyper::Method;
 use wasmtime::StoreContextMut;

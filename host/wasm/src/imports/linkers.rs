@@ -1,4 +1,5 @@
-//! The linkers of the two engines, with all that guests may import. The async engine starts at its first use.
+//! The linkers of the two engines, with all that guests may import. The async engine starts at its
+//! first use.
 
 use std::sync::OnceLock;
 
@@ -44,7 +45,8 @@ impl Linkers {
         })
     }
 
-    /// Returns the linker for a component. The first call for the async engine starts it, and blocks meanwhile.
+    /// Returns the linker for a component. The first call for the async engine starts it, and
+    /// blocks meanwhile.
     ///
     /// # Errors
     /// `internal` if the address space is too small for another engine. The next call tries again.
@@ -95,7 +97,8 @@ fn linker(engine: &Engine) -> wasmtime::Result<Linker<StoreData>> {
     Ok(linker)
 }
 
-/// Returns the messages of a stream's error. Its debug form would contain a backtrace of the host if `RUST_BACKTRACE` is set.
+/// Returns the messages of a stream's error. Its debug form would contain a backtrace of the host
+/// if `RUST_BACKTRACE` is set.
 #[allow(
     clippy::needless_pass_by_value,
     reason = "the signature of a host function"

@@ -1,4 +1,5 @@
-//! Implements `wasi:logging`. A message is a line of the turn's standard output or error, so the same limits apply.
+//! Implements `wasi:logging`. A message is a line of the turn's standard output or error, so the
+//! same limits apply.
 
 use wasmtime::component::{ComponentType, Lift, Linker};
 use wasmtime_wasi::cli::WasiCliView as _;

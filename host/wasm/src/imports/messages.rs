@@ -1,4 +1,5 @@
-//! Implements `oprc:odgm/messages` and `oprc:odgm/events`. What a guest sends or emits leaves only if its turn commits.
+//! Implements `oprc:odgm/messages` and `oprc:odgm/events`. What a guest sends or emits leaves only
+//! if its turn commits.
 
 use oprc_types::id::{FieldKey, IdError};
 use oprc_types::limits::FIELD_VALUE_BYTES_MAX;

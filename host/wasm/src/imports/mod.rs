@@ -1,7 +1,8 @@
 //! The interfaces that guests may import, except for the HTTP client.
 //!
-//! Each file implements one interface for the data of a store, and [`linkers`] puts them together. An import parses the guest's
-//! strings into checked types. An invalid one ends the turn with a problem for the caller.
+//! Each file implements one interface for the data of a store, and [`linkers`] puts them together.
+//! An import parses the guest's strings into checked types. An invalid one ends the turn with a
+//! problem for the caller.
 
 mod arguments;
 pub(crate) mod bindings;

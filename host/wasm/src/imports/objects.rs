@@ -114,7 +114,8 @@ impl StoreData {
         }
     }
 
-    /// Calls a method or function for the guest. The wait counts towards the turn's `wall_ms`, but not its `cpu_ms`.
+    /// Calls a method or function for the guest. The wait counts towards the turn's `wall_ms`, but
+    /// not its `cpu_ms`.
     async fn nested_call(&mut self, callee: Callee) -> CallResult {
         self.check_effect()?;
         let deadline = call_deadline(self.deadline);

@@ -1,5 +1,6 @@
-//! Implements `wasi:io/poll` for turns that may run again: if something else was ready first, the guest could take another
-//! branch. So the journal records which of several things were ready, and a replay waits for the same ones.
+//! Implements `wasi:io/poll` for turns that may run again: if something else was ready first, the
+//! guest could take another branch. So the journal records which of several things were ready, and
+//! a replay waits for the same ones.
 
 use std::sync::Arc;
 
@@ -11,7 +12,8 @@ use crate::error::misuse;
 use crate::instance::StoreData;
 use crate::journal::Journal;
 
-/// Entries in the list of one poll. A guest can repeat a pollable, and the host needs memory for each entry while it waits.
+/// Entries in the list of one poll. A guest can repeat a pollable, and the host needs memory for
+/// each entry while it waits.
 const POLLABLES_MAX: usize = 4_096;
 
 /// The pollables of one turn.

@@ -1,8 +1,8 @@
 //! Links the interfaces of Spin, another host for components.
 //!
-//! Spin's variables are the configuration of the class. [`crate::imports::keyvalue`] has its key-value store. Its databases and other
-//! services do not exist here. A component may still import them, because toolchains such as componentize-py import a whole
-//! world. Only a call fails.
+//! Spin's variables are the configuration of the class. [`crate::imports::keyvalue`] has its
+//! key-value store. Its databases and other services do not exist here. A component may still
+//! import them, because toolchains such as componentize-py import a whole world. Only a call fails.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,5 @@
-//! Links WASI 0.3. It shares its contexts with WASI 0.2: the same clocks, random numbers and output, and no files or sockets.
+//! Links WASI 0.3. It shares its contexts with WASI 0.2: the same clocks, random numbers and
+//! output, and no files or sockets.
 
 use wasmtime::component::{Accessor, HasSelf, Linker};
 use wasmtime_wasi::clocks::{WasiClocks, WasiClocksView as _};

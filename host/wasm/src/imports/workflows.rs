@@ -1,4 +1,5 @@
-//! Implements `oprc:odgm/workflows`. The host's [`WorkflowSteps`] decides; this file checks the arguments.
+//! Implements `oprc:odgm/workflows`. The host's [`WorkflowSteps`] decides; this file checks the
+//! arguments.
 
 use oprc_types::error::Problem;
 use oprc_types::limits::{FIELD_VALUE_BYTES_MAX, OUTPUT_PIECE_BYTES_MAX};

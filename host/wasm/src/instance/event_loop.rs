@@ -1,6 +1,8 @@
-//! Runs an `async func` of a guest in the engine's event loop, which also runs the timers, streams and requests of WASI 0.3.
+//! Runs an `async func` of a guest in the engine's event loop, which also runs the timers, streams
+//! and requests of WASI 0.3.
 //!
-//! The loop is part of the turn's future, so the limits on time apply to it. What it has not finished ends with the turn.
+//! The loop is part of the turn's future, so the limits on time apply to it. What it has not
+//! finished ends with the turn.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -78,7 +80,8 @@ fn begin_round(accessor: &Accessor<StoreData>) {
 
 impl Drop for EventLoop<'_> {
     fn drop(&mut self) {
-        // The store drops the guest's requests before its data. The journal must not take them as given up by the guest.
+        // The store drops the guest's requests before its data. The journal must not take them as
+        // given up by the guest.
         if let Some(order) = &self.store.data().event_order {
             order.journal.responses().end_run();
         }

@@ -1,7 +1,8 @@
 //! The instances that wait for another turn of a class with `instances = "reused"`.
 //!
-//! An idle instance keeps the permit of its last turn. Idle instances are evicted beyond half of the slots or bytes, so that
-//! running calls have the other half. Instances are always dropped outside the lock, because that takes time and locks the pools.
+//! An idle instance keeps the permit of its last turn. Idle instances are evicted beyond half of
+//! the slots or bytes, so that running calls have the other half. Instances are always dropped
+//! outside the lock, because that takes time and locks the pools.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -20,7 +21,8 @@ use crate::limits::CallPermits;
 pub(crate) const IDLE_INSTANCES_MAX: usize = 64;
 /// An instance expires after this time without a turn.
 pub(crate) const IDLE_TIME_MAX: Duration = Duration::from_secs(30);
-/// Methods of one revision that are known to need a fresh instance. A generic handler has any number of methods.
+/// Methods of one revision that are known to need a fresh instance. A generic handler has any
+/// number of methods.
 const FRESH_METHODS_MAX: usize = 1_024;
 
 /// An instance between two turns.
@@ -45,7 +47,8 @@ impl IdleInstance {
 /// Identifies the turns that may share instances.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(crate) struct InstanceKey {
-    /// Identifies the loaded component. An instance does not fit the same code after it was loaded again.
+    /// Identifies the loaded component. An instance does not fit the same code after it was loaded
+    /// again.
     pub(crate) component: usize,
     pub(crate) class: Arc<ClassRevision>,
 }
@@ -124,7 +127,8 @@ impl IdleInstances {
         drop(dropped);
     }
 
-    /// Takes the instances that have expired at `now`, whose last turn has not taken effect, or whose key is obsolete.
+    /// Takes the instances that have expired at `now`, whose last turn has not taken effect, or
+    /// whose key is obsolete.
     pub(crate) fn take_expired(
         &self,
         now: Instant,

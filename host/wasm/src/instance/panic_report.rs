@@ -3,7 +3,8 @@
 /// The length of a panic's message in a problem. The rest is dropped.
 const PANIC_CHARS_MAX: usize = 1_000;
 
-/// The last panic in the output of a guest. Rust's standard library prints it in this form, and then executes `unreachable`:
+/// The last panic in the output of a guest. Rust's standard library prints it in this form, and
+/// then executes `unreachable`:
 ///
 /// ```text
 /// thread '<unnamed>' (1) panicked at src/lib.rs:12:9:

@@ -21,7 +21,8 @@ use crate::limits::{
 };
 use crate::value::too_large;
 
-/// A late run is not at fault if it was queued for more than this part of its time. The extra time of a replay covers a shorter wait.
+/// A late run is not at fault if it was queued for more than this part of its time. The extra time
+/// of a replay covers a shorter wait.
 const QUEUED_TIME_DIVISOR: u32 = 10;
 /// The detail of the problem of such a run.
 const QUEUE_TIMEOUT: &str =
@@ -38,7 +39,8 @@ pub(crate) struct RunResources {
     pub(crate) http_client: HttpClient,
 }
 
-/// One run. The caller polls its work with [`crate::limits::run_metered`] until `deadline`, and then calls [`Self::end`].
+/// One run. The caller polls its work with [`crate::limits::run_metered`] until `deadline`, and
+/// then calls [`Self::end`].
 pub(crate) struct InstanceRun<'p> {
     _ticker_guard: TickerGuard<'p>,
     pub(crate) store: Store<StoreData>,
@@ -176,8 +178,8 @@ pub(crate) fn check_result_size(
     Err(too_large(&format!("{what} has {bytes} bytes"), bytes_max))
 }
 
-/// The problem of a run that reached its deadline. `pending_callee` is the nested call that it waited for.
-/// See [`StoreData::has_waited`] for `has_waited`.
+/// The problem of a run that reached its deadline. `pending_callee` is the nested call that it
+/// waited for. See [`StoreData::has_waited`] for `has_waited`.
 fn timeout_problem(
     call: &CallContext,
     wall_deadline: Instant,
@@ -198,8 +200,9 @@ fn timeout_problem(
             format!("{callee} did not respond within {limit}"),
         );
     }
-    // `wall-limit` uses an attempt of a replay, and the last attempt drops the turn's writes. Load must not cause that. A guest
-    // that waits for no timer or server is only late because of load, since `cpu_ms` limits its own work.
+    // `wall-limit` uses an attempt of a replay, and the last attempt drops the turn's writes. Load
+    // must not cause that. A guest that waits for no timer or server is only late because of load,
+    // since `cpu_ms` limits its own work.
     if call.is_replay && !has_waited {
         let detail = "the replay has waited too long for a processor or for other objects";
         return Problem::new(Code::CallTimeout, detail);
@@ -245,7 +248,8 @@ fn name_request(mut problem: Problem, request: &OpenRequest, call: &CallContext)
     ))
 }
 
-/// Whether a run exceeded `wall_ms` during an HTTP request with side effects. A retry would repeat the request.
+/// Whether a run exceeded `wall_ms` during an HTTP request with side effects. A retry would repeat
+/// the request.
 pub fn is_slow_request(problem: &Problem) -> bool {
     problem.kind() == Code::WallLimit && problem.counts_as_attempt
 }

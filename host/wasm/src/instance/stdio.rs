@@ -1,7 +1,8 @@
 //! The standard output and error of guests, split into lines.
 //!
-//! Each line goes to the log of the process with the name of its turn, and to [`crate::logs`]. The log of the process has a
-//! limit for each turn, and a budget for each class. [`crate::logs`] accepts every line and stores the newest ones.
+//! Each line goes to the log of the process with the name of its turn, and to [`crate::logs`]. The
+//! log of the process has a limit for each turn, and a budget for each class. [`crate::logs`]
+//! accepts every line and stores the newest ones.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -23,11 +24,13 @@ use crate::logs::{GuestLogger, LogSource};
 
 /// Longer lines are split.
 const LINE_BYTES_MAX: usize = 4 * 1024;
-/// Bytes of each stream of a turn in the log of the process. A last line reports that the rest is dropped.
+/// Bytes of each stream of a turn in the log of the process. A last line reports that the rest is
+/// dropped.
 const TURN_BYTES_MAX: usize = 64 * 1024;
 /// Lines of each stream of a turn in the log of the process. A line costs far more than its bytes.
 const TURN_LINES_MAX: usize = 500;
-/// Bytes that a guest may write at once. Nothing interrupts the host while it splits them into lines.
+/// Bytes that a guest may write at once. Nothing interrupts the host while it splits them into
+/// lines.
 const WRITE_BYTES_MAX: usize = 64 * 1024;
 
 /// Returns the logger of a turn.
@@ -49,8 +52,8 @@ pub(crate) fn guest_logger(call: &CallContext, access: &dyn ObjectAccess) -> Gue
     }
 }
 
-/// Stores why a run has failed, for readers of the class's logs. Ignores problems that neither the guest nor its arguments
-/// have caused, such as a conflict after which the host retries the turn.
+/// Stores why a run has failed, for readers of the class's logs. Ignores problems that neither the
+/// guest nor its arguments have caused, such as a conflict after which the host retries the turn.
 pub(crate) fn log_failure(problem: &Problem, call: &CallContext, access: &dyn ObjectAccess) {
     let text = match problem.kind() {
         Code::FunctionError => &format!(

@@ -1,4 +1,5 @@
-//! The data of a turn's `Store`: its access to the grid, the call, the limits, and the WASI contexts.
+//! The data of a turn's `Store`: its access to the grid, the call, the limits, and the WASI
+//! contexts.
 
 use std::mem;
 use std::sync::{Arc, LazyLock};
@@ -23,25 +24,31 @@ use crate::http::{AsyncRequests, HttpClient, HttpState, OpenRequest, OutgoingReq
 use crate::journal::{EventOrder, MonotonicClock, WallClock};
 use crate::limits::{CallPermit, ExecutionTime, MemoryLimiter, TICK, mark_preempted};
 
-/// Handles of resources that the instances of one turn may hold at the same time. The memory limiter does not see them.
+/// Handles of resources that the instances of one turn may hold at the same time. The memory
+/// limiter does not see them.
 pub(crate) const HANDLES_MAX: usize = 16_000;
-/// Entries in the async engine's table of one turn. A timer or a request takes one, a stream or a future three.
+/// Entries in the async engine's table of one turn. A timer or a request takes one, a stream or a
+/// future three.
 pub(crate) const ASYNC_ITEMS_MAX: usize = 4_096;
 /// Host resources (streams, pollables, clocks) that one turn may hold.
 const RESOURCES_MAX: usize = 1_024;
-/// Resources that an instance may keep between turns: its three standard streams, each with a pollable.
+/// Resources that an instance may keep between turns: its three standard streams, each with a
+/// pollable.
 const KEPT_RESOURCES_MAX: usize = 6;
 /// Random bytes that one call of a guest may return.
 const RANDOM_BYTES_MAX: u64 = 64 * 1024;
-/// Bytes that a guest may pass to the host at once, besides a payload. It is enough for the largest write.
+/// Bytes that a guest may pass to the host at once, besides a payload. It is enough for the largest
+/// write.
 const COPY_BYTES: usize = 40 * MIB;
 
-/// Replaces the call of the last turn in an instance, which so keeps neither its payload nor its caller.
+/// Replaces the call of the last turn in an instance, which so keeps neither its payload nor its
+/// caller.
 #[expect(clippy::expect_used, reason = "the names are constants")]
 static IDLE_CALL: LazyLock<Arc<CallContext>> =
     LazyLock::new(|| Arc::new(CallContext::blank("Idle", "idle").expect("the names are valid")));
 
-/// Ends a run in a reused instance before its first effect; see [`crate::InstanceReuse::UntilEffect`].
+/// Ends a run in a reused instance before its first effect; see
+/// [`crate::InstanceReuse::UntilEffect`].
 #[derive(Debug, thiserror::Error)]
 #[error("the turn needs a fresh instance")]
 pub(crate) struct FreshInstanceNeeded;
@@ -51,7 +58,8 @@ pub(crate) struct StoreData {
     /// The grid as the turn sees it.
     pub(crate) access: Box<dyn ObjectAccess>,
     pub(crate) call: Arc<CallContext>,
-    /// The end of [`CallContext::wall_time`]. The guest's timeouts depend only on this: a caller must not choose what fails.
+    /// The end of [`CallContext::wall_time`]. The guest's timeouts depend only on this: a caller
+    /// must not choose what fails.
     pub(crate) deadline: Instant,
     pub(crate) memory: MemoryLimiter,
     /// The signature of the called method in WIT. `None` in a handler.
@@ -61,7 +69,8 @@ pub(crate) struct StoreData {
     /// The guest has used a pollable, or a timer of WASI 0.3.
     pub(crate) has_polled: bool,
     pub(crate) execution_time: Arc<ExecutionTime>,
-    /// The first interrupt can come right after the start of a call. So its first time slice ends with a later one.
+    /// The first interrupt can come right after the start of a call. So its first time slice ends
+    /// with a later one.
     was_interrupted: bool,
     /// The names and values of the configuration. `None` until the guest reads it.
     pub(crate) config: Option<Vec<(String, String)>>,
@@ -73,16 +82,19 @@ pub(crate) struct StoreData {
     pub(crate) ends_before_effect: bool,
     /// Standard output and error. Created with `wasi`.
     pub(super) output: Option<[GuestOutput; 2]>,
-    /// Created at its first use, because seeding the random generators costs more than a small turn.
+    /// Created at its first use, because seeding the random generators costs more than a small
+    /// turn.
     wasi: Option<Box<WasiCtx>>,
     /// Created at its first use.
     http: Option<Box<HttpState>>,
     http_client: HttpClient,
-    /// The last field, because it has the guest's requests: `http` must know before they are dropped that the run has ended.
+    /// The last field, because it has the guest's requests: `http` must know before they are
+    /// dropped that the run has ended.
     pub(crate) table: ResourceTable,
 }
 
-/// Returns the limit on the host memory of a call's arguments: the memory of the turn, and a payload of bytes.
+/// Returns the limit on the host memory of a call's arguments: the memory of the turn, and a
+/// payload of bytes.
 pub(crate) fn arguments_bytes_max(limits: &ClassLimits) -> usize {
     memory_bytes_max(limits).saturating_add(payload_value_bytes(limits))
 }
@@ -192,8 +204,8 @@ impl StoreData {
         Self::new(&self.http_client, call, access, self.deadline, time)
     }
 
-    /// Gives the instance to the turn of `next`, and returns the data of the previous one. Only what belongs to the instance
-    /// stays: its memory and its standard streams.
+    /// Gives the instance to the turn of `next`, and returns the data of the previous one. Only
+    /// what belongs to the instance stays: its memory and its standard streams.
     pub(crate) fn replace_turn(&mut self, mut next: Self) -> Self {
         mem::swap(&mut self.memory, &mut next.memory);
         mem::swap(&mut self.table, &mut next.table);
@@ -208,7 +220,8 @@ impl StoreData {
 
     /// Returns whether the instance may run another turn after this successful one.
     ///
-    /// Standard libraries never close their standard streams, so those may remain. All other streams come from HTTP.
+    /// Standard libraries never close their standard streams, so those may remain. All other
+    /// streams come from HTTP.
     pub(crate) fn is_reusable(&mut self) -> bool {
         let resources_max = if self.http.is_some() {
             0
@@ -231,7 +244,8 @@ impl StoreData {
         Ok(())
     }
 
-    /// Like [`WasiHttpView::http`], for the bodies and the requests that a guest sends with WASI 0.3.
+    /// Like [`WasiHttpView::http`], for the bodies and the requests that a guest sends with WASI
+    /// 0.3.
     pub(crate) fn async_http(&mut self) -> WasiHttpCtxView<'_> {
         let order = self.event_order.clone();
         let (HttpState { ctx, outgoing }, table) = self.http_state();
@@ -266,7 +280,8 @@ impl StoreData {
     /// `cpu-limit` if the turn has used its processor time.
     fn on_interrupt(&mut self) -> Result<(), Problem> {
         self.execution_time.check(&self.call)?;
-        // a guest is also interrupted after each wait that has spanned a tick, however little it has computed
+        // a guest is also interrupted after each wait that has spanned a tick, however little it
+        // has computed
         if mem::replace(&mut self.was_interrupted, true) && self.execution_time.used() >= TICK {
             mark_preempted();
         }
@@ -275,7 +290,8 @@ impl StoreData {
 
     /// Runs at each transition between guest and host. An error ends the run.
     fn on_transition(&mut self, hook: CallHook) -> wasmtime::Result<()> {
-        // The guest can be interrupted after each transition, also before its first call of the host.
+        // The guest can be interrupted after each transition, also before its first call of the
+        // host.
         if let Some(order) = &self.event_order {
             order.set_guest_idle(false);
         }
@@ -294,7 +310,8 @@ impl StoreData {
         self.http.as_ref()?.outgoing.requests.open.oldest()
     }
 
-    /// Takes the problem of a forbidden HTTP request. It ends the turn even if the guest handled the error it got.
+    /// Takes the problem of a forbidden HTTP request. It ends the turn even if the guest handled
+    /// the error it got.
     pub(crate) fn take_http_misuse(&mut self) -> Option<Problem> {
         self.http
             .as_mut()
@@ -302,8 +319,9 @@ impl StoreData {
     }
 }
 
-/// Creates a context with clocks, random numbers and output; without arguments, files or network. A turn that may have to run
-/// again gets its clocks and random numbers from its journal. `imports/config.rs` has the environment.
+/// Creates a context with clocks, random numbers and output; without arguments, files or network. A
+/// turn that may have to run again gets its clocks and random numbers from its journal.
+/// `imports/config.rs` has the environment.
 fn wasi_ctx([stdout, stderr]: [GuestOutput; 2], access: &dyn ObjectAccess) -> WasiCtx {
     let mut wasi = WasiCtx::builder();
     wasi.stdout(stdout)
@@ -314,8 +332,9 @@ fn wasi_ctx([stdout, stderr]: [GuestOutput; 2], access: &dyn ObjectAccess) -> Wa
         .allow_ip_name_lookup(false);
     if let Some(journal) = access.journal() {
         let seed = journal.seed();
-        // The insecure seed folds the two halves together, so it does not reveal the secure one. This derivation must not change:
-        // it decides the order of a guest's hash maps, so a replay after an upgrade could make other calls.
+        // The insecure seed folds the two halves together, so it does not reveal the secure one.
+        // This derivation must not change: it decides the order of a guest's hash maps, so a replay
+        // after an upgrade could make other calls.
         let other_seed = seed.map(|byte| !byte);
         wasi.secure_random(ChaCha20Rng::from_seed(seed))
             .insecure_random(ChaCha20Rng::from_seed(other_seed))

@@ -9,7 +9,8 @@ use super::StoreData;
 use crate::backtrace::format_backtrace;
 use crate::error::busy;
 
-/// The engine's message if one call passed too much data between guest and host. The error has no type of its own.
+/// The engine's message if one call passed too much data between guest and host. The error has no
+/// type of its own.
 const HOSTCALL_FUEL_TEXT: &str = "fuel allocated for hostcalls has been exhausted";
 
 /// Returns the problem of a failed run. Problems from limits and imports are returned unchanged.

@@ -18,8 +18,8 @@ pub(crate) struct WallClock(pub Arc<Journal>);
 pub(crate) struct MonotonicClock {
     journal: Arc<Journal>,
     started: Instant,
-    /// A run that repeats an earlier one has used less time than that one. This is added from its first own reading
-    /// on, so that its clock does not go back.
+    /// A run that repeats an earlier one has used less time than that one. This is added from its
+    /// first own reading on, so that its clock does not go back.
     ahead: OnceLock<u64>,
 }
 

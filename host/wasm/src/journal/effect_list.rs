@@ -1,7 +1,8 @@
 //! Lists the effects of a turn for operators and for its error. No run depends on the list.
 //!
-//! The list is in memory, and all runs of the turn in one term share it. Its changes are stored only together with inputs,
-//! so that an effect needs no log entry of its own. Therefore the list of a later term may lack effects.
+//! The list is in memory, and all runs of the turn in one term share it. Its changes are stored
+//! only together with inputs, so that an effect needs no log entry of its own. Therefore the list
+//! of a later term may lack effects.
 
 use std::sync::Arc;
 
@@ -36,7 +37,8 @@ pub struct PendingEffect {
 }
 
 impl EffectList {
-    /// The list of a turn that began in an earlier term. A later record of an effect replaces an earlier one.
+    /// The list of a turn that began in an earlier term. A later record of an effect replaces an
+    /// earlier one.
     pub(super) fn of_stored(stored: impl IntoIterator<Item = TurnEffect>) -> Self {
         let mut effects = Effects {
             items: Vec::new(),
@@ -134,7 +136,8 @@ impl PendingEffect {
     }
 }
 
-/// Returns the target of an effect as an error shows it to a caller: a URL loses the long segments of its path.
+/// Returns the target of an effect as an error shows it to a caller: a URL loses the long segments
+/// of its path.
 pub fn without_secrets(target: &str) -> String {
     let mut parts: Vec<_> = cut(target).split('/').collect();
     // The path begins after the third slash.

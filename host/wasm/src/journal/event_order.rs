@@ -1,8 +1,9 @@
 //! Gives the events of WASI 0.3 to a turn that may run again in the same order in each run.
 //!
-//! A guest can wait for several timers and responses at once. If another one were first in a later run, the guest could take
-//! another branch. So an event that is ready waits until the guest has nothing else to do. Then the guest gets one event, and the
-//! journal records its number. `imports/poll.rs` does the same for WASI 0.2.
+//! A guest can wait for several timers and responses at once. If another one were first in a later
+//! run, the guest could take another branch. So an event that is ready waits until the guest has
+//! nothing else to do. Then the guest gets one event, and the journal records its number.
+//! `imports/poll.rs` does the same for WASI 0.2.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
@@ -21,7 +22,8 @@ const ALL_EVENTS: u32 = u32::MAX;
 /// The events of one run.
 pub(crate) struct EventOrder {
     pub(crate) journal: Arc<Journal>,
-    /// The event loop has run since the last transition between guest and host. So the guest is not interrupted, and is not in an import.
+    /// The event loop has run since the last transition between guest and host. So the guest is not
+    /// interrupted, and is not in an import.
     is_guest_idle: AtomicBool,
     state: Mutex<State>,
 }
@@ -78,7 +80,8 @@ impl EventOrder {
         self.is_guest_idle.store(is_idle, Ordering::Relaxed);
     }
 
-    /// Delivers the next event if it is ready and the guest is idle. Called each time that the event loop has to wait.
+    /// Delivers the next event if it is ready and the guest is idle. Called each time that the
+    /// event loop has to wait.
     ///
     /// # Errors
     /// `nondeterministic-replay` if an earlier run waited for something else here.
@@ -89,7 +92,8 @@ impl EventOrder {
         let Some(&oldest) = state.ready.keys().next().filter(|_| is_guest_idle) else {
             return Ok(());
         };
-        // A guest that yields can cancel an operation whose event is already recorded. That event never comes again.
+        // A guest that yields can cancel an operation whose event is already recorded. That event
+        // never comes again.
         while state.recorded.is_none_or(|number| state.is_dropped(number)) {
             let recorded = self.journal.next_poll(ALL_EVENTS)?;
             state.recorded = recorded.and_then(|numbers| numbers.first().copied());

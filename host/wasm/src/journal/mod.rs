@@ -1,9 +1,9 @@
 //! What a turn was given from outside its object, so that it can run again with the same inputs.
 //!
-//! A turn that calls others may have to be finished after a failure, by another host and hours later.
-//! This replay must do the same as the first run. Fields, arguments and code are the same anyway.
-//! The [`Journal`] adds the rest: random numbers, clocks, the configuration, the answers of others, HTTP responses, and the
-//! order in which these became ready.
+//! A turn that calls others may have to be finished after a failure, by another host and hours
+//! later. This replay must do the same as the first run. Fields, arguments and code are the same
+//! anyway. The [`Journal`] adds the rest: random numbers, clocks, the configuration, the answers of
+//! others, HTTP responses, and the order in which these became ready.
 
 mod clocks;
 mod effect_list;

@@ -1,4 +1,5 @@
-//! What a turn saw when it waited for several things at once, such as responses and a timer. They become ready in any order.
+//! What a turn saw when it waited for several things at once, such as responses and a timer. They
+//! become ready in any order.
 
 use std::collections::VecDeque;
 
@@ -6,7 +7,8 @@ use oprc_types::error::{Code, Problem};
 
 use super::record::{PollRecord, other_question};
 
-/// Polls of one turn that are recorded, each with the things that were ready. A replay that gets past them fails.
+/// Polls of one turn that are recorded, each with the things that were ready. A replay that gets
+/// past them fails.
 const POLLS_MAX: usize = 65_536;
 
 /// The polls of one turn.
@@ -33,11 +35,12 @@ impl Polls {
         self.recorded.extend(polls);
     }
 
-    /// What an earlier run saw in the place of the next poll, which waits for this number of things. `None` if that run
-    /// did not get so far.
+    /// What an earlier run saw in the place of the next poll, which waits for this number of
+    /// things. `None` if that run did not get so far.
     ///
     /// # Errors
-    /// `nondeterministic-replay` if it waited for another number of things, or if its polls are not recorded from here on.
+    /// `nondeterministic-replay` if it waited for another number of things, or if its polls are not
+    /// recorded from here on.
     pub(super) fn next(&mut self, pollables: u32) -> Result<Option<Vec<u32>>, Problem> {
         let Some(first) = self.recorded.front_mut() else {
             return Ok(None);

@@ -1,4 +1,5 @@
-//! The encoding of inputs. It is stored with durable turns: fields may be added, and tags never change.
+//! The encoding of inputs. It is stored with durable turns: fields may be added, and tags never
+//! change.
 
 use bytes::Bytes;
 use oprc_types::catalog::ConfigEntry;
@@ -8,8 +9,9 @@ use prost::Message as _;
 
 use super::response_record::ResponseRecord;
 
-/// Counted for each answer, and for each object and field that it lists, in addition to their texts. It covers the entry
-/// of an encoded answer in the journal. Another value would change the `write-limit` of turns that have begun already.
+/// Counted for each answer, and for each object and field that it lists, in addition to their
+/// texts. It covers the entry of an encoded answer in the journal. Another value would change the
+/// `write-limit` of turns that have begun already.
 const OVERHEAD_BYTES: usize = 96;
 
 /// Inputs that a turn was given.
@@ -22,7 +24,8 @@ pub(super) struct InputsRecord {
     /// The time that the turn had left, in milliseconds.
     #[prost(message, repeated, tag = "3")]
     pub(super) deadline: Vec<ClockReading>,
-    /// Each is an encoded [`AnswerRecord`]. A decoded one can have ten times the size, so the journal keeps none.
+    /// Each is an encoded [`AnswerRecord`]. A decoded one can have ten times the size, so the
+    /// journal keeps none.
     #[prost(bytes = "bytes", repeated, tag = "4")]
     pub(super) answers: Vec<Bytes>,
     /// The outcomes of HTTP requests. One may replace that of an earlier record.
@@ -36,7 +39,8 @@ pub(super) struct InputsRecord {
     /// Present if the turn has read the configuration of its class.
     #[prost(message, optional, tag = "10")]
     pub(super) config: Option<ConfigRecord>,
-    /// Effects that have begun, or whose state has changed. They are for operators, and are no inputs.
+    /// Effects that have begun, or whose state has changed. They are for operators, and are no
+    /// inputs.
     #[prost(message, repeated, tag = "11")]
     pub(super) effects: Vec<TurnEffect>,
 }
@@ -51,7 +55,8 @@ pub(super) struct ConfigRecord {
 /// The result of a poll.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(super) struct PollRecord {
-    /// Number of things that the turn waited for. 0 stands for all further polls, which are not recorded.
+    /// Number of things that the turn waited for. 0 stands for all further polls, which are not
+    /// recorded.
     #[prost(uint32, tag = "1")]
     pub(super) pollables: u32,
     /// The indexes of those that were ready.

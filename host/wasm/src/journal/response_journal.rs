@@ -1,8 +1,9 @@
 //! Records the outcomes of a turn's HTTP requests, and gives a later run the same ones.
 //!
-//! A response is recorded while it arrives, up to [`HTTP_RECORDED_BYTES_MAX`] for all responses of the turn. Of the body of
-//! a larger one only the digest is recorded. A later run then requests it again, and its body must be the same. The same
-//! applies to a response that had not ended when the turn had its last effect.
+//! A response is recorded while it arrives, up to [`HTTP_RECORDED_BYTES_MAX`] for all responses of
+//! the turn. Of the body of a larger one only the digest is recorded. A later run then requests it
+//! again, and its body must be the same. The same applies to a response that had not ended when the
+//! turn had its last effect.
 //!
 //! A request goes through these [`Phase`]s, and an effect of the turn stores this of it:
 //!
@@ -33,7 +34,8 @@ use super::response_record::{
     BodyHasher, BodyPrefix, HttpError, RecordedHeaders, ResponseRecord, part_bytes,
 };
 
-/// How long an effect waits for the end of responses that have begun to arrive. Each response delays a turn only once.
+/// How long an effect waits for the end of responses that have begun to arrive. Each response
+/// delays a turn only once.
 const REST_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// The outcomes of one turn's requests.
@@ -87,11 +89,13 @@ enum Phase {
 pub(crate) enum NextRequest {
     /// An earlier run got this outcome. The request must not be sent again.
     Recorded(ResponseRecord),
-    /// The request must be sent. If an earlier run has left a record with a digest, the response must match it.
+    /// The request must be sent. If an earlier run has left a record with a digest, the response
+    /// must match it.
     New(ResponseRecorder, Option<ResponseRecord>),
 }
 
-/// Records the outcome of one request. If it is dropped before the outcome, the guest has cancelled the request.
+/// Records the outcome of one request. If it is dropped before the outcome, the guest has cancelled
+/// the request.
 pub(crate) struct ResponseRecorder {
     journal: Arc<ResponseJournal>,
     number: u32,
@@ -118,11 +122,12 @@ impl ResponseJournal {
         journal
     }
 
-    /// Numbers the next request of the run, and looks for its recorded outcome. `request` identifies it.
+    /// Numbers the next request of the run, and looks for its recorded outcome. `request`
+    /// identifies it.
     ///
     /// # Errors
-    /// `nondeterministic-replay` if an earlier run sent another request in its place, or if its outcome could not be
-    /// recorded. `write-limit` after [`HTTP_RECORDED_REQUESTS_MAX`] requests.
+    /// `nondeterministic-replay` if an earlier run sent another request in its place, or if its
+    /// outcome could not be recorded. `write-limit` after [`HTTP_RECORDED_REQUESTS_MAX`] requests.
     pub(super) fn next(self: &Arc<Self>, request: Bytes) -> Result<NextRequest, Problem> {
         let mut state = self.state.lock();
         let number = state.requests;
@@ -146,7 +151,8 @@ impl ResponseJournal {
         ))
     }
 
-    /// Takes the outcomes that are not stored yet. Of a response that has not ended, the digest of what has arrived.
+    /// Takes the outcomes that are not stored yet. Of a response that has not ended, the digest of
+    /// what has arrived.
     pub(super) fn take_new(&self) -> Vec<ResponseRecord> {
         let mut taken = Vec::new();
         self.state.lock().new.retain(|_, exchange| {
@@ -156,7 +162,8 @@ impl ResponseJournal {
         taken
     }
 
-    /// The approximate size in memory. Stored outcomes still count, because the turn keeps them for a replay.
+    /// The approximate size in memory. Stored outcomes still count, because the turn keeps them for
+    /// a replay.
     pub(super) fn bytes(&self) -> usize {
         let state = self.state.lock();
         (state.requests as usize + state.recorded.len()) * size_of::<Exchange>() + state.bytes
@@ -167,8 +174,9 @@ impl ResponseJournal {
         self.state.lock().recorded.is_empty()
     }
 
-    /// Waits until the responses that have begun to arrive are recorded to their end, so that a later run need not request
-    /// them again. A response that takes longer than [`REST_WAIT_MAX`] is not waited for.
+    /// Waits until the responses that have begun to arrive are recorded to their end, so that a
+    /// later run need not request them again. A response that takes longer than [`REST_WAIT_MAX`]
+    /// is not waited for.
     pub(super) async fn received(&self, until: Instant) {
         let until = until.min(Instant::now() + REST_WAIT_MAX);
         loop {
@@ -190,7 +198,8 @@ impl ResponseJournal {
         self.state.lock().failure.get_or_insert(problem);
     }
 
-    /// The guest has ended or was interrupted. Requests that are dropped from now on are not cancelled by the guest.
+    /// The guest has ended or was interrupted. Requests that are dropped from now on are not
+    /// cancelled by the guest.
     pub fn end_run(&self) {
         self.state.lock().has_ended = true;
     }
@@ -209,8 +218,8 @@ impl State {
 }
 
 impl Exchange {
-    /// Adds `bytes` to the `total` of the turn, and returns whether the journal has space for them. If it has none, the recorded
-    /// body is dropped, which leaves its space to other responses.
+    /// Adds `bytes` to the `total` of the turn, and returns whether the journal has space for them.
+    /// If it has none, the recorded body is dropped, which leaves its space to other responses.
     fn reserve(&mut self, bytes: usize, total: &mut usize) -> bool {
         if !self.is_too_large && *total + bytes <= HTTP_RECORDED_BYTES_MAX {
             *total += bytes;
@@ -224,7 +233,8 @@ impl Exchange {
         false
     }
 
-    /// What an effect must store of the request. `None` if nothing has arrived since the last effect.
+    /// What an effect must store of the request. `None` if nothing has arrived since the last
+    /// effect.
     fn take_new(&mut self) -> Option<ResponseRecord> {
         let digest = Some(self.hasher.prefix());
         match self.phase {
@@ -233,7 +243,8 @@ impl Exchange {
                 ..take(&mut self.record)
             }),
             Phase::Receiving | Phase::Streaming if self.stored != digest => {
-                // A turn can have thousands of effects while a response arrives, so only the first one stores the headers.
+                // A turn can have thousands of effects while a response arrives, so only the first
+                // one stores the headers.
                 let is_first = self.stored.is_none();
                 self.stored.clone_from(&digest);
                 Some(ResponseRecord {

@@ -1,5 +1,5 @@
-//! The encoding of the outcomes of HTTP requests. It is stored with durable turns: fields may be added, and tags and codes never
-//! change.
+//! The encoding of the outcomes of HTTP requests. It is stored with durable turns: fields may be
+//! added, and tags and codes never change.
 
 use std::mem::discriminant;
 
@@ -27,7 +27,8 @@ pub(crate) struct ResponseRecord {
     /// The turn's requests are numbered in the order in which it sends them.
     #[prost(uint32, tag = "1")]
     pub(super) number: u32,
-    /// The hash of the request's method and URI. A run that sends another request is not the same turn.
+    /// The hash of the request's method and URI. A run that sends another request is not the same
+    /// turn.
     #[prost(bytes = "bytes", tag = "2")]
     pub(super) request: Bytes,
     /// What had been sent of the request's body.

@@ -94,8 +94,8 @@ pub enum Asked {
 }
 
 impl Readings {
-    /// Readings that are recorded exactly. Later ones change in steps of `step`, so that a loop that waits for a clock
-    /// does not fill the memory.
+    /// Readings that are recorded exactly. Later ones change in steps of `step`, so that a loop
+    /// that waits for a clock does not fill the memory.
     const EXACT_MAX: u32 = 1_000;
 
     fn read(&mut self, step: u64, live: impl FnOnce() -> u64) -> u64 {
@@ -130,7 +130,8 @@ impl Readings {
 }
 
 impl Inputs {
-    /// Takes the recorded answer to the next question, which has this number. A later record replaces an earlier one.
+    /// Takes the recorded answer to the next question, which has this number. A later record
+    /// replaces an earlier one.
     fn take_recorded(&mut self, number: u32) -> Option<Bytes> {
         let mut found = None;
         while self.recorded.front().is_some_and(|first| first.0 == number) {
@@ -230,7 +231,8 @@ impl Journal {
         current.to_vec()
     }
 
-    /// When the first run of the turn began, in milliseconds since the Unix epoch. If that is not known yet, it is `own_ms`.
+    /// When the first run of the turn began, in milliseconds since the Unix epoch. If that is not
+    /// known yet, it is `own_ms`.
     pub fn start_ms(&self, own_ms: u64) -> u64 {
         *self.inputs.lock().start_ms.get_or_insert(own_ms)
     }
@@ -240,16 +242,18 @@ impl Journal {
         self.inputs.lock().found_timers.push(name.to_owned());
     }
 
-    /// The timers that the run was told about. They are not stored: they must exist when the object is locked, and then remain
-    /// until the turn ends.
+    /// The timers that the run was told about. They are not stored: they must exist when the object
+    /// is locked, and then remain until the turn ends.
     pub fn found_timers(&self) -> Vec<String> {
         self.inputs.lock().found_timers.clone()
     }
 
-    /// Numbers the next question of the run, and looks for its recorded answer. `question` identifies it.
+    /// Numbers the next question of the run, and looks for its recorded answer. `question`
+    /// identifies it.
     ///
     /// # Errors
-    /// `nondeterministic-replay` if an earlier run asked something else in its place. `internal` if its answer cannot be decoded.
+    /// `nondeterministic-replay` if an earlier run asked something else in its place. `internal` if
+    /// its answer cannot be decoded.
     pub fn ask(&self, question: &[&[u8]]) -> Result<Asked, Problem> {
         let hash = hash(question);
         let mut inputs = self.inputs.lock();
@@ -299,7 +303,8 @@ impl Journal {
         inputs.bytes + inputs.polls.bytes() + clock_bytes + self.responses.bytes()
     }
 
-    /// Numbers the next HTTP request of the run, and looks for its recorded outcome. `request` identifies it.
+    /// Numbers the next HTTP request of the run, and looks for its recorded outcome. `request`
+    /// identifies it.
     ///
     /// # Errors
     /// Those of [`ResponseJournal::next`].
@@ -312,8 +317,8 @@ impl Journal {
         &self.responses
     }
 
-    /// Which of several things an earlier run saw ready in the place of the next poll. `None` if it did not get so far. Then
-    /// the result must be recorded with [`Self::record_poll`].
+    /// Which of several things an earlier run saw ready in the place of the next poll. `None` if it
+    /// did not get so far. Then the result must be recorded with [`Self::record_poll`].
     ///
     /// # Errors
     /// `nondeterministic-replay` if that run waited for other things.
@@ -326,7 +331,8 @@ impl Journal {
         self.inputs.lock().polls.record(pollables, ready);
     }
 
-    /// Prepares for an effect: waits for the rest of responses that have begun to arrive, for a short time.
+    /// Prepares for an effect: waits for the rest of responses that have begun to arrive, for a
+    /// short time.
     ///
     /// # Errors
     /// Why the run must end without the effect.
@@ -335,13 +341,15 @@ impl Journal {
         self.responses.failure().map_or(Ok(()), Err)
     }
 
-    /// Takes the inputs that are not stored yet, with the changes of [`Self::effects`]. `None` if there are no such inputs.
+    /// Takes the inputs that are not stored yet, with the changes of [`Self::effects`]. `None` if
+    /// there are no such inputs.
     pub fn take_new(&self) -> Option<Bytes> {
         let inputs = self.take_inputs();
         (inputs.encoded_len() > 0).then(|| self.encode(inputs))
     }
 
-    /// Like [`Self::take_new`], for the entry that locks the object. That is written also without inputs.
+    /// Like [`Self::take_new`], for the entry that locks the object. That is written also without
+    /// inputs.
     pub fn take_first(&self) -> Bytes {
         let start_ms = self.inputs.lock().start_ms;
         self.encode(InputsRecord {
@@ -373,7 +381,8 @@ impl Journal {
         }
     }
 
-    /// Whether the run has got every answer that an earlier run got. A run that ends before is not the same turn.
+    /// Whether the run has got every answer that an earlier run got. A run that ends before is not
+    /// the same turn.
     pub fn is_repeated(&self) -> bool {
         self.inputs.lock().recorded.is_empty() && self.responses.is_repeated()
     }
@@ -384,7 +393,8 @@ fn hash(parts: &[&[u8]]) -> Bytes {
     Bytes::copy_from_slice(&hash_parts(parts).finalize()[..HASH_BYTES])
 }
 
-/// Begins a SHA-256 with the parts, each preceded by its length. Stored ids depend on it, so it must never change.
+/// Begins a SHA-256 with the parts, each preceded by its length. Stored ids depend on it, so it
+/// must never change.
 pub fn hash_parts(parts: &[&[u8]]) -> Sha256 {
     let mut hash = Sha256::new();
     for part in parts {
@@ -401,7 +411,8 @@ fn decode<R: Message + Default>(stored: &Bytes) -> Result<R, Problem> {
     })
 }
 
-/// The effects that were stored with these inputs. Unreadable inputs are skipped: their turn must still be released.
+/// The effects that were stored with these inputs. Unreadable inputs are skipped: their turn must
+/// still be released.
 pub fn stored_effects(stored: &[Bytes]) -> EffectList {
     let records = stored
         .iter()

@@ -1,12 +1,15 @@
-//! The permit of a call: its slot in the engine's pool of instances, and its bytes of the host's memory.
+//! The permit of a call: its slot in the engine's pool of instances, and its bytes of the host's
+//! memory.
 //!
-//! A call never waits for a permit: it fails with `overloaded`. It keeps the permit while it waits for a nested call, so callers
-//! could use up the permits that their callees need. Therefore nested calls have a reserve beyond the cap of their class. Each
-//! level of nesting may use more slots of it than the one before, so the deepest call always gets a slot. The recovery of an
-//! unfinished turn counts as [`RECOVERY_LEVELS`] deeper, so that new calls do not keep it out.
+//! A call never waits for a permit: it fails with `overloaded`. It keeps the permit while it waits
+//! for a nested call, so callers could use up the permits that their callees need. Therefore nested
+//! calls have a reserve beyond the cap of their class. Each level of nesting may use more slots of
+//! it than the one before, so the deepest call always gets a slot. The recovery of an unfinished
+//! turn counts as [`RECOVERY_LEVELS`] deeper, so that new calls do not keep it out.
 //!
-//! Tasks keep their permits for minutes, so they have slots and memory of their own. Their reserve is for the growth of tasks that
-//! have sent requests: when memory is short, new tasks wait and running ones finish.
+//! Tasks keep their permits for minutes, so they have slots and memory of their own. Their reserve
+//! is for the growth of tasks that have sent requests: when memory is short, new tasks wait and
+//! running ones finish.
 
 use std::sync::Arc;
 
@@ -21,7 +24,8 @@ use super::keyed_semaphores::KeyedSemaphores;
 use crate::call::CallContext;
 use crate::error::{RETRY_AFTER_MS, busy};
 
-/// The slots of a component with the most linear memories and tables. Nearly all components need one.
+/// The slots of a component with the most linear memories and tables. Nearly all components need
+/// one.
 pub(crate) const SLOTS_PER_CALL_MAX: u32 = 4;
 /// More than the levels of a chain of calls with the default limits.
 const RECOVERY_LEVELS: usize = CALL_DEPTH.default as usize + 1;
@@ -43,7 +47,8 @@ pub(crate) struct CallPermits {
     task_slots: ClassPool,
     task_memory: ClassPool,
     reserve_bytes: usize,
-    /// Enforces the limit `concurrency`. The limit is part of the key, so a deployment that changes it starts a new count.
+    /// Enforces the limit `concurrency`. The limit is part of the key, so a deployment that changes
+    /// it starts a new count.
     limited_calls: Arc<KeyedSemaphores<(ClassName, usize)>>,
 }
 
@@ -58,8 +63,9 @@ pub(crate) struct CallPermit {
 }
 
 impl CallPermits {
-    /// One class can use half of `slots`, to which the reserve is added. `bytes` include their reserve.
-    /// Tasks get as many bytes again, and three quarters as many slots: each slot takes 8 GiB of addresses in each engine.
+    /// One class can use half of `slots`, to which the reserve is added. `bytes` include their
+    /// reserve. Tasks get as many bytes again, and three quarters as many slots: each slot takes
+    /// 8 GiB of addresses in each engine.
     pub(crate) fn new(slots: u32, bytes: usize) -> Self {
         let reserve_bytes = bytes / RESERVE_DIVISOR;
         Self {
@@ -72,7 +78,8 @@ impl CallPermits {
         }
     }
 
-    /// Returns a permit with these `slots` and no bytes yet. The limit `concurrency` does not apply to nested calls, recovery and tasks.
+    /// Returns a permit with these `slots` and no bytes yet. The limit `concurrency` does not apply
+    /// to nested calls, recovery and tasks.
     ///
     /// # Errors
     /// `overloaded` if the class has its quota of the slots, or is at its limit `concurrency`.
@@ -152,7 +159,8 @@ impl CallPermit {
     /// Grows the permit to at least this many bytes.
     ///
     /// # Errors
-    /// `overloaded` if other calls use the memory. `memory-limit` if the call would not fit even into an idle host.
+    /// `overloaded` if other calls use the memory. `memory-limit` if the call would not fit even
+    /// into an idle host.
     pub(crate) fn grow_to(&mut self, bytes: usize) -> Result<(), Problem> {
         if bytes <= self.memory.units() {
             return Ok(());

@@ -1,7 +1,8 @@
 //! A host total of slots or bytes, with a cap for each class.
 //!
-//! The cap is a multiple of what is free (dynamic thresholds: Choudhury and Hahne, IEEE/ACM Transactions on Networking 6, 1998).
-//! With the factor 1, one class alone gets half of the pool, two get a third each, and the last unit goes to a class without any.
+//! The cap is a multiple of what is free (dynamic thresholds: Choudhury and Hahne, IEEE/ACM
+//! Transactions on Networking 6, 1998). With the factor 1, one class alone gets half of the pool,
+//! two get a third each, and the last unit goes to a class without any.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -21,12 +22,14 @@ pub struct ClassPool(Arc<Inner>);
 struct Inner {
     /// The units that classes share.
     size: usize,
-    /// How many times the free units a class may hold: 1 allows one class alone half of all, and 3 allows it three quarters.
+    /// How many times the free units a class may hold: 1 allows one class alone half of all, and 3
+    /// allows it three quarters.
     factor: usize,
     usage: Mutex<Usage>,
     /// Notified when units were returned.
     returned: Notify,
-    /// The tasks of a class wait in the order of their arrival. Only the first one competes with other classes.
+    /// The tasks of a class wait in the order of their arrival. Only the first one competes with
+    /// other classes.
     queues: ClassSemaphores,
 }
 
@@ -137,7 +140,8 @@ impl Usage {
         self.by_class.get(class).copied().unwrap_or(0)
     }
 
-    /// Whether a class that has `held` units may take more. Without the `+ 1`, no class could take the last unit.
+    /// Whether a class that has `held` units may take more. Without the `+ 1`, no class could take
+    /// the last unit.
     fn has_capacity(&self, pool: &Inner, held: usize, units: usize) -> bool {
         let free = (pool.size - self.shared).checked_sub(units);
         free.is_some_and(|free| held + units <= pool.factor * (free + 1))
@@ -145,7 +149,8 @@ impl Usage {
 }
 
 impl Reservation {
-    /// Lets the reservation grow beyond the cap of its class, while all such growth in the pool stays within `units`.
+    /// Lets the reservation grow beyond the cap of its class, while all such growth in the pool
+    /// stays within `units`.
     pub(super) fn set_reserve(&mut self, units: usize) {
         self.reserve_max = units;
     }

@@ -13,19 +13,20 @@ use super::epoch_ticker::TICK;
 use super::thread_nanos;
 use crate::call::CallContext;
 
-/// The maximum that the first poll counts. The ticker interrupts a running guest, and so ends its poll, at the first or second
-/// tick. If more time passed, the thread was not running.
+/// The maximum that the first poll counts. The ticker interrupts a running guest, and so ends its
+/// poll, at the first or second tick. If more time passed, the thread was not running.
 const FIRST_POLL_MAX: Duration = TICK.saturating_mul(2);
 /// The value of `poll_start` during the first poll.
 const FIRST_POLL: u64 = u64::MAX;
 
 /// The processor time of one turn: the time that its thread ran during the turn's polls.
 ///
-/// Reading a thread's clock is a system call, and most turns end with their first poll. So the first poll is measured by the
-/// wall clock, up to [`FIRST_POLL_MAX`], and only later polls by the thread's clock.
+/// Reading a thread's clock is a system call, and most turns end with their first poll. So the
+/// first poll is measured by the wall clock, up to [`FIRST_POLL_MAX`], and only later polls by the
+/// thread's clock.
 ///
-/// The measured future and the interrupt callback share the value. Both run on the same thread, so relaxed loads and stores
-/// are enough.
+/// The measured future and the interrupt callback share the value. Both run on the same thread, so
+/// relaxed loads and stores are enough.
 #[derive(Debug)]
 pub(crate) struct ExecutionTime {
     start: Instant,
@@ -58,7 +59,8 @@ impl ExecutionTime {
         Duration::from_nanos(self.completed.load(Ordering::Relaxed) + current)
     }
 
-    /// Runs `work` without counting its time: a callee can run within a poll of its caller, and has its own limit.
+    /// Runs `work` without counting its time: a callee can run within a poll of its caller, and has
+    /// its own limit.
     pub(crate) fn exclude<T>(&self, work: impl FnOnce() -> T) -> T {
         let start = Instant::now();
         let output = work();
@@ -99,8 +101,8 @@ fn nanos(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// Runs `future` and measures its time. Returns `None` if it is not ready by `deadline`. Only a future that needs a second poll
-/// pays for a timer.
+/// Runs `future` and measures its time. Returns `None` if it is not ready by `deadline`. Only a
+/// future that needs a second poll pays for a timer.
 pub(crate) async fn run_metered<F: Future>(
     mut future: Pin<&mut F>,
     execution_time: &ExecutionTime,
@@ -117,7 +119,8 @@ pub(crate) async fn run_metered<F: Future>(
                 execution_time.pause();
                 let timer =
                     timer.get_or_insert_with(|| Box::pin(tokio::time::sleep_until(deadline)));
-                // The guest may have used up the budget of the task. Within it, the timer would then never be ready.
+                // The guest may have used up the budget of the task. Within it, the timer would
+                // then never be ready.
                 pin!(unconstrained(timer.as_mut())).poll(cx).map(|()| None)
             }
         }
@@ -201,7 +204,8 @@ mod tests {
         }
     }
 
-    /// Another thread uses processor time during a poll of the turn, which only waits for that thread.
+    /// Another thread uses processor time during a poll of the turn, which only waits for that
+    /// thread.
     #[tokio::test]
     async fn time_of_other_threads_is_not_counted() {
         const OTHER_TIME: Duration = Duration::from_millis(200);

@@ -1,7 +1,9 @@
-//! Interrupts running guests at regular intervals: a thread advances the epochs of the engines while turns run, and sleeps otherwise.
+//! Interrupts running guests at regular intervals: a thread advances the epochs of the engines
+//! while turns run, and sleeps otherwise.
 //!
-//! The thread also keeps timers and sockets working during a long poll. Only one idle thread of tokio watches them. If that one begins
-//! a poll, the others sleep on until a task wakes one of them (tokio issue 4730).
+//! The thread also keeps timers and sockets working during a long poll. Only one idle thread of
+//! tokio watches them. If that one begins a poll, the others sleep on until a task wakes one of
+//! them (tokio issue 4730).
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -11,9 +13,11 @@ use std::time::Duration;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use wasmtime::Engine;
 
-/// The interval of interrupts. An interrupted guest yields to other tasks, and the host checks its processor time.
+/// The interval of interrupts. An interrupted guest yields to other tasks, and the host checks its
+/// processor time.
 pub(crate) const TICK: Duration = Duration::from_millis(2);
-/// Ticks before the thread sleeps after the last turn. So steady traffic does not wake it for every turn.
+/// Ticks before the thread sleeps after the last turn. So steady traffic does not wake it for every
+/// turn.
 const IDLE_TICKS: u32 = 50;
 /// Ticks between two empty tasks that wake a thread of the runtime.
 const WAKE_TICKS: u32 = 10;
@@ -66,8 +70,8 @@ impl EpochTicker {
 
     /// Registers a running turn, and wakes the thread if it sleeps.
     pub(crate) fn begin_turn(&self) -> TickerGuard<'_> {
-        // Sequentially consistent with `asleep` below: either this sees that the thread goes to sleep and wakes it, or the
-        // thread sees the turn and stays awake.
+        // Sequentially consistent with `asleep` below: either this sees that the thread goes to
+        // sleep and wakes it, or the thread sees the turn and stays awake.
         self.shared.turns.fetch_add(1, Ordering::SeqCst);
         if self.shared.asleep.load(Ordering::SeqCst)
             && let Some(thread) = &self.thread

@@ -11,7 +11,8 @@ use tokio::sync::Semaphore;
 /// A semaphore for each class.
 pub type ClassSemaphores = KeyedSemaphores<ClassName>;
 
-/// Semaphores that are created at their first use, and forgotten once nothing refers to them. They are never closed.
+/// Semaphores that are created at their first use, and forgotten once nothing refers to them. They
+/// are never closed.
 #[derive(Debug)]
 pub struct KeyedSemaphores<K> {
     permits: usize,
@@ -35,7 +36,8 @@ impl<K: Clone + Eq + Hash> KeyedSemaphores<K> {
     /// Like [`Self::of`], for a key that determines its own number of permits.
     pub fn with_permits(&self, key: &K, permits: usize) -> Arc<Semaphore> {
         let mut by_key = self.by_key.lock();
-        // Unused semaphores are removed only if the map would have to grow, so that a lookup is cheap.
+        // Unused semaphores are removed only if the map would have to grow, so that a lookup is
+        // cheap.
         if by_key.len() == by_key.capacity() && !by_key.contains_key(key) {
             by_key.retain(|_, semaphore| Arc::strong_count(semaphore) > 1);
         }

@@ -10,18 +10,20 @@ use super::CallPermit;
 pub(crate) const TABLE_ELEMENTS_MAX: usize = 128 * 1024;
 /// An element of a table is a pointer.
 const TABLE_ELEMENT_BYTES: usize = size_of::<usize>();
-/// Tables up to this size do not count, so that the linear memory of an ordinary guest can reach `memory_mib` exactly.
+/// Tables up to this size do not count, so that the linear memory of an ordinary guest can reach
+/// `memory_mib` exactly.
 const FREE_TABLE_BYTES: usize = 64 * KIB;
 /// What a permit counts for the stack of a call, and for the small allocations of the host.
 const CALL_OVERHEAD_BYTES: usize = 256 * KIB;
-/// A task counts one part in this many of its initial linear memory. Instances share those pages until they write to them, and
-/// most are the snapshot of an interpreter: a task with the package `openai` begins with 13 MiB, and occupies 2 MiB.
+/// A task counts one part in this many of its initial linear memory. Instances share those pages
+/// until they write to them, and most are the snapshot of an interpreter: a task with the package
+/// `openai` begins with 13 MiB, and occupies 2 MiB.
 const TASK_INITIAL_DIVISOR: usize = 4;
 
 /// The memory of one instance.
 ///
-/// A growth beyond `memory_mib` fails, and the guest may handle that. A growth beyond the quota of the class ends the run, because
-/// the result of a call must not depend on the load of the host.
+/// A growth beyond `memory_mib` fails, and the guest may handle that. A growth beyond the quota of
+/// the class ends the run, because the result of a call must not depend on the load of the host.
 #[derive(Debug, Default)]
 pub(crate) struct MemoryLimiter {
     bytes_max: usize,
@@ -40,7 +42,8 @@ pub(crate) struct MemoryLimiter {
 }
 
 impl MemoryLimiter {
-    /// Gives the instance to a call, and returns the permit of the previous one to the host. [`Self::count_input`] must follow.
+    /// Gives the instance to a call, and returns the permit of the previous one to the host.
+    /// [`Self::count_input`] must follow.
     pub(crate) fn begin_call(&mut self, permit: CallPermit, bytes_max: usize) {
         *self = Self {
             bytes_max,
@@ -80,7 +83,8 @@ impl MemoryLimiter {
         self.bytes() <= self.bytes_max / 2
     }
 
-    /// Counts the request for the class, but not towards `memory_mib`. Fails like [`CallPermit::grow_to`].
+    /// Counts the request for the class, but not towards `memory_mib`. Fails like
+    /// [`CallPermit::grow_to`].
     pub(crate) fn count_input(&mut self, bytes: usize) -> Result<(), Problem> {
         self.input_bytes = bytes;
         self.grow_permit()
@@ -133,7 +137,8 @@ impl ResourceLimiter for MemoryLimiter {
         self.resize(self.linear_bytes.saturating_add(growth), self.table_bytes)
     }
 
-    /// Called if the growth was granted, but exceeds the memory's own maximum or fails in the system.
+    /// Called if the growth was granted, but exceeds the memory's own maximum or fails in the
+    /// system.
     fn memory_grow_failed(&mut self, _: wasmtime::Error) -> wasmtime::Result<()> {
         self.denied = true;
         Ok(())

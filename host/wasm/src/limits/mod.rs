@@ -1,7 +1,8 @@
 //! Limits on what the classes of a host use together. The class is the only unit of accounting.
 //!
-//! Each run of a guest has one [`CallPermit`]: a slot and its bytes. A permit, like everything else that the code of a class can
-//! occupy for long, comes from a [`ClassPool`]. No class gets the last part of a pool.
+//! Each run of a guest has one [`CallPermit`]: a slot and its bytes. A permit, like everything else
+//! that the code of a class can occupy for long, comes from a [`ClassPool`]. No class gets the last
+//! part of a pool.
 
 mod call_permits;
 mod class_pool;

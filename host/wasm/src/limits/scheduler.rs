@@ -6,12 +6,14 @@
 //! | queued | the semaphore of its class | it has a permit, or its deadline passes: computing |
 //! | computing | the pool of low priority | it waits for something, or ends: inline |
 //!
-//! Most calls end inline, and pay only for a flag. A guest has no permit while it waits, so a nested call cannot wait for that
-//! of its caller. The computing guests of all classes take turns at each interrupt. So a class with many slow calls delays another
-//! class no more than one with a few.
+//! Most calls end inline, and pay only for a flag. A guest has no permit while it waits, so a
+//! nested call cannot wait for that of its caller. The computing guests of all classes take turns
+//! at each interrupt. So a class with many slow calls delays another class no more than one with a
+//! few.
 //!
-//! A task of a class is in the pool from its start to its end, so that thousands of small polls do not delay requests. It takes a
-//! permit for each poll. So the tasks of a class take turns, whatever processor time they have used before.
+//! A task of a class is in the pool from its start to its end, so that thousands of small polls do
+//! not delay requests. It takes a permit for each poll. So the tasks of a class take turns,
+//! whatever processor time they have used before.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -33,11 +35,13 @@ use tokio::time::{Instant, timeout_at};
 use super::{ClassSemaphores, runtime_threads};
 use crate::call::CallContext;
 
-/// Computing guests of one class, for each thread of the pool. With more than one, a few long calls do not block their class.
+/// Computing guests of one class, for each thread of the pool. With more than one, a few long calls
+/// do not block their class.
 const GUESTS_PER_THREAD: usize = 2;
 
 thread_local! {
-    /// Why the last poll on this thread was pending. The engine returns the same `Pending` for an interrupt as for a wait.
+    /// Why the last poll on this thread was pending. The engine returns the same `Pending` for an
+    /// interrupt as for a wait.
     static IS_PREEMPTED: Cell<bool> = const { Cell::new(false) };
     /// How long the run that this thread polls has been queued.
     static QUEUED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
@@ -59,7 +63,8 @@ pub struct Scheduler {
     threads: Option<Runtime>,
     pool: Handle,
     calls: ClassSemaphores,
-    /// Recovery does not queue behind new calls, which could make it exceed its time in each attempt.
+    /// Recovery does not queue behind new calls, which could make it exceed its time in each
+    /// attempt.
     recoveries: ClassSemaphores,
     tasks: ClassSemaphores,
 }
@@ -121,7 +126,8 @@ impl Scheduler {
         })
     }
 
-    /// Drives the `run` of a guest to its end. When the future is dropped, the run has been dropped too, wherever it was.
+    /// Drives the `run` of a guest to its end. When the future is dropped, the run has been dropped
+    /// too, wherever it was.
     pub async fn run<F>(&self, call: ScheduledCall, mut run: Pin<Box<F>>) -> F::Output
     where
         F: Future<Output: Send> + Send + 'static,
@@ -189,7 +195,8 @@ impl Scheduler {
                 Some(permit)
             } else {
                 let since = Instant::now();
-                // at its deadline the run goes on without a permit, because it must be polled to end with its timeout
+                // at its deadline the run goes on without a permit, because it must be polled to
+                // end with its timeout
                 let permit = timeout_at(deadline, semaphore.acquire()).await;
                 queued += since.elapsed();
                 permit.ok().and_then(Result::ok)
@@ -220,7 +227,8 @@ impl Scheduler {
         let task = self.pool.spawn(async move {
             loop {
                 let permit = semaphore.acquire().await;
-                // The permit covers the wait for a thread. So a turn in the pool waits behind only a few tasks of each class.
+                // The permit covers the wait for a thread. So a turn in the pool waits behind only
+                // a few tasks of each class.
                 yield_now().await;
                 if poll_to_end() {
                     return Duration::ZERO;
@@ -259,7 +267,8 @@ fn poll_guest<F: Future + Unpin>(
     let outer = QUEUED.replace(queued);
     let polled = Pin::new(run).poll(cx);
     QUEUED.set(outer);
-    // The run can be a nested call within the poll of its caller, which then waits and is not preempted.
+    // The run can be a nested call within the poll of its caller, which then waits and is not
+    // preempted.
     let is_preempted = IS_PREEMPTED.replace(false);
     match polled {
         Poll::Ready(output) => Slice::Ended(output),
@@ -268,7 +277,8 @@ fn poll_guest<F: Future + Unpin>(
     }
 }
 
-/// Gives this thread half the weight of others. A much lower priority would starve guests beside any other busy process.
+/// Gives this thread half the weight of others. A much lower priority would starve guests beside
+/// any other busy process.
 fn lower_priority() {
     if let Err(error) = oprc_system::linux::lower_thread_priority(3) {
         tracing::warn!(%error, "cannot lower the priority of a thread for guests");
@@ -283,7 +293,8 @@ impl<F: Future> PooledRun<F> {
     }
 }
 
-/// The caller of a cancelled run unlocks its object next. The guest must have stopped by then, or it could still call others.
+/// The caller of a cancelled run unlocks its object next. The guest must have stopped by then, or
+/// it could still call others.
 impl<F: Future> Drop for PooledRun<F> {
     fn drop(&mut self) {
         drop(self.take());

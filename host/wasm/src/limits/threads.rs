@@ -2,9 +2,11 @@
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-/// Returns the number of runtime threads: one for each processor, unless `TOKIO_WORKER_THREADS` is set.
+/// Returns the number of runtime threads: one for each processor, unless `TOKIO_WORKER_THREADS` is
+/// set.
 ///
-/// A container without a limit on processor time sees all processors of its machine, however little memory it has.
+/// A container without a limit on processor time sees all processors of its machine, however little
+/// memory it has.
 pub(crate) fn runtime_threads() -> usize {
     match Handle::try_current() {
         Ok(runtime) if runtime.runtime_flavor() == RuntimeFlavor::MultiThread => {

@@ -1,7 +1,9 @@
-//! Divides the memory of a host: a third for calls, a third for tasks and compilers, and a third for the databases and all queues.
-//! Tasks and compilers can each use all of their third. If the memory then runs out, the kernel ends the compiler first.
+//! Divides the memory of a host: a third for calls, a third for tasks and compilers, and a third
+//! for the databases and all queues. Tasks and compilers can each use all of their third. If the
+//! memory then runs out, the kernel ends the compiler first.
 //!
-//! The code of loaded components is mapped from files, so the kernel can reclaim it. It has a limit beside these parts.
+//! The code of loaded components is mapped from files, so the kernel can reclaim it. It has a limit
+//! beside these parts.
 
 use oprc_system::linux::memory_bytes;
 use oprc_types::limits::MIB;
@@ -29,16 +31,19 @@ impl TotalMemory {
         self.0 / 3
     }
 
-    /// The MiB for all compilations together. A small host gives them up to half of its memory, so that it can compile a Python
-    /// component. If the memory then runs out, the kernel ends the compiler first, and the deployment fails with `overloaded`.
+    /// The MiB for all compilations together. A small host gives them up to half of its memory, so
+    /// that it can compile a Python component. If the memory then runs out, the kernel ends the
+    /// compiler first, and the deployment fails with `overloaded`.
     pub(crate) fn compiler_mib(self) -> u64 {
         (COMPILER_BYTES_MIN.clamp(self.0 / 3, self.0 / 2) / MIB) as u64
     }
 
-    /// The changed bytes of a linear memory that are restored in place after a turn. An interpreter changes reference counts all over its
-    /// heap. If it changes more than this, the rest of its memory is unmapped, and the next turn faults in each page that it touches.
+    /// The changed bytes of a linear memory that are restored in place after a turn. An interpreter
+    /// changes reference counts all over its heap. If it changes more than this, the rest of its
+    /// memory is unmapped, and the next turn faults in each page that it touches.
     ///
-    /// These bytes stay resident in each free slot, and no permit counts them. So a small host keeps fewer.
+    /// These bytes stay resident in each free slot, and no permit counts them. So a small host
+    /// keeps fewer.
     pub(crate) fn resident_bytes(self) -> usize {
         RESIDENT_BYTES_MAX.min(self.0 / 1_024)
     }

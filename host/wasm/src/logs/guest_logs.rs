@@ -1,7 +1,8 @@
-//! Where the log lines of guests go: to the host's memory, to the span of their run, and within a quota to the log of the process.
+//! Where the log lines of guests go: to the host's memory, to the span of their run, and within a
+//! quota to the log of the process.
 //!
-//! Appending a line costs a turn one lock and one copy. A reader that has read every line waits for the next one. A reader that
-//! is too slow gets a page with a gap, so it never slows down a guest.
+//! Appending a line costs a turn one lock and one copy. A reader that has read every line waits for
+//! the next one. A reader that is too slow gets a page with a gap, so it never slows down a guest.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -25,7 +26,8 @@ const BATCH_DELAY: Duration = Duration::from_millis(20);
 const RETRY_AFTER_MS: u64 = 100;
 /// The period of a [`ProcessLogQuota`].
 const PERIOD: Duration = Duration::from_secs(10);
-/// Lines of one class in a period: about a quarter of the log's queue, and the output of two turns at their limit.
+/// Lines of one class in a period: about a quarter of the log's queue, and the output of two turns
+/// at their limit.
 const PERIOD_LINES_MAX: usize = 2_048;
 /// A line counts once more for each multiple of this size.
 const LINE_BYTES: usize = KIB / 2;
@@ -40,7 +42,8 @@ pub struct GuestLogContext {
 }
 
 impl GuestLogContext {
-    /// Whether the log of the process may get a line with `bytes` of text that the code of a class has caused.
+    /// Whether the log of the process may get a line with `bytes` of text that the code of a class
+    /// has caused.
     pub(crate) fn admit_to_process_log(&self, class: &str, bytes: usize) -> bool {
         self.logs
             .as_ref()
@@ -89,11 +92,13 @@ impl GuestLogger {
     }
 }
 
-/// The newest log lines of up to [`LOG_CLASSES_MAX`] classes. Only lines add a class, never readers.
+/// The newest log lines of up to [`LOG_CLASSES_MAX`] classes. Only lines add a class, never
+/// readers.
 #[derive(Default)]
 pub struct GuestLogs {
     classes: Mutex<LoggedClasses>,
-    /// Wakes the waiting readers of all classes. Each of them looks for lines at most once in [`BATCH_DELAY`].
+    /// Wakes the waiting readers of all classes. Each of them looks for lines at most once in
+    /// [`BATCH_DELAY`].
     appended: Notify,
     /// Limits the lines of classes in the log of the process.
     pub process_log: ProcessLogQuota,
@@ -102,8 +107,8 @@ pub struct GuestLogs {
 struct LoggedClasses {
     /// Each ring has at least one line, and all its lines have the same class id.
     by_name: HashMap<String, LogRing>,
-    /// The number of the first line of the next class: the host's start time in microseconds, or more. Removed lines have lower
-    /// numbers, so that readers who missed them get a gap.
+    /// The number of the first line of the next class: the host's start time in microseconds, or
+    /// more. Removed lines have lower numbers, so that readers who missed them get a gap.
     first_number: u64,
 }
 
@@ -117,7 +122,8 @@ impl Default for LoggedClasses {
 }
 
 impl LoggedClasses {
-    /// Returns the lines of a class. Removes those of a class before `class_id`: it was purged, and may have had another owner.
+    /// Returns the lines of a class. Removes those of a class before `class_id`: it was purged, and
+    /// may have had another owner.
     fn find(&mut self, class: &str, class_id: ClassId) -> Option<&mut LogRing> {
         if self.by_name.get(class)?.class_id() < class_id {
             self.remove(class);
@@ -131,7 +137,8 @@ impl LoggedClasses {
         }
     }
 
-    /// Appends a line. At [`LOG_CLASSES_MAX`], a new class replaces the one with the oldest last line.
+    /// Appends a line. At [`LOG_CLASSES_MAX`], a new class replaces the one with the oldest last
+    /// line.
     fn append(&mut self, line: GuestLogLine) {
         if let Some(ring) = self.find(&line.source.class, line.source.class_id) {
             // a turn can outlive the purge of its class
@@ -170,11 +177,12 @@ impl GuestLogs {
         self.appended.notify_waiters();
     }
 
-    /// Returns a page of a class's lines: the newest, or those after `read.after`. If there are none after it, waits up to
-    /// `read.wait_ms` for the next one.
+    /// Returns a page of a class's lines: the newest, or those after `read.after`. If there are
+    /// none after it, waits up to `read.wait_ms` for the next one.
     ///
     /// # Errors
-    /// `invalid` for a bad class name or for more than [`LOG_TAIL_MAX`] lines, `unavailable` once `draining` is cancelled.
+    /// `invalid` for a bad class name or for more than [`LOG_TAIL_MAX`] lines, `unavailable` once
+    /// `draining` is cancelled.
     pub async fn read(
         &self,
         read: &ReadLogs,
@@ -208,8 +216,8 @@ impl GuestLogs {
 
 /// Limits the lines that guests cause in the log of the process.
 ///
-/// All classes and Raft use the same queue and disk for this log, so each class has a quota for each [`PERIOD`]. The lines that
-/// are stored for `oprc logs` do not count.
+/// All classes and Raft use the same queue and disk for this log, so each class has a quota for
+/// each [`PERIOD`]. The lines that are stored for `oprc logs` do not count.
 #[derive(Default)]
 pub struct ProcessLogQuota(Mutex<Period>);
 
@@ -227,8 +235,8 @@ struct Usage {
 }
 
 impl ProcessLogQuota {
-    /// Whether the log may get a line of a class with `bytes` of text. The first call after a period logs how many lines were
-    /// dropped in it.
+    /// Whether the log may get a line of a class with `bytes` of text. The first call after a
+    /// period logs how many lines were dropped in it.
     pub fn admit(&self, class: &str, bytes: usize) -> bool {
         let mut period = self.0.lock();
         let ended = period.renew(Instant::now());
@@ -246,7 +254,8 @@ impl ProcessLogQuota {
 }
 
 impl Period {
-    /// Begins a new period if this one has ended. Returns the usages of the old one that have dropped lines.
+    /// Begins a new period if this one has ended. Returns the usages of the old one that have
+    /// dropped lines.
     fn renew(&mut self, now: Instant) -> Vec<(String, Usage)> {
         if self.end.is_some_and(|end| now < end) {
             return Vec::new();

@@ -7,12 +7,14 @@ use oprc_types::id::ClassId;
 use oprc_types::limits::{LOG_BYTES_MAX, LOG_LINES_MAX};
 use oprc_types::wire::{LogLine, LogPage, LogStream};
 
-/// Memory that a line takes besides its text and the names that a caller chooses: its record, and the rest of its [`LogSource`].
+/// Memory that a line takes besides its text and the names that a caller chooses: its record, and
+/// the rest of its [`LogSource`].
 const OVERHEAD_BYTES: usize = 256;
 
 /// The turn that wrote a line. All lines of a turn share one value.
 ///
-/// It outlives the turn and the class, so it must refer to nothing that [`GuestLogLine::bytes`] does not count.
+/// It outlives the turn and the class, so it must refer to nothing that [`GuestLogLine::bytes`]
+/// does not count.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct LogSource {
     /// The class.
@@ -42,7 +44,8 @@ pub(super) struct GuestLogLine {
 }
 
 impl GuestLogLine {
-    /// Memory that the line takes, in bytes. Each line counts its source, because it may be the only line of its turn.
+    /// Memory that the line takes, in bytes. Each line counts its source, because it may be the
+    /// only line of its turn.
     fn bytes(&self) -> usize {
         let source = &self.source;
         let names = source.object.len() + source.method.len() + source.invocation.len();
@@ -71,8 +74,9 @@ impl GuestLogLine {
 
 /// A ring buffer of lines, bounded by [`LOG_LINES_MAX`] and [`LOG_BYTES_MAX`].
 ///
-/// The first number derives from the host's start time in microseconds, so numbers also grow across a restart. A reader that
-/// returns with a number from before the restart gets a gap, never the wrong lines.
+/// The first number derives from the host's start time in microseconds, so numbers also grow across
+/// a restart. A reader that returns with a number from before the restart gets a gap, never the
+/// wrong lines.
 #[derive(Debug)]
 pub(super) struct LogRing {
     lines: VecDeque<GuestLogLine>,
@@ -123,7 +127,8 @@ impl LogRing {
         }
     }
 
-    /// Returns the newest lines: up to `count` lines and `bytes_max` bytes, but at least one line if there is any.
+    /// Returns the newest lines: up to `count` lines and `bytes_max` bytes, but at least one line
+    /// if there is any.
     pub(super) fn newest(&self, count: usize, object: Option<&str>, bytes_max: usize) -> LogPage {
         let mut items = VecDeque::new();
         let mut bytes = 0;
@@ -142,10 +147,12 @@ impl LogRing {
         }
     }
 
-    /// Returns the lines after number `after`: up to `bytes_max` bytes, but at least one line if there is any.
+    /// Returns the lines after number `after`: up to `bytes_max` bytes, but at least one line if
+    /// there is any.
     pub(super) fn page_after(&self, after: u64, object: Option<&str>, bytes_max: usize) -> LogPage {
         let first = self.next - self.lines.len() as u64;
-        // a number beyond the newest one comes from an earlier run of this host whose clock was ahead
+        // a number beyond the newest one comes from an earlier run of this host whose clock was
+        // ahead
         let is_known = after < self.next;
         let gap = !is_known || after + 1 < first;
         let skip = if gap { 0 } else { (after + 1 - first) as usize };

@@ -29,7 +29,8 @@ use crate::instance::{
 use crate::limits::run_metered;
 use crate::value::{ArgumentMemory, CallOutput, bytes_output, list_bytes};
 
-/// The name of the call that asks for the shape of the state. Only a deployment makes it: its context has no state version yet.
+/// The name of the call that asks for the shape of the state. Only a deployment makes it: its
+/// context has no state version yet.
 const DESCRIBE_METHOD: &str = "oprc.describe";
 
 /// A component that is ready to run: compiled, linked, and with the indexes of its exports.
@@ -42,7 +43,8 @@ pub struct LoadedComponent {
     pub(crate) limits: RunResources,
 }
 
-/// The function of a call and its decoded arguments. They are checked before an instance is created.
+/// The function of a call and its decoded arguments. They are checked before an instance is
+/// created.
 enum CallPlan<'a> {
     /// `oprc:odgm/stored-state.describe`, for a deployment.
     Describe(&'a StateExport),
@@ -87,7 +89,8 @@ impl LoadedComponent {
         })
     }
 
-    /// Adds what the component declares about `class` to its `settings`. Returns its methods in name order, and its documentation.
+    /// Adds what the component declares about `class` to its `settings`. Returns its methods in
+    /// name order, and its documentation.
     ///
     /// # Errors
     /// `invalid-component` if the component has no such class, or contradicts the settings.
@@ -102,7 +105,8 @@ impl LoadedComponent {
         Ok((methods, declared.doc.clone().unwrap_or_default()))
     }
 
-    /// Returns whether the component exports `oprc:odgm/handler`, which gets the calls of all methods.
+    /// Returns whether the component exports `oprc:odgm/handler`, which gets the calls of all
+    /// methods.
     pub fn is_generic(&self) -> bool {
         self.exports.is_generic
     }
@@ -120,7 +124,8 @@ impl LoadedComponent {
         self.exports.http_handler.is_some()
     }
 
-    /// Asks the component what the objects of `class` store. `None` if it does not export `oprc:odgm/stored-state`.
+    /// Asks the component what the objects of `class` store. `None` if it does not export
+    /// `oprc:odgm/stored-state`.
     ///
     /// # Errors
     /// `invalid-component` for an invalid answer, and the problems of [`Self::call`].
@@ -143,11 +148,12 @@ impl LoadedComponent {
             .map_err(|error| Problem::new(Code::Internal, error.to_string()))
     }
 
-    /// Runs a call. Also returns `access` with the writes of the call; after an error the caller discards them.
+    /// Runs a call. Also returns `access` with the writes of the call; after an error the caller
+    /// discards them.
     ///
     /// # Errors
-    /// Before the run: `not-found` for an unknown method, `invalid` for wrong arguments. From the run: `function-error`,
-    /// `trap`, the code of a limit, or the problem of a misused import.
+    /// Before the run: `not-found` for an unknown method, `invalid` for wrong arguments. From the
+    /// run: `function-error`, `trap`, the code of a limit, or the problem of a misused import.
     pub async fn call<A: ObjectAccess>(
         &self,
         call: CallContext,
@@ -218,7 +224,8 @@ impl LoadedComponent {
         run.end(output)
     }
 
-    /// Runs a call in `instance`, and first creates one if that is `None`. Returns `None` at the deadline.
+    /// Runs a call in `instance`, and first creates one if that is `None`. Returns `None` at the
+    /// deadline.
     pub(crate) async fn run_guest(
         &self,
         run: &mut InstanceRun<'_>,
@@ -282,7 +289,8 @@ impl LoadedComponent {
     }
 }
 
-/// Returns the access of a run as its original type. A problem gets the operation and the callee, such as `Counter/alice.increment`.
+/// Returns the access of a run as its original type. A problem gets the operation and the callee,
+/// such as `Counter/alice.increment`.
 #[expect(clippy::expect_used, reason = "the caller has boxed this type")]
 pub(crate) fn finish_call<T, A: ObjectAccess>(
     operation: &'static str,

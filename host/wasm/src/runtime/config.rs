@@ -12,10 +12,11 @@ pub struct RuntimeConfig {
     pub data_dir: PathBuf,
     pub compiler: CompilerConfig,
     pub memory: TotalMemory,
-    /// Slots for concurrent turns; most turns take one. One class can have half of them. The host rejects further turns with
-    /// `overloaded`.
+    /// Slots for concurrent turns; most turns take one. One class can have half of them. The host
+    /// rejects further turns with `overloaded`.
     pub turns_max: u32,
-    /// Loaded components in memory. The cache evicts an idle one; its next call loads it from `aot/`.
+    /// Loaded components in memory. The cache evicts an idle one; its next call loads it from
+    /// `aot/`.
     pub components_max: usize,
     /// The same for their bytes.
     pub code_bytes_max: usize,

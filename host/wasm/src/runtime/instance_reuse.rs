@@ -1,4 +1,5 @@
-//! Runs a call of a class with `instances = "reused"`: in an idle instance if there is one, and keeps the instance afterwards.
+//! Runs a call of a class with `instances = "reused"`: in an idle instance if there is one, and
+//! keeps the instance afterwards.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;

@@ -1,7 +1,8 @@
 //! The components in the memory of a host: a cache that evicts the least recently used one.
 //!
-//! Only this cache and the calls in progress refer to a component. One with calls is never evicted, because that would free nothing.
-//! So the cache can exceed its limits until the next load. That does little harm, since the code is mapped from files.
+//! Only this cache and the calls in progress refer to a component. One with calls is never evicted,
+//! because that would free nothing. So the cache can exceed its limits until the next load. That
+//! does little harm, since the code is mapped from files.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -72,7 +73,8 @@ impl LoadedComponents {
         self.clock.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Takes the least recently used component without calls, if a limit is exceeded. The caller drops it outside the lock.
+    /// Takes the least recently used component without calls, if a limit is exceeded. The caller
+    /// drops it outside the lock.
     fn take_excess(&self) -> Option<Entry> {
         let mut entries = self.entries.write();
         let bytes: usize = entries.values().map(|entry| entry.bytes).sum();

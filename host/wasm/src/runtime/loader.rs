@@ -1,4 +1,5 @@
-//! Loads components: from memory, from compiled code on disk, or by compilation. Lives as long as the process.
+//! Loads components: from memory, from compiled code on disk, or by compilation. Lives as long as
+//! the process.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -143,13 +144,15 @@ impl Runtime {
         }
     }
 
-    /// Returns a component if it is in memory. It stays there until the caller drops it, so only calls may keep it.
+    /// Returns a component if it is in memory. It stays there until the caller drops it, so only
+    /// calls may keep it.
     pub fn loaded(&self, digest: &Digest) -> Option<Arc<LoadedComponent>> {
         self.0.loaded.get(digest)
     }
 
-    /// Loads a component that this host stores: from memory, from compiled code on disk, or by compilation. Concurrent calls
-    /// for one digest share one load. The compilation counts for `class`.
+    /// Loads a component that this host stores: from memory, from compiled code on disk, or by
+    /// compilation. Concurrent calls for one digest share one load. The compilation counts for
+    /// `class`.
     ///
     /// # Errors
     /// `not-found` if the host does not store the component, `invalid-component` if it cannot run,
@@ -164,7 +167,8 @@ impl Runtime {
     ) -> Result<Arc<LoadedComponent>, Problem> {
         let digest = *digest;
         let load = async {
-            // The blocking threads go on if this future is dropped, so they own the lock and the permit.
+            // The blocking threads go on if this future is dropped, so they own the lock and the
+            // permit.
             let lock = self.0.loading.of(&digest).acquire_owned().await;
             if let Some(component) = self.loaded(&digest) {
                 self.0
@@ -200,7 +204,8 @@ impl Runtime {
         load.await.map_err(|problem| problem.on("load", digest))
     }
 
-    /// Returns whether components may be loaded before their first call. Half of the memory is left for those with calls.
+    /// Returns whether components may be loaded before their first call. Half of the memory is left
+    /// for those with calls.
     pub fn has_capacity_to_preload(&self) -> bool {
         self.0.loaded.bytes() < self.0.loaded.bytes_max / 2
     }
@@ -217,7 +222,8 @@ impl Runtime {
         code.await.map(drop)
     }
 
-    /// Takes the idle instances that have expired at `now`, and those of revisions that are not deployed. Dropping them blocks.
+    /// Takes the idle instances that have expired at `now`, and those of revisions that are not
+    /// deployed. Dropping them blocks.
     pub fn take_expired_instances(
         &self,
         now: Instant,
@@ -273,7 +279,8 @@ impl Shared {
         Ok(linked.ok())
     }
 
-    /// Loads code into its engine, links it, and adds it to the loaded components. The inner error is why the engine rejects it.
+    /// Loads code into its engine, links it, and adds it to the loaded components. The inner error
+    /// is why the engine rejects it.
     fn link(
         &self,
         digest: &Digest,
@@ -299,7 +306,8 @@ impl Shared {
         self.compiler.cache.remove(digest);
     }
 
-    /// Keeps the code of teams out of the async engine, which gets no security fixes. Called before the engine sees the code.
+    /// Keeps the code of teams out of the async engine, which gets no security fixes. Called before
+    /// the engine sees the code.
     ///
     /// # Errors
     /// `denied`

@@ -1,4 +1,5 @@
-//! Checks the calls that a manifest asks for, by its schedules and WebSockets, against the methods of the component.
+//! Checks the calls that a manifest asks for, by its schedules and WebSockets, against the methods
+//! of the component.
 
 use oprc_types::catalog::ClassSettings;
 use oprc_types::error::{Code, Problem};
@@ -16,10 +17,12 @@ use crate::value::ArgumentMemory;
 const MANIFEST_ARGUMENTS_BYTES_MAX: usize = 8 * MIB;
 
 impl LoadedComponent {
-    /// Checks that the component has the methods that the settings of a class call, and that they accept the arguments.
+    /// Checks that the component has the methods that the settings of a class call, and that they
+    /// accept the arguments.
     ///
     /// # Errors
-    /// `invalid-component` for a missing method, `invalid` for wrong arguments, `payload-too-large` for large ones.
+    /// `invalid-component` for a missing method, `invalid` for wrong arguments, `payload-too-large`
+    /// for large ones.
     pub fn check_calls(&self, class: &ClassName, settings: &ClassSettings) -> Result<(), Problem> {
         let ComponentInterface::Typed(methods) = self.exports.interface(class)? else {
             return Ok(());

@@ -1,7 +1,7 @@
 //! Runs the `wasi:http/handler` of WASI 0.3 for one request.
 //!
-//! The handler returns its response first, and writes the body afterwards. So the turn goes on until the body has ended and the
-//! guest has no more tasks, like that of a handler of WASI 0.2.
+//! The handler returns its response first, and writes the body afterwards. So the turn goes on
+//! until the body has ended and the guest has no more tasks, like that of a handler of WASI 0.2.
 
 use std::future::poll_fn;
 
@@ -50,7 +50,8 @@ pub(super) async fn serve<F: Future<Output = Result<(), Problem>>>(
     let (sent, is_sent) = oneshot::channel::<()>();
     let is_sent = is_sent.map(drop).shared();
     let response = into_http(event_loop.store, response, is_head, is_sent.clone())?;
-    // outside of the event loop, which stands still while the guest computes or calls another object
+    // outside of the event loop, which stands still while the guest computes or calls another
+    // object
     let reading = async move {
         read(response).await?;
         drop(sent);
@@ -73,7 +74,8 @@ fn into_http(
     is_head: bool,
     is_sent: impl Future<Output = ()> + Send + 'static,
 ) -> wasmtime::Result<hyper::Response<WasiBody>> {
-    // The response to HEAD has the length of that to GET (RFC 9110, 8.6), which must not be compared with its body.
+    // The response to HEAD has the length of that to GET (RFC 9110, 8.6), which must not be
+    // compared with its body.
     let headers = is_head.then(|| std::mem::take(&mut response.headers));
     let mut response =
         response.into_http_with_getter(store, is_sent.map(Ok), StoreData::async_http)?;

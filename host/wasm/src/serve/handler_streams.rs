@@ -1,5 +1,5 @@
-//! What passes between a running HTTP handler and its client: an upload that arrives in pieces, and the response as far as the
-//! handler has sent it.
+//! What passes between a running HTTP handler and its client: an upload that arrives in pieces, and
+//! the response as far as the handler has sent it.
 
 use std::future::pending;
 use std::pin::Pin;
@@ -22,7 +22,8 @@ pub struct UploadPiece {
     pub is_last: bool,
 }
 
-/// The body of an upload. It ends only after its last piece, and fails if its senders are dropped before.
+/// The body of an upload. It ends only after its last piece, and fails if its senders are dropped
+/// before.
 #[derive(Debug)]
 pub struct UploadBody {
     pieces: mpsc::Receiver<UploadPiece>,
@@ -31,7 +32,8 @@ pub struct UploadBody {
 }
 
 impl UploadBody {
-    /// Creates a body and the sender of its pieces. `first_read` gets a message when the guest begins to read.
+    /// Creates a body and the sender of its pieces. `first_read` gets a message when the guest
+    /// begins to read.
     pub fn new(first_read: oneshot::Sender<()>) -> (Self, mpsc::Sender<UploadPiece>) {
         let (sender, pieces) = mpsc::channel(1);
         let body = Self {
@@ -92,7 +94,8 @@ struct Parts {
 }
 
 impl Parts {
-    /// Takes the buffer too. If pieces shared it, a small unread one would keep the memory of a large one before it.
+    /// Takes the buffer too. If pieces shared it, a small unread one would keep the memory of a
+    /// large one before it.
     fn take_body(&mut self) -> Bytes {
         std::mem::take(&mut self.body).freeze()
     }
@@ -158,7 +161,8 @@ impl ReceivedResponse {
         self.wait_for(|parts| !parts.body.is_empty()).await;
     }
 
-    /// Waits until the response has begun, and is incomplete after a further `delay`. Otherwise it never returns.
+    /// Waits until the response has begun, and is incomplete after a further `delay`. Otherwise it
+    /// never returns.
     pub async fn is_slow(&self, delay: Duration) {
         self.wait_for(|parts| parts.head.is_some()).await;
         sleep(delay).await;

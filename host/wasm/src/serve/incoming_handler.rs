@@ -1,6 +1,8 @@
-//! Serves HTTP requests with the `wasi:http/incoming-handler` of a component, or with its `wasi:http/handler` of WASI 0.3.
+//! Serves HTTP requests with the `wasi:http/incoming-handler` of a component, or with its
+//! `wasi:http/handler` of WASI 0.3.
 //!
-//! The body of the request may still arrive. The response goes to a [`ReceivedResponse`] as the handler sends it.
+//! The body of the request may still arrive. The response goes to a [`ReceivedResponse`] as the
+//! handler sends it.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -111,8 +113,8 @@ impl LoadedComponent {
     /// Serves a request with the component's handler, in a fresh instance. Also returns `access`.
     ///
     /// # Errors
-    /// `not-found` if the component has no handler, `trap` if the handler fails or sets no response, and the errors of
-    /// [`LoadedComponent::call`] for limits.
+    /// `not-found` if the component has no handler, `trap` if the handler fails or sets no
+    /// response, and the errors of [`LoadedComponent::call`] for limits.
     pub async fn serve<A: ObjectAccess>(
         &self,
         call: CallContext,
@@ -197,10 +199,11 @@ impl LoadedComponent {
     }
 }
 
-/// Sets the headers from which components for Spin learn their route, as Spin does for the route `/...`. Components trust them, so
-/// they replace those of the client.
+/// Sets the headers from which components for Spin learn their route, as Spin does for the route
+/// `/...`. Components trust them, so they replace those of the client.
 ///
-/// Every handler gets them: a component that only serves HTTP has no import or export that tells which host it was built for.
+/// Every handler gets them: a component that only serves HTTP has no import or export that tells
+/// which host it was built for.
 fn add_spin_headers<B>(request: &mut Request<B>) -> Result<(), hyper::http::Error> {
     let full_url = HeaderValue::try_from(request.uri().to_string())?;
     let path = HeaderValue::try_from(request.uri().path())?;
@@ -254,8 +257,8 @@ async fn copy_response(
     Ok(())
 }
 
-/// Returns the headers of the response, without those that the gateway sets for its connection to the client. It needs
-/// `Content-Length` for the response to HEAD.
+/// Returns the headers of the response, without those that the gateway sets for its connection to
+/// the client. It needs `Content-Length` for the response to HEAD.
 fn end_to_end_headers(headers: &HeaderMap) -> Result<Vec<HttpHeader>, Problem> {
     if headers.len() > CLASS_HTTP_HEADERS_MAX
         || headers_bytes(headers) > CLASS_HTTP_HEADERS_BYTES_MAX

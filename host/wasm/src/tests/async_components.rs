@@ -1,4 +1,5 @@
-//! Small components for the async engine. `tests/e2e/components/async_components.rs` runs one that is built from Rust.
+//! Small components for the async engine. `tests/e2e/components/async_components.rs` runs one that
+//! is built from Rust.
 
 use oprc_types::catalog::ClassSettings;
 use oprc_types::error::Code;
@@ -9,7 +10,8 @@ use super::{Fixture, call_error, call_json, run, runtime_in};
 use super::{compiler_in_this_process, upload};
 use crate::{LoadPurpose, Runtime, RuntimeConfig};
 
-/// Its method `run` has this body and these canonical options. `$return` passes the text at 16 as its result.
+/// Its method `run` has this body and these canonical options. `$return` passes the text at 16 as
+/// its result.
 fn async_method(body: &str, options: &str) -> String {
     format!(
         r#"(component

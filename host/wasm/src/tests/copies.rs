@@ -9,7 +9,8 @@ use super::{Fixture, MapObject, call_error, run};
 use crate::LoadedComponent;
 use crate::limits::CallPermit;
 
-/// A component whose method `run` has this signature. Its memory has a list of 64 KiB of zeros at the address 0.
+/// A component whose method `run` has this signature. Its memory has a list of 64 KiB of zeros at
+/// the address 0.
 fn component(signature: &str, core_params: &str) -> String {
     format!(
         r#"(component
@@ -28,7 +29,8 @@ fn component(signature: &str, core_params: &str) -> String {
     )
 }
 
-/// Takes memory until the class has between `mib - 1` and `mib` MiB left, whatever the size of the machine.
+/// Takes memory until the class has between `mib - 1` and `mib` MiB left, whatever the size of the
+/// machine.
 fn fill_quota(component: &LoadedComponent, mib: usize) -> CallPermit {
     let call = unlimited("");
     let permit = || component.limits.permits.acquire(&call, 1).unwrap();

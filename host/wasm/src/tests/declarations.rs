@@ -6,7 +6,8 @@ use super::*;
 const CLASSES: &str =
     r#"{"A": {"interface": "x:y/a", "doc": "One."}, "B": {"interface": "x:y/b"}}"#;
 
-/// A component whose function `get` returns 1 in the interface `a`, and 2 in `b`. Only `b` has `more`.
+/// A component whose function `get` returns 1 in the interface `a`, and 2 in `b`. Only `b` has
+/// `more`.
 fn component(sections: &[&str]) -> Vec<u8> {
     let section = |json: &&str| format!(r#"(@custom "oprc:classes" {json:?})"#);
     let sections: String = sections.iter().map(section).collect();

@@ -182,7 +182,8 @@ async fn unsupported_features_are_named_with_an_alternative() {
     }
 }
 
-/// The engine is built without the functions that the code for subtypes and casts calls. Such a call would abort the process.
+/// The engine is built without the functions that the code for subtypes and casts calls. Such a
+/// call would abort the process.
 #[tokio::test]
 async fn garbage_collection_and_typed_function_references_are_rejected() {
     let gc = "garbage collection";

@@ -1,4 +1,5 @@
-//! What a turn takes besides linear memory counts for its class: its tables, handles and slots of the pool.
+//! What a turn takes besides linear memory counts for its class: its tables, handles and slots of
+//! the pool.
 
 use std::time::Duration;
 
@@ -12,7 +13,8 @@ use super::{CallContext, CallOutput, Fixture, call_error, json, run};
 use crate::LoadedComponent;
 use crate::instance::HANDLES_MAX;
 
-/// A component with `instances` instances of a module with these `items`. Its method `run` returns at once, and `spin` never.
+/// A component with `instances` instances of a module with these `items`. Its method `run` returns
+/// at once, and `spin` never.
 fn component(items: &str, instances: usize) -> String {
     let instances = "(core instance (instantiate $m))".repeat(instances - 1);
     format!(

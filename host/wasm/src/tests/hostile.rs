@@ -77,7 +77,8 @@ async fn backtrace_does_not_expand_a_cpp_name() {
     assert!(backtrace.ends_with(&format!(" - m!{name}")), "{backtrace}");
 }
 
-/// Its method returns `count` strings, which all are the same MiB of zeros. Its memory has 17 pages.
+/// Its method returns `count` strings, which all are the same MiB of zeros. Its memory has 17
+/// pages.
 const OVERLAPPING_STRINGS: &str = r#"(component
     (core module $m
         (memory (export "memory") 17)

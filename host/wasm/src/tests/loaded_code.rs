@@ -11,7 +11,8 @@ use oprc_types::limits::{KIB, MIB};
 use super::{Fixture, call_json, class, fixture, upload};
 use crate::{LoadPurpose, LoadedComponent};
 
-/// A component whose method `last` returns the byte at `address`, which is `value`. It has `items` besides.
+/// A component whose method `last` returns the byte at `address`, which is `value`. It has `items`
+/// besides.
 fn component(address: usize, value: u8, items: &str) -> Vec<u8> {
     let text = format!(
         r#"(component
@@ -104,7 +105,8 @@ async fn component_past_the_number_evicts_an_idle_one() {
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn loaded_code_is_a_mapping_of_its_file() {
-    // beside the test's program, because the directory for temporary files may forbid executable mappings
+    // beside the test's program, because the directory for temporary files may forbid executable
+    // mappings
     let dir = tempfile::tempdir_in(std::env::current_exe().unwrap().parent().unwrap()).unwrap();
     let runtime = super::runtime_in(dir.path());
     let fixture = Fixture { runtime, dir };

@@ -1,4 +1,5 @@
-//! Runs real components: the guests in `host/tests/guests`, built once for all tests, and small ones in text format.
+//! Runs real components: the guests in `host/tests/guests`, built once for all tests, and small
+//! ones in text format.
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
@@ -114,7 +115,8 @@ async fn types() -> (Fixture, Arc<LoadedComponent>) {
     (fixture, component)
 }
 
-/// Returns the component of the guest `guest_NAME` in `host/tests/guests/NAME`. It is built at its first use.
+/// Returns the component of the guest `guest_NAME` in `host/tests/guests/NAME`. It is built at its
+/// first use.
 pub(crate) fn guest(name: &str) -> Vec<u8> {
     static BUILT: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
     let root = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));

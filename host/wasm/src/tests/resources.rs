@@ -9,7 +9,8 @@ use super::deploy::rejection;
 const CONSTRUCTOR: &str =
     r#"(func (export "[constructor]r") (result (own $r)) (canon lift (core func $i "new")))"#;
 
-/// A component with the resource `r` and these `exports`. The core function `text` returns 64 KiB of zeros.
+/// A component with the resource `r` and these `exports`. The core function `text` returns 64 KiB
+/// of zeros.
 fn component(exports: &str) -> String {
     format!(
         r#"(component

@@ -1,4 +1,5 @@
-//! What any test of a runtime needs. The benchmark and the tests of the host include this file too, so it uses only the public API.
+//! What any test of a runtime needs. The benchmark and the tests of the host include this file too,
+//! so it uses only the public API.
 
 use std::time::Duration;
 

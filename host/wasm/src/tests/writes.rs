@@ -32,7 +32,8 @@ async fn writes_are_in_the_returned_access() {
 async fn each_call_gets_a_fresh_instance() {
     let (_fixture, component) = types().await;
     for _ in 0..3 {
-        // the object is new each time, so another result would come from the memory of an earlier instance
+        // the object is new each time, so another result would come from the memory of an earlier
+        // instance
         assert_eq!(call_json(&component, "increment", "[1]").await, "42");
     }
 }

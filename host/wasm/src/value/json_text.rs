@@ -1,7 +1,8 @@
 //! Takes JSON text apart with `serde_json`, one level at a time.
 //!
-//! The parts stay text until the decoder knows their type. So numbers keep every digit, no tree takes memory, and the type bounds
-//! the depth of recursion, not the text. In return, a value is scanned once for each array or object around it.
+//! The parts stay text until the decoder knows their type. So numbers keep every digit, no tree
+//! takes memory, and the type bounds the depth of recursion, not the text. In return, a value is
+//! scanned once for each array or object around it.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -27,8 +28,8 @@ pub fn is_json(text: &str) -> bool {
     serde_json::from_str::<IgnoredAny>(text).is_ok()
 }
 
-/// Calls `visit` with the name and the text of each member of an object, or with an empty name for each item of an array. That
-/// text is one valid JSON value without white space around it.
+/// Calls `visit` with the name and the text of each member of an object, or with an empty name for
+/// each item of an array. That text is one valid JSON value without white space around it.
 ///
 /// # Errors
 /// The first error of `visit`, or the first syntax error in `json`.

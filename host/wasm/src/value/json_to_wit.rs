@@ -1,7 +1,8 @@
 //! Converts JSON to WIT values, guided by the type.
 //!
-//! A short text can describe large values: each `{}` in a list of wide records stands for all fields of the record. So the
-//! decoder counts the memory of a value in an [`ArgumentMemory`] before it allocates it.
+//! A short text can describe large values: each `{}` in a list of wide records stands for all
+//! fields of the record. So the decoder counts the memory of a value in an [`ArgumentMemory`]
+//! before it allocates it.
 
 use std::borrow::Cow;
 use std::fmt::Display;
@@ -128,8 +129,8 @@ pub(super) fn decode(
     })
 }
 
-/// Converts an object with the given fields, in any order, and returns the values in the order of `fields`. The arguments of a
-/// call have no `parent`.
+/// Converts an object with the given fields, in any order, and returns the values in the order of
+/// `fields`. The arguments of a call have no `parent`.
 pub(super) fn decode_members(
     json: &str,
     fields: &NamedItems<(String, WitType)>,
@@ -182,7 +183,8 @@ pub(super) fn bytes_value(bytes: &[u8], memory: &mut ArgumentMemory) -> Result<V
     Ok(Val::List(bytes.iter().copied().map(Val::U8).collect()))
 }
 
-/// Counts a string that a value will own. A value also owns the names of its fields, flags and cases.
+/// Counts a string that a value will own. A value also owns the names of its fields, flags and
+/// cases.
 fn owned(text: Cow<'_, str>, memory: &mut ArgumentMemory) -> Result<String, ValueError> {
     memory.reserve(text.len() + STRING_BYTES)?;
     Ok(text.into_owned())
@@ -211,13 +213,14 @@ impl<'a> Input<'a> {
         match serde_json::from_str(self.json) {
             Ok(JsonString(content)) => Ok(content),
             Err(_) if !self.json.starts_with('"') => Err(self.mismatch(note)),
-            // Half of a surrogate pair is noticed only here. The position in the error is within this string.
+            // Half of a surrogate pair is noticed only here. The position in the error is within
+            // this string.
             Err(error) => Err(ValueError(format!("not JSON: {error} of {}", self.path))),
         }
     }
 
-    /// Parses the digits themselves, so that none is lost. A 64-bit integer may also be a string, for languages whose numbers are
-    /// doubles.
+    /// Parses the digits themselves, so that none is lost. A 64-bit integer may also be a string,
+    /// for languages whose numbers are doubles.
     fn integer<T: FromStr + Display + Copy>(&self, min: T, max: T) -> Result<T, ValueError> {
         let text = match self.ty {
             WitType::S64 | WitType::U64 if self.json.starts_with('"') => self.string("")?,
@@ -331,8 +334,8 @@ impl<'a> Input<'a> {
         Ok(Val::Variant(owned(name.into(), memory)?, value))
     }
 
-    /// Reads an object with exactly one member, which names a case. `find` returns the index and the payload type of a case. A
-    /// case without a payload has the value `null`.
+    /// Reads an object with exactly one member, which names a case. `find` returns the index and
+    /// the payload type of a case. A case without a payload has the value `null`.
     fn case<'t>(
         &self,
         note: &str,

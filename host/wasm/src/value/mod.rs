@@ -1,7 +1,9 @@
-//! Converts the JSON body of a call to WIT values, and the result back to JSON. None of it does I/O.
+//! Converts the JSON body of a call to WIT values, and the result back to JSON. None of it does
+//! I/O.
 //!
-//! [`convert_type`] converts the types of a component when it is loaded. [`Signature`] decodes arguments and encodes results by
-//! them. Values are never coerced or rounded: an error has the path, the expected type and the value that was found.
+//! [`convert_type`] converts the types of a component when it is loaded. [`Signature`] decodes
+//! arguments and encodes results by them. Values are never coerced or rounded: an error has the
+//! path, the expected type and the value that was found.
 //!
 //! | WIT | JSON |
 //! | --- | --- |

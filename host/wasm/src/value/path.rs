@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-/// The path to a value, such as `order.items[3].price`. A linked list on the stack, so that the successful case allocates
-/// nothing.
+/// The path to a value, such as `order.items[3].price`. A linked list on the stack, so that the
+/// successful case allocates nothing.
 #[derive(Clone, Copy)]
 pub(super) struct ValuePath<'a> {
     parent: Option<&'a ValuePath<'a>>,

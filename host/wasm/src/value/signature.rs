@@ -1,4 +1,5 @@
-//! The signature of a method: decodes the body of a call to arguments, and encodes the method's result.
+//! The signature of a method: decodes the body of a call to arguments, and encodes the method's
+//! result.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -64,15 +65,18 @@ impl Signature {
         }
     }
 
-    /// Returns whether the only parameter is a `list<u8>`, so that the body of a call may be the bytes themselves.
+    /// Returns whether the only parameter is a `list<u8>`, so that the body of a call may be the
+    /// bytes themselves.
     pub(crate) fn accepts_raw_body(&self) -> bool {
         matches!(&*self.params, [(_, WitType::Bytes)])
     }
 
-    /// Decodes the arguments in the body of a call. Counts each value in `memory` before it allocates it.
+    /// Decodes the arguments in the body of a call. Counts each value in `memory` before it
+    /// allocates it.
     ///
     /// # Errors
-    /// `invalid` with the path, the expected type and the value that was found; `payload-too-large` past the limit of `memory`.
+    /// `invalid` with the path, the expected type and the value that was found; `payload-too-large`
+    /// past the limit of `memory`.
     pub(crate) fn decode_arguments(
         &self,
         payload: &[u8],
@@ -98,7 +102,8 @@ impl Signature {
         })
     }
 
-    /// Decodes arguments by name or by position. Options at the end of an array may be absent, and so may the whole body.
+    /// Decodes arguments by name or by position. Options at the end of an array may be absent, and
+    /// so may the whole body.
     fn json_arguments(
         &self,
         payload: &[u8],
@@ -130,11 +135,13 @@ impl Signature {
         Ok(arguments)
     }
 
-    /// Encodes the value that the method returned. If its type is a `result`, the output is its `ok` value.
+    /// Encodes the value that the method returned. If its type is a `result`, the output is its
+    /// `ok` value.
     ///
     /// # Errors
-    /// `function-error` with the method's own error, `trap` if the value has no JSON form, `payload-too-large` if
-    /// its JSON exceeds `bytes_max`. The caller checks the size of a `list<u8>`.
+    /// `function-error` with the method's own error, `trap` if the value has no JSON form,
+    /// `payload-too-large` if its JSON exceeds `bytes_max`. The caller checks the size of a
+    /// `list<u8>`.
     pub(crate) fn encode_result(
         &self,
         value: Option<&Val>,
@@ -167,7 +174,8 @@ impl Signature {
     }
 }
 
-/// Encodes a `list<u8>` result: the bytes themselves if the caller accepts them, otherwise base64 in JSON.
+/// Encodes a `list<u8>` result: the bytes themselves if the caller accepts them, otherwise base64
+/// in JSON.
 pub(crate) fn bytes_output(bytes: Vec<u8>, accept: PayloadForm) -> CallOutput {
     let (payload, form) = if accept == PayloadForm::Raw {
         (Some(bytes.into()), PayloadForm::Raw)
@@ -212,7 +220,8 @@ fn function_error(error: String) -> Problem {
     problem
 }
 
-/// The problem for a generic handler's own error, whose JSON can have up to `bytes_max`. Other text becomes a JSON string.
+/// The problem for a generic handler's own error, whose JSON can have up to `bytes_max`. Other text
+/// becomes a JSON string.
 pub(crate) fn handler_error(text: String, bytes_max: usize) -> Problem {
     let is_encoded = is_json(&text);
     // escapes can make it six times as large, so the check comes first
@@ -233,7 +242,8 @@ pub(crate) fn handler_error(text: String, bytes_max: usize) -> Problem {
     function_error(serde_json::Value::from(text).to_string())
 }
 
-/// The problem for output of the function that exceeds the limit of its class. `what` says what is too large.
+/// The problem for output of the function that exceeds the limit of its class. `what` says what is
+/// too large.
 pub fn too_large(what: &str, bytes_max: usize) -> Problem {
     Problem::new(
         Code::PayloadTooLarge,

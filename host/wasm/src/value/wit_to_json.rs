@@ -1,5 +1,5 @@
-//! Converts WIT values to JSON, guided by the type. The type is needed for bytes and nested options, whose JSON form the value
-//! alone does not determine.
+//! Converts WIT values to JSON, guided by the type. The type is needed for bytes and nested
+//! options, whose JSON form the value alone does not determine.
 
 use std::io;
 
@@ -12,8 +12,9 @@ use wasmtime::component::Val;
 use super::path::ValuePath;
 use super::wit_types::WitType;
 
-/// The integer that a float is written as: `5`, not `5.0`. Each `number` of TypeScript is an `f64`, also a count that a caller reads
-/// into an integer. `None` for fractions, `-0.0`, and from 2^53 on.
+/// The integer that a float is written as: `5`, not `5.0`. Each `number` of TypeScript is an `f64`,
+/// also a count that a caller reads into an integer. `None` for fractions, `-0.0`, and from 2^53
+/// on.
 #[allow(clippy::cast_possible_truncation, clippy::cast_precision_loss)] // the bits are compared
 fn whole_number(float: f64) -> Option<i64> {
     let whole = float as i64;
@@ -24,8 +25,8 @@ fn whole_number(float: f64) -> Option<i64> {
 /// Appends `value` of type `ty` to `out` as JSON. `path` leads to the value.
 ///
 /// # Errors
-/// An I/O error as soon as `out` would exceed `bytes_max`. Another error for NaN and infinities, which have no JSON form, and for
-/// an invalid text in a [`WitType::Json`].
+/// An I/O error as soon as `out` would exceed `bytes_max`. Another error for NaN and infinities,
+/// which have no JSON form, and for an invalid text in a [`WitType::Json`].
 pub(super) fn encode(
     value: &Val,
     ty: &WitType,

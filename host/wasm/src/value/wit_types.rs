@@ -1,13 +1,14 @@
-//! Converts the engine's types to [`WitType`], once for each component. The result has a bounded size, does not depend on the
-//! engine, and is stored in the catalog.
+//! Converts the engine's types to [`WitType`], once for each component. The result has a bounded
+//! size, does not depend on the engine, and is stored in the catalog.
 
 pub(crate) use oprc_types::wit_types::{DEPTH_MAX, WitType};
 use wasmtime::component::Type;
 
-/// Types that one signature may consist of, counted as written out. Types share parts, so a small component could otherwise
-/// describe a signature that fills all memory.
+/// Types that one signature may consist of, counted as written out. Types share parts, so a small
+/// component could otherwise describe a signature that fills all memory.
 const NODES_MAX: usize = 2_000;
-/// Bytes of the names in the types of one signature, counted as written out. An enum can have 10,000 names, and count as one type.
+/// Bytes of the names in the types of one signature, counted as written out. An enum can have
+/// 10,000 names, and count as one type.
 pub(crate) const NAMES_BYTES_MAX: usize = 256 * 1024;
 
 /// Why a type cannot be part of a signature. Its `Display` completes "takes or returns ...".

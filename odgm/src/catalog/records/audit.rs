@@ -1,7 +1,7 @@
 //! The audit log, in entries of the catalog's log and in its state.
 //!
-//! The description of an operation is stored as the bytes that the entry contains. So hosts of different versions store
-//! the same, even if one of them knows more members.
+//! The description of an operation is stored as the bytes that the entry contains. So hosts of
+//! different versions store the same, even if one of them knows more members.
 
 use bytes::Bytes;
 use oprc_types::wire::{AuditedOperation, Initiator};

@@ -31,8 +31,8 @@ impl CatalogChange {
         }
     }
 
-    /// Whether this build knows the command. An unknown command must stop the node, because newer hosts apply
-    /// it.
+    /// Whether this build knows the command. An unknown command must stop the node, because newer
+    /// hosts apply it.
     pub(crate) fn is_known(&self) -> bool {
         match &self.command {
             Some(CatalogCommand::ChangeKey(change)) => change.change.is_some(),
@@ -54,8 +54,8 @@ impl From<CatalogCommand> for CatalogChange {
 /// The content of a [`CatalogChange`].
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub(crate) enum CatalogCommand {
-    /// Add a host, or update its zone and start; `state` is ignored. When the expected number of hosts
-    /// has joined, the default grid is distributed over them.
+    /// Add a host, or update its zone and start; `state` is ignored. When the expected number of
+    /// hosts has joined, the default grid is distributed over them.
     #[prost(message, tag = "1")]
     SetNode(Node),
     /// Deploy a class.
@@ -113,13 +113,15 @@ pub(crate) struct KeepHost {
     /// The new id of the cluster.
     #[prost(uint64, tag = "2")]
     pub(crate) cluster: u64,
-    /// The partitions whose data the host has, each with its group. During and after a split, the catalog may name another group.
+    /// The partitions whose data the host has, each with its group. During and after a split, the
+    /// catalog may name another group.
     #[prost(message, repeated, tag = "3")]
     pub(crate) partitions: Vec<KeptPartition>,
     /// The host itself, if it is new and has its replicas from a backup.
     #[prost(message, optional, tag = "4")]
     pub(crate) restored: Option<Node>,
-    /// How many numbers of classes, partitions and groups to skip, because lost entries of the catalog may have used them.
+    /// How many numbers of classes, partitions and groups to skip, because lost entries of the
+    /// catalog may have used them.
     #[prost(uint64, tag = "5")]
     pub(crate) skipped_numbers: u64,
 }
@@ -149,12 +151,12 @@ pub(crate) struct SplitGroupCommand {
     /// Its number.
     #[prost(message, required, tag = "1")]
     pub(crate) group: GroupId,
-    /// The number of its partitions before the split. With another number, the command has no effect, so it can be
-    /// repeated.
+    /// The number of its partitions before the split. With another number, the command has no
+    /// effect, so it can be repeated.
     #[prost(uint64, tag = "2")]
     pub(crate) partitions: u64,
-    /// The partitions that move, if the group is split by load or size; otherwise empty, and the second half moves. The first
-    /// partition of the group must stay.
+    /// The partitions that move, if the group is split by load or size; otherwise empty, and the
+    /// second half moves. The first partition of the group must stay.
     #[prost(message, repeated, tag = "3")]
     pub(crate) moved: Vec<PartitionId>,
 }
@@ -179,8 +181,8 @@ pub(crate) struct PartitionAssignment {
     /// The hosts of the replicas. The first one should lead.
     #[prost(uint64, repeated, tag = "2")]
     pub(crate) nodes: Vec<u64>,
-    /// The partition's placement number that this decision is based on. If it has changed, the command is
-    /// rejected.
+    /// The partition's placement number that this decision is based on. If it has changed, the
+    /// command is rejected.
     #[prost(uint64, tag = "3")]
     pub(crate) placed: u64,
 }
@@ -192,8 +194,8 @@ pub(crate) struct MembersReport {
     pub(crate) group: GroupId,
     #[prost(uint64, repeated, tag = "2")]
     pub(crate) members: Vec<u64>,
-    /// The placement number that the leader has carried out. If it is outdated, no host is released from the
-    /// partition.
+    /// The placement number that the leader has carried out. If it is outdated, no host is released
+    /// from the partition.
     #[prost(uint64, tag = "3")]
     pub(crate) placed: u64,
 }
@@ -279,8 +281,8 @@ pub(crate) struct RemoveRecord {
     /// Refuse to purge a class that has a suspension.
     #[prost(bool, tag = "3")]
     pub(crate) keeps_suspended: bool,
-    /// Refuse to purge a class with its own grid if it was deployed since this revision of the catalog, at which its partitions were
-    /// drained.
+    /// Refuse to purge a class with its own grid if it was deployed since this revision of the
+    /// catalog, at which its partitions were drained.
     #[prost(uint64, optional, tag = "4")]
     pub(crate) drained_at: Option<u64>,
 }

@@ -1,19 +1,20 @@
 //! Decides what a host without a cluster does next.
 //!
-//! Among the hosts that are to found a cluster together, the one with the lowest id gathers the others. Each
-//! host votes for one founder at a time, and stores the vote before it reports it. A founder with
-//! the expected number of votes founds the cluster.
+//! Among the hosts that are to found a cluster together, the one with the lowest id gathers the
+//! others. Each host votes for one founder at a time, and stores the vote before it reports it. A
+//! founder with the expected number of votes founds the cluster.
 //!
-//! A founder that finds a host with a lower id gives up its attempt, and no longer counts the votes for it.
-//! A withdrawal names the attempt, so that a late one cannot release a host from a later attempt. So the
-//! expected hosts never found two clusters.
+//! A founder that finds a host with a lower id gives up its attempt, and no longer counts the votes
+//! for it. A withdrawal names the attempt, so that a late one cannot release a host from a later
+//! attempt. So the expected hosts never found two clusters.
 
 use std::collections::BTreeSet;
 
 use oprc_types::id::NodeId;
 use oprc_types::wire::Greeting;
 
-/// What to check if the hosts that this one waits for run. A wrong mesh secret looks like an unreachable host.
+/// What to check if the hosts that this one waits for run. A wrong mesh secret looks like an
+/// unreachable host.
 const UNREACHABLE_HINT: &str = "if they run, check --join and the mesh secret";
 
 /// The next step of a host without a cluster.
@@ -42,8 +43,8 @@ pub(super) struct Vote {
     pub(super) attempt: u64,
 }
 
-/// Decides the next step of the host `me`, which has no cluster. `others` are the current reports of the
-/// other hosts.
+/// Decides the next step of the host `me`, which has no cluster. `others` are the current reports
+/// of the other hosts.
 pub(super) fn decide(me: &Greeting, others: &[Greeting]) -> BootstrapDecision {
     let clusters: BTreeSet<u64> = others
         .iter()

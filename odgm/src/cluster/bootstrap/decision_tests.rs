@@ -1,5 +1,5 @@
-//! Each decision, and a simulation in which hosts with delayed, lost and repeated messages found exactly one
-//! cluster.
+//! Each decision, and a simulation in which hosts with delayed, lost and repeated messages found
+//! exactly one cluster.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,5 +1,5 @@
-//! Brings this host into a cluster: asks the other hosts, carries out what [`super::decision`] decides, and
-//! adds this host to the catalog.
+//! Brings this host into a cluster: asks the other hosts, carries out what [`super::decision`]
+//! decides, and adds this host to the catalog.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,8 +31,8 @@ const REQUEST: Duration = Duration::from_secs(1);
 const LOG: Duration = Duration::from_secs(10);
 /// Interval at which this host asks another one whether it was removed.
 const REMOVAL_CHECK: Duration = Duration::from_secs(5);
-/// How long a host waits for a reply of its cluster, before it believes hosts of other clusters. If it is the only voter of the
-/// catalog, it then goes on without a reply.
+/// How long a host waits for a reply of its cluster, before it believes hosts of other clusters. If
+/// it is the only voter of the catalog, it then goes on without a reply.
 const CONTACT: Duration = Duration::from_secs(2);
 /// Time for the local copy of the catalog to show this host. After that, the host is added again.
 const CATALOG: Duration = Duration::from_secs(5);
@@ -50,14 +50,15 @@ pub(crate) struct Bootstrap {
 /// Returns when this host is in the catalog, and its copy of the catalog is up to date.
 ///
 /// # Errors
-/// This host was removed from its cluster, or has started from a rolled-back data directory; hosts of
-/// several clusters are on the mesh; storage fails.
+/// This host was removed from its cluster, or has started from a rolled-back data directory; hosts
+/// of several clusters are on the mesh; storage fails.
 pub(crate) async fn join_cluster(bootstrap: &Bootstrap) -> Result<(), OdgmError> {
     let joined = join(bootstrap).await;
     if let Err(OdgmError::Catalog(problem)) = &joined
         && problem.kind() == Code::Conflict
     {
-        // A host that is rejected for its version has all its writes, and may have sent a higher count.
+        // A host that is rejected for its version has all its writes, and may have sent a higher
+        // count.
         if is_rolled_back(problem) {
             bootstrap.identity.pin_writes()?;
         }
@@ -87,8 +88,8 @@ async fn join(bootstrap: &Bootstrap) -> Result<(), OdgmError> {
     bootstrap.add_to_catalog().await
 }
 
-/// Returns when another host rejects this one, because it was removed from the cluster or has started from a
-/// rolled-back data directory. Returns the reason.
+/// Returns when another host rejects this one, because it was removed from the cluster or has
+/// started from a rolled-back data directory. Returns the reason.
 pub(crate) async fn wait_for_rejection(bootstrap: &Bootstrap) -> String {
     let reason = poll_for_rejection(bootstrap).await;
     if let Err(error) = bootstrap.identity.pin_writes() {
@@ -199,11 +200,12 @@ impl Bootstrap {
         }
     }
 
-    /// Waits until another host of the cluster has confirmed that this one does not start after a rollback of
-    /// its data directory. Fails if only hosts of other clusters reply: this host is on the wrong mesh.
+    /// Waits until another host of the cluster has confirmed that this one does not start after a
+    /// rollback of its data directory. Fails if only hosts of other clusters reply: this host is on
+    /// the wrong mesh.
     ///
-    /// This comes before any vote, because the catalog cannot be asked before it has a leader. If the other
-    /// voters are down, this host waits for one of them anyway.
+    /// This comes before any vote, because the catalog cannot be asked before it has a leader. If
+    /// the other voters are down, this host waits for one of them anyway.
     async fn confirm_start(&self) -> Result<(), OdgmError> {
         let me = self.identity.node().0;
         let voters = self.catalog_group.members().voters;
@@ -279,8 +281,8 @@ impl Bootstrap {
         join_all(requests).await;
     }
 
-    /// Founds the catalog on this host alone. Other hosts become voters as they join. A crash may interrupt
-    /// this at any point, and the next start continues.
+    /// Founds the catalog on this host alone. Other hosts become voters as they join. A crash may
+    /// interrupt this at any point, and the next start continues.
     async fn found_catalog(&self) -> Result<(), OdgmError> {
         let cluster = self.identity.cluster();
         if self.catalog_group.is_pristine().await {
@@ -312,7 +314,8 @@ impl Bootstrap {
         Ok(())
     }
 
-    /// Warns if this host was given another number of partitions than its cluster has. It is a member by now, so it goes on.
+    /// Warns if this host was given another number of partitions than its cluster has. It is a
+    /// member by now, so it goes on.
     fn check_partitions(&self) {
         let founded = self.catalog.view().founding.map(|it| it.partitions);
         if let Some((own, founded)) = self.config.partitions.zip(founded).filter(|(a, b)| a != b) {
@@ -342,12 +345,14 @@ impl Bootstrap {
                     }
                     log.log("this host has not received the catalog yet".into());
                 }
-                // This host was removed from the cluster, or has started from a rolled-back data directory.
+                // This host was removed from the cluster, or has started from a rolled-back data
+                // directory.
                 Err(problem) if problem.kind() == Code::Conflict => {
                     return Err(OdgmError::Catalog(problem));
                 }
                 Err(problem) => {
-                    // If only hosts of other clusters are reachable, this host is on the wrong mesh.
+                    // If only hosts of other clusters are reachable, this host is on the wrong
+                    // mesh.
                     let replies = self.greet_all().await;
                     if let Some(denial) = replies.denial.filter(|_| !replies.has_own_cluster) {
                         return Err(OdgmError::Catalog(denial));

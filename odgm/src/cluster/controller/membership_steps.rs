@@ -1,10 +1,10 @@
-//! Decides the next step that brings the members of a Raft group to the desired ones. The group's leader
-//! decides again after each step.
+//! Decides the next step that brings the members of a Raft group to the desired ones. The group's
+//! leader decides again after each step.
 //!
-//! New hosts join as learners. When they have caught up, one joint change replaces all voters. Then surplus
-//! learners are removed, and the leader reports the members to the catalog. The number of voters never falls
-//! meanwhile. A leader that will leave the group transfers its leadership first, so that no election is
-//! needed.
+//! New hosts join as learners. When they have caught up, one joint change replaces all voters. Then
+//! surplus learners are removed, and the leader reports the members to the catalog. The number of
+//! voters never falls meanwhile. A leader that will leave the group transfers its leadership first,
+//! so that no election is needed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -99,8 +99,9 @@ pub(super) fn next_step(
     (!is_recorded).then(|| MembershipStep::ReportMembers(members.voters.clone()))
 }
 
-/// Reports the members at once if the catalog does not know that the group is founded, or does not know a
-/// member. Until then, the group does not serve requests, or the member's host does not run it.
+/// Reports the members at once if the catalog does not know that the group is founded, or does not
+/// know a member. Until then, the group does not serve requests, or the member's host does not run
+/// it.
 fn report_unrecorded_members(desired: &DesiredState, members: &Members) -> Option<MembershipStep> {
     let record = desired.record.as_ref()?;
     let all: BTreeSet<u64> = members.voters.union(&members.learners).copied().collect();
@@ -114,14 +115,15 @@ fn change_voters(desired: &DesiredState, observed: &ObservedState) -> Option<Mem
     {
         return None;
     }
-    // A joint change that an earlier leader has begun is completed directly with the desired voters.
+    // A joint change that an earlier leader has begun is completed directly with the desired
+    // voters.
     if members.joint || desired.voters.contains(&observed.me) {
         return Some(MembershipStep::ChangeVoters(desired.voters.clone()));
     }
     Some(match successors(desired, observed).next() {
         Some(successor) => MembershipStep::Transfer(successor),
-        // No remaining host has a vote yet. They get one, and this host keeps its own until it can transfer
-        // the leadership.
+        // No remaining host has a vote yet. They get one, and this host keeps its own until it can
+        // transfer the leadership.
         None => MembershipStep::ChangeVoters(
             desired
                 .voters
@@ -133,7 +135,8 @@ fn change_voters(desired: &DesiredState, observed: &ObservedState) -> Option<Mem
     })
 }
 
-/// The voters that have caught up and stay in the group. One that leaves would have to pass the leadership on again.
+/// The voters that have caught up and stay in the group. One that leaves would have to pass the
+/// leadership on again.
 pub(super) fn successors<'s>(
     desired: &'s DesiredState,
     observed: &'s ObservedState,
@@ -142,7 +145,8 @@ pub(super) fn successors<'s>(
     staying.copied().filter(|id| observed.is_caught_up(*id))
 }
 
-/// Whether a majority of these voters has caught up, so that the group can commit entries after the change.
+/// Whether a majority of these voters has caught up, so that the group can commit entries after the
+/// change.
 fn has_majority(voters: &BTreeSet<u64>, observed: &ObservedState) -> bool {
     voters
         .iter()

@@ -1,9 +1,9 @@
 //! Moves replicas of partitions to the hosts where they should be.
 //!
-//! The leader of the catalog runs the [`placement_plan`]: it marks hosts as down, and assigns partitions to hosts with
-//! [`crate::cluster::placement`]. The leader of each group then changes the members of its group, step by step
-//! ([`membership_steps`]), and reports to the catalog when it is done. These decisions are pure functions,
-//! which the [`reconciler`] carries out.
+//! The leader of the catalog runs the [`placement_plan`]: it marks hosts as down, and assigns
+//! partitions to hosts with [`crate::cluster::placement`]. The leader of each group then changes
+//! the members of its group, step by step ([`membership_steps`]), and reports to the catalog when
+//! it is done. These decisions are pure functions, which the [`reconciler`] carries out.
 
 mod membership_steps;
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! Since when each host is alive, or is not. This only influences where replicas should be; nothing else
-//! depends on it.
+//! Since when each host is alive, or is not. This only influences where replicas should be; nothing
+//! else depends on it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -52,7 +52,8 @@ impl NodeLiveness {
         })
     }
 
-    /// How long a host has been lost; zero if it is alive. A host that never was alive counts from the start.
+    /// How long a host has been lost; zero if it is alive. A host that never was alive counts from
+    /// the start.
     pub(super) fn lost_for(&self, id: u64, now: Instant) -> Duration {
         if self.alive_since.contains_key(&id) {
             return Duration::ZERO;
@@ -61,7 +62,8 @@ impl NodeLiveness {
     }
 }
 
-/// The hosts that are down from now on, or live again, as commands. `me` is the leader of the catalog.
+/// The hosts that are down from now on, or live again, as commands. `me` is the leader of the
+/// catalog.
 pub(super) fn state_changes(
     view: &CatalogView,
     me: u64,

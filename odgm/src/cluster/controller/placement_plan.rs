@@ -1,5 +1,5 @@
-//! Decides which commands the leader of the catalog should run: hosts that are down or have returned, and new
-//! placements.
+//! Decides which commands the leader of the catalog should run: hosts that are down or have
+//! returned, and new placements.
 
 use std::time::Duration;
 
@@ -99,8 +99,8 @@ fn has_lost_replica(view: &CatalogView, info: &PartitionInfo) -> bool {
     !info.desired_nodes.iter().all(is_live)
 }
 
-/// Whether a majority of the partition's hosts is available. Without one, the partition cannot move, and must
-/// not delay others.
+/// Whether a majority of the partition's hosts is available. Without one, the partition cannot
+/// move, and must not delay others.
 fn can_move(view: &CatalogView, info: &PartitionInfo) -> bool {
     let is_available =
         |id: &&u64| matches!(state_of(view, **id), NodeState::Live | NodeState::Draining);

@@ -1,5 +1,5 @@
-//! Carries out the decisions of [`super::placement_plan`] and [`super::membership_steps`] for the groups that this host
-//! leads.
+//! Carries out the decisions of [`super::placement_plan`] and [`super::membership_steps`] for the
+//! groups that this host leads.
 //!
 //! Each group has one step in progress at a time. A failed step is repeated after a pause.
 
@@ -27,8 +27,8 @@ use crate::raft::{Group, RaftRpc};
 
 /// Interval of the rounds while nothing happens.
 const IDLE_ROUND: Duration = Duration::from_secs(1);
-/// Interval of the rounds while a group must wait, for example until a replica has caught up. Such progress
-/// sends no signal.
+/// Interval of the rounds while a group must wait, for example until a replica has caught up. Such
+/// progress sends no signal.
 const WAITING_ROUND: Duration = Duration::from_millis(200);
 /// Shortest interval of rounds, however many signals arrive.
 const ROUND_MIN: Duration = Duration::from_millis(5);
@@ -40,9 +40,11 @@ const STEPS_MAX: usize = 32;
 const PREFERRED_ALIVE: Duration = Duration::from_secs(10);
 /// if the current leader has led for this time.
 const PREFERRED_LED: Duration = Duration::from_secs(30);
-/// The same for [`PREFERRED_LED`] after a split. Then leaders change to spread the load, and not because one has failed.
+/// The same for [`PREFERRED_LED`] after a split. Then leaders change to spread the load, and not
+/// because one has failed.
 const LED_AFTER_SPLIT: Duration = Duration::from_secs(1);
-/// How long another host must reach more hosts before it gets the catalog. Hosts notice a start or a crash at different times.
+/// How long another host must reach more hosts before it gets the catalog. Hosts notice a start or
+/// a crash at different times.
 const BETTER_CONNECTED: Duration = Duration::from_secs(1);
 /// Time for another host to take over a leadership.
 const TRANSFER: Duration = Duration::from_secs(2);
@@ -95,10 +97,11 @@ impl Reconciler {
         }
     }
 
-    /// Runs until it is dropped. Steps in progress are aborted then, like by a crash, which groups tolerate.
+    /// Runs until it is dropped. Steps in progress are aborted then, like by a crash, which groups
+    /// tolerate.
     ///
-    /// `groups` lists the running groups of this host, including the catalog's. `nodes` are the hosts on the mesh.
-    /// `leadership` is notified when this host begins or ceases to lead a group.
+    /// `groups` lists the running groups of this host, including the catalog's. `nodes` are the
+    /// hosts on the mesh. `leadership` is notified when this host begins or ceases to lead a group.
     pub(crate) async fn run(
         mut self,
         groups: impl Fn() -> Vec<Arc<Group>>,
@@ -108,7 +111,8 @@ impl Reconciler {
     ) {
         let mut views = self.catalog.watch();
         loop {
-            // Before the catalog is read, so that the view shows what the finished steps have changed.
+            // Before the catalog is read, so that the view shows what the finished steps have
+            // changed.
             while self.steps.try_join_next().is_some() {}
             self.busy.retain(|_, step| !step.is_finished());
             let mut alive: BTreeSet<u64> =
@@ -137,7 +141,8 @@ impl Reconciler {
         }
     }
 
-    /// Starts the steps that are due for all groups. Returns whether a group must wait for something.
+    /// Starts the steps that are due for all groups. Returns whether a group must wait for
+    /// something.
     fn examine_groups(&mut self, groups: Vec<Arc<Group>>, view: &CatalogView) -> bool {
         let now = Instant::now();
         let led_before = std::mem::take(&mut self.led);
@@ -256,7 +261,8 @@ impl Reconciler {
                 MembershipStep::Transfer(to) => transfer_leadership(&group, to).await?,
                 MembershipStep::ChangeVoters(voters) => {
                     if id == CATALOG_GROUP {
-                        // Any majority of its voters must be able to provide the components of all classes.
+                        // Any majority of its voters must be able to provide the components of all
+                        // classes.
                         for new in &voters - &group.members().voters {
                             catalog.replicate_components(NodeId(new)).await?;
                         }
@@ -276,7 +282,8 @@ impl Reconciler {
         });
     }
 
-    /// Plans for the catalog. This happens in each round, because a plan may be due by the passing of time.
+    /// Plans for the catalog. This happens in each round, because a plan may be due by the passing
+    /// of time.
     fn start_plan(&mut self, view: &CatalogView) {
         let commands = plan(view, self.me, &self.liveness, self.config, Instant::now());
         if commands.is_empty() {
@@ -292,7 +299,8 @@ impl Reconciler {
         });
     }
 
-    /// Runs a step. If it fails, the group remains busy for a pause, during which others can have its permit.
+    /// Runs a step. If it fails, the group remains busy for a pause, during which others can have
+    /// its permit.
     fn spawn(&mut self, group: GroupId, step: impl Future<Output = StepResult> + Send + 'static) {
         let task = self.steps.spawn(async move {
             let Err(error) = step.await else { return };
@@ -303,10 +311,12 @@ impl Reconciler {
     }
 }
 
-/// The voter of the catalog that reaches the most hosts, if those are more than this leader reaches, and it can take over.
+/// The voter of the catalog that reaches the most hosts, if those are more than this leader
+/// reaches, and it can take over.
 ///
-/// A majority is enough for other groups. But every host needs the entries of the catalog, and gets them only from its leader: without
-/// them, it can neither run a new version of a class nor start the group that a split has created.
+/// A majority is enough for other groups. But every host needs the entries of the catalog, and gets
+/// them only from its leader: without them, it can neither run a new version of a class nor start
+/// the group that a split has created.
 fn better_connected_voter(
     catalog: &Group,
     desired: &DesiredState,
@@ -351,7 +361,8 @@ fn desired_state(
     })
 }
 
-/// Whether the members are the desired ones. A missing learner does not count: it joins when its host returns.
+/// Whether the members are the desired ones. A missing learner does not count: it joins when its
+/// host returns.
 fn is_reached(desired: &DesiredState, observed: &ObservedState) -> bool {
     let members = &observed.members;
     members.committed
@@ -360,7 +371,8 @@ fn is_reached(desired: &DesiredState, observed: &ObservedState) -> bool {
         && members.learners.is_subset(&desired.learners)
 }
 
-/// Lets the tasks of a group finish, transfers its leadership, and waits until this host no longer leads it.
+/// Lets the tasks of a group finish, transfers its leadership, and waits until this host no longer
+/// leads it.
 async fn transfer_leadership(group: &Group, to: u64) -> StepResult {
     let _pause = group.running_tasks.pause();
     if group.running_tasks.count() > 0 {

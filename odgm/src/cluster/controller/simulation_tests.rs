@@ -1,6 +1,6 @@
-//! Simulates a cluster in one thread: the catalog's commands, the plan, and the membership steps of each
-//! group. Hosts join, die, return and are drained at random. A small model with the members and log positions
-//! of each group replaces Raft.
+//! Simulates a cluster in one thread: the catalog's commands, the plan, and the membership steps of
+//! each group. Hosts join, die, return and are drained at random. A small model with the members
+//! and log positions of each group replaces Raft.
 
 #![allow(clippy::unwrap_used)]
 

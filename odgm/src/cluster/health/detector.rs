@@ -1,7 +1,8 @@
 //! Derives conditions from regular samples of the disk and the links.
 //!
-//! A disk or a link is compared with those of the other hosts. If all are slow, the cluster is busy, and another leader would not help.
-//! Rounds are counted instead of time, so that a pause of the process is not taken for a fault.
+//! A disk or a link is compared with those of the other hosts. If all are slow, the cluster is
+//! busy, and another leader would not help. Rounds are counted instead of time, so that a pause of
+//! the process is not taken for a fault.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -26,13 +27,16 @@ const SLOWER_FACTOR: u32 = 4;
 const STUCK_ANYWAY: Duration = Duration::from_secs(20);
 /// Other hosts have clearly more space if they have twice as much, and this in addition.
 const MORE_SPACE_BYTES: u64 = 64 * MIB_U64;
-/// The links of a host are slow if their round trip exceeds this, while that of most other hosts does not,
+/// The links of a host are slow if their round trip exceeds this, while that of most other hosts
+/// does not,
 const SLOW_ROUND_TRIP: Duration = Duration::from_millis(300);
 /// in this many rounds in a row.
 const SLOW_LINK_ROUNDS: u32 = 3;
-/// Rounds for which a host stays degraded after the last symptom, so that leaderships do not move back and forth.
+/// Rounds for which a host stays degraded after the last symptom, so that leaderships do not move
+/// back and forth.
 const RECOVERY_ROUNDS: u32 = 40;
-/// Rounds without a majority after which the host is isolated. A host that starts or resumes needs some to exchange heartbeats.
+/// Rounds without a majority after which the host is isolated. A host that starts or resumes needs
+/// some to exchange heartbeats.
 const ISOLATED_ROUNDS: u32 = 8;
 
 /// The measurements of one round.
@@ -64,7 +68,8 @@ impl Sample {
             && self.most_peers(|peer| Duration::from_millis(peer.round_trip_ms) <= SLOW_ROUND_TRIP)
     }
 
-    /// Whether this host as leader would soon refuse writes of a class that other leaders would accept.
+    /// Whether this host as leader would soon refuse writes of a class that other leaders would
+    /// accept.
     fn limits_class(&self) -> bool {
         let available = self.available_bytes;
         self.largest_class_bytes / (AVAILABLE_SPACE_FACTOR - 1) > available
@@ -138,8 +143,9 @@ impl Detector {
         self.io_ages.iter().copied().max().unwrap_or_default()
     }
 
-    /// Whether an idle host should make a synced write, because the disk of some host is in doubt. An idle disk would look fast,
-    /// both in the comparison and after a slow host has lost its work.
+    /// Whether an idle host should make a synced write, because the disk of some host is in doubt.
+    /// An idle disk would look fast, both in the comparison and after a slow host has lost its
+    /// work.
     pub(super) fn needs_probe(&self, sample: &Sample) -> bool {
         let is_slow = |peer: &HealthReport| Duration::from_millis(peer.io_age_ms) >= SLOW;
         sample.available_bytes > 0

@@ -1,13 +1,16 @@
 //! The [`Health`] of this host, and its effect on leaderships.
 //!
-//! 1. [`HealthMonitor::current`] collects the conditions from the components that know them. Those that need measurements over
-//!    time come from the [`detector`].
+//! 1. [`HealthMonitor::current`] collects the conditions from the components that know them. Those
+//!    that need measurements over time come from the [`detector`].
 //! 2. Heartbeats carry the highest [`Severity`] to the other hosts (`raft/rpc/health_reports.rs`).
-//! 3. A leader transfers its group to a replica with a lower severity, if there is one. Otherwise it goes on leading.
-//! 4. An unhealthy replica begins elections later than the others, and gets no leadership from a healthier one.
+//! 3. A leader transfers its group to a replica with a lower severity, if there is one. Otherwise
+//!    it goes on leading.
+//! 4. An unhealthy replica begins elections later than the others, and gets no leadership from a
+//!    healthier one.
 //!
-//! A leader may be unable to transfer. If it hangs or receives nothing, its group's heartbeats end (`raft/network/connections.rs`). Its report
-//! wakes the followers that hibernate, and they elect another leader.
+//! A leader may be unable to transfer. If it hangs or receives nothing, its group's heartbeats end
+//! (`raft/network/connections.rs`). Its report wakes the followers that hibernate, and they elect
+//! another leader.
 
 mod detector;
 #[cfg(test)]
@@ -133,7 +136,8 @@ impl HealthMonitor {
                     .unwrap_or_default(),
                 available_bytes: store.state.disk.available_bytes(),
                 largest_class_bytes: store.state.usage.largest_bytes(),
-                // After a storage failure the host has gone offline by itself, and its links are not to blame.
+                // After a storage failure the host has gone offline by itself, and its links are
+                // not to blame.
                 is_isolated: self.context.poison.check().is_ok() && self.is_isolated(&peers),
                 round_trip: self.median_round_trip(&peers),
                 peers: self.with_same_load(peers),
@@ -160,10 +164,12 @@ impl HealthMonitor {
         }
     }
 
-    /// Reads from the disk regularly until `stop` is cancelled, if there are hosts that could take over.
+    /// Reads from the disk regularly until `stop` is cancelled, if there are hosts that could take
+    /// over.
     ///
-    /// A call reads before it writes, so a disk can hang without any pending write. The reads of calls are not timed themselves:
-    /// they can run on threads of low priority, where a busy processor looks like a slow disk.
+    /// A call reads before it writes, so a disk can hang without any pending write. The reads of
+    /// calls are not timed themselves: they can run on threads of low priority, where a busy
+    /// processor looks like a slow disk.
     pub(crate) async fn probe_reads(self: Arc<Self>, stop: CancellationToken) {
         while stop
             .run_until_cancelled(sleep(READ_PROBE_INTERVAL))
@@ -180,8 +186,8 @@ impl HealthMonitor {
         }
     }
 
-    /// The reports of the hosts that have replicas of the same active partitions, or all if there are none. Other hosts may be idle, and
-    /// would make a busy disk look sick.
+    /// The reports of the hosts that have replicas of the same active partitions, or all if there
+    /// are none. Other hosts may be idle, and would make a busy disk look sick.
     fn with_same_load(&self, mut peers: BTreeMap<u64, HealthReport>) -> Vec<HealthReport> {
         let groups = self.local.running_groups().into_iter();
         let groups = groups.filter(|group| group.id() != CATALOG_GROUP && !group.is_hibernating());
@@ -192,7 +198,8 @@ impl HealthMonitor {
         peers.into_values().collect()
     }
 
-    /// With an even number of peers it is the shorter one in the middle, because this host completes the majority.
+    /// With an even number of peers it is the shorter one in the middle, because this host
+    /// completes the majority.
     fn median_round_trip(&self, peers: &BTreeMap<u64, HealthReport>) -> Duration {
         let round_trip = |node: &u64| self.context.rpc.health().round_trip(*node);
         let mut times: Vec<_> = peers.keys().filter_map(round_trip).collect();

@@ -1,5 +1,5 @@
-//! A placement in progress: which hosts hold the replicas of each partition, and how many replicas each host
-//! holds.
+//! A placement in progress: which hosts hold the replicas of each partition, and how many replicas
+//! each host holds.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +28,8 @@ pub(crate) struct PartitionPlacement {
     pub(crate) freedom: Freedom,
 }
 
-/// The replicas of all partitions while they are moved. Partitions are named by their index in the input.
+/// The replicas of all partitions while they are moved. Partitions are named by their index in the
+/// input.
 pub(super) struct Assignment<'a> {
     /// The zone of each live host.
     zones: BTreeMap<u64, &'a str>,
@@ -129,7 +130,8 @@ impl<'a> Assignment<'a> {
         self.count_zones(after) >= self.count_zones(hosts)
     }
 
-    /// Adds missing replicas, and moves replicas away from hosts that are down, draining or removed.
+    /// Adds missing replicas, and moves replicas away from hosts that are down, draining or
+    /// removed.
     pub(super) fn repair(&mut self) {
         for partition in 0..self.replicas.len() {
             if self.partitions[partition].freedom != Freedom::Fixed {
@@ -142,7 +144,8 @@ impl<'a> Assignment<'a> {
     fn repaired(&self, partition: usize) -> BTreeSet<u64> {
         let before = &self.replicas[partition];
         if !before.is_empty() && !self.has_available_majority(before) {
-            // Without a majority, the group cannot change its members. It waits for its hosts to return.
+            // Without a majority, the group cannot change its members. It waits for its hosts to
+            // return.
             return before.clone();
         }
         let replicas = self.partitions[partition].replicas.max(1) as usize;
@@ -155,7 +158,8 @@ impl<'a> Assignment<'a> {
             .iter()
             .filter(|id| self.state(**id) == NodeState::Down);
         let size_before = before.len().min(replicas);
-        // An existing replica is not deleted just to make the number odd, and a host that is down can complete an odd number.
+        // An existing replica is not deleted just to make the number odd, and a host that is down
+        // can complete an odd number.
         let size = effective_replicas(replicas, self.zones.len())
             .max(hosts.len().min(replicas))
             .max(effective_replicas(
@@ -168,8 +172,8 @@ impl<'a> Assignment<'a> {
             };
             hosts.insert(next);
         }
-        // There are no replacements for the remaining hosts that are down. They stay members, because they
-        // may return, and fewer members would tolerate fewer failures meanwhile.
+        // There are no replacements for the remaining hosts that are down. They stay members,
+        // because they may return, and fewer members would tolerate fewer failures meanwhile.
         hosts.extend(down.take(size_before.saturating_sub(hosts.len())));
         // A draining host stays as long as the others would have no majority without it.
         if self.has_available_majority(&hosts) {
@@ -185,7 +189,8 @@ impl<'a> Assignment<'a> {
         hosts.iter().filter(is_available).count() * 2 > hosts.len()
     }
 
-    /// The live host that should get the next replica: one in a new zone, if possible, with the lowest load.
+    /// The live host that should get the next replica: one in a new zone, if possible, with the
+    /// lowest load.
     fn best_new_host(&self, hosts: &BTreeSet<u64>) -> Option<u64> {
         let used_zones: BTreeSet<&str> = hosts
             .iter()
@@ -237,8 +242,8 @@ impl<'a> Assignment<'a> {
         Some((*from, to))
     }
 
-    /// Removes one of four or more replicas if their number is even, because the odd number below tolerates
-    /// as many failures. Only for the catalog, where the host remains a learner.
+    /// Removes one of four or more replicas if their number is even, because the odd number below
+    /// tolerates as many failures. Only for the catalog, where the host remains a learner.
     pub(super) fn make_odd(&mut self, partition: usize) {
         let hosts = &self.replicas[partition];
         if hosts.len() < 4 || !hosts.len().is_multiple_of(2) || self.has_unavailable_host(hosts) {
@@ -255,14 +260,15 @@ impl<'a> Assignment<'a> {
         }
     }
 
-    /// Whether one of the hosts is not live. Replicas of such a partition are not moved for better balance.
+    /// Whether one of the hosts is not live. Replicas of such a partition are not moved for better
+    /// balance.
     pub(super) fn has_unavailable_host(&self, hosts: &BTreeSet<u64>) -> bool {
         hosts.iter().any(|id| self.state(*id) != NodeState::Live)
     }
 }
 
-/// The number of replicas on this number of hosts. It is odd, because an even number tolerates no more
-/// failures than the odd number below it.
+/// The number of replicas on this number of hosts. It is odd, because an even number tolerates no
+/// more failures than the odd number below it.
 pub(super) fn effective_replicas(replicas: usize, hosts: usize) -> usize {
     let possible = replicas.min(hosts);
     if possible.is_multiple_of(2) {

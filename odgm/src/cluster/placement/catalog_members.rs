@@ -16,8 +16,8 @@ pub(crate) struct CatalogMembers {
     pub(crate) learners: BTreeSet<u64>,
 }
 
-/// Decides which hosts should be members of the catalog's group. Up to five hosts vote. All others are
-/// learners, so that each host has a copy of the catalog. `voters` are the current ones.
+/// Decides which hosts should be members of the catalog's group. Up to five hosts vote. All others
+/// are learners, so that each host has a copy of the catalog. `voters` are the current ones.
 pub(crate) fn catalog_members(nodes: &[Node], voters: &BTreeSet<u64>) -> CatalogMembers {
     let catalog = PartitionPlacement {
         group: CATALOG_GROUP,

@@ -8,7 +8,8 @@ use oprc_types::id::GroupId;
 use super::assignment::{Assignment, Freedom, PartitionPlacement};
 use super::{preferred_leaders, rebalance};
 
-/// Returns the new hosts of each partition whose placement should change, by group. The first host should lead.
+/// Returns the new hosts of each partition whose placement should change, by group. The first host
+/// should lead.
 pub(crate) fn place_partitions(
     nodes: &[Node],
     partitions: &[PartitionPlacement],

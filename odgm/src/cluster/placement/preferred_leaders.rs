@@ -1,5 +1,5 @@
-//! Chooses the preferred leader of each partition: one of its live hosts, and the previous one where the
-//! hosts then lead about equally many partitions.
+//! Chooses the preferred leader of each partition: one of its live hosts, and the previous one
+//! where the hosts then lead about equally many partitions.
 
 use std::collections::BTreeMap;
 

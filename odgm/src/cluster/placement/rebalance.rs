@@ -1,8 +1,8 @@
 //! Balances how much each host holds.
 //!
-//! While one host holds at least two items more than another, items are passed along the shortest path
-//! between them. A path may lead over other hosts. The result is optimal within the rules of placement: if
-//! there were a better distribution, there would be such a path.
+//! While one host holds at least two items more than another, items are passed along the shortest
+//! path between them. A path may lead over other hosts. The result is optimal within the rules of
+//! placement: if there were a better distribution, there would be such a path.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -80,8 +80,8 @@ fn path_to(target: u64, source: u64, reached: &BTreeMap<u64, Transfer>) -> Vec<T
     path
 }
 
-/// Moves replicas from hosts with too many. First those that do not exist yet, because that costs nothing,
-/// then existing ones.
+/// Moves replicas from hosts with too many. First those that do not exist yet, because that costs
+/// nothing, then existing ones.
 pub(super) fn balance_replicas(assignment: &mut Assignment<'_>) {
     balance(assignment, MovableReplicas::New);
     balance(assignment, MovableReplicas::All);
@@ -123,8 +123,8 @@ fn balance(assignment: &mut Assignment<'_>, movable: MovableReplicas) {
     }
 }
 
-/// For each other host, a replica that `from` can pass to it. If there are several, one that `from` does not
-/// lead.
+/// For each other host, a replica that `from` can pass to it. If there are several, one that `from`
+/// does not lead.
 fn possible_transfers(
     assignment: &Assignment<'_>,
     from: u64,

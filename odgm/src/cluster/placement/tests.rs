@@ -1,4 +1,5 @@
-//! Balance, distribution over zones, stability and minimal movement, on typical and on random clusters.
+//! Balance, distribution over zones, stability and minimal movement, on typical and on random
+//! clusters.
 
 #![allow(clippy::unwrap_used)]
 
@@ -286,7 +287,8 @@ fn catalog_has_up_to_five_voters_and_the_other_hosts_are_learners() {
         catalog_members(&zoned, &BTreeSet::from([3])).voters,
         BTreeSet::from([3, 4, 5])
     );
-    // Four voters tolerate as many failures as three. Two voters have one more copy of the log than one.
+    // Four voters tolerate as many failures as three. Two voters have one more copy of the log than
+    // one.
     assert_eq!(
         members(&live([1, 2, 3, 4]), &[1, 2, 3, 4]).voters,
         BTreeSet::from([1, 2, 3])
@@ -446,7 +448,8 @@ proptest! {
                 matches!(state(id), NodeState::Draining | NodeState::Removed)
             });
             prop_assert!(!to.is_empty() && to.len() + leaving.count() >= placed.nodes.len());
-            // The available hosts are a majority before and after, so that the group can carry out the change.
+            // The available hosts are a majority before and after, so that the group can carry out
+            // the change.
             let is_available = |id: &&u64| matches!(state(id), NodeState::Live | NodeState::Draining);
             let has_majority = |hosts: &[u64]| hosts.iter().filter(is_available).count() * 2 > hosts.len();
             prop_assert!(placed.nodes.iter().collect::<BTreeSet<_>>() == to.iter().collect()

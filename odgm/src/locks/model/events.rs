@@ -14,7 +14,8 @@ pub(crate) struct RunKey {
 pub(crate) enum Event {
     /// A leader begins to run a call.
     Start(Call),
-    /// A leader begins to run the turn that has locked an account, because the earlier run was lost.
+    /// A leader begins to run the turn that has locked an account, because the earlier run was
+    /// lost.
     Resume { account: usize },
     /// A run goes on until it calls another account, or ends.
     Continue(RunKey),
@@ -22,7 +23,8 @@ pub(crate) enum Event {
     Yield(RunKey),
     /// A run waited for too long, and cancels its call.
     Cancel(RunKey),
-    /// A run loses the connection to its callee and sends its call again. The first message may arrive late.
+    /// A run loses the connection to its callee and sends its call again. The first message may
+    /// arrive late.
     Repeat(RunKey),
     /// A run is lost: its client disconnects, or its host crashes.
     Lose(RunKey),
@@ -66,7 +68,8 @@ pub(crate) enum Rule {
     NoYieldToItself,
     /// If a turn restarts, its callers do so, too: they have locked their accounts.
     CallersYield,
-    /// A call that can be given back does not wait for one turn forever: that one may no longer be able to restart.
+    /// A call that can be given back does not wait for one turn forever: that one may no longer be
+    /// able to restart.
     LimitedWait,
 }
 

@@ -1,4 +1,5 @@
-//! Guests of the model. A method is a list of steps, and its run is a pure function of what the turn was given.
+//! Guests of the model. A method is a list of steps, and its run is a pure function of what the
+//! turn was given.
 
 /// Number of accounts. Each is an object in a partition of its own.
 pub(crate) const ACCOUNTS: usize = 3;
@@ -11,11 +12,13 @@ pub(super) type Outcome = Option<[i32; ACCOUNTS]>;
 enum Step {
     /// Adds an amount to the own balance.
     Receive(i32),
-    /// Ends the method without an effect if the own balance is lower. Each later revision needs one more.
+    /// Ends the method without an effect if the own balance is lower. Each later revision needs one
+    /// more.
     Need(i32),
     /// Reads the balance of another account. Skips the next step if it is lower than `least`.
     SkipIfPoor { by: usize, least: i32 },
-    /// Calls a method of another account. If the call has an effect, it costs this account `amount`.
+    /// Calls a method of another account. If the call has an effect, it costs this account
+    /// `amount`.
     Pay {
         amount: i32,
         by: usize,

@@ -1,8 +1,8 @@
 //! A model of hosts that run turns which call each other, above the real `apply`.
 //!
-//! The hosts follow the rules of `docs/internals/durable-turns.md`. A test chooses the order of events: which call runs next,
-//! which message is late, which run is lost. [`World::step`] fails as soon as something happens that the rules
-//! exclude.
+//! The hosts follow the rules of `docs/internals/durable-turns.md`. A test chooses the order of
+//! events: which call runs next, which message is late, which run is lost. [`World::step`] fails as
+//! soon as something happens that the rules exclude.
 
 mod events;
 mod guest;

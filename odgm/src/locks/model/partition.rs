@@ -82,7 +82,8 @@ impl Partition {
         replies.remove(0)
     }
 
-    /// New code has run for another object of the partition. From now on, `apply` rejects turns of older code.
+    /// New code has run for another object of the partition. From now on, `apply` rejects turns of
+    /// older code.
     pub(super) fn begin_revision(&mut self, revision: u64, now_ms: u64) {
         let other = commit("other", Tag::default(), Change::Keep, &[]);
         let reply = self.apply(

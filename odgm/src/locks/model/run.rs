@@ -12,7 +12,8 @@ use crate::records::ObjectLock;
 /// A call of a method.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Call {
-    /// The id of its caller and its number there, such as `2.0` for the first call of the client's call `2`.
+    /// The id of its caller and its number there, such as `2.0` for the first call of the client's
+    /// call `2`.
     pub(super) id: Rc<str>,
     pub(super) account: usize,
     pub(super) method: usize,

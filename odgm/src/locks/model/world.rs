@@ -318,7 +318,8 @@ impl World {
         }
     }
 
-    /// Gives up the lock. The call of the run restarts later, together with its callers if they can.
+    /// Gives up the lock. The call of the run restarts later, together with its callers if they
+    /// can.
     fn restart(&mut self, key: RunKey) -> Result<(), String> {
         let Some(run) = self.runs.remove(&key) else {
             return Ok(());

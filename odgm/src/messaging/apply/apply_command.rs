@@ -12,8 +12,8 @@ use crate::records::{
 /// Applies a command from an entry of this term.
 ///
 /// # Errors
-/// The operation is unknown to this build, or a stored record cannot be read. The entry must not be skipped
-/// then: other replicas apply it.
+/// The operation is unknown to this build, or a stored record cannot be read. The entry must not be
+/// skipped then: other replicas apply it.
 pub(crate) fn apply_command(
     messages: &mut MessageTransaction<'_>,
     command: &MessageCommand,
@@ -45,7 +45,8 @@ pub(crate) fn apply_command(
     Ok(MessageReply::Done(number))
 }
 
-/// Appends a client's asynchronous call to its delivery queue, unless its id is in use or too many calls wait.
+/// Appends a client's asynchronous call to its delivery queue, unless its id is in use or too many
+/// calls wait.
 fn enqueue_invocation(
     messages: &mut MessageTransaction<'_>,
     enqueue: &EnqueueInvocation,

@@ -1,4 +1,5 @@
-//! Messages that have used up their attempts, and released turns. They are stored until an operator retries or deletes them.
+//! Messages that have used up their attempts, and released turns. They are stored until an operator
+//! retries or deletes them.
 
 use super::transaction::MessageTransaction;
 use super::{delivery_queues, invocation_index, replies};
@@ -46,7 +47,8 @@ pub(super) fn add(
     key
 }
 
-/// Retries or deletes dead letters. Returns how many it has changed. Those of synchronous calls are not retried.
+/// Retries or deletes dead letters. Returns how many it has changed. Those of synchronous calls are
+/// not retried.
 pub(super) fn change(
     messages: &mut MessageTransaction<'_>,
     change: &ChangeDeadLetters,

@@ -1,7 +1,7 @@
 //! Accepted messages that wait to run: one queue for each pair of sender and receiver.
 //!
-//! Only the first message of a queue is ready. So messages of a pair run in order, and a message that keeps
-//! failing delays only its own queue.
+//! Only the first message of a queue is ready. So messages of a pair run in order, and a message
+//! that keeps failing delays only its own queue.
 
 use super::transaction::MessageTransaction;
 use super::{invocation_index, job_index};
@@ -27,7 +27,8 @@ pub(super) fn push(
     Ok(())
 }
 
-/// Appends a message to its queue. If it is the first one, returns its ready record, which is not stored.
+/// Appends a message to its queue. If it is the first one, returns its ready record, which is not
+/// stored.
 pub(super) fn append(
     messages: &mut MessageTransaction<'_>,
     message: &Message,
@@ -71,7 +72,8 @@ fn count(
     Ok(())
 }
 
-/// Makes the first message of a queue ready to run from `at_ms` on, or from now on if that is later. Returns its new key.
+/// Makes the first message of a queue ready to run from `at_ms` on, or from now on if that is
+/// later. Returns its new key.
 pub(super) fn put_ready(
     messages: &mut MessageTransaction<'_>,
     at_ms: u64,
@@ -87,7 +89,8 @@ pub(super) fn put_ready(
     Ok(key)
 }
 
-/// Removes the record of a ready message, and returns it. A running turn of the message can then no longer commit.
+/// Removes the record of a ready message, and returns it. A running turn of the message can then no
+/// longer commit.
 pub(super) fn take_ready(
     messages: &mut MessageTransaction<'_>,
     key: ReadyKey,
@@ -116,7 +119,8 @@ pub(super) fn first(
         .ok_or_else(|| OdgmError::corrupt("a message that is ready", "it is missing in its queue"))
 }
 
-/// Removes `message`, which is the first one of its queue. Returns the ready record of the next one, which is not stored.
+/// Removes `message`, which is the first one of its queue. Returns the ready record of the next
+/// one, which is not stored.
 fn remove_first(
     messages: &mut MessageTransaction<'_>,
     ready: &ReadyRecord,
@@ -154,8 +158,8 @@ pub(super) fn pop(
 
 /// Deletes the messages of queues without running them, up to [`PURGED_BYTES_MAX`]. Returns them.
 ///
-/// The queues of a locked object remain, because its turn may have had effects and must settle its message. So do expiries, and
-/// workflows that have begun.
+/// The queues of a locked object remain, because its turn may have had effects and must settle its
+/// message. So do expiries, and workflows that have begun.
 pub(super) fn purge(
     messages: &mut MessageTransaction<'_>,
     purge: &PurgeQueues,

@@ -96,7 +96,8 @@ fn operation() -> impl Strategy<Value = MessageOperation> {
     ]
 }
 
-/// A partition with a message in its outbox, a timer, a dead letter and a message that waits to run.
+/// A partition with a message in its outbox, a timer, a dead letter and a message that waits to
+/// run.
 fn partition() -> TestPartition {
     let mut partition = TestPartition::new(PartitionId(1));
     for (to_partition, due_ms) in [(2, 0), (1, 50), (1, 0), (1, 0)] {

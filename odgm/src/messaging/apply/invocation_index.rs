@@ -17,7 +17,8 @@ pub(super) fn key_of(message: &Message) -> Option<Vec<u8>> {
     Some(keys::invocation(call.class, object, &call.invocation))
 }
 
-/// The key of the [`Totals`](crate::messaging::Totals) of the calls that wait for the receiver of a call.
+/// The key of the [`Totals`](crate::messaging::Totals) of the calls that wait for the receiver of a
+/// call.
 pub(super) fn totals_key(call: &AsyncInvocation, object: &str) -> Vec<u8> {
     keys::QUEUED_INVOCATIONS.class(call.class).raw(object)
 }
@@ -48,7 +49,8 @@ pub(crate) fn mark_cancelled(
     })
 }
 
-/// Removes a call that leaves its delivery queue or the dead letters. Returns whether it was cancelled.
+/// Removes a call that leaves its delivery queue or the dead letters. Returns whether it was
+/// cancelled.
 pub(super) fn remove(
     messages: &mut MessageTransaction<'_>,
     message: &Message,

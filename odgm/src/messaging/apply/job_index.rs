@@ -1,4 +1,5 @@
-//! Finds tasks and workflows by their objects and names. All functions ignore messages that run no job.
+//! Finds tasks and workflows by their objects and names. All functions ignore messages that run no
+//! job.
 
 use oprc_types::wire::JobKind;
 

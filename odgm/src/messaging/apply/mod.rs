@@ -1,4 +1,5 @@
-//! What commits, deliveries and the passing of time do to the messages of a partition. All of it is a function of the log.
+//! What commits, deliveries and the passing of time do to the messages of a partition. All of it is
+//! a function of the log.
 
 mod apply_command;
 #[cfg(test)]

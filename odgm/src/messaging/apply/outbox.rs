@@ -1,11 +1,12 @@
 //! Moves messages from partition to partition, exactly once and in order.
 //!
-//! The sending partition numbers the messages for each receiving partition. The receiving partition stores
-//! the number of the last message that it has accepted, and accepts only the next one. So deliveries may be
-//! repeated, reordered or lost.
+//! The sending partition numbers the messages for each receiving partition. The receiving partition
+//! stores the number of the last message that it has accepted, and accepts only the next one. So
+//! deliveries may be repeated, reordered or lost.
 //!
-//! After `oprc cluster recover`, one of the two partitions may lack its last entries. A sender then skips all numbers that it may have used
-//! in them. A receiver passes over the messages that it has lost and the sender has deleted.
+//! After `oprc cluster recover`, one of the two partitions may lack its last entries. A sender then
+//! skips all numbers that it may have used in them. A receiver passes over the messages that it has
+//! lost and the sender has deleted.
 
 use oprc_types::id::PartitionId;
 
@@ -16,8 +17,8 @@ use crate::messaging::keys;
 use crate::messaging::keys::KeyParts as _;
 use crate::records::{AcceptMessages, JournalEvent, Message, OutboxRecord, TrimOutbox};
 
-/// Sends a message that is due: to the outbox, or directly to a delivery queue if the receiver is in this
-/// partition.
+/// Sends a message that is due: to the outbox, or directly to a delivery queue if the receiver is
+/// in this partition.
 pub(super) fn route(
     messages: &mut MessageTransaction<'_>,
     message: &Message,
@@ -35,7 +36,8 @@ pub(super) fn route(
     Ok(())
 }
 
-/// Queues a message for this partition. The reply to a step needs no turn: it goes into the journal of its workflow.
+/// Queues a message for this partition. The reply to a step needs no turn: it goes into the journal
+/// of its workflow.
 fn receive(messages: &mut MessageTransaction<'_>, message: &Message) -> Result<(), OdgmError> {
     match (&message.outcome, &message.workflow) {
         (Some(outcome), Some(_)) => {
@@ -54,11 +56,12 @@ fn outbox(
         .unwrap_or_default())
 }
 
-/// Accepts the messages that follow the high-water mark without a gap, and ignores the others. Returns the
-/// new mark.
+/// Accepts the messages that follow the high-water mark without a gap, and ignores the others.
+/// Returns the new mark.
 ///
-/// The sender deletes only messages that this partition has accepted. If it knows none of them, it has lost its last
-/// entries, and was continued without them (`oprc cluster recover`). The sender can never deliver these messages again.
+/// The sender deletes only messages that this partition has accepted. If it knows none of them, it
+/// has lost its last entries, and was continued without them (`oprc cluster recover`). The sender
+/// can never deliver these messages again.
 pub(super) fn accept(
     messages: &mut MessageTransaction<'_>,
     batch: &AcceptMessages,
@@ -79,8 +82,9 @@ pub(super) fn accept(
     Ok(mark)
 }
 
-/// Deletes messages that the receiving partition has accepted. Returns their number. With `takes_back`, that partition was
-/// deleted instead, and the messages move into this partition's own delivery queues.
+/// Deletes messages that the receiving partition has accepted. Returns their number. With
+/// `takes_back`, that partition was deleted instead, and the messages move into this partition's
+/// own delivery queues.
 pub(super) fn trim(
     messages: &mut MessageTransaction<'_>,
     trim: TrimOutbox,

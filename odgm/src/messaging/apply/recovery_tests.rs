@@ -1,4 +1,5 @@
-//! Messages between two partitions after `oprc cluster recover` has continued one of them without its last entries.
+//! Messages between two partitions after `oprc cluster recover` has continued one of them without
+//! its last entries.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,7 +1,7 @@
 //! The end of a message: its job is removed, and its sender gets the reply.
 //!
-//! A message is removed once, and the same entry sends the reply. So there is exactly one, and the order of the log decides between
-//! the result of a task and its cancellation.
+//! A message is removed once, and the same entry sends the reply. So there is exactly one, and the
+//! order of the log decides between the result of a task and its cancellation.
 
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassId;
@@ -14,7 +14,8 @@ use crate::messaging::keys;
 use crate::messaging::keys::KeyParts as _;
 use crate::records::{JobRecord, Message, MessageKind, step_task_key};
 
-/// Ends a message that has left its queue or the dead letters for good. `outcome` is `None` if it is deleted without a run.
+/// Ends a message that has left its queue or the dead letters for good. `outcome` is `None` if it
+/// is deleted without a run.
 pub(super) fn finish(
     messages: &mut MessageTransaction<'_>,
     message: &Message,
@@ -57,7 +58,8 @@ pub(super) fn finish(
     outbox::route(messages, &reply, to.partition)
 }
 
-/// Cancels a task, if it is unfinished. Its host stops it when it finds that the message is no longer ready.
+/// Cancels a task, if it is unfinished. Its host stops it when it finds that the message is no
+/// longer ready.
 pub(super) fn cancel_task(
     messages: &mut MessageTransaction<'_>,
     class: ClassId,
@@ -67,7 +69,8 @@ pub(super) fn cancel_task(
     cancel_record(messages, &task_key(class, object, key), true)
 }
 
-/// Stops the tasks of a deleted object. They do not reply, which would create the object again. Workflows decide about their own.
+/// Stops the tasks of a deleted object. They do not reply, which would create the object again.
+/// Workflows decide about their own.
 pub(super) fn drop_tasks(
     messages: &mut MessageTransaction<'_>,
     class: ClassId,

@@ -1,4 +1,5 @@
-//! Runs of schedules. Each of their times is decided once, also if the leader of the partition changes.
+//! Runs of schedules. Each of their times is decided once, also if the leader of the partition
+//! changes.
 
 use oprc_types::id::ClassId;
 
@@ -9,8 +10,8 @@ use crate::messaging::keys;
 use crate::messaging::keys::KeyParts as _;
 use crate::records::{QueueRecord, RunSchedule};
 
-/// Decides about the times of a schedule up to `run.through_ms`, and sends the message of the run if there is
-/// one. Returns 0 if these times were decided before, or if too many runs wait.
+/// Decides about the times of a schedule up to `run.through_ms`, and sends the message of the run
+/// if there is one. Returns 0 if these times were decided before, or if too many runs wait.
 pub(super) fn run(
     messages: &mut MessageTransaction<'_>,
     run: &RunSchedule,

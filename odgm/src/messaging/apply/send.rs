@@ -9,7 +9,8 @@ use crate::messaging::keys;
 use crate::messaging::keys::KeyParts as _;
 use crate::records::{JournalEvent, Message, MessageKind, OutgoingMessage, ReadyKey, Totals};
 
-/// Sends a message of a commit, or stores it as a timer. `class` is the number of the sender's class.
+/// Sends a message of a commit, or stores it as a timer. `class` is the number of the sender's
+/// class.
 ///
 /// # Errors
 /// The kind of the message is unknown to this build, or a stored record cannot be read.
@@ -60,7 +61,8 @@ fn send_call(
         return outbox::route(messages, &outgoing.message, outgoing.to_partition);
     }
 
-    // A workflow that an object starts on itself gets the signals that follow, also while it waits behind timers.
+    // A workflow that an object starts on itself gets the signals that follow, also while it waits
+    // behind timers.
     let message = &outgoing.message;
     let is_own = message.class_number == Some(class) && message.object == message.from_object;
     if is_due && is_own && outgoing.key.is_none() {

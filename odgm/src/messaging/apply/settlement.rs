@@ -71,8 +71,9 @@ pub(crate) fn settle(
 
 /// Ends the attempts of a message that has left its queue.
 ///
-/// A sender that gets a reply handles the failure, so only effects that stand need a dead letter. A workflow that has begun is not
-/// over: it keeps its journal, and replies when its dead letter is finished or deleted.
+/// A sender that gets a reply handles the failure, so only effects that stand need a dead letter. A
+/// workflow that has begun is not over: it keeps its journal, and replies when its dead letter is
+/// finished or deleted.
 fn give_up(
     messages: &mut MessageTransaction<'_>,
     mut message: Message,
@@ -107,8 +108,9 @@ fn give_up(
     })
 }
 
-/// Makes a dead letter of a message whose durable turn ends with the purge of its class. Otherwise the next class of this name
-/// would run the message, and repeat its effects. An asynchronous call needs none: it never runs after a purge.
+/// Makes a dead letter of a message whose durable turn ends with the purge of its class. Otherwise
+/// the next class of this name would run the message, and repeat its effects. An asynchronous call
+/// needs none: it never runs after a purge.
 pub(crate) fn settle_purged(
     messages: &mut MessageTransaction<'_>,
     key: ReadyKey,

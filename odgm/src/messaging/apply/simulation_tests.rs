@@ -1,6 +1,6 @@
-//! Simulates partitions that send messages to each other. The network loses, duplicates and reorders
-//! deliveries, relays crash, and turns fail. Each message must take effect exactly once, and the messages of
-//! each pair of objects in order.
+//! Simulates partitions that send messages to each other. The network loses, duplicates and
+//! reorders deliveries, relays crash, and turns fail. Each message must take effect exactly once,
+//! and the messages of each pair of objects in order.
 
 #![allow(clippy::unwrap_used)]
 
@@ -17,7 +17,8 @@ const PARTITIONS: u64 = 3;
 const OBJECTS: u64 = 4;
 const BATCH: usize = 3;
 
-/// An event of the simulation. `which` selects one of the existing deliveries or messages, modulo their number.
+/// An event of the simulation. `which` selects one of the existing deliveries or messages, modulo
+/// their number.
 #[derive(Debug, Clone, Copy)]
 enum Event {
     /// An object sends messages in one entry, with or without a delay.

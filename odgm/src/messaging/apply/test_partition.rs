@@ -207,7 +207,8 @@ impl TestPartition {
         found.into_iter().map(read).collect()
     }
 
-    /// Number of records, except for the clock, outbox bounds and high-water marks, which are never deleted.
+    /// Number of records, except for the clock, outbox bounds and high-water marks, which are never
+    /// deleted.
     pub(super) fn record_count(&self) -> usize {
         let is_permanent = |key: &Vec<u8>| *key == keys::CLOCK.0 || key[0] == 0x0a;
         let count = self.stored.keys().filter(|key| !is_permanent(key)).count();

@@ -171,7 +171,8 @@ fn messages_of_a_pair_run_in_order_and_delay_no_other_pair() {
         .map(|(_, payload, _)| payload)
         .collect();
     assert_eq!(ready, ["1", "x", "y"]);
-    // The first message fails. Other pairs continue, and it becomes ready again with its number of attempts.
+    // The first message fails. Other pairs continue, and it becomes ready again with its number of
+    // attempts.
     let (first, ..) = partition.ready(1)[0];
     let retry = SettleMessage {
         retry_at_ms: 50,

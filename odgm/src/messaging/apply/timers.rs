@@ -1,5 +1,5 @@
-//! Messages that are not due yet. They wait in the sender's partition, so that the sender can replace or
-//! cancel them in its own commit.
+//! Messages that are not due yet. They wait in the sender's partition, so that the sender can
+//! replace or cancel them in its own commit.
 
 use oprc_types::id::ClassId;
 
@@ -107,7 +107,8 @@ fn remove(
     count(messages, timer, -1)
 }
 
-/// Counts a timer that is stored (1) or removed (-1): for its class, for its delivery queue and for its object.
+/// Counts a timer that is stored (1) or removed (-1): for its class, for its delivery queue and for
+/// its object.
 fn count(
     messages: &mut MessageTransaction<'_>,
     timer: &TimerRecord,
@@ -120,9 +121,9 @@ fn count(
     messages.count_in(totals, timer.outgoing.bytes(), change)
 }
 
-/// Sends the messages of due timers, ordered by due time and then by commit, up to the limits of one entry.
-/// Timers of objects that a turn has locked are parked until the lock ends.
-/// Returns their number.
+/// Sends the messages of due timers, ordered by due time and then by commit, up to the limits of
+/// one entry. Timers of objects that a turn has locked are parked until the lock ends. Returns
+/// their number.
 pub(super) fn fire(
     messages: &mut MessageTransaction<'_>,
     fire: FireTimers,

@@ -1,5 +1,5 @@
-//! The state of a partition's messages while one log entry is applied: the stored records, and above them the
-//! changes that the entry has made so far.
+//! The state of a partition's messages while one log entry is applied: the stored records, and
+//! above them the changes that the entry has made so far.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -21,7 +21,8 @@ pub(crate) type Records = Vec<Record>;
 pub(crate) trait MessageStore {
     /// Reads one record.
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, OdgmError>;
-    /// Reads up to `limit` records whose keys begin with `prefix`, in key order, from key `from` on.
+    /// Reads up to `limit` records whose keys begin with `prefix`, in key order, from key `from`
+    /// on.
     fn scan(&self, from: &[u8], prefix: &[u8], limit: usize) -> Result<Records, OdgmError>;
     /// Reads the first record of a range, and none behind the range.
     fn first(&self, keys: Range<&[u8]>) -> Result<Option<Record>, OdgmError>;
@@ -37,7 +38,8 @@ pub(crate) struct MessageTransaction<'s> {
     pub(super) partition: PartitionId,
     /// The entry's position in the log: [`crate::state_machine::EntryNumbers::position`].
     index: u64,
-    /// Messages to other partitions have higher numbers than this. It is 0 until the first recovery.
+    /// Messages to other partitions have higher numbers than this. It is 0 until the first
+    /// recovery.
     pub(crate) sequences_after: u64,
     /// Number of keys that the entry has created.
     created_keys: u32,
@@ -53,7 +55,8 @@ pub(crate) struct MessageTransaction<'s> {
 }
 
 impl<'s> MessageTransaction<'s> {
-    /// Begins the entry at log position `index` of `partition`. `proposed_ms` is the proposing leader's clock.
+    /// Begins the entry at log position `index` of `partition`. `proposed_ms` is the proposing
+    /// leader's clock.
     pub(crate) fn new(
         store: &'s dyn MessageStore,
         partition: PartitionId,
@@ -74,8 +77,8 @@ impl<'s> MessageTransaction<'s> {
         }
     }
 
-    /// Returns the changed records by key, `None` for those to delete, and the tasks to wake once they are
-    /// stored.
+    /// Returns the changed records by key, `None` for those to delete, and the tasks to wake once
+    /// they are stored.
     pub(crate) fn finish(self) -> (BTreeMap<Vec<u8>, Option<Vec<u8>>>, Wakeups) {
         (self.changes, self.wakeups)
     }
@@ -105,7 +108,8 @@ impl<'s> MessageTransaction<'s> {
         }
     }
 
-    /// Sets a message's id and the time at which it was sent. Returns the key that the id is derived from.
+    /// Sets a message's id and the time at which it was sent. Returns the key that the id is
+    /// derived from.
     pub(super) fn assign_id(&mut self, message: &mut Message) -> Result<ReadyKey, OdgmError> {
         let now_ms = self.now_ms()?;
         let key = self.new_key(now_ms);
@@ -133,7 +137,8 @@ impl<'s> MessageTransaction<'s> {
         self.changes.insert(key, None);
     }
 
-    /// Counts a message that enters (1) or leaves (-1) an outbox or a delivery queue. A workflow that waits is no backlog.
+    /// Counts a message that enters (1) or leaves (-1) an outbox or a delivery queue. A workflow
+    /// that waits is no backlog.
     pub(super) fn count_waiting(&mut self, message: &Message, change: i64) {
         self.count_stored(message, change);
         if message.is_call() && message.kind() != MessageKind::ResumedWorkflow {
@@ -152,7 +157,8 @@ impl<'s> MessageTransaction<'s> {
         self.usage.entry(class).or_default().message_bytes += bytes;
     }
 
-    /// Counts a message of this size that enters (1) or leaves (-1) some [`Totals`]. Empty ones are not stored.
+    /// Counts a message of this size that enters (1) or leaves (-1) some [`Totals`]. Empty ones are
+    /// not stored.
     pub(super) fn count_in(
         &mut self,
         key: Vec<u8>,

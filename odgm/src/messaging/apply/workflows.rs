@@ -6,8 +6,8 @@
 //! | waiting: ready at its first timeout | that time, or an [input](add_input) | due |
 //! | due | its turn ends | waiting, retried, a dead letter, or consumed |
 //!
-//! An input does not disturb a turn that runs. The turn says how much of the journal it has read, and the message is due again
-//! at once if there is more. Only the host interprets the journal.
+//! An input does not disturb a turn that runs. The turn says how much of the journal it has read,
+//! and the message is due again at once if there is more. Only the host interprets the journal.
 
 use oprc_types::id::ClassId;
 use oprc_types::wire::JobKind;
@@ -24,13 +24,15 @@ use crate::records::{
 /// When a workflow without a timeout is ready.
 pub const NEVER_MS: u64 = u64::MAX / 2;
 
-/// Appends what a turn of a workflow has done to its journal, and lets it wait. The record `ready` is removed already.
+/// Appends what a turn of a workflow has done to its journal, and lets it wait. The record `ready`
+/// is removed already.
 pub(super) fn suspend(
     messages: &mut MessageTransaction<'_>,
     mut ready: ReadyRecord,
     suspension: &Suspension,
 ) -> Result<(), OdgmError> {
-    // A failed attempt has left its problem in the record of the asynchronous call, which a new queue clears too.
+    // A failed attempt has left its problem in the record of the asynchronous call, which a new
+    // queue clears too.
     let known = ready.job.is_some().then(|| job(messages, &ready));
     let mut job = match known.transpose()? {
         Some(job) if job.problem.is_none() => job,
@@ -54,7 +56,8 @@ pub(super) fn suspend(
     delivery_queues::put_ready(messages, at_ms, &ready).map(drop)
 }
 
-/// Lets the next message of the workflow's sender run. Returns the new ready record, which is not stored.
+/// Lets the next message of the workflow's sender run. Returns the new ready record, which is not
+/// stored.
 fn move_to_own_queue(
     messages: &mut MessageTransaction<'_>,
     ready: &ReadyRecord,
@@ -77,8 +80,8 @@ fn job(messages: &MessageTransaction<'_>, ready: &ReadyRecord) -> Result<JobReco
     messages.get(key)?.ok_or_else(missing)
 }
 
-/// Gives an input to the workflows that `message` is for, unless they have ended. Each input wakes them, because new code
-/// may wait for other ones than the last turn did.
+/// Gives an input to the workflows that `message` is for, unless they have ended. Each input wakes
+/// them, because new code may wait for other ones than the last turn did.
 pub(super) fn add_input(
     messages: &mut MessageTransaction<'_>,
     message: &Message,
@@ -96,7 +99,8 @@ pub(super) fn add_input(
             continue;
         };
 
-        // A workflow whose last run has failed keeps its pause, so that inputs do not use up its attempts.
+        // A workflow whose last run has failed keeps its pause, so that inputs do not use up its
+        // attempts.
         let wakes = match event {
             JournalEvent::Cancel(true) => true,
             // A repeated request must not interrupt the compensation.

@@ -40,7 +40,8 @@ fn outdated(version: u64) -> CommitReply {
     })
 }
 
-/// An entry with a batch for each of the partitions 1, 2 and 3. `together` has the indexes of batch and commit of each part.
+/// An entry with a batch for each of the partitions 1, 2 and 3. `together` has the indexes of batch
+/// and commit of each part.
 fn entry(batches: [Vec<Commit>; 3], together: &[&[(u32, u32)]]) -> SharedCommits {
     let partitions = (1..)
         .zip(batches)

@@ -1,7 +1,7 @@
 //! Applies a group's committed entries to its state.
 //!
-//! An entry is first durable in the logs of a majority, then applied here, and then its reply is sent. Each entry is one
-//! batch: the writes, the last applied index and the membership.
+//! An entry is first durable in the logs of a majority, then applied here, and then its reply is
+//! sent. Each entry is one batch: the writes, the last applied index and the membership.
 
 use std::any::Any;
 use std::io;
@@ -33,7 +33,8 @@ use crate::records::{AppliedRecord, VerificationRecord, VerifyReplicas};
 use crate::storage::failure_latch::Poison;
 use crate::storage::{PartitionStates, ReplicaState};
 
-/// Capacity for the writes of a few dozen small commits, so that their batch does not grow in steps.
+/// Capacity for the writes of a few dozen small commits, so that their batch does not grow in
+/// steps.
 const USUAL_BATCH_BYTES: usize = 8 * 1024;
 
 /// What a group replicates.
@@ -54,7 +55,8 @@ pub(crate) struct EntryApplier {
     membership: StoredMembership,
     /// The stored form of the two. It is kept because most entries change only its position.
     record: AppliedRecord,
-    /// The term of the last applied entry. A new leader serves requests from its first applied entry on.
+    /// The term of the last applied entry. A new leader serves requests from its first applied
+    /// entry on.
     applied_term: watch::Sender<u64>,
     /// Notified when an entry has left garbage.
     garbage: Arc<Notify>,
@@ -92,7 +94,8 @@ impl EntryApplier {
             garbage: garbage.clone(),
             shared,
             partitions: watch::Sender::default(),
-            // what is on the disk is durable, and the log may have been purged up to it before the restart
+            // what is on the disk is durable, and the log may have been purged up to it before the
+            // restart
             is_snapshot_built: Arc::new(AtomicBool::new(last_applied.is_some())),
             verifier: ReplicaVerifier::new(state),
         };
@@ -132,8 +135,8 @@ impl EntryApplier {
         Ok(())
     }
 
-    /// Applies an entry. If that fails, the group halts; after a storage failure the host stops. The entry is
-    /// not skipped, because this replica would then differ from the others.
+    /// Applies an entry. If that fails, the group halts; after a storage failure the host stops.
+    /// The entry is not skipped, because this replica would then differ from the others.
     pub(crate) fn apply_or_halt(&mut self, entry: &RaftEntry) -> Result<Reply, OdgmError> {
         catch_panic(|| self.apply_entry(entry)).map_err(|error| match error {
             OdgmError::Corrupt { .. } => self.poison.halt(entry.log_id.index, &error),
@@ -168,8 +171,8 @@ impl EntryApplier {
         Ok(reply)
     }
 
-    /// Stores the writes of the entry `at` together with its position, then notifies everything that waits
-    /// for it.
+    /// Stores the writes of the entry `at` together with its position, then notifies everything
+    /// that waits for it.
     fn write(&mut self, batch: WriteBatch, at: LogId) -> Result<(), OdgmError> {
         debug_assert!(
             self.applied < Some(at),
@@ -249,8 +252,8 @@ impl EntryApplier {
 
 /// Turns a panic into an error, so that a bug which one entry triggers does not end the host.
 ///
-/// The database is consistent afterwards, because an entry is one atomic write. The memory may not be, so no
-/// further entry must be applied.
+/// The database is consistent afterwards, because an entry is one atomic write. The memory may not
+/// be, so no further entry must be applied.
 fn catch_panic<T>(apply: impl FnOnce() -> Result<T, OdgmError>) -> Result<T, OdgmError> {
     let panicked = |payload: Box<dyn Any + Send>| {
         let text = payload.downcast_ref::<&str>().copied();
@@ -279,8 +282,8 @@ impl RaftStateMachine<TypeConfig> for EntryApplier {
             let (entry, responder) = item?;
             let _pending = self.state.db().applying.begin();
             let reply = self.apply_or_halt(&entry)?;
-            // A quarantined replica must not tell a caller whether a commit took effect: its state may decide
-            // otherwise than those of the others.
+            // A quarantined replica must not tell a caller whether a commit took effect: its state
+            // may decide otherwise than those of the others.
             let is_reliable = matches!(reply, Reply::None) || self.state.quarantined_at().is_none();
             if let Some(responder) = responder.filter(|_| is_reliable) {
                 responder.send(reply);
@@ -334,7 +337,8 @@ impl RaftStateMachine<TypeConfig> for EntryApplier {
         if !self.is_snapshot_built.load(Ordering::Acquire) {
             return Ok(None);
         }
-        // The current state costs no more than an older one, and the follower needs fewer entries after it.
+        // The current state costs no more than an older one, and the follower needs fewer entries
+        // after it.
         let view = self.state.view();
         Ok(Some(Snapshot {
             meta: view.meta()?,

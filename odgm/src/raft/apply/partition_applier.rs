@@ -25,7 +25,8 @@ pub(super) struct PartitionApplier {
     events: EventWriter,
     /// Listeners to notify of messages when the current entry is stored.
     wakeups: Wakeups,
-    /// Whether an entry has changed the state since [`Self::publish`]. Most entries change few of a group's partitions.
+    /// Whether an entry has changed the state since [`Self::publish`]. Most entries change few of a
+    /// group's partitions.
     is_changed: bool,
     /// Notified when an entry has left garbage.
     garbage: Arc<Notify>,
@@ -155,7 +156,8 @@ pub(crate) fn numbers(at: &LogId) -> EntryNumbers {
     EntryNumbers::new(at.leader_id.term, at.index)
 }
 
-/// Begins to apply the commits of the entry `at` to a partition, so that cross-partition commits can be applied between them.
+/// Begins to apply the commits of the entry `at` to a partition, so that cross-partition commits
+/// can be applied between them.
 pub(super) fn begin_commits<'s, 'a>(
     state: &'s ReplicaState,
     commits: &'a CommitBatch,

@@ -1,14 +1,16 @@
-//! This replica's part in the verification of its group (see [`crate::recovery::replica_verification`]).
+//! This replica's part in the verification of its group (see
+//! [`crate::recovery::replica_verification`]).
 //!
-//! When an entry begins a verification, the replica computes the checksum of its state after this entry. When another
-//! entry records the result, the replica compares its checksum with the right one. If they differ, it is
-//! quarantined.
+//! When an entry begins a verification, the replica computes the checksum of its state after this
+//! entry. When another entry records the result, the replica compares its checksum with the right
+//! one. If they differ, it is quarantined.
 //!
-//! **Why a quarantined replica loses no acknowledged write.** Only its state is wrong. Its log and its vote are what
-//! the others rely on, and it keeps both: it appends entries, acknowledges them and votes as before. But it serves no
-//! requests, and learns of no further commit (`request_handler.rs`), so it applies nothing to the wrong state. A
-//! snapshot of the leader then replaces the state by Raft's own rules, and the entries after it are applied from the
-//! replica's log. The log before the snapshot is deleted, because a damaged entry may be the cause.
+//! **Why a quarantined replica loses no acknowledged write.** Only its state is wrong. Its log and
+//! its vote are what the others rely on, and it keeps both: it appends entries, acknowledges them
+//! and votes as before. But it serves no requests, and learns of no further commit
+//! (`request_handler.rs`), so it applies nothing to the wrong state. A snapshot of the leader then
+//! replaces the state by Raft's own rules, and the entries after it are applied from the replica's
+//! log. The log before the snapshot is deleted, because a damaged entry may be the cause.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -67,7 +69,8 @@ impl ReplicaVerifier {
         })
     }
 
-    /// Begins to compute the checksum of the state as it is now, after the entry that began a verification.
+    /// Begins to compute the checksum of the state as it is now, after the entry that began a
+    /// verification.
     pub(crate) fn begin(self: &Arc<Self>, begun: BegunVerification) {
         let view = self.state.view();
         let computation = self.stop.child_token();
@@ -104,8 +107,9 @@ impl ReplicaVerifier {
         });
     }
 
-    /// Adds to what is known of the verification after the entry `index`, unless another one has begun. Quarantines the replica
-    /// as soon as its own checksum and the right one are known and differ. Either can be known first.
+    /// Adds to what is known of the verification after the entry `index`, unless another one has
+    /// begun. Quarantines the replica as soon as its own checksum and the right one are known and
+    /// differ. Either can be known first.
     fn update(&self, index: u64, change: impl FnOnce(&mut OwnChecksum)) {
         let mut latest = self.latest.lock();
         let Some(own) = latest.as_mut().filter(|own| own.begun.index == index) else {
@@ -128,7 +132,8 @@ impl ReplicaVerifier {
         }
     }
 
-    /// The checksum of this replica's state after the entry `index`. `applied` is the last applied entry.
+    /// The checksum of this replica's state after the entry `index`. `applied` is the last applied
+    /// entry.
     pub(crate) fn checksum_after(&self, index: u64, applied: u64) -> ChecksumRead {
         match &*self.latest.lock() {
             Some(own) if own.begun.index == index => own.checksum,
@@ -152,8 +157,9 @@ impl ReplicaVerifier {
         self.latest.lock().as_ref().map(|own| own.begun.index)
     }
 
-    /// Demands a verification that begins after the entry `last`, which is the last one in the log. Returns the least
-    /// index of the entry that begins it. A demand that still waits is not replaced: repeated ones delay nothing.
+    /// Demands a verification that begins after the entry `last`, which is the last one in the log.
+    /// Returns the least index of the entry that begins it. A demand that still waits is not
+    /// replaced: repeated ones delay nothing.
     pub(crate) fn demand(&self, last: u64) -> u64 {
         if !self.is_demanded() {
             self.demanded
@@ -181,7 +187,8 @@ impl ReplicaVerifier {
     }
 }
 
-/// A checksum that is yet to come: it is being computed, or the replica has only applied the entries up to `applied_index`.
+/// A checksum that is yet to come: it is being computed, or the replica has only applied the
+/// entries up to `applied_index`.
 pub(crate) fn pending(applied_index: Option<u64>) -> ChecksumRead {
     ChecksumRead {
         is_pending: true,

@@ -1,7 +1,8 @@
 //! The partitions that use one log, and the entries of that log.
 //!
-//! An entry has commits to any number of partitions, whose states are separate. So the cost of an entry is shared by all
-//! of them, and a partition can move to another group on the same hosts: see `docs/internals/partition-splitting.md`.
+//! An entry has commits to any number of partitions, whose states are separate. So the cost of an
+//! entry is shared by all of them, and a partition can move to another group on the same hosts: see
+//! `docs/internals/partition-splitting.md`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -181,8 +182,8 @@ impl SharedLog {
         Ok(())
     }
 
-    /// Moves partitions to a new group, which begins after this entry with the same members. Nothing is copied: the
-    /// partitions' data belongs to the new group from now on.
+    /// Moves partitions to a new group, which begins after this entry with the same members.
+    /// Nothing is copied: the partitions' data belongs to the new group from now on.
     fn split(
         &mut self,
         batch: &mut WriteBatch,
@@ -245,7 +246,8 @@ impl SharedLog {
         self.pending = Some(PartitionsChange::Split(split.clone()));
     }
 
-    /// Lets others see the changes of an entry, once they are stored. Returns whether the group has other partitions now.
+    /// Lets others see the changes of an entry, once they are stored. Returns whether the group has
+    /// other partitions now.
     pub(super) fn publish(&mut self) -> Result<bool, OdgmError> {
         self.partitions
             .values_mut()
@@ -280,7 +282,8 @@ impl SharedLog {
         })
     }
 
-    /// Replaces the state of the group and of its partitions by a received snapshot, in one write. Blocks.
+    /// Replaces the state of the group and of its partitions by a received snapshot, in one write.
+    /// Blocks.
     pub(crate) fn install(
         &mut self,
         to: &SnapshotTarget,

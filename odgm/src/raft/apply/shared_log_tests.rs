@@ -87,7 +87,8 @@ pub(crate) fn create(
     }
 }
 
-/// A group with the partitions 1, 2 and 3, which have the object `a`. Its last entry is the third one.
+/// A group with the partitions 1, 2 and 3, which have the object `a`. Its last entry is the third
+/// one.
 pub(super) fn three_partitions(dir: &TestDataDir) -> EntryApplier {
     let mut log = open(dir, GROUP);
     let members = Membership::new_with_defaults(vec![BTreeSet::from([1])], []);

@@ -1,12 +1,12 @@
 //! Snapshots of one group.
 //!
-//! Building a snapshot copies nothing: it makes the applied state durable and names it, so that the log
-//! before it can be purged. Records are read only when a replica needs them, in pieces, from a consistent
-//! view of the database.
+//! Building a snapshot copies nothing: it makes the applied state durable and names it, so that the
+//! log before it can be purged. Records are read only when a replica needs them, in pieces, from a
+//! consistent view of the database.
 //!
-//! The snapshot of a shared log contains the states of its partitions, which are in other key spaces. Their keys begin
-//! with [`PARTITION_MARK`] and the number of the partition, so that they follow those of the log itself. No key contains the
-//! generation, which differs between replicas.
+//! The snapshot of a shared log contains the states of its partitions, which are in other key
+//! spaces. Their keys begin with [`PARTITION_MARK`] and the number of the partition, so that they
+//! follow those of the log itself. No key contains the generation, which differs between replicas.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -59,7 +59,8 @@ pub(crate) struct PartitionTarget {
     pub(crate) _state: Arc<ReplicaState>,
 }
 
-/// Splits the key of a record into the partition of a shared log, if it belongs to one, and the rest.
+/// Splits the key of a record into the partition of a shared log, if it belongs to one, and the
+/// rest.
 pub(crate) fn split_key(key: &[u8]) -> (Option<PartitionId>, &[u8]) {
     let marked = key
         .strip_prefix(&PARTITION_MARK)
@@ -87,8 +88,9 @@ impl StateView {
     }
 
     /// Reads records in key order, from the first one after `after`. Stops before the total exceeds
-    /// `bytes_max`, but returns at least one record if there is one. The last applied entry is left out,
-    /// because each replica writes its own. So are expired records, which each replica drops in its own time. Blocks.
+    /// `bytes_max`, but returns at least one record if there is one. The last applied entry is left
+    /// out, because each replica writes its own. So are expired records, which each replica drops
+    /// in its own time. Blocks.
     pub(crate) fn read(
         &self,
         after: Option<&[u8]>,
@@ -101,8 +103,8 @@ impl StateView {
         })
     }
 
-    /// Like [`Self::read`], but stops at the first record that `fits` refuses by its key and size. The first record follows the
-    /// empty key.
+    /// Like [`Self::read`], but stops at the first record that `fits` refuses by its key and size.
+    /// The first record follows the empty key.
     pub(crate) fn read_while(
         &self,
         after: &[u8],
@@ -150,7 +152,8 @@ impl StateView {
         Ok(stored.and_then(|partitions| partitions.last_split))
     }
 
-    /// The key spaces of the state: that of the group itself under `None`, followed by those of its partitions.
+    /// The key spaces of the state: that of the group itself under `None`, followed by those of its
+    /// partitions.
     fn spaces(&self) -> Result<BTreeMap<Option<PartitionId>, KeySpace>, OdgmError> {
         let source = self.view.source();
         let current_space = |owner| -> Result<KeySpace, OdgmError> {
@@ -176,8 +179,8 @@ impl StateView {
         Ok(spaces)
     }
 
-    /// Copies all records except for the last applied entry into another generation, of this or another
-    /// database. The group must have no partitions. Blocks.
+    /// Copies all records except for the last applied entry into another generation, of this or
+    /// another database. The group must have no partitions. Blocks.
     pub(super) fn copy_to(&self, target: &StateDb, to: KeySpace) -> Result<(), OdgmError> {
         let mut after = None;
         loop {

@@ -1,8 +1,9 @@
 //! The checksum of a group's state. All replicas have the same one after the same log entry.
 //!
-//! It covers every record that depends on the log alone. Garbage does not, because each replica deletes it in its own
-//! time: marks of orphaned fields, and fields that do not belong to the current generation of their object. The last
-//! applied entry, the mark of a quarantine and the position of an installed snapshot are left out too.
+//! It covers every record that depends on the log alone. Garbage does not, because each replica
+//! deletes it in its own time: marks of orphaned fields, and fields that do not belong to the
+//! current generation of their object. The last applied entry, the mark of a quarantine and the
+//! position of an installed snapshot are left out too.
 
 use std::time::{Duration, Instant};
 
@@ -28,7 +29,8 @@ const BYTES_PER_SECOND_MAX: usize = 64 * 1024 * 1024;
 /// One checksum is computed at a time, because all groups of a process share the disk.
 static PERMITS: Semaphore = Semaphore::const_new(1);
 
-/// Computes the checksum of a state in the background. Returns `None` if `stop` is cancelled before the end.
+/// Computes the checksum of a state in the background. Returns `None` if `stop` is cancelled before
+/// the end.
 ///
 /// # Errors
 /// The database cannot be read.
@@ -36,7 +38,8 @@ pub(crate) async fn compute(
     view: StateView,
     stop: CancellationToken,
 ) -> Result<Option<u64>, OdgmError> {
-    // `stop` does not interrupt the reading of a piece: when this returns, nothing uses the database.
+    // `stop` does not interrupt the reading of a piece: when this returns, nothing uses the
+    // database.
     let Some(_permit) = stop.run_until_cancelled(PERMITS.acquire()).await else {
         return Ok(None);
     };

@@ -1,4 +1,5 @@
-//! Replicas that have applied the same log have the same checksum, whatever else has happened to them. Damage changes it.
+//! Replicas that have applied the same log have the same checksum, whatever else has happened to
+//! them. Damage changes it.
 
 #![allow(clippy::unwrap_used)]
 
@@ -117,7 +118,8 @@ impl Replica {
     }
 }
 
-/// A commit to one of a few objects, with an outcome and a message or timer. `reader` has the state before it.
+/// A commit to one of a few objects, with an outcome and a message or timer. `reader` has the state
+/// before it.
 fn any_commit(rng: &mut StdRng, reader: &Reader, index: u64) -> Commit {
     let object = format!("o{}", rng.random_range(0..6));
     let base = reader

@@ -1,7 +1,8 @@
-//! The last verification of a group's replicas, and the quarantine of a replica whose state differed.
+//! The last verification of a group's replicas, and the quarantine of a replica whose state
+//! differed.
 //!
-//! A mark in the replica's generation keeps it quarantined after a restart. An installed snapshot begins a new
-//! generation, so it replaces the state and ends the quarantine in one write.
+//! A mark in the replica's generation keeps it quarantined after a restart. An installed snapshot
+//! begins a new generation, so it replaces the state and ends the quarantine in one write.
 
 use prost::Message as _;
 use rocksdb::WriteBatch;
@@ -35,9 +36,9 @@ pub(crate) fn is_independent(state: &StateView) -> Result<bool, OdgmError> {
     Ok(last.map_or(0, |last| last.equal_at) > installed.map_or(0, |installed| installed.value))
 }
 
-/// Quarantines the replica, because the state in `space` differed after the entry `index`. The mark becomes
-/// durable with the next flush. Returns `false` if the replica is quarantined already, or if a snapshot has
-/// replaced the state.
+/// Quarantines the replica, because the state in `space` differed after the entry `index`. The mark
+/// becomes durable with the next flush. Returns `false` if the replica is quarantined already, or
+/// if a snapshot has replaced the state.
 pub(crate) fn begin_quarantine(
     state: &ReplicaState,
     space: KeySpace,

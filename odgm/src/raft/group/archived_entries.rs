@@ -14,8 +14,8 @@ use crate::raft::types::RaftEntry;
 /// Size of the entries that are read at once. A single entry may be larger.
 const READ_BYTES_MAX: usize = 1024 * 1024;
 
-/// Entries of any logs. They are in archives: tags never change. The concatenation of two encoded values is a value with the
-/// entries of both.
+/// Entries of any logs. They are in archives: tags never change. The concatenation of two encoded
+/// values is a value with the entries of both.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct ArchivedEntries {
     #[prost(message, repeated, tag = "1")]
@@ -39,7 +39,8 @@ impl Group {
     /// Reads the first entries of a range, encoded as [`ArchivedEntries`]. Blocks.
     ///
     /// # Errors
-    /// `conflict` if the log does not continue what the archiver has; `unavailable` if this replica has not applied the range.
+    /// `conflict` if the log does not continue what the archiver has; `unavailable` if this replica
+    /// has not applied the range.
     pub(crate) fn read_for_archive(&self, read: &ReadEntries) -> Result<EntriesRead, Problem> {
         let ReadEntries {
             group, first, last, ..

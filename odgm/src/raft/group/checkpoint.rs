@@ -1,4 +1,5 @@
-//! Checkpoints: one flush makes the applied state of all groups durable, then their logs are purged up to it.
+//! Checkpoints: one flush makes the applied state of all groups durable, then their logs are purged
+//! up to it.
 //!
 //! They bound the size of the log, and the number of entries that are replayed after a crash.
 
@@ -15,22 +16,26 @@ use crate::raft::log::{LogPins, largest_log};
 use crate::storage::log_writer::LogWriter;
 use crate::storage::{DatabaseSnapshot, StateDb, StateView};
 
-/// Size of the entries that the logs of a host keep after a checkpoint, for replicas that are slightly behind. Beyond it, the
-/// largest logs are purged further.
+/// Size of the entries that the logs of a host keep after a checkpoint, for replicas that are
+/// slightly behind. Beyond it, the largest logs are purged further.
 const KEPT_LOG_BYTES_MAX: u64 = 256 * 1024 * 1024;
-/// They also keep at most this part of the free disk space, because the compaction that frees purged entries copies the kept ones.
+/// They also keep at most this part of the free disk space, because the compaction that frees
+/// purged entries copies the kept ones.
 const KEPT_LOGS_DIVISOR: u64 = 8;
-/// A log can have this size while a replica receives a snapshot or catches up. Beyond it, the replica needs another snapshot.
+/// A log can have this size while a replica receives a snapshot or catches up. Beyond it, the
+/// replica needs another snapshot.
 const NEEDED_LOG_BYTES_MAX: u64 = 2 * 1024 * 1024 * 1024;
-/// All such logs can have this part of the available disk space. A compaction copies them, and purged entries wait for one.
+/// All such logs can have this part of the available disk space. A compaction copies them, and
+/// purged entries wait for one.
 const NEEDED_LOGS_DIVISOR: u64 = 4;
 /// While disk space is low, purged entries of this size are worth a compaction of their log.
 const COMPACTED_BYTES_MIN: u64 = 32 * 1024 * 1024;
-/// Pause after a checkpoint that has left work. Only writes make the next one due, and a quiet or full host has none.
+/// Pause after a checkpoint that has left work. Only writes make the next one due, and a quiet or
+/// full host has none.
 const REPEAT_PAUSE: Duration = Duration::from_secs(10);
 
-/// Takes a checkpoint of all groups whenever the log writer signals that one is due, or the last one has left work, until `stop`
-/// is cancelled.
+/// Takes a checkpoint of all groups whenever the log writer signals that one is due, or the last
+/// one has left work, until `stop` is cancelled.
 pub(crate) async fn run(
     state: Arc<StateDb>,
     writer: LogWriter,
@@ -64,11 +69,11 @@ pub(crate) async fn run(
     }
 }
 
-/// Takes one checkpoint of these groups. If their logs have more than `log_bytes_max` bytes, purges the largest ones up to the
-/// previous checkpoint.
+/// Takes one checkpoint of these groups. If their logs have more than `log_bytes_max` bytes, purges
+/// the largest ones up to the previous checkpoint.
 ///
-/// Returns whether work may be left: the logs were too large, or a checkpoint waits for the archive. The view of a waiting
-/// checkpoint keeps deleted data of all groups on the disk.
+/// Returns whether work may be left: the logs were too large, or a checkpoint waits for the
+/// archive. The view of a waiting checkpoint keeps deleted data of all groups on the disk.
 pub(crate) async fn take(
     state: &Arc<StateDb>,
     groups: Vec<Arc<Group>>,
@@ -117,7 +122,8 @@ pub(crate) async fn take(
             space,
         };
         if let Some(first_pinned) = first_pinned(&group) {
-            // The archive of a busy log is always behind the newest checkpoint. So an earlier one waits until it is archived.
+            // The archive of a busy log is always behind the newest checkpoint. So an earlier one
+            // waits until it is archived.
             let waiting = group.state().set_checkpoint_if_absent(checkpoint);
             let last = waiting.applied()?.last_applied;
             if last.is_some_and(|last| last.index >= first_pinned) {
@@ -139,7 +145,8 @@ pub(crate) async fn take(
     Ok(has_work_left)
 }
 
-/// The size up to which one of the logs with these `sizes` waits for a replica. Together they can always have `total_min`.
+/// The size up to which one of the logs with these `sizes` waits for a replica. Together they can
+/// always have `total_min`.
 pub(super) fn needed_log_bytes(sizes: Vec<u64>, free_bytes: u64, total_min: u64) -> u64 {
     let space_bytes = free_bytes.saturating_add(sizes.iter().sum()) / NEEDED_LOGS_DIVISOR;
     largest_log(sizes, space_bytes.max(total_min)).min(NEEDED_LOG_BYTES_MAX)
@@ -169,8 +176,8 @@ impl Group {
         &self.rpc().snapshot_senders().log_pins
     }
 
-    /// Declares the applied state a snapshot, after which openraft purges the log before it, except for a number of entries.
-    /// Does nothing while another replica will need the log.
+    /// Declares the applied state a snapshot, after which openraft purges the log before it, except
+    /// for a number of entries. Does nothing while another replica will need the log.
     async fn snapshot_and_purge(&self, needed_bytes: u64) {
         if !self.is_log_needed(needed_bytes) {
             // an error means that the group has stopped; then there is nothing to purge
@@ -178,8 +185,9 @@ impl Group {
         }
     }
 
-    /// Purges the oldest entries of a log with more than `bytes_max` bytes, if the last snapshot covers them and no other
-    /// replica will need them. The entries from `first_pinned` on remain. Beyond `needed_bytes`, it waits for no replica.
+    /// Purges the oldest entries of a log with more than `bytes_max` bytes, if the last snapshot
+    /// covers them and no other replica will need them. The entries from `first_pinned` on remain.
+    /// Beyond `needed_bytes`, it waits for no replica.
     async fn purge_excess(&self, bytes_max: u64, needed_bytes: u64, first_pinned: Option<u64>) {
         let Some(last) = self.log().memory.lock().sizes.excess(bytes_max) else {
             return;
@@ -200,8 +208,8 @@ impl Group {
         }
     }
 
-    /// Frees the disk space of purged entries, if they have at least `bytes_min`. The database does that by itself only after further
-    /// writes, which a full host refuses.
+    /// Frees the disk space of purged entries, if they have at least `bytes_min`. The database does
+    /// that by itself only after further writes, which a full host refuses.
     pub(super) async fn compact_purged(&self, bytes_min: u64) {
         let Some(purged) = self.purged() else { return };
         let db = self.log().db.clone();
@@ -217,8 +225,9 @@ impl Group {
         let _ = compaction.await; // If it has failed, the next round tries again.
     }
 
-    /// Whether a new replica would apply this log from its first entry, although the log was split. It would then claim the
-    /// partitions that have moved, and halt if its host has their new group already.
+    /// Whether a new replica would apply this log from its first entry, although the log was split.
+    /// It would then claim the partitions that have moved, and halt if its host has their new group
+    /// already.
     pub(super) fn would_replay_split(&self) -> bool {
         let state = self.state();
         // If the database cannot be read, the host stops anyway.
@@ -230,8 +239,9 @@ impl Group {
         self.purged().is_none() && was_split()
     }
 
-    /// Takes the next step to purge the first entries of a log that was split, so that a new replica begins with a snapshot.
-    /// Replicas that are only behind keep the entries that they need.
+    /// Takes the next step to purge the first entries of a log that was split, so that a new
+    /// replica begins with a snapshot. Replicas that are only behind keep the entries that they
+    /// need.
     pub(crate) async fn purge_start_after_split(&self) {
         if !self.would_replay_split() {
             return;

@@ -1,4 +1,5 @@
-//! The time of a group, for entries that this replica proposes and for work that waits for a certain time.
+//! The time of a group, for entries that this replica proposes and for work that waits for a
+//! certain time.
 
 use std::sync::Arc;
 
@@ -9,8 +10,8 @@ use crate::messaging::Messages;
 use crate::storage::ReplicaState;
 
 impl Group {
-    /// The group's time, in milliseconds since the Unix epoch. On a leader, it is at least that of every
-    /// stored clock.
+    /// The group's time, in milliseconds since the Unix epoch. On a leader, it is at least that of
+    /// every stored clock.
     pub(crate) fn now_ms(&self) -> u64 {
         let host = self.rpc().clock().read();
         self.clock().now_ms(self.applied_term(), host, || {

@@ -49,8 +49,8 @@ pub(crate) struct Group {
     clock: PartitionClock,
     server: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
     data: WatchReceiverOf<TypeConfig, RaftDataMetrics<TypeConfig>>,
-    /// The last term in which this leader has started to transfer its leadership. The other replica may lead
-    /// from then on, so no lease of that term is valid.
+    /// The last term in which this leader has started to transfer its leadership. The other replica
+    /// may lead from then on, so no lease of that term is valid.
     transferred_term: AtomicU64,
     quorum_contact: QuorumContact,
     staleness: Arc<Staleness>,
@@ -92,12 +92,12 @@ impl GroupStatus {
 impl Group {
     /// Opens the group's log and state and starts the replica.
     ///
-    /// A replica without a log waits until the group is founded, or until a leader contacts it. The only
-    /// voter of a group elects itself at once.
+    /// A replica without a log waits until the group is founded, or until a leader contacts it. The
+    /// only voter of a group elects itself at once.
     ///
     /// # Errors
-    /// [`OdgmError::Halted`] if the log of a partition contains an entry that cannot be decoded; storage
-    /// fails.
+    /// [`OdgmError::Halted`] if the log of a partition contains an entry that cannot be decoded;
+    /// storage fails.
     pub(crate) async fn start(
         context: &GroupContext,
         id: GroupId,
@@ -140,7 +140,8 @@ impl Group {
         })?;
         let is_sole_voter = is_sole_voter(&raft, node).await;
         let is_sole_voter = is_sole_voter.map_err(|error| failed("start the log")(&error))?;
-        // After a restart, replicas grant no vote for one lease, because a leader may still rely on it. An earlier election would fail.
+        // After a restart, replicas grant no vote for one lease, because a leader may still rely on
+        // it. An earlier election would fail.
         let election_delay = if is_pristine || is_new || is_sole_voter {
             Duration::ZERO
         } else {
@@ -198,9 +199,9 @@ impl Group {
         })
     }
 
-    /// Founds a group that exists nowhere yet, with these voters. Only the host that the catalog names as
-    /// founder may call this: two hosts that found the same group with different voters would create two
-    /// groups.
+    /// Founds a group that exists nowhere yet, with these voters. Only the host that the catalog
+    /// names as founder may call this: two hosts that found the same group with different voters
+    /// would create two groups.
     ///
     /// # Errors
     /// This replica already has a log, or storage fails.
@@ -214,7 +215,8 @@ impl Group {
         matches!(self.raft.is_initialized().await, Ok(false))
     }
 
-    /// Whether the replica hibernates: it sends no heartbeats and starts no elections until there is work.
+    /// Whether the replica hibernates: it sends no heartbeats and starts no elections until there
+    /// is work.
     pub(crate) fn is_hibernating(&self) -> bool {
         self.hibernation.is_hibernating()
     }
@@ -301,13 +303,13 @@ impl Group {
         }
     }
 
-    /// Whether this leader holds a lease in `term`. If so, no other replica was leader at the time of this
-    /// call, and reads need no contact to a majority.
+    /// Whether this leader holds a lease in `term`. If so, no other replica was leader at the time
+    /// of this call, and reads need no contact to a majority.
     pub(crate) fn holds_lease(&self, term: u64) -> bool {
         self.hibernation.wake();
-        // This must be read before the term. openraft publishes acknowledgements before the term that they
-        // belong to, so an acknowledgement of a later term, before which others may have led, is never
-        // attributed to `term`.
+        // This must be read before the term. openraft publishes acknowledgements before the term
+        // that they belong to, so an acknowledgement of a later term, before which others may have
+        // led, is never attributed to `term`.
         let confirmed_at = self.quorum_contact.confirmed_at();
         let server = self.server.borrow_watched();
         if server.vote.leader_id.term != term
@@ -359,7 +361,8 @@ impl Group {
         leader.filter(|_| !self.poison.is_halted() && !self.is_deposed())
     }
 
-    /// Whether this replica has seen a later term, and is still the leader only until it has stored that.
+    /// Whether this replica has seen a later term, and is still the leader only until it has stored
+    /// that.
     pub(crate) fn is_deposed(&self) -> bool {
         let server = self.server.borrow_watched();
         server.state.is_leader() && *self.log.newest_term.borrow() > server.vote.leader_id.term
@@ -370,8 +373,8 @@ impl Group {
         self.elections.set_enabled(false);
     }
 
-    /// Makes sure that this replica still leads, and that it has applied all entries that were committed
-    /// before the call. Contacts a majority.
+    /// Makes sure that this replica still leads, and that it has applied all entries that were
+    /// committed before the call. Contacts a majority.
     ///
     /// # Errors
     /// It does not lead, or does not reach a majority.
@@ -398,15 +401,16 @@ impl Group {
         }
     }
 
-    /// Milliseconds since this replica had certainly applied all committed entries. `None` if it has not
-    /// since it started.
+    /// Milliseconds since this replica had certainly applied all committed entries. `None` if it
+    /// has not since it started.
     pub(crate) fn staleness_ms(&self) -> Option<u64> {
         let server = self.server.borrow_watched();
         let term = server.vote.leader_id.term;
         let leads = server.state.is_leader();
         drop(server);
         if leads && *self.applied_term.borrow() == term {
-            // when a majority last acknowledged this leader, no other replica had committed an entry
+            // when a majority last acknowledged this leader, no other replica had committed an
+            // entry
             return if self.holds_lease(term) {
                 Some(0)
             } else {
@@ -423,9 +427,9 @@ impl Group {
             .map(|at| millis(at.elapsed()))
     }
 
-    /// Whether this replica has started recently and does not know yet how far it is behind. A leader tells
-    /// it within moments. After [`STARTING`] this is `false` in any case, because without a leader the
-    /// replica will not get newer.
+    /// Whether this replica has started recently and does not know yet how far it is behind. A
+    /// leader tells it within moments. After [`STARTING`] this is `false` in any case, because
+    /// without a leader the replica will not get newer.
     pub(crate) fn is_starting(&self) -> bool {
         self.started.elapsed() < STARTING && self.staleness_ms().is_none()
     }

@@ -32,14 +32,16 @@ impl Group {
         }
     }
 
-    /// Whether another host may get the leadership from this one: it is healthy, or at least healthier.
+    /// Whether another host may get the leadership from this one: it is healthy, or at least
+    /// healthier.
     pub(crate) fn may_lead(&self, node: u64) -> bool {
         let severity = self.severity_of(node);
         severity == Severity::Healthy || severity < self.severity()
     }
 
-    /// Whether this replica leads although a healthier one can take over now. A group commits nothing during a transfer, so the
-    /// other replica must have caught up, and a majority must be able to store their votes.
+    /// Whether this replica leads although a healthier one can take over now. A group commits
+    /// nothing during a transfer, so the other replica must have caught up, and a majority must be
+    /// able to store their votes.
     pub(crate) fn should_hand_over(&self) -> bool {
         let own = self.severity();
         if own == Severity::Healthy || self.leader() != Some(self.node()) || self.has_lost_quorum()

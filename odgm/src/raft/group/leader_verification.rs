@@ -1,4 +1,5 @@
-//! The verification of a group's replicas, as its leader runs it, and the repair of a quarantined one.
+//! The verification of a group's replicas, as its leader runs it, and the repair of a quarantined
+//! one.
 
 use std::sync::Arc;
 
@@ -39,8 +40,8 @@ impl Group {
         self.rpc().snapshot_senders().is_sending(self.id(), to.0)
     }
 
-    /// Starts to send the state of this leader to `to`, whose replica replaces its own with it. Does nothing if it
-    /// is being sent already, by openraft or because of an earlier request.
+    /// Starts to send the state of this leader to `to`, whose replica replaces its own with it.
+    /// Does nothing if it is being sent already, by openraft or because of an earlier request.
     pub(crate) fn start_sending_state(self: &Arc<Self>, to: NodeId) {
         let Some(receiver) = self.rpc().snapshot_senders().begin(self.id(), to.0) else {
             return;

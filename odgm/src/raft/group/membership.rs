@@ -1,5 +1,5 @@
-//! The members of a group, and single steps to change them. [`crate::cluster::controller`] decides which step comes
-//! next.
+//! The members of a group, and single steps to change them. [`crate::cluster::controller`] decides
+//! which step comes next.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -74,8 +74,9 @@ impl Group {
             .collect()
     }
 
-    /// The same without the replicas that cannot take over the leadership: those that are quarantined, and those that
-    /// no longer reply to the leader, although a majority does. They may have halted on hosts that are alive.
+    /// The same without the replicas that cannot take over the leadership: those that are
+    /// quarantined, and those that no longer reply to the leader, although a majority does. They
+    /// may have halted on hosts that are alive.
     pub(crate) fn responsive_progress(&self) -> BTreeMap<u64, u64> {
         let data = self.raft().data_metrics();
         let data = data.borrow_watched().clone();
@@ -98,8 +99,9 @@ impl Group {
             .collect()
     }
 
-    /// For each other voter, the last log index that it has. `None` if it has accepted no request of this leader since the
-    /// last call: then its log may be complete, but it does not help to commit.
+    /// For each other voter, the last log index that it has. `None` if it has accepted no request
+    /// of this leader since the last call: then its log may be complete, but it does not help to
+    /// commit.
     pub(crate) fn take_confirmed_progress(&self) -> BTreeMap<u64, Option<u64>> {
         let accepting = self.peers().take_accepting();
         let mut progress = self.progress();
@@ -149,8 +151,8 @@ impl Group {
         .await
     }
 
-    /// Replaces the voters by a joint change. Earlier voters that are not in `voters` leave the group. All
-    /// new voters must already be members. Returns when the change is committed.
+    /// Replaces the voters by a joint change. Earlier voters that are not in `voters` leave the
+    /// group. All new voters must already be members. Returns when the change is committed.
     pub(crate) async fn change_voters(&self, voters: BTreeSet<u64>) -> Result<(), MembershipError> {
         self.change(ChangeMembers::ReplaceAllVoters(voters), false)
             .await
@@ -164,8 +166,8 @@ impl Group {
         self.change(ChangeMembers::RemoveNodes(nodes), false).await
     }
 
-    /// Tries to lead a new group at once, so that its partitions do not wait for an election timeout. One replica should
-    /// do this: the one that led the group before the split.
+    /// Tries to lead a new group at once, so that its partitions do not wait for an election
+    /// timeout. One replica should do this: the one that led the group before the split.
     pub(crate) async fn campaign(&self) {
         let end = Instant::now() + CAMPAIGN_MAX;
         while self
@@ -176,7 +178,8 @@ impl Group {
             .is_none()
             && Instant::now() < end
         {
-            // An error means that the group has stopped. The pre-vote makes an attempt without a majority harmless.
+            // An error means that the group has stopped. The pre-vote makes an attempt without a
+            // majority harmless.
             if self.raft().trigger().elect(true).await.is_err() {
                 return;
             }
@@ -196,7 +199,8 @@ impl Group {
         }
     }
 
-    /// Asks another voter to take over the leadership. [`Group::watch_leader`] shows whether it does.
+    /// Asks another voter to take over the leadership. [`Group::watch_leader`] shows whether it
+    /// does.
     pub(crate) async fn transfer_leadership(&self, to: u64) -> Result<(), MembershipError> {
         self.wake();
         self.revoke_lease();

@@ -1,9 +1,9 @@
 //! Proposes entries to a group.
 //!
-//! openraft rejects an entry while the leader's lease is expired, which is usual after hibernation and possible
-//! after a pause of the process. Such an entry was not appended. The leader then asks a majority to confirm
-//! its leadership, which renews the lease, and proposes the entry again. Otherwise each caller would have to
-//! run its turn again.
+//! openraft rejects an entry while the leader's lease is expired, which is usual after hibernation
+//! and possible after a pause of the process. Such an entry was not appended. The leader then asks
+//! a majority to confirm its leadership, which renews the lease, and proposes the entry again.
+//! Otherwise each caller would have to run its turn again.
 
 use std::sync::Arc;
 
@@ -18,8 +18,8 @@ use crate::raft::types::{Command, Completion, ProposalError, Reply, TypeConfig};
 type Done = Box<dyn FnOnce(Result<Reply, ProposalError>) + Send>;
 
 impl Group {
-    /// Proposes an entry. `done` is called once with its outcome, or dropped without a call if the group
-    /// stops.
+    /// Proposes an entry. `done` is called once with its outcome, or dropped without a call if the
+    /// group stops.
     pub(crate) async fn propose(
         self: &Arc<Self>,
         command: Command,
@@ -89,7 +89,8 @@ fn outcome(result: ClientWriteResult<TypeConfig>) -> Result<Reply, ProposalError
             ClientWriteError::LogEntryDiscarded(forward) => ProposalError::Discarded {
                 leader: forward.leader_id,
             },
-            // Impossible for the entries that this crate proposes. If it happened, the entry was not appended.
+            // Impossible for the entries that this crate proposes. If it happened, the entry was
+            // not appended.
             ClientWriteError::ChangeMembershipError(_)
             | ClientWriteError::PreconditionFailed(_) => ProposalError::NotLeader { leader: None },
         })

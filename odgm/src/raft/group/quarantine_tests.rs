@@ -1,4 +1,5 @@
-//! A quarantined replica acknowledges entries for the others, but applies and serves nothing until it has another state.
+//! A quarantined replica acknowledges entries for the others, but applies and serves nothing until
+//! it has another state.
 
 use super::*;
 use crate::raft::apply::begin_quarantine;

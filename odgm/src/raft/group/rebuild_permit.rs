@@ -10,8 +10,9 @@ use super::handle::Group;
 use crate::raft::types::Command;
 
 impl Group {
-    /// Commits an entry, and waits without a timeout until a majority without `node` has stored it. Returns `None` if this
-    /// replica does not lead or is damaged itself, or if there is no such majority.
+    /// Commits an entry, and waits without a timeout until a majority without `node` has stored it.
+    /// Returns `None` if this replica does not lead or is damaged itself, or if there is no such
+    /// majority.
     pub(crate) async fn permit_rebuild(self: &Arc<Self>, node: u64) -> Option<RebuildPermit> {
         let status = self.watch_leader().status();
         let (term, leader) = status.leading_term.zip(status.leader)?;
@@ -28,7 +29,8 @@ impl Group {
         while !self.is_stored_without(node, index) {
             progress.changed().await.ok()?;
         }
-        // This fails only if there is no progress to revert: `node` is no member, or this replica no longer leads.
+        // This fails only if there is no progress to revert: `node` is no member, or this replica
+        // no longer leads.
         let _ = self.raft().trigger().allow_next_revert(&node, true).await;
         Some(RebuildPermit {
             group: self.id(),

@@ -24,8 +24,8 @@ use crate::testing::{TestDataDir, commit, commits_to, fields, pairs};
 
 const GROUP: GroupId = GroupId(7);
 const PARTITION: PartitionId = PartitionId(1);
-/// On a loaded machine the process may stand still until another replica is elected. Then a test starts
-/// again, up to this often.
+/// On a loaded machine the process may stand still until another replica is elected. Then a test
+/// starts again, up to this often.
 const ROUNDS: usize = 5;
 
 /// One host with a replica of the group.
@@ -305,8 +305,8 @@ async fn isolated_leader_holds_no_lease() {
         .filter(|host| host.node != old.node)
         .collect();
     leader(&rest).await;
-    // when another replica leads, the old leader's lease has expired, even if it does not know the new leader
-    // yet
+    // when another replica leads, the old leader's lease has expired, even if it does not know the
+    // new leader yet
     assert!(!old.holds_lease());
     let error = old.group.confirm_leadership().await.unwrap_err();
     assert!(

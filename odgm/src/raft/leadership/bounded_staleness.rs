@@ -31,9 +31,9 @@ impl Observations {
 }
 
 impl Staleness {
-    /// Records that at time `at`, no entry after `committed` was acknowledged. Ignored while an earlier
-    /// observation is pending: replacing it again and again would keep a busy replica from ever being up to
-    /// date.
+    /// Records that at time `at`, no entry after `committed` was acknowledged. Ignored while an
+    /// earlier observation is pending: replacing it again and again would keep a busy replica from
+    /// ever being up to date.
     pub(crate) fn observe(&self, at: Instant, committed: u64) {
         self.0
             .lock()
@@ -41,7 +41,8 @@ impl Staleness {
             .get_or_insert(CommitObservation { at, committed });
     }
 
-    /// The last time at which this replica was certainly up to date. `applied` is its last applied index.
+    /// The last time at which this replica was certainly up to date. `applied` is its last applied
+    /// index.
     pub(crate) fn up_to_date_at(&self, applied: u64) -> Option<Instant> {
         let mut observations = self.0.lock();
         observations.update(applied);

@@ -1,10 +1,12 @@
 //! When a replica begins an election.
 //!
-//! openraft waits for the lease of the leader and then for a random timeout, 1.6 to 2 s in total. If the leader's whole
-//! host is silent, as after a crash, only the lease is waited for. The heartbeats between hosts show this, whatever the links of the mesh
-//! report: a link over QUIC, or to a machine that has lost power, counts as connected for longer than a lease.
+//! openraft waits for the lease of the leader and then for a random timeout, 1.6 to 2 s in total.
+//! If the leader's whole host is silent, as after a crash, only the lease is waited for. The
+//! heartbeats between hosts show this, whatever the links of the mesh report: a link over QUIC, or
+//! to a machine that has lost power, counts as connected for longer than a lease.
 //!
-//! A wrong suspicion does not depose a leader that a majority still follows, because an election begins with a pre-vote.
+//! A wrong suspicion does not depose a leader that a majority still follows, because an election
+//! begins with a pre-vote.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,7 +27,8 @@ use crate::raft::log::GroupLog;
 use crate::raft::rpc::HostHeartbeats;
 use crate::raft::types::TypeConfig;
 
-/// If there is no new leader after this silence, a majority is probably missing. Then only openraft tries again, less often.
+/// If there is no new leader after this silence, a majority is probably missing. Then only openraft
+/// tries again, less often.
 const EARLY_SILENCE_MAX: Duration = Duration::from_secs(10);
 
 /// The elections of one replica. They are disabled at first.
@@ -55,10 +58,12 @@ impl Elections {
         self.raft.runtime_config().elect(is_enabled && !*is_paused);
     }
 
-    /// Stops openraft's election timer while the replica hibernates, which is when `awake_for` is zero.
+    /// Stops openraft's election timer while the replica hibernates, which is when `awake_for` is
+    /// zero.
     ///
-    /// The lease of the leader expires during hibernation, so the timer fires as soon as it runs again. It therefore stays stopped
-    /// for one interval of heartbeats after the replica wakes up, in which a leader that is alive renews the lease.
+    /// The lease of the leader expires during hibernation, so the timer fires as soon as it runs
+    /// again. It therefore stays stopped for one interval of heartbeats after the replica wakes up,
+    /// in which a leader that is alive renews the lease.
     pub(crate) fn follow_hibernation(&self, awake_for: Duration) {
         let mut is_paused = self.is_paused.lock();
         let pauses = awake_for.is_zero() || (*is_paused && awake_for < heartbeat_interval());
@@ -69,8 +74,9 @@ impl Elections {
         }
     }
 
-    /// Enables elections after `delay` and up to half a lease more, which depends on the replica. So replicas that restart together do not
-    /// all start an election at once. Also waits while the log is [behind its tombstone](GroupLog::is_behind_tombstone).
+    /// Enables elections after `delay` and up to half a lease more, which depends on the replica.
+    /// So replicas that restart together do not all start an election at once. Also waits while the
+    /// log is [behind its tombstone](GroupLog::is_behind_tombstone).
     pub(crate) fn enable_after(
         self: &Arc<Self>,
         delay: Duration,
@@ -99,22 +105,26 @@ impl Elections {
             return true;
         };
         let silence = heartbeats.silence(leader, now);
-        // Each follower waits this much longer than the one before it, so that they do not all start an election at once. It is more
-        // than the interval at which they look for their leader.
+        // Each follower waits this much longer than the one before it, so that they do not all
+        // start an election at once. It is more than the interval at which they look for their
+        // leader.
         let stagger = lease() * 3 / 10;
-        // The second comparison avoids `rank`: this runs for thousands of groups, several times a second.
+        // The second comparison avoids `rank`: this runs for thousands of groups, several times a
+        // second.
         leader != self.node
             && silence >= lease()
             && silence >= lease() + stagger * self.rank(leader)
     }
 
-    /// Whether this replica may replace a missing leader at once, because its host has only just fallen silent.
+    /// Whether this replica may replace a missing leader at once, because its host has only just
+    /// fallen silent.
     pub(crate) fn may_begin_early(&self, heartbeats: &HostHeartbeats, now: Instant) -> bool {
         let is_recent = |leader| heartbeats.silence(leader, now) < EARLY_SILENCE_MAX;
         self.is_enabled.load(Ordering::Relaxed) && self.leader().is_some_and(is_recent)
     }
 
-    /// Begins an election with a pre-vote. It has no effect while this replica or a majority has granted a lease.
+    /// Begins an election with a pre-vote. It has no effect while this replica or a majority has
+    /// granted a lease.
     pub(crate) async fn begin(self: Arc<Self>) {
         // An error means that the group has stopped.
         let _ = self.raft.trigger().elect(true).await;
@@ -133,8 +143,8 @@ impl Elections {
     }
 }
 
-/// Whether the group has no other voter. This asks the running core, because its metrics may not be published
-/// yet.
+/// Whether the group has no other voter. This asks the running core, because its metrics may not be
+/// published yet.
 pub(crate) async fn is_sole_voter(
     raft: &Raft<TypeConfig, EntryApplier>,
     node: u64,

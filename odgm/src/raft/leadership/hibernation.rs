@@ -1,17 +1,17 @@
-//! Hibernation: an idle group sends no heartbeats and runs no election timers, so a host can hold thousands
-//! of groups.
+//! Hibernation: an idle group sends no heartbeats and runs no election timers, so a host can hold
+//! thousands of groups.
 //!
-//! If a group was idle for a while and every member has the whole log, its leader asks the other members to
-//! hibernate. If all agree, it hibernates too. From then on, heartbeats between hosts replace those of the
-//! group: if the leader's host falls silent, the followers wake up and elect a new leader. New work wakes the
-//! leader, whose messages wake the others. Leases expire during hibernation, so the first read afterwards
-//! contacts a majority.
+//! If a group was idle for a while and every member has the whole log, its leader asks the other
+//! members to hibernate. If all agree, it hibernates too. From then on, heartbeats between hosts
+//! replace those of the group: if the leader's host falls silent, the followers wake up and elect a
+//! new leader. New work wakes the leader, whose messages wake the others. Leases expire during
+//! hibernation, so the first read afterwards contacts a majority.
 //!
-//! This file stops the timer of heartbeats. The timer of elections follows within one check of the groups
-//! (`Elections::follow_hibernation`), which is long before it expires.
+//! This file stops the timer of heartbeats. The timer of elections follows within one check of the
+//! groups (`Elections::follow_hibernation`), which is long before it expires.
 //!
-//! Hibernation only stops timers and decides nothing. A replica that sleeps or wakes at a wrong time causes
-//! an unnecessary election at worst.
+//! Hibernation only stops timers and decides nothing. A replica that sleeps or wakes at a wrong
+//! time causes an unnecessary election at worst.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -61,10 +61,11 @@ struct IdleSince {
     since: Instant,
 }
 
-/// Work in progress, such as a turn that will commit. The group does not hibernate as long as this exists.
+/// Work in progress, such as a turn that will commit. The group does not hibernate as long as this
+/// exists.
 ///
-/// Without it, a turn that takes longer than [`IDLE`] would find its leader without a lease, and the leader would
-/// first have to contact a majority.
+/// Without it, a turn that takes longer than [`IDLE`] would find its leader without a lease, and
+/// the leader would first have to contact a majority.
 #[must_use]
 pub struct AwakeGuard(Arc<Hibernation>);
 
@@ -111,13 +112,13 @@ impl Hibernation {
     }
 
     pub(crate) fn is_hibernating(&self) -> bool {
-        // `SeqCst` here, in `sleep` and for `users`: either a new user sees that the group hibernates, or the group
-        // sees the user.
+        // `SeqCst` here, in `sleep` and for `users`: either a new user sees that the group
+        // hibernates, or the group sees the user.
         self.is_hibernating.load(Ordering::SeqCst)
     }
 
-    /// Records work, and wakes the replica if it hibernates. Returns whether it did. Cheap if the replica is
-    /// awake.
+    /// Records work, and wakes the replica if it hibernates. Returns whether it did. Cheap if the
+    /// replica is awake.
     pub(crate) fn wake(&self) -> bool {
         self.was_used.store(true, Ordering::Relaxed);
         if !self.is_hibernating() {
@@ -134,8 +135,8 @@ impl Hibernation {
 
     /// How long the replica has been awake; zero while it hibernates.
     pub(crate) fn awake_for(&self) -> Duration {
-        // In this order: otherwise a replica that wakes up in between would seem to have been awake all the
-        // time.
+        // In this order: otherwise a replica that wakes up in between would seem to have been awake
+        // all the time.
         if self.is_hibernating() {
             Duration::ZERO
         } else {
@@ -166,8 +167,8 @@ impl Hibernation {
         Ok(())
     }
 
-    /// Returns a proposal to hibernate if this replica leads, the group is idle, and every member has the
-    /// whole log.
+    /// Returns a proposal to hibernate if this replica leads, the group is idle, and every member
+    /// has the whole log.
     pub(crate) fn propose_sleep(&self, now: Instant) -> Option<SleepProposal> {
         let data = self.data.borrow_watched();
         let last = data.last_log;
@@ -220,8 +221,8 @@ impl Hibernation {
         now.saturating_duration_since(idle.since) >= IDLE
     }
 
-    /// Asks the other members to hibernate, and hibernates if all agree. If one does not, the next heartbeat
-    /// wakes those that did.
+    /// Asks the other members to hibernate, and hibernates if all agree. If one does not, the next
+    /// heartbeat wakes those that did.
     pub(crate) async fn hibernate_group(
         self: Arc<Self>,
         rpc: Arc<RpcClient>,
@@ -237,8 +238,9 @@ impl Hibernation {
             self.wake();
             return;
         }
-        // A heartbeat that was sent during the round trip has woken its receiver again, which would soon miss its leader. So the
-        // request is repeated after the last heartbeat, which may still wait for the reply to the one before.
+        // A heartbeat that was sent during the round trip has woken its receiver again, which would
+        // soon miss its leader. So the request is repeated after the last heartbeat, which may
+        // still wait for the reply to the one before.
         tokio::time::sleep(2 * heartbeat_interval()).await;
         if self.is_hibernating() && !self.ask_others(&rpc, &proposal).await {
             self.wake();

@@ -1,7 +1,8 @@
-//! The leader's lease: how long no other replica can become leader (section 6.4.1 of Ongaro's thesis).
+//! The leader's lease: how long no other replica can become leader (section 6.4.1 of Ongaro's
+//! thesis).
 //!
-//! It begins when the leader sends a heartbeat that a majority then acknowledges. `Instant` stands still
-//! while the machine is suspended, so a suspend must end the lease.
+//! It begins when the leader sends a heartbeat that a majority then acknowledges. `Instant` stands
+//! still while the machine is suspended, so a suspend must end the lease.
 
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
@@ -11,8 +12,8 @@ use parking_lot::Mutex;
 
 use crate::raft::config::used_lease;
 
-/// The least difference between `CLOCK_BOOTTIME`, which counts suspends, and `CLOCK_MONOTONIC` that is taken
-/// for a suspend. The drift between the two clocks is far smaller.
+/// The least difference between `CLOCK_BOOTTIME`, which counts suspends, and `CLOCK_MONOTONIC` that
+/// is taken for a suspend. The drift between the two clocks is far smaller.
 const SUSPEND_MIN: Duration = Duration::from_millis(20);
 
 /// Detects suspends. Times from before a suspend do not tell how long ago they were.
@@ -30,10 +31,11 @@ static DETECTOR: LazyLock<Mutex<SuspendDetector>> = LazyLock::new(|| {
     })
 });
 
-/// Whether the lease is valid now. `age` returns the time since the last heartbeat was sent that a majority
-/// acknowledged.
+/// Whether the lease is valid now. `age` returns the time since the last heartbeat was sent that a
+/// majority acknowledged.
 pub(crate) fn holds(age: impl FnOnce() -> Duration) -> bool {
-    // Read before the age: if the thread is interrupted in between, the heartbeat seems older than it is.
+    // Read before the age: if the thread is interrupted in between, the heartbeat seems older than
+    // it is.
     let before = Instant::now();
     let Some(acked) = before.checked_sub(age()) else {
         return false;

@@ -12,8 +12,8 @@ use crate::raft::types::TypeConfig;
 /// The leader of a group at one time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct LeaderStatus {
-    /// The term in which this replica leads and may serve requests: it has applied an entry of that term, and
-    /// so all earlier ones, and it is not quarantined. `None` otherwise.
+    /// The term in which this replica leads and may serve requests: it has applied an entry of that
+    /// term, and so all earlier ones, and it is not quarantined. `None` otherwise.
     pub(crate) leading_term: Option<u64>,
     /// The node id of the leader, if it is known.
     pub(crate) leader: Option<u64>,
@@ -34,10 +34,11 @@ pub(crate) struct LeaderWatch {
 }
 
 impl LeaderWatch {
-    /// Follows the leader of one of the group's partitions, which has none here after it has left the group.
+    /// Follows the leader of one of the group's partitions, which has none here after it has left
+    /// the group.
     ///
-    /// Gateways remember the highest term of a partition. After a later term of the old group, they would ignore the leader
-    /// of the new one.
+    /// Gateways remember the highest term of a partition. After a later term of the old group, they
+    /// would ignore the leader of the new one.
     pub(crate) fn of_partition(self, partition: PartitionId) -> Self {
         Self {
             partition: Some(partition),

@@ -13,7 +13,8 @@ use crate::raft::config::quorum_timeout;
 use crate::raft::rpc::{HostHeartbeats, PeerStates, is_majority};
 use crate::raft::types::{StoredMembership, TypeConfig};
 
-/// A leader's contact to the majority, from openraft's metrics and the replies of the other replicas.
+/// A leader's contact to the majority, from openraft's metrics and the replies of the other
+/// replicas.
 #[derive(Clone)]
 pub(crate) struct QuorumContact {
     node: u64,
@@ -56,8 +57,8 @@ impl QuorumContact {
         }
     }
 
-    /// Whether this replica and the others on hosts with space for new data are a majority. If a host is full, silent ones
-    /// do not count: without them, the group needs the full one.
+    /// Whether this replica and the others on hosts with space for new data are a majority. If a
+    /// host is full, silent ones do not count: without them, the group needs the full one.
     pub(crate) fn majority_has_space(&self, heartbeats: &HostHeartbeats) -> bool {
         let full = self.peers.full_hosts();
         if full.is_empty() {
@@ -71,15 +72,15 @@ impl QuorumContact {
         is_majority(voters, self.node, has_space)
     }
 
-    /// Time since a majority last acknowledged this leader. `None` if the replica does not lead, is the only
-    /// voter, or has not been acknowledged yet.
+    /// Time since a majority last acknowledged this leader. `None` if the replica does not lead, is
+    /// the only voter, or has not been acknowledged yet.
     pub(crate) fn since_last_ack(&self) -> Option<Duration> {
         let acked = self.data.borrow_watched().last_quorum_acked?;
         (self.leader_role()? != VoterRole::SoleVoter).then(|| acked.into_inner().elapsed())
     }
 
-    /// When the last request was sent that a majority has acknowledged. No other replica was leader at that time. `None` if no
-    /// majority has acknowledged this one as leader.
+    /// When the last request was sent that a majority has acknowledged. No other replica was leader
+    /// at that time. `None` if no majority has acknowledged this one as leader.
     pub(crate) fn confirmed_at(&self) -> Option<Instant> {
         let acked = self.data.borrow_watched().last_quorum_acked?;
         // Read before the age: if the thread is interrupted in between, the result is too early.
@@ -87,8 +88,8 @@ impl QuorumContact {
         now.checked_sub(acked.into_inner().elapsed())
     }
 
-    /// The age of [`Self::confirmed_at`] in milliseconds, rounded up. A leader that is the only voter reports 0, and other replicas than
-    /// the leader `None`.
+    /// The age of [`Self::confirmed_at`] in milliseconds, rounded up. A leader that is the only
+    /// voter reports 0, and other replicas than the leader `None`.
     pub(crate) fn unconfirmed_ms(&self) -> Option<u64> {
         if self.leader_role()? == VoterRole::SoleVoter {
             return Some(0);

@@ -1,5 +1,5 @@
-//! The guests' tasks that run on the leader of a group. They stop with its term and start again from their beginning, so a leader
-//! that has the choice lets them finish before it hands over.
+//! The guests' tasks that run on the leader of a group. They stop with its term and start again
+//! from their beginning, so a leader that has the choice lets them finish before it hands over.
 
 use std::time::Duration;
 
@@ -8,7 +8,8 @@ use tokio::time::{Instant, timeout};
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-/// How long a handover waits for tasks. New tasks wait as long, and the whole shutdown of a host has 60 s in `packaging/`.
+/// How long a handover waits for tasks. New tasks wait as long, and the whole shutdown of a host
+/// has 60 s in `packaging/`.
 const FINISH_MAX: Duration = Duration::from_secs(20);
 /// How long tasks defer a move that only balances the load. It is their default time limit.
 const DEFERRAL_MAX: Duration = Duration::from_mins(15);
@@ -57,7 +58,8 @@ impl RunningTasks {
         }
     }
 
-    /// Whether a move that is due, but not urgent, should be tried again later. [`DEFERRAL_MAX`] counts from the first `true`.
+    /// Whether a move that is due, but not urgent, should be tried again later. [`DEFERRAL_MAX`]
+    /// counts from the first `true`.
     pub(crate) fn defer_move(&self) -> bool {
         let mut since = self.deferred_since.lock();
         let first = since.unwrap_or_else(Instant::now);

@@ -1,8 +1,8 @@
 //! Keeps the entries that `oprc backup archive` has not read yet from being purged.
 //!
-//! Every host has the pin, because each replica can be the leader when the archiver reads next. The pin is only in memory,
-//! and it is bounded by time and size. Checkpoints ignore it while disk space is low. The archiver notices if entries are purged
-//! nevertheless.
+//! Every host has the pin, because each replica can be the leader when the archiver reads next. The
+//! pin is only in memory, and it is bounded by time and size. Checkpoints ignore it while disk
+//! space is low. The archiver notices if entries are purged nevertheless.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -13,7 +13,8 @@ use parking_lot::Mutex;
 
 /// The pin ends after this time, unless the archiver sets it again.
 const PINNED_MAX: Duration = Duration::from_mins(10);
-/// The pin has no effect while the logs of the host are larger together, so that a slow archiver cannot fill the disk.
+/// The pin has no effect while the logs of the host are larger together, so that a slow archiver
+/// cannot fill the disk.
 const PINNED_BYTES_MAX: u64 = 2 * 1024 * 1024 * 1024;
 
 /// What the archiver has reported last.
@@ -36,8 +37,8 @@ impl ArchivePin {
         });
     }
 
-    /// The index of the first entry of a log that must not be purged; `None` if nothing is pinned. `host_bytes` is the size of
-    /// all logs of the host.
+    /// The index of the first entry of a log that must not be purged; `None` if nothing is pinned.
+    /// `host_bytes` is the size of all logs of the host.
     pub(crate) fn first_pinned(
         &self,
         group: GroupId,

@@ -1,7 +1,7 @@
 //! The newest entries of a group's log, in memory.
 //!
-//! Entries must be readable before they are durable. Entries that were just appended are about to be
-//! replicated and applied, which then needs no read of the disk.
+//! Entries must be readable before they are durable. Entries that were just appended are about to
+//! be replicated and applied, which then needs no read of the disk.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -40,14 +40,16 @@ impl EntryCache {
         let last = self.entries.back().map(CachedEntry::index);
         debug_assert!(last < Some(index), "conflicts are truncated first");
         if last.is_some_and(|last| last + 1 != index) {
-            // A gap is only possible if a snapshot has replaced the whole log, so older entries are no longer needed.
+            // A gap is only possible if a snapshot has replaced the whole log, so older entries are
+            // no longer needed.
             self.purge(u64::MAX);
         }
         self.bytes += bytes;
         self.entries.push_back(CachedEntry { entry, bytes });
     }
 
-    /// Marks the entries up to `index` as durable, and drops the oldest of them if there are too many.
+    /// Marks the entries up to `index` as durable, and drops the oldest of them if there are too
+    /// many.
     pub(super) fn set_durable(&mut self, index: u64) {
         self.durable = self.durable.max(Some(index));
         while let Some(first) = self.entries.front() {
@@ -81,8 +83,8 @@ impl EntryCache {
         self.entries.front().map(CachedEntry::index)
     }
 
-    /// The cached entries in `range`. Stops before the total exceeds `bytes_max`, but returns at least one
-    /// entry if there is one.
+    /// The cached entries in `range`. Stops before the total exceeds `bytes_max`, but returns at
+    /// least one entry if there is one.
     pub(crate) fn read(&self, range: Range<u64>, bytes_max: usize) -> Vec<RaftEntry> {
         let skip = range.start.saturating_sub(self.first().unwrap_or(0)) as usize;
         let mut total = 0;

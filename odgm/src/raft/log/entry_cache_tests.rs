@@ -1,4 +1,5 @@
-//! The cache keeps entries that are not durable, bounds the others, and returns no truncated or purged ones.
+//! The cache keeps entries that are not durable, bounds the others, and returns no truncated or
+//! purged ones.
 
 use openraft::EntryPayload;
 

@@ -22,8 +22,9 @@ const LOST: &str = "part of the data directory was lost or replaced";
 
 /// The log of one group, shared by its writer and its readers.
 pub(crate) struct GroupLog {
-    /// The term of the last vote since the start, even if it is not durable yet. openraft neither publishes metrics nor takes
-    /// requests while it waits for that write, so only this tells a leader with a stuck disk that it is deposed.
+    /// The term of the last vote since the start, even if it is not durable yet. openraft neither
+    /// publishes metrics nor takes requests while it waits for that write, so only this tells a
+    /// leader with a stuck disk that it is deposed.
     pub(crate) newest_term: watch::Sender<u64>,
     pub(crate) group: GroupId,
     pub(crate) db: Arc<LogDb>,
@@ -86,8 +87,8 @@ impl GroupLog {
         })
     }
 
-    /// Whether the log ends before that of a destroyed replica. Such a replica must begin no election: the members in its
-    /// log may be outdated, and name it as the only voter.
+    /// Whether the log ends before that of a destroyed replica. Such a replica must begin no
+    /// election: the members in its log may be outdated, and name it as the only voter.
     pub(crate) fn is_behind_tombstone(&self) -> bool {
         self.last_destroyed
             .is_some_and(|last| self.memory.lock().last < Some(log_codec::log_id(last)))
@@ -95,9 +96,9 @@ impl GroupLog {
 
     /// Checks that the log and the state belong together.
     ///
-    /// The state is a function of the log. If it contains entries that the log does not reach, or lacks
-    /// entries that are purged, then one of the two was lost or replaced. openraft would not notice: it would
-    /// purge the log over the gap and continue with a wrong state.
+    /// The state is a function of the log. If it contains entries that the log does not reach, or
+    /// lacks entries that are purged, then one of the two was lost or replaced. openraft would not
+    /// notice: it would purge the log over the gap and continue with a wrong state.
     ///
     /// # Errors
     /// [`OdgmError::Corrupt`] with the entries that are missing.
@@ -108,8 +109,9 @@ impl GroupLog {
         let term = memory.vote.map(|vote| vote.leader_id.term);
         drop(memory);
         let applied = state.last_applied.map(log_codec::log_id);
-        // A replica applies an entry as soon as a majority has stored it, even if its own write has not ended. After a flush of the
-        // state and a power cut, its log lacks that entry. Its vote was durable before.
+        // A replica applies an entry as soon as a majority has stored it, even if its own write has
+        // not ended. After a flush of the state and a power cut, its log lacks that entry. Its vote
+        // was durable before.
         let has_others = state
             .membership
             .as_ref()
@@ -118,7 +120,8 @@ impl GroupLog {
         let name = |id: Option<LogId>| id.map_or("no entry".to_owned(), |id| format!("entry {id}"));
         let but = |what, id| format!("{} is applied, but {what} {}", name(applied), name(id));
         let next = applied.max(purged).map_or(0, |id| id.index + 1);
-        // After a crash between the installation of a snapshot and the purge, the log may end before the snapshot.
+        // After a crash between the installation of a snapshot and the purge, the log may end
+        // before the snapshot.
         let (part, detail) = if last < applied && !state.from_snapshot && !may_be_ahead {
             ("log", but("the log ends with", last))
         } else if applied < purged {

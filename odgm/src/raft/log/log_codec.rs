@@ -147,8 +147,8 @@ fn header(index: u64, bytes: &[u8]) -> Result<(u8, u8, LogId), OdgmError> {
 /// Decodes an entry, except for the body of a [`SharedCommand`], which keeps `bytes`.
 ///
 /// # Errors
-/// [`OdgmError::Corrupt`] if this build does not know the cluster version, the kind or the command. Such an
-/// entry must not be skipped, because other replicas apply it.
+/// [`OdgmError::Corrupt`] if this build does not know the cluster version, the kind or the command.
+/// Such an entry must not be skipped, because other replicas apply it.
 pub(crate) fn decode_entry(index: u64, bytes: &Bytes) -> Result<RaftEntry, OdgmError> {
     let corrupt = |detail: String| OdgmError::corrupt(format!("log entry {index}"), detail);
     let (format, kind, log_id) = header(index, bytes)?;
@@ -166,7 +166,8 @@ pub(crate) fn decode_entry(index: u64, bytes: &Bytes) -> Result<RaftEntry, OdgmE
             &MembershipRecord::decode(body).map_err(invalid)?,
         )),
         KIND_CATALOG => {
-            // Copies: the catalog keeps secrets and digests, and each would keep the whole message of its entry.
+            // Copies: the catalog keeps secrets and digests, and each would keep the whole message
+            // of its entry.
             let change = CatalogChange::decode(body).map_err(invalid)?;
             if !change.is_known() {
                 return Err(corrupt(

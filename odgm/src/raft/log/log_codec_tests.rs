@@ -1,5 +1,5 @@
-//! Encoded entries decode to the same values. Unknown formats, kinds and commands are errors, and are never
-//! skipped.
+//! Encoded entries decode to the same values. Unknown formats, kinds and commands are errors, and
+//! are never skipped.
 
 #![allow(clippy::unwrap_used)]
 

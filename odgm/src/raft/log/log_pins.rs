@@ -1,7 +1,8 @@
 //! Logs that must not be purged, because a replica is receiving a snapshot of the group.
 //!
-//! When the snapshot is installed, the replica needs the entries after it. If they were purged meanwhile, it
-//! would need another snapshot, and so on for as long as writes continue. Checkpoints ignore the pin of a large log.
+//! When the snapshot is installed, the replica needs the entries after it. If they were purged
+//! meanwhile, it would need another snapshot, and so on for as long as writes continue. Checkpoints
+//! ignore the pin of a large log.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -21,8 +21,9 @@ const CHUNK_BYTES: usize = 1024 * 1024;
 pub(super) struct LogReader(pub(super) Arc<GroupLog>);
 
 impl GroupLog {
-    /// Reads the first entries with `start <= index < end` that the log has, in order and without a gap. Stops
-    /// before the total exceeds `bytes_max` and where the cache begins, but returns at least one entry if there is one.
+    /// Reads the first entries with `start <= index < end` that the log has, in order and without a
+    /// gap. Stops before the total exceeds `bytes_max` and where the cache begins, but returns at
+    /// least one entry if there is one.
     pub(crate) fn read(
         &self,
         start: u64,
@@ -60,8 +61,8 @@ impl GroupLog {
         )
     }
 
-    /// Same as [`Self::read`], but a failure poisons the node. An entry that cannot be decoded halts only the
-    /// group.
+    /// Same as [`Self::read`], but a failure poisons the node. An entry that cannot be decoded
+    /// halts only the group.
     fn read_or_poison(&self, start: u64, end: u64) -> io::Result<Vec<RaftEntry>> {
         self.poison.check()?;
         self.read(start, end, CHUNK_BYTES)
@@ -71,8 +72,8 @@ impl GroupLog {
             })
     }
 
-    /// Reads the next entries of a range, and removes them from it. They must begin with its start, unless that is purged: a reader
-    /// must never skip an entry.
+    /// Reads the next entries of a range, and removes them from it. They must begin with its start,
+    /// unless that is purged: a reader must never skip an entry.
     fn next_chunk(&self, range: &mut Range<u64>) -> io::Result<Vec<RaftEntry>> {
         let Range { start, end } = *range;
         range.start = end; // An error ends the range.

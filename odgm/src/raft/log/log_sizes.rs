@@ -12,7 +12,8 @@ pub(super) struct LogSizes {
 }
 
 impl LogSizes {
-    /// The entries that a log had when it was opened. Only their total is known, so each counts the same.
+    /// The entries that a log had when it was opened. Only their total is known, so each counts the
+    /// same.
     pub(super) fn of_stored(first: u64, entries: u64, total: u64) -> Self {
         let mut sizes = Self {
             first,
@@ -64,7 +65,8 @@ impl LogSizes {
         self.total
     }
 
-    /// The last entry to purge so that the others have at most `bytes_max` bytes. `None` if they have no more now.
+    /// The last entry to purge so that the others have at most `bytes_max` bytes. `None` if they
+    /// have no more now.
     pub(crate) fn excess(&self, bytes_max: u64) -> Option<u64> {
         let mut left = self.total;
         let mut last = None;
@@ -79,8 +81,8 @@ impl LogSizes {
     }
 }
 
-/// The size up to which logs of these sizes can keep their entries, so that together they have at most `total_max` bytes.
-/// Only the largest logs lose entries.
+/// The size up to which logs of these sizes can keep their entries, so that together they have at
+/// most `total_max` bytes. Only the largest logs lose entries.
 pub(crate) fn largest_log(mut sizes: Vec<u64>, total_max: u64) -> u64 {
     sizes.sort_unstable();
     let mut left = total_max;

@@ -1,5 +1,5 @@
-//! openraft's writes to one group's log. The log writer makes them durable. Appended entries can be read from
-//! memory at once.
+//! openraft's writes to one group's log. The log writer makes them durable. Appended entries can be
+//! read from memory at once.
 
 use std::io;
 use std::sync::Arc;
@@ -47,8 +47,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         Ok(())
     }
 
-    // `save_committed` keeps its default, which stores nothing. It would delay every commit, and the last
-    // applied entry is stored with the state anyway.
+    // `save_committed` keeps its default, which stores nothing. It would delay every commit, and
+    // the last applied entry is stored with the state anyway.
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
     where
@@ -85,8 +85,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         };
         let op = LogOp::Truncate(first..end.index + 1);
         self.0.writer.write(self.0.group, op).await?;
-        // The memory changes only now. Earlier appends are completed by this time, so none of them can mark a
-        // truncated entry as durable any more.
+        // The memory changes only now. Earlier appends are completed by this time, so none of them
+        // can mark a truncated entry as durable any more.
         let mut memory = self.0.memory.lock();
         memory.cache.truncate_after(last.map(|last| last.index));
         memory.sizes.truncate(first);
@@ -96,7 +96,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         let mut memory = self.0.memory.lock();
-        // After a snapshot, `upto` may be far beyond the end of the log. Entries that never existed need no deletion.
+        // After a snapshot, `upto` may be far beyond the end of the log. Entries that never existed
+        // need no deletion.
         let mut deleted = memory.indexes();
         deleted.end = deleted.end.min(upto.index + 1);
         memory.purged = memory.purged.max(Some(upto));
@@ -107,8 +108,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         memory.sizes.purge(upto.index);
         drop(memory);
         let op = LogOp::Purge(deleted, log_codec::log_id_record(&upto));
-        // Nothing waits for the result: a failure poisons the node, and a purge that a crash undoes is
-        // repeated.
+        // Nothing waits for the result: a failure poisons the node, and a purge that a crash undoes
+        // is repeated.
         self.0.writer.submit(self.0.group, op, Box::new(drop));
         Ok(())
     }

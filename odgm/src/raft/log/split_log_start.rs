@@ -1,9 +1,9 @@
 //! The begin of a log that an entry of another log has created (see `shared_log.rs`).
 //!
-//! Its first entry follows the entry that created it, so its terms and indexes are higher than all that its partitions had
-//! before. Each replica has the state up to there, and no log. That is the same as after an installed snapshot, except
-//! that no leader has sent a vote. So each replica stores the term of that entry as its own vote: the first leader then
-//! begins a later term.
+//! Its first entry follows the entry that created it, so its terms and indexes are higher than all
+//! that its partitions had before. Each replica has the state up to there, and no log. That is the
+//! same as after an installed snapshot, except that no leader has sent a vote. So each replica
+//! stores the term of that entry as its own vote: the first leader then begins a later term.
 
 use std::sync::Arc;
 
@@ -16,8 +16,8 @@ use crate::storage::{LogDb, ReplicaState};
 
 /// Makes a new log ready to start on the host `node`. Returns `false` if the log is not new.
 ///
-/// The state must be durable before the replica votes. Otherwise, after a crash, the entry that created the log would be
-/// applied again, below a log that has gone on.
+/// The state must be durable before the replica votes. Otherwise, after a crash, the entry that
+/// created the log would be applied again, below a log that has gone on.
 pub(crate) async fn prepare(
     node: NodeId,
     log: &LogDb,

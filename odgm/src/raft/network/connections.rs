@@ -38,7 +38,8 @@ use crate::raft::types::{LogId, RaftVote, TypeConfig};
 
 /// Append requests in flight to one replica.
 const REQUESTS_IN_FLIGHT_MAX: usize = 32;
-/// After this time without a reply, openraft sends the entries again. Failure detection has its own heartbeats.
+/// After this time without a reply, openraft sends the entries again. Failure detection has its own
+/// heartbeats.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(2);
 /// A request gets one second more for this many bytes, because the follower must store them.
 const STORED_BYTES_PER_S: usize = 8 * MIB;
@@ -46,8 +47,9 @@ const STORED_BYTES_PER_S: usize = 8 * MIB;
 const LINK_BYTES_PER_S_MIN: usize = 128 * 1024;
 /// The most time that a request gets for a slow link. It is enough for the largest message.
 const TRANSFER_TIME_MAX: Duration = Duration::from_secs(16);
-/// How long a request that only announces the commit index waits for one with entries, which replaces it. Under load, this
-/// saves half of the messages. It is longer than the time for which the proposer lets an entry grow.
+/// How long a request that only announces the commit index waits for one with entries, which
+/// replaces it. Under load, this saves half of the messages. It is longer than the time for which
+/// the proposer lets an entry grow.
 const ANNOUNCEMENT_DELAY: Duration = Duration::from_millis(5);
 
 type Rpc<T> = Result<T, RPCError<TypeConfig>>;
@@ -62,7 +64,8 @@ pub(crate) struct Network {
     pub(crate) quorum_contact: Arc<OnceLock<QuorumContact>>,
     pub(crate) peers: PeerStates,
     pub(crate) candidacy: Arc<Candidacy>,
-    /// Cancelled when the group is dropped. openraft waits for the replies of a closed stream, and keeps the log open meanwhile.
+    /// Cancelled when the group is dropped. openraft waits for the replies of a closed stream, and
+    /// keeps the log open meanwhile.
     pub(crate) dropped: CancellationToken,
 }
 
@@ -104,11 +107,12 @@ impl Network {
 }
 
 impl Peer {
-    /// Sends a request at once. The returned future waits for the reply. `timeout` counts from its first poll, because before
-    /// that the request may wait behind earlier ones on a slow link.
+    /// Sends a request at once. The returned future waits for the reply. `timeout` counts from its
+    /// first poll, because before that the request may wait behind earlier ones on a slow link.
     ///
-    /// Entries get more time for the bytes in flight, while the set of live hosts has the follower and does not change. A link that
-    /// stays up loses nothing, so sending them again would only fill it with duplicates.
+    /// Entries get more time for the bytes in flight, while the set of live hosts has the follower
+    /// and does not change. A link that stays up loses nothing, so sending them again would only
+    /// fill it with duplicates.
     fn call(&self, body: Body, timeout: Duration) -> impl Future<Output = Result<Body, String>> {
         let mut to = self.to;
         let bytes = match &body {
@@ -148,8 +152,8 @@ impl Peer {
         }
     }
 
-    /// Makes an append request, with what the follower needs to determine its staleness. These values must not be younger than
-    /// the request's commit index, however long its transfer takes.
+    /// Makes an append request, with what the follower needs to determine its staleness. These
+    /// values must not be younger than the request's commit index, however long its transfer takes.
     fn append(&self, request: &AppendEntriesRequest<TypeConfig>) -> Append {
         let heartbeats = self.network.rpc.client().heartbeats();
         let voters = self.network.quorum_contact.get();
@@ -161,7 +165,8 @@ impl Peer {
         }
     }
 
-    /// Sends an append request that ends with `last`, like [`Self::call`]. A large one is sent only when the future is polled.
+    /// Sends an append request that ends with `last`, like [`Self::call`]. A large one is sent only
+    /// when the future is polled.
     fn send(
         &self,
         append: Append,
@@ -172,7 +177,8 @@ impl Peer {
             return std::future::ready(Err(self.unreachable("it does not reply in time").into()))
                 .boxed();
         }
-        // Without its own disk, a leader may be unable both to commit and to transfer the group. Its lease must then run out.
+        // Without its own disk, a leader may be unable both to commit and to transfer the group.
+        // Its lease must then run out.
         let health = self.network.rpc.health();
         if self.to.priority == Priority::Urgent
             && health.severity() == Severity::Unavailable
@@ -200,8 +206,9 @@ impl Peer {
         reply.map(interpret).boxed()
     }
 
-    /// Whether this leader has no majority, and the replies of the replica's host are missing or come too late. Requests may still
-    /// arrive there. Then they would renew the lease, and no other leader could be elected.
+    /// Whether this leader has no majority, and the replies of the replica's host are missing or
+    /// come too late. Requests may still arrive there. Then they would renew the lease, and no
+    /// other leader could be elected.
     fn is_unanswered(&self) -> bool {
         let rpc = &self.network.rpc;
         let node = self.to.node;
@@ -231,17 +238,21 @@ impl Peer {
     }
 }
 
-/// A stream of append requests. Requests are sent in order, and their replies are returned in order.
+/// A stream of append requests. Requests are sent in order, and their replies are returned in
+/// order.
 struct Pipeline<'p, S> {
     peer: &'p Peer,
     requests: stream::Fuse<S>,
     begun: Instant,
     timeout: Duration,
-    /// The replies, each with the index of the last entry if the request has entries. Only the oldest one is polled.
+    /// The replies, each with the index of the last entry if the request has entries. Only the
+    /// oldest one is polled.
     in_flight: VecDeque<(BoxFuture<'p, AppendReply>, Option<u64>)>,
-    /// The newest request is sent in parts. A further one must wait for its reply, because it would overtake it.
+    /// The newest request is sent in parts. A further one must wait for its reply, because it would
+    /// overtake it.
     is_last_large: bool,
-    /// A request without entries, and the time at which it is sent unless another one has replaced it.
+    /// A request without entries, and the time at which it is sent unless another one has replaced
+    /// it.
     announcement: Option<(Append, Instant)>,
 }
 
@@ -269,8 +280,8 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<'_, S>
         }
     }
 
-    /// Returns the reply to the oldest request. While it waits, it sends further requests. `None` at the end
-    /// of the stream.
+    /// Returns the reply to the oldest request. While it waits, it sends further requests. `None`
+    /// at the end of the stream.
     async fn next(&mut self) -> Option<AppendReply> {
         let peer = self.peer;
         while !(self.in_flight.is_empty() && self.requests.is_done()) {
@@ -343,8 +354,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         let results = stream::unfold(Some(pipeline), |pipeline| async move {
             let mut pipeline = pipeline?;
             let result = pipeline.next().await?;
-            // after a failure, the replica rejects the requests behind it, because they do not follow on its
-            // log
+            // after a failure, the replica rejects the requests behind it, because they do not
+            // follow on its log
             let continues = matches!(result, Ok(Ok(_)));
             Some((result, continues.then_some(pipeline)))
         });
@@ -412,7 +423,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         option: RPCOption,
     ) -> Rpc<TransferLeaderResponse<TypeConfig>> {
         let body = Body::Transfer(rpc_conversion::transfer(&request));
-        // openraft would only log why a replica has ignored a transfer. The replica does that itself.
+        // openraft would only log why a replica has ignored a transfer. The replica does that
+        // itself.
         match self.call(body, option.hard_ttl()).await {
             Ok(Body::Done(())) => Ok(Ok(())),
             other => Err(self.failed(other)),

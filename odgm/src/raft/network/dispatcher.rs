@@ -1,7 +1,9 @@
-//! Raft messages between hosts: hands incoming requests to their groups, and sends this host's heartbeats.
+//! Raft messages between hosts: hands incoming requests to their groups, and sends this host's
+//! heartbeats.
 //!
-//! There is one [`RaftRpc`] in each host. Receiving never blocks, so the mesh may deliver from its own
-//! threads. Requests of one host to one group are processed in the order in which they were sent.
+//! There is one [`RaftRpc`] in each host. Receiving never blocks, so the mesh may deliver from its
+//! own threads. Requests of one host to one group are processed in the order in which they were
+//! sent.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -43,7 +45,8 @@ pub(crate) struct RaftRpc {
     archive_pin: ArchivePin,
     flow_control: AppendFlowControl,
     groups: RwLock<HashMap<GroupId, Arc<RequestHandler>>>,
-    /// Locked for reading while an entry is proposed, and for writing while this host must propose none.
+    /// Locked for reading while an entry is proposed, and for writing while this host must propose
+    /// none.
     proposals: Arc<AsyncRwLock<()>>,
 }
 
@@ -62,8 +65,8 @@ impl RaftRpc {
         })
     }
 
-    /// Sets the cluster that this host belongs to. From then on, messages of other clusters are rejected:
-    /// their group numbers have another meaning.
+    /// Sets the cluster that this host belongs to. From then on, messages of other clusters are
+    /// rejected: their group numbers have another meaning.
     pub(crate) fn set_cluster(&self, cluster: u64) {
         self.client.set_cluster(cluster);
     }
@@ -73,8 +76,8 @@ impl RaftRpc {
         self.client.cluster() != 0
     }
 
-    /// Keeps this host out of all groups of several hosts, because its data may be rolled back: it may have
-    /// forgotten votes and entries that it had acknowledged. [`Self::release`] ends this.
+    /// Keeps this host out of all groups of several hosts, because its data may be rolled back: it
+    /// may have forgotten votes and entries that it had acknowledged. [`Self::release`] ends this.
     pub(crate) fn hold_back(&self) {
         self.client.hold_back(true);
     }
@@ -88,7 +91,8 @@ impl RaftRpc {
         self.client.rollback_detector()
     }
 
-    /// Returns `false` if a message must be dropped, because its sender or this host is rolled back.
+    /// Returns `false` if a message must be dropped, because its sender or this host is rolled
+    /// back.
     fn accept(&self, from: NodeId, message: &GroupMessage) -> bool {
         let is_own_cluster = message.cluster != 0 && message.cluster == self.client.cluster();
         let Some(report) = message.writes.filter(|_| is_own_cluster) else {
@@ -97,7 +101,8 @@ impl RaftRpc {
         let was_rolled_back = self.rollback_detector().is_rolled_back();
         let is_accepted = self.rollback_detector().accept(from.0, report);
         if !was_rolled_back && self.rollback_detector().is_rolled_back() {
-            // So the sender can name the reason, even if this process ends before its next heartbeat.
+            // So the sender can name the reason, even if this process ends before its next
+            // heartbeat.
             self.send_heartbeat(from);
         }
         is_accepted
@@ -141,7 +146,8 @@ impl RaftRpc {
         &self.archive_pin
     }
 
-    /// Waits until this host may propose entries. It may do so at least until the permit is dropped.
+    /// Waits until this host may propose entries. It may do so at least until the permit is
+    /// dropped.
     pub(crate) async fn permit_proposal(&self) -> RwLockReadGuard<'_, ()> {
         self.proposals.read().await
     }
@@ -170,8 +176,8 @@ impl RaftRpc {
         self.groups.write().remove(&group);
     }
 
-    /// Starts to process a request. The first part, up to where it must wait, is done before this returns. So
-    /// requests to one group keep their order.
+    /// Starts to process a request. The first part, up to where it must wait, is done before this
+    /// returns. So requests to one group keep their order.
     fn serve(self: &Arc<Self>, from: NodeId, priority: Priority, message: GroupMessage) {
         let to = Destination {
             node: from.0,
@@ -241,7 +247,8 @@ impl RaftRpc {
         }
     }
 
-    /// Wakes the groups that miss their leader, and begins their elections. With `hibernate`, lets idle groups hibernate.
+    /// Wakes the groups that miss their leader, and begins their elections. With `hibernate`, lets
+    /// idle groups hibernate.
     fn check_groups(&self, hibernate: bool) {
         let now = Instant::now();
         let heartbeats = self.client.heartbeats();

@@ -31,14 +31,14 @@ pub(crate) struct RequestHandler {
     pub(crate) elections: Arc<Elections>,
     pub(crate) hibernation: Arc<Hibernation>,
     pub(crate) state: Arc<ReplicaState>,
-    /// The last entry of an earlier replica that this host has destroyed. That replica may have acknowledged
-    /// entries, so a candidate whose log ends before this one gets no vote.
+    /// The last entry of an earlier replica that this host has destroyed. That replica may have
+    /// acknowledged entries, so a candidate whose log ends before this one gets no vote.
     pub(crate) last_destroyed: Option<LogIdRecord>,
 }
 
 impl RequestHandler {
-    /// Processes a request and returns the response, or why it is refused. The first poll hands the request to the group, so
-    /// requests that are polled one after the other keep their order.
+    /// Processes a request and returns the response, or why it is refused. The first poll hands the
+    /// request to the group, so requests that are polled one after the other keep their order.
     pub(crate) async fn handle(&self, from: u64, body: Body) -> Result<Body, String> {
         self.poison.check().map_err(text)?;
         if let Body::Sleep(sleep) = &body {
@@ -46,8 +46,8 @@ impl RequestHandler {
         }
         let was_hibernating = self.hibernation.wake();
         match body {
-            // Its leader may be alive and hibernate too. The candidate's request wakes the leader, which
-            // then sends heartbeats.
+            // Its leader may be alive and hibernate too. The candidate's request wakes the leader,
+            // which then sends heartbeats.
             Body::Vote(Ballot {
                 transfer_from: None,
                 ..
@@ -83,7 +83,8 @@ impl RequestHandler {
         }
     }
 
-    /// Whether the disk has space for data of other leaders. The catalog is small, so it may use the reserve.
+    /// Whether the disk has space for data of other leaders. The catalog is small, so it may use
+    /// the reserve.
     fn has_space(&self) -> bool {
         self.state.space().group() == CATALOG_GROUP
             || self.state.db().disk.has_space_for_replication()
@@ -102,8 +103,9 @@ impl RequestHandler {
         let committed = request.leader_commit.map_or(0, |last| last.index);
         let is_quarantined = self.state.quarantined_at().is_some();
         if is_quarantined {
-            // The replica applies nothing more until a snapshot replaces its state. openraft installs no snapshot
-            // that ends before the last entry known to be committed. See `replica_verifier.rs`.
+            // The replica applies nothing more until a snapshot replaces its state. openraft
+            // installs no snapshot that ends before the last entry known to be committed. See
+            // `replica_verifier.rs`.
             request.leader_commit = None;
         }
         let response = self.raft.append_entries(request).await.map_err(text)?;
@@ -121,13 +123,13 @@ impl RequestHandler {
         }))
     }
 
-    /// Returns a time, on this host's clock, up to which all acknowledged entries are covered by the
-    /// request's commit index.
+    /// Returns a time, on this host's clock, up to which all acknowledged entries are covered by
+    /// the request's commit index.
     ///
-    /// The leader made the request after it had received a heartbeat that this host sent at a known time, and
-    /// a majority had acknowledged the leader at most `unconfirmed_ms` before. `None` if that cannot be
-    /// determined, or if the leader has not committed an entry of its own term yet: then it may not know all
-    /// committed entries.
+    /// The leader made the request after it had received a heartbeat that this host sent at a known
+    /// time, and a majority had acknowledged the leader at most `unconfirmed_ms` before. `None` if
+    /// that cannot be determined, or if the leader has not committed an entry of its own term yet:
+    /// then it may not know all committed entries.
     fn current_as_of(&self, append: &Append) -> Option<Instant> {
         append
             .committed

@@ -1,16 +1,18 @@
-//! Destroys a replica that this host no longer needs: its log and state are deleted, its promises remain.
+//! Destroys a replica that this host no longer needs: its log and state are deleted, its promises
+//! remain.
 //!
-//! The promises are the vote and a tombstone with the last entry that the replica had. Without the vote, the
-//! host could vote twice in a term. Without the tombstone, a new replica of the group could help a candidate
-//! to win that lacks entries which the old replica had acknowledged (see `RequestHandler::last_destroyed`).
+//! The promises are the vote and a tombstone with the last entry that the replica had. Without the
+//! vote, the host could vote twice in a term. Without the tombstone, a new replica of the group
+//! could help a candidate to win that lacks entries which the old replica had acknowledged (see
+//! `RequestHandler::last_destroyed`).
 //!
 //! The order of the steps:
 //! 1. delete the log and write the tombstone, in one synced write;
 //! 2. delete the state and flush;
 //! 3. mark the tombstone as completed.
 //!
-//! After a crash, the next start continues from step 2, before it starts any group. So a log without its
-//! state, or a state without its log, is never taken for a replica.
+//! After a crash, the next start continues from step 2, before it starts any group. So a log
+//! without its state, or a state without its log, is never taken for a replica.
 
 use oprc_types::id::GroupId;
 
@@ -39,7 +41,8 @@ pub(crate) async fn destroy_replica(
     context: &GroupContext,
     group: GroupId,
 ) -> Result<(), OdgmError> {
-    // The new tombstone names the last entry that this host ever had, in this replica or an earlier one.
+    // The new tombstone names the last entry that this host ever had, in this replica or an earlier
+    // one.
     let earlier = context
         .store
         .log
@@ -51,7 +54,8 @@ pub(crate) async fn destroy_replica(
     delete_state(context, group, last).await
 }
 
-/// Deletes the promises too. Only for a group that no longer exists: its number must never be used again.
+/// Deletes the promises too. Only for a group that no longer exists: its number must never be used
+/// again.
 pub(crate) async fn delete_tombstone(
     context: &GroupContext,
     group: GroupId,

@@ -1,7 +1,7 @@
 //! Applies archived entries to the states of a backup, while the logs do not run.
 //!
-//! The state is a function of the log, so each log gets the state that it had in the cluster. The logs do not depend on each
-//! other here, because an archive never continues over a split.
+//! The state is a function of the log, so each log gets the state that it had in the cluster. The
+//! logs do not depend on each other here, because an archive never continues over a split.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -57,7 +57,8 @@ impl ReplayedLogs {
         })
     }
 
-    /// Applies the next entries of the archive. Skips entries that the states contain already, and those of other logs. Blocks.
+    /// Applies the next entries of the archive. Skips entries that the states contain already, and
+    /// those of other logs. Blocks.
     ///
     /// # Errors
     /// Entries before these are missing; an entry cannot be decoded or applied; storage fails.
@@ -86,8 +87,9 @@ impl ReplayedLogs {
         Err(corrupt_archive(group, detail))
     }
 
-    /// Reads the piece of a log's state that follows the key `after`, as a backup has it, and sets `after` to its last key. The
-    /// first piece follows the empty key. Returns `None` at the end. Blocks.
+    /// Reads the piece of a log's state that follows the key `after`, as a backup has it, and sets
+    /// `after` to its last key. The first piece follows the empty key. Returns `None` at the end.
+    /// Blocks.
     ///
     /// # Errors
     /// Storage fails.

@@ -1,8 +1,8 @@
 //! Gives this host a replica of a log with the state of a backup, while the log does not run.
 //!
-//! It is the same as an installed snapshot: there is a state, and no log before it. Only the times change until which the
-//! outcomes of calls are stored. Otherwise many would have expired before the restore, and retries of these calls would
-//! run them again.
+//! It is the same as an installed snapshot: there is a state, and no log before it. Only the times
+//! change until which the outcomes of calls are stored. Otherwise many would have expired before
+//! the restore, and retries of these calls would run them again.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -98,8 +98,9 @@ impl RestoredGroup {
     }
 }
 
-/// Lets an outcome expire later. A durable turn can run again as long as the outcomes of its calls are stored with their results,
-/// so all of these must seem younger by the same time. The order of the keys remains.
+/// Lets an outcome expire later. A durable turn can run again as long as the outcomes of its calls
+/// are stored with their results, so all of these must seem younger by the same time. The order of
+/// the keys remains.
 fn extend_retention(mut record: Pair, by_ms: u64) -> Result<Pair, OdgmError> {
     let (_, key) = split_key(&record.key);
     match StateKey::parse_record(key) {

@@ -1,7 +1,9 @@
-//! Makes this host the only voter of a group while the group does not run. For clusters that have lost a majority of their hosts.
+//! Makes this host the only voter of a group while the group does not run. For clusters that have
+//! lost a majority of their hosts.
 //!
-//! The log gets one more entry, with this host as the only voter, in a term after all others. The next start then leads the group, and
-//! all entries of the log count as committed. Hosts with the old members must never take part again.
+//! The log gets one more entry, with this host as the only voter, in a term after all others. The
+//! next start then leads the group, and all entries of the log count as committed. Hosts with the
+//! old members must never take part again.
 //!
 //! The term also makes all later entries use other numbers than those that this host may have lost.
 
@@ -50,7 +52,8 @@ fn unapplied_entries(
     Ok(stored.into_iter().map(decode))
 }
 
-/// The changes in the catalog's log that its state does not have yet, by their positions in the log.
+/// The changes in the catalog's log that its state does not have yet, by their positions in the
+/// log.
 pub(crate) fn unapplied_changes(
     store: &Store,
     catalog: &ReplicaState,
@@ -65,7 +68,8 @@ pub(crate) fn unapplied_changes(
     Ok(changes)
 }
 
-/// Looks for an operation among the entries of a log that its state does not have yet. Skips those that this build cannot decode.
+/// Looks for an operation among the entries of a log that its state does not have yet. Skips those
+/// that this build cannot decode.
 fn find_unapplied<T>(
     store: &Store,
     state: &ReplicaState,
@@ -80,7 +84,8 @@ fn find_unapplied<T>(
     }))
 }
 
-/// The partitions that this host will have when all entries of its logs are applied. Changes nothing.
+/// The partitions that this host will have when all entries of its logs are applied. Changes
+/// nothing.
 pub(crate) fn stored_partitions(store: &Store) -> Result<BTreeSet<PartitionId>, OdgmError> {
     let mut partitions: BTreeSet<PartitionId> = store.partitions.claims().into_keys().collect();
     // A split only moves partitions. New ones come from the entry that gives a group its first.
@@ -97,8 +102,9 @@ pub(crate) fn stored_partitions(store: &Store) -> Result<BTreeSet<PartitionId>, 
 
 /// Makes this host the only voter of all groups of partitions, and applies their entries. Blocks.
 ///
-/// The entries cannot wait for the next start: a split among them creates a group with the old voters. A group with an entry that
-/// this build cannot apply stops there, and halts again at the next start.
+/// The entries cannot wait for the next start: a split among them creates a group with the old
+/// voters. A group with an entry that this build cannot apply stops there, and halts again at the
+/// next start.
 ///
 /// # Errors
 /// Storage fails; log and state of a group do not match; a log halts before a split.
@@ -122,7 +128,8 @@ pub(crate) async fn take_over_groups(context: &GroupContext) -> Result<(), OdgmE
                 if find_unapplied(store, &state, split)?.is_none() => {}
             result => result?,
         }
-        // The state of a new log must be durable before the log has entries: see `split_log_start.rs`.
+        // The state of a new log must be durable before the log has entries: see
+        // `split_log_start.rs`.
         store.state.flush_through(store.state.sequence())?;
         done.insert(group);
     }

@@ -1,5 +1,5 @@
-//! A host continues alone in the middle of a split. The catalog and the split group are separate groups, so the host can have any stage
-//! of the one with any stage of the other.
+//! A host continues alone in the middle of a split. The catalog and the split group are separate
+//! groups, so the host can have any stage of the one with any stage of the other.
 
 #![allow(clippy::unwrap_used)]
 
@@ -72,7 +72,8 @@ async fn append(
     entries
 }
 
-/// Gives the log of a stopped host two more voters, and takes the steps of a split. Returns the last entry of the log.
+/// Gives the log of a stopped host two more voters, and takes the steps of a split. Returns the
+/// last entry of the log.
 async fn interrupt_split(dir: &Path, in_catalog: InCatalog, in_log: InLog) -> LogIdRecord {
     let opened = Odgm::prepare(OdgmConfig::new(dir)).await.unwrap();
     let context = opened.offline().unwrap();
@@ -121,7 +122,8 @@ async fn interrupt_split(dir: &Path, in_catalog: InCatalog, in_log: InLog) -> Lo
     log_codec::log_id_record(&entries.last().unwrap().log_id)
 }
 
-/// Writes object `a` in each partition, as soon as it serves. Returns how many had the object before.
+/// Writes object `a` in each partition, as soon as it serves. Returns how many had the object
+/// before.
 async fn write_everywhere(odgm: &Odgm) -> usize {
     let mut had_object = 0;
     for info in odgm.catalog().view().partitions() {

@@ -1,7 +1,7 @@
 //! Limits the log entries in flight to each host, over all groups.
 //!
-//! They bound the memory of a host that catches up on many groups at once, and the queue on a slow link. As in TCP, the window
-//! grows with each quick reply, and shrinks after a late one.
+//! They bound the memory of a host that catches up on many groups at once, and the queue on a slow
+//! link. As in TCP, the window grows with each quick reply, and shrinks after a late one.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,7 +14,8 @@ use tokio::time::Instant;
 /// The sizes of a window. While it is full, each group sends the host one request at a time.
 const WINDOW_BYTES_MAX: usize = 16 * 1024 * 1024;
 const WINDOW_BYTES_MIN: usize = 64 * 1024;
-/// A request that takes this long has waited in a queue: it is several times the longest supported round trip.
+/// A request that takes this long has waited in a queue: it is several times the longest supported
+/// round trip.
 const LATE: Duration = Duration::from_secs(1);
 
 /// The windows of all hosts.
@@ -28,7 +29,8 @@ pub(crate) struct HostWindow(Arc<WindowState>);
 #[derive(Default)]
 struct WindowState {
     in_flight: AtomicUsize,
-    /// The bytes of all requests since the last late one. This is the size of the window, within its limits.
+    /// The bytes of all requests since the last late one. This is the size of the window, within
+    /// its limits.
     delivered: AtomicUsize,
 }
 

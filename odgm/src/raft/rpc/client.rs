@@ -83,13 +83,14 @@ impl RpcClient {
         self.cluster.store(cluster, Ordering::Release);
     }
 
-    /// Keeps this host out of Raft until it is released: it sends no requests, and rejects those of others.
+    /// Keeps this host out of Raft until it is released: it sends no requests, and rejects those of
+    /// others.
     pub(crate) fn hold_back(&self, is_held_back: bool) {
         self.is_held_back.store(is_held_back, Ordering::Release);
     }
 
-    /// While this host is offline, it sends no messages at all. So it acknowledges nothing, and other hosts replace its
-    /// leaders as after a crash.
+    /// While this host is offline, it sends no messages at all. So it acknowledges nothing, and
+    /// other hosts replace its leaders as after a crash.
     pub(crate) fn set_offline(&self, is_offline: bool) {
         self.is_offline.store(is_offline, Ordering::SeqCst);
     }
@@ -157,7 +158,8 @@ impl PendingRequest {
     /// Waits for the reply.
     ///
     /// # Errors
-    /// The reason as text: no reply came before `deadline`, or the other host has not processed the request.
+    /// The reason as text: no reply came before `deadline`, or the other host has not processed the
+    /// request.
     pub(crate) async fn reply(&mut self, deadline: Instant) -> Result<Body, String> {
         match tokio::time::timeout_at(deadline, &mut self.reply).await {
             Ok(Ok(Body::Refused(reason))) => Err(reason),

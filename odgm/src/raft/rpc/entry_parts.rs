@@ -1,8 +1,9 @@
 //! Transfers a large log entry to a follower in parts.
 //!
-//! Zenoh closes a link that needs more than 5 s for one message, and a request has a timeout. So on a slow link, one large
-//! message would never arrive, and its log would stall. Each part has its own timeout, and requests of other groups pass between
-//! the parts. The follower keeps the parts in memory, so the leader's next attempt continues where the last one has failed.
+//! Zenoh closes a link that needs more than 5 s for one message, and a request has a timeout. So on
+//! a slow link, one large message would never arrive, and its log would stall. Each part has its
+//! own timeout, and requests of other groups pass between the parts. The follower keeps the parts
+//! in memory, so the leader's next attempt continues where the last one has failed.
 
 use bytes::Bytes;
 use oprc_types::limits::MIB;
@@ -16,13 +17,14 @@ const WHOLE_ENTRY_BYTES_MAX: usize = 2 * PART_BYTES;
 /// The most that a follower collects. The largest commit has less than half of this.
 const ENTRY_BYTES_MAX: usize = 256 * MIB;
 
-/// Whether a request has an entry to be sent in parts. The log reader never combines such an entry with others.
+/// Whether a request has an entry to be sent in parts. The log reader never combines such an entry
+/// with others.
 pub(crate) fn is_large(append: &Append) -> bool {
     matches!(&append.entries[..], [entry] if entry.len() > WHOLE_ENTRY_BYTES_MAX)
 }
 
-/// Sends the entry of a [large](is_large) request with `exchange`, which returns the reply to a part. Returns the request that
-/// makes the follower append the entry.
+/// Sends the entry of a [large](is_large) request with `exchange`, which returns the reply to a
+/// part. Returns the request that makes the follower append the entry.
 ///
 /// # Errors
 /// The reason as text: a part got no reply in time, or the follower has lost earlier parts.
@@ -91,10 +93,12 @@ impl Default for PartBuffer {
 }
 
 impl PartBuffer {
-    /// Adds a part if it follows the earlier ones. Drops the parts of another entry. Returns the size of all parts.
+    /// Adds a part if it follows the earlier ones. Drops the parts of another entry. Returns the
+    /// size of all parts.
     ///
     /// # Errors
-    /// The reason as text: the entry is too large, or it needs space on the disk and `has_space` is false.
+    /// The reason as text: the entry is too large, or it needs space on the disk and `has_space` is
+    /// false.
     pub(crate) fn add(
         &self,
         leader: u64,
@@ -174,7 +178,8 @@ mod tests {
         }
     }
 
-    /// Sends a large entry over a link that delivers `parts_max` parts, but not the reply to the last one.
+    /// Sends a large entry over a link that delivers `parts_max` parts, but not the reply to the
+    /// last one.
     async fn attempt(buffer: &PartBuffer, parts_max: usize) -> Result<AppendParts, String> {
         let mut parts = 0;
         let exchange = |part| {

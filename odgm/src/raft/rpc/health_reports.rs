@@ -11,11 +11,12 @@ use tokio::time::Instant;
 
 use crate::raft::config::{lease, quorum_timeout};
 
-/// An unhealthy host waits this many leases longer than others before it asks for votes. That is enough for a healthy one to
-/// reach its election timeout.
+/// An unhealthy host waits this many leases longer than others before it asks for votes. That is
+/// enough for a healthy one to reach its election timeout.
 const CANDIDACY_DELAY_LEASES: u32 = 2;
-/// For this time after it was degraded, a host gets no leadership that only serves to spread the load. A slow disk or a narrow link
-/// may show only under the load of a leader, so the host looks healthy as soon as it has handed over.
+/// For this time after it was degraded, a host gets no leadership that only serves to spread the
+/// load. A slow disk or a narrow link may show only under the load of a leader, so the host looks
+/// healthy as soon as it has handed over.
 const PROBATION: Duration = Duration::from_mins(5);
 
 /// The health of the sender of a heartbeat.
@@ -39,8 +40,8 @@ pub(crate) struct HealthReport {
     /// The sender's uptime.
     #[prost(int64, tag = "6")]
     pub(crate) sent_ms: i64,
-    /// The [`Received::transit_ms`] of the last report that the sender has got from the receiver. Absent if it gets no heartbeats
-    /// from there.
+    /// The [`Received::transit_ms`] of the last report that the sender has got from the receiver.
+    /// Absent if it gets no heartbeats from there.
     #[prost(sint64, optional, tag = "7")]
     pub(crate) transit_ms: Option<i64>,
 }
@@ -49,8 +50,9 @@ pub(crate) struct HealthReport {
 struct Received {
     report: HealthReport,
     at: Instant,
-    /// The time that the report has taken, plus the difference between the uptimes of the two hosts. In the sum for both directions
-    /// the differences cancel out, which leaves the round trip (RFC 5905, section 8).
+    /// The time that the report has taken, plus the difference between the uptimes of the two
+    /// hosts. In the sum for both directions the differences cancel out, which leaves the round
+    /// trip (RFC 5905, section 8).
     transit_ms: i64,
     /// When the last report with [`Severity::Degraded`] arrived.
     degraded_at: Option<Instant>,
@@ -107,7 +109,8 @@ impl HealthReports {
     }
 
     pub(crate) fn record(&self, from: u64, report: HealthReport) {
-        let (at, mut all) = (Instant::now(), self.received.lock());
+        let at = Instant::now();
+        let mut all = self.received.lock();
         let degraded_at = match report.severity() {
             Severity::Degraded => Some(at),
             _ => all.get(&from).and_then(|last| last.degraded_at),
@@ -129,7 +132,8 @@ impl HealthReports {
             .filter(Received::is_recent)
     }
 
-    /// The last round trip to a host. `None` unless heartbeats are exchanged with it in both directions.
+    /// The last round trip to a host. `None` unless heartbeats are exchanged with it in both
+    /// directions.
     pub(crate) fn round_trip(&self, node: u64) -> Option<Duration> {
         let last = self.recent(node)?;
         let ms = last.transit_ms.wrapping_add(last.report.transit_ms?);
@@ -145,13 +149,15 @@ impl HealthReports {
         mutual.map(|(node, last)| (*node, last.report)).collect()
     }
 
-    /// What another host reports. A silent one counts as healthy: callers know by other means whether it replies.
+    /// What another host reports. A silent one counts as healthy: callers know by other means
+    /// whether it replies.
     pub(crate) fn severity_of(&self, node: u64) -> Severity {
         self.recent(node)
             .map_or(Severity::Healthy, |last| last.report.severity())
     }
 
-    /// Whether another host cannot commit entries together with this one, even if some of its messages arrive.
+    /// Whether another host cannot commit entries together with this one, even if some of its
+    /// messages arrive.
     pub(crate) fn is_unavailable(&self, node: u64) -> bool {
         let reports_fault = |Received { report, .. }| {
             report.transit_ms.is_none() || report.severity() == Severity::Unavailable
@@ -159,12 +165,14 @@ impl HealthReports {
         self.recent(node).is_some_and(reports_fault) || self.silence(node) > lease()
     }
 
-    /// Whether the heartbeats of a host have ended. After a storage failure, its process can still be on the mesh.
+    /// Whether the heartbeats of a host have ended. After a storage failure, its process can still
+    /// be on the mesh.
     pub(crate) fn has_fallen_silent(&self, node: u64) -> bool {
         self.silence(node) > silence_max()
     }
 
-    /// Whether the heartbeats of a host have ended, or have not begun in the same time since the start of this host.
+    /// Whether the heartbeats of a host have ended, or have not begun in the same time since the
+    /// start of this host.
     pub(crate) fn is_unheard(&self, node: u64) -> bool {
         let last = self.received.lock().get(&node).map(|last| last.at);
         last.unwrap_or(self.started).elapsed() > silence_max()
@@ -208,18 +216,20 @@ fn uptime_ms() -> i64 {
     oprc_system::uptime().as_millis() as i64
 }
 
-/// The first and the last time at which a replica wanted pre-votes, in the current series of attempts.
+/// The first and the last time at which a replica wanted pre-votes, in the current series of
+/// attempts.
 #[derive(Default)]
 pub(crate) struct Candidacy(Mutex<Option<(Instant, Instant)>>);
 
 impl Candidacy {
-    /// Records an attempt, and returns whether it must be skipped so that a healthier replica wins. The delay is limited, because
-    /// this replica may be the only one whose log is long enough.
+    /// Records an attempt, and returns whether it must be skipped so that a healthier replica wins.
+    /// The delay is limited, because this replica may be the only one whose log is long enough.
     pub(crate) fn must_wait(&self, reports: &HealthReports) -> bool {
         let now = Instant::now();
         let delay = lease() * CANDIDACY_DELAY_LEASES;
         let mut attempts = self.0.lock();
-        // openraft repeats an attempt within two leases, so a much longer gap means that there was a leader.
+        // openraft repeats an attempt within two leases, so a much longer gap means that there was
+        // a leader.
         let series = attempts.filter(|(_, last)| now < *last + 2 * delay);
         let first = series.map_or(now, |(first, _)| first);
         *attempts = Some((first, now));

@@ -1,8 +1,9 @@
 //! Heartbeats between hosts.
 //!
-//! A host remembers the heartbeats that it receives and returns them with its messages. So the original
-//! sender learns, on its own clock, that such a message was made after the heartbeat was sent. Leases and the
-//! age of data rely on this alone. Only [`HostClock`] compares the clocks of hosts.
+//! A host remembers the heartbeats that it receives and returns them with its messages. So the
+//! original sender learns, on its own clock, that such a message was made after the heartbeat was
+//! sent. Leases and the age of data rely on this alone. Only [`HostClock`] compares the clocks of
+//! hosts.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
@@ -92,8 +93,8 @@ impl HostHeartbeats {
         at.map_or(Duration::MAX, |at| now.saturating_duration_since(at))
     }
 
-    /// The heartbeat to return to a host. This is the last but one, because the message that it travels with
-    /// may have been made shortly before the last one was received.
+    /// The heartbeat to return to a host. This is the last but one, because the message that it
+    /// travels with may have been made shortly before the last one was received.
     pub(crate) fn to_return(&self, node: u64) -> Option<Heartbeat> {
         self.received.lock().get(&node)?.second_last
     }

@@ -1,5 +1,5 @@
-//! The messages between the replicas of a group. The mesh collects the messages of all groups for a host into
-//! frames.
+//! The messages between the replicas of a group. The mesh collects the messages of all groups for a
+//! host into frames.
 
 use bytes::Bytes;
 use oprc_types::id::GroupId;
@@ -19,7 +19,8 @@ pub(crate) const UNKNOWN_REQUEST: &str = "this host does not know this kind of r
 pub(crate) struct GroupMessage {
     #[prost(message, required, tag = "1")]
     pub(crate) group: GroupId,
-    /// The sender's cluster; 0 if it has none yet. Group numbers of different clusters are unrelated.
+    /// The sender's cluster; 0 if it has none yet. Group numbers of different clusters are
+    /// unrelated.
     #[prost(uint64, tag = "2")]
     pub(crate) cluster: u64,
     /// The number of the request, which its reply repeats; 0 if no reply is expected.
@@ -27,8 +28,8 @@ pub(crate) struct GroupMessage {
     pub(crate) number: u64,
     #[prost(message, optional, tag = "4")]
     pub(crate) writes: Option<WriteReport>,
-    /// `None` if this build does not know it. Then the request is rejected, and its sender considers this
-    /// host unreachable.
+    /// `None` if this build does not know it. Then the request is rejected, and its sender
+    /// considers this host unreachable.
     #[prost(
         oneof = "Body",
         tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 21, 23, 24, 25, 26"
@@ -121,14 +122,15 @@ pub(crate) struct Append {
     /// Encoded as in the log.
     #[prost(bytes = "bytes", repeated, tag = "5")]
     pub(crate) entries: Vec<Bytes>,
-    /// A heartbeat of the receiving host, which the leader had received before it made this request.
+    /// A heartbeat of the receiving host, which the leader had received before it made this
+    /// request.
     #[prost(message, optional, tag = "6")]
     pub(crate) seen: Option<Heartbeat>,
     /// Milliseconds since a majority last acknowledged the leader. `None` if none has.
     #[prost(uint64, optional, tag = "7")]
     pub(crate) unconfirmed_ms: Option<u64>,
-    /// A majority of the replicas is on hosts with almost full disks. So the leader accepts only deletions, and needs each
-    /// replica to store them.
+    /// A majority of the replicas is on hosts with almost full disks. So the leader accepts only
+    /// deletions, and needs each replica to store them.
     #[prost(bool, tag = "8")]
     pub(crate) majority_is_full: bool,
 }
@@ -141,7 +143,8 @@ impl Append {
 
     /// Whether a replica on a full disk must reject the request.
     pub(crate) fn needs_space(&self) -> bool {
-        // Without a majority, not even deletions could be committed. Entries that are committed have one already.
+        // Without a majority, not even deletions could be committed. Entries that are committed
+        // have one already.
         let is_uncommitted = self.committed.is_none_or(|last| self.first() > last.index);
         let may_use_reserve = self.majority_is_full && is_uncommitted;
         !self.entries.is_empty() && !may_use_reserve
@@ -187,7 +190,8 @@ pub(super) struct Heartbeat {
     /// Milliseconds since that process started.
     #[prost(uint64, tag = "2")]
     pub(crate) at_ms: u64,
-    /// The sender's system clock, in milliseconds since the Unix epoch; 0 in a heartbeat that is returned.
+    /// The sender's system clock, in milliseconds since the Unix epoch; 0 in a heartbeat that is
+    /// returned.
     #[prost(uint64, tag = "3")]
     pub(super) system_ms: u64,
     /// Absent in a heartbeat that is returned.
@@ -224,7 +228,8 @@ pub(crate) struct Ballot {
     /// The last entry of the candidate's log.
     #[prost(message, optional, tag = "2")]
     pub(crate) last: Option<LogIdRecord>,
-    /// The vote of the leader that has asked the candidate to take over. Its followers grant the vote despite their lease.
+    /// The vote of the leader that has asked the candidate to take over. Its followers grant the
+    /// vote despite their lease.
     #[prost(message, optional, tag = "3")]
     pub(crate) transfer_from: Option<VoteRecord>,
 }

@@ -35,8 +35,9 @@ impl PeerStates {
         }
     }
 
-    /// Makes the running streams of entries fail if they have not reached `index`. openraft purges nothing while a stream needs
-    /// one of the entries to be purged. After the failure it purges, and sends a snapshot if the replica then needs one.
+    /// Makes the running streams of entries fail if they have not reached `index`. openraft purges
+    /// nothing while a stream needs one of the entries to be purged. After the failure it purges,
+    /// and sends a snapshot if the replica then needs one.
     pub(crate) fn interrupt_streams(&self, index: u64) {
         self.0.lock().interruption = Some((Instant::now(), index));
     }

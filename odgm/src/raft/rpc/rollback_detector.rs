@@ -1,13 +1,18 @@
-//! Finds hosts that have lost writes of their logs, because their data is a copy that was made while they ran.
+//! Finds hosts that have lost writes of their logs, because their data is a copy that was made
+//! while they ran.
 //!
-//! Each message between hosts has the sender's [`WriteCount`], which covers all votes and entries that it has acknowledged.
-//! Each host remembers the highest count of every other one. A host is rolled back if
+//! Each message between hosts has the sender's [`WriteCount`], which covers all votes and entries
+//! that it has acknowledged. Each host remembers the highest count of every other one. A host is
+//! rolled back if
 //!
-//! - a later start begins with a lower count. The other hosts then drop its messages, and reject its requests;
-//! - another host returns a count that it does not have. This also finds a virtual machine that was reset with its memory.
+//! - a later start begins with a lower count. The other hosts then drop its messages, and reject
+//!   its requests;
+//! - another host returns a count that it does not have. This also finds a virtual machine that was
+//!   reset with its memory.
 //!
-//! A count is durable before it is sent, and belongs to no group. So crashes, delayed messages, changes of leaders,
-//! snapshots and replicas that are destroyed or added again cause no false alarm.
+//! A count is durable before it is sent, and belongs to no group. So crashes, delayed messages,
+//! changes of leaders, snapshots and replicas that are destroyed or added again cause no false
+//! alarm.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -46,7 +51,8 @@ struct OtherHosts {
     refused: BTreeSet<u64>,
 }
 
-/// The latest start of a host that took part in Raft, and the highest count that the host has reported.
+/// The latest start of a host that took part in Raft, and the highest count that the host has
+/// reported.
 #[derive(Clone, Copy, Default)]
 struct KnownWrites {
     start: u64,
@@ -69,7 +75,8 @@ impl OtherHosts {
 }
 
 impl RollbackDetector {
-    /// Begins to report the count of this host. `number` is that of its start, and `at_start` the count that this start reports.
+    /// Begins to report the count of this host. `number` is that of its start, and `at_start` the
+    /// count that this start reports.
     pub(crate) fn begin(&self, number: u64, at_start: u64, writes: Arc<WriteCount>) {
         self.own.get_or_init(|| OwnStart {
             number,
@@ -88,8 +95,9 @@ impl RollbackDetector {
         self.others.lock().has_lost_writes(node, start, at_start)
     }
 
-    /// Whether a later start of `node` than `start` is running. Then a request of `start` says nothing about the host: it
-    /// may be a delayed one of the previous process. Messages of `start` do not count, because a rolled-back host sends them too.
+    /// Whether a later start of `node` than `start` is running. Then a request of `start` says
+    /// nothing about the host: it may be a delayed one of the previous process. Messages of `start`
+    /// do not count, because a rolled-back host sends them too.
     pub(crate) fn is_later_start_running(&self, node: u64, start: u64, now: Instant) -> bool {
         let known = self.others.lock().known.get(&node).copied();
         let heard_at = known
@@ -113,7 +121,8 @@ impl RollbackDetector {
         self.others.lock().refused.iter().copied().collect()
     }
 
-    /// The report for a message to `to`. A host that is held back promises nothing, so others must not remember its count.
+    /// The report for a message to `to`. A host that is held back promises nothing, so others must
+    /// not remember its count.
     pub(super) fn report(&self, to: u64, is_held_back: bool) -> Option<WriteReport> {
         let own = self.own.get()?;
         let known = self.others.lock().known.get(&to).copied();
@@ -126,8 +135,8 @@ impl RollbackDetector {
         })
     }
 
-    /// Records the report in a message. Returns `false` if the message must be dropped, because its sender or this host is
-    /// rolled back.
+    /// Records the report in a message. Returns `false` if the message must be dropped, because its
+    /// sender or this host is rolled back.
     pub(crate) fn accept(&self, from: u64, report: WriteReport) -> bool {
         let own = self.own.get();
         if own.is_some_and(|own| own.writes.durable() < report.of_receiver) {

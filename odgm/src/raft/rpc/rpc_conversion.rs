@@ -42,7 +42,8 @@ pub(crate) fn append_request(
     })
 }
 
-/// The hint of a conflict is not sent. Without it, the leader finds the last common entry by binary search.
+/// The hint of a conflict is not sent. Without it, the leader finds the last common entry by binary
+/// search.
 pub(crate) fn appended(result: &AppendResult<TypeConfig>) -> Appended {
     let mut appended = Appended::default();
     match result {
@@ -53,7 +54,8 @@ pub(crate) fn appended(result: &AppendResult<TypeConfig>) -> Appended {
     appended
 }
 
-/// The result of the request whose entries follow `prev` and end with `last`. `None` if the reply does not fit such a request.
+/// The result of the request whose entries follow `prev` and end with `last`. `None` if the reply
+/// does not fit such a request.
 pub(crate) fn append_result(
     appended: &Appended,
     prev: Option<LogId>,

@@ -1,7 +1,7 @@
 //! The pieces in which a backup stores the state of a group.
 //!
-//! The records themselves decide where a piece ends. So a change of the state changes the pieces around it, and the others
-//! are the same in the next backup, which need not store them again.
+//! The records themselves decide where a piece ends. So a change of the state changes the pieces
+//! around it, and the others are the same in the next backup, which need not store them again.
 
 use bytes::Bytes;
 use prost::Message;
@@ -13,7 +13,8 @@ use crate::storage::StateView;
 
 /// The average size of a piece beyond [`PIECE_BYTES_MIN`].
 const PIECE_BYTES: u64 = 512 * 1024;
-/// Only the last piece is smaller. Each piece costs a request and a file, and a client can choose keys that end pieces.
+/// Only the last piece is smaller. Each piece costs a request and a file, and a client can choose
+/// keys that end pieces.
 const PIECE_BYTES_MIN: usize = 128 * 1024;
 /// A piece ends at the latest with the record that reaches this size.
 const PIECE_BYTES_MAX: usize = 2 * 1024 * 1024;
@@ -36,7 +37,8 @@ impl BackupPiece {
 }
 
 impl StateView {
-    /// Reads the piece that begins after the key `after`, or the first one if that is empty. Blocks.
+    /// Reads the piece that begins after the key `after`, or the first one if that is empty.
+    /// Blocks.
     pub(crate) fn read_backup_piece(&self, after: &[u8]) -> Result<BackupPiece, OdgmError> {
         let mut total = 0;
         let mut is_complete = false;
@@ -51,8 +53,8 @@ impl StateView {
     }
 }
 
-/// Whether a piece ends with this record. The probability is proportional to the size, so the average is the same for
-/// small and large records.
+/// Whether a piece ends with this record. The probability is proportional to the size, so the
+/// average is the same for small and large records.
 fn ends_piece(key: &[u8], record_bytes: usize) -> bool {
     xxh3_64(key) % PIECE_BYTES < record_bytes as u64
 }
@@ -113,7 +115,8 @@ mod tests {
         );
     }
 
-    /// Stores `count` records of 32 KiB, of which all or none would end a piece. Returns the number of records in each piece.
+    /// Stores `count` records of 32 KiB, of which all or none would end a piece. Returns the number
+    /// of records in each piece.
     fn piece_lengths(count: usize, should_end: bool) -> Vec<usize> {
         let dir = TestDataDir::new();
         let state = dir.state(PartitionId(1));

@@ -1,4 +1,5 @@
-//! Transfers the state of a group in pieces: to a replica that needs purged entries, or to a backup.
+//! Transfers the state of a group in pieces: to a replica that needs purged entries, or to a
+//! backup.
 
 mod backup_piece;
 mod snapshot_receiver;

@@ -1,8 +1,8 @@
 //! Receives a snapshot from the leader.
 //!
-//! Each piece becomes a table file in a new replica generation, so memory use does not depend on the size of
-//! the snapshot. After the last piece, the new generation replaces the old one. Until then the old state
-//! remains complete, whatever interrupts the transfer.
+//! Each piece becomes a table file in a new replica generation, so memory use does not depend on
+//! the size of the snapshot. After the last piece, the new generation replaces the old one. Until
+//! then the old state remains complete, whatever interrupts the transfer.
 
 use std::collections::BTreeMap;
 use std::iter::once;
@@ -23,15 +23,16 @@ use crate::raft::rpc::{Append, Chunk, Pair, Stored, rpc_conversion};
 use crate::raft::types::TypeConfig;
 use crate::storage::{PartitionStates, ReplicaState};
 
-/// How long a transfer waits until the entries up to a split are applied. After that, the leader begins another one.
+/// How long a transfer waits until the entries up to a split are applied. After that, the leader
+/// begins another one.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Receives snapshots for one group, one at a time.
 pub(crate) struct SnapshotReceiver {
     state: Arc<ReplicaState>,
     partitions: Arc<PartitionStates>,
-    // Held while a piece is written: the pieces of a transfer are stored in order, and a second transfer
-    // waits.
+    // Held while a piece is written: the pieces of a transfer are stored in order, and a second
+    // transfer waits.
     current: Mutex<Option<Transfer>>,
 }
 
@@ -97,7 +98,8 @@ impl SnapshotReceiver {
             *current = Some(transfer);
             return Ok(Stored::default());
         };
-        // Partitions without records are claimed now, because a failure during the installation would halt the group.
+        // Partitions without records are claimed now, because a failure during the installation
+        // would halt the group.
         let numbers = self.state.group_partitions(transfer.to.log)?.numbers;
         claim(&self.partitions, transfer.to.log.group(), &numbers)?;
         let snapshot = Snapshot {
@@ -113,8 +115,9 @@ impl SnapshotReceiver {
 
     /// Applies the last split that the snapshot includes, if this replica's log has that entry.
     ///
-    /// The snapshot lacks the partitions that have moved, and replaces the log that has their commits. The majority that has stored the
-    /// split must keep them, because the new group may have no other replicas yet. Applying the split passes them to that group.
+    /// The snapshot lacks the partitions that have moved, and replaces the log that has their
+    /// commits. The majority that has stored the split must keep them, because the new group may
+    /// have no other replicas yet. Applying the split passes them to that group.
     async fn apply_split(
         &self,
         raft: &Raft<TypeConfig, EntryApplier>,
@@ -124,7 +127,8 @@ impl SnapshotReceiver {
         let (Some(split), None) = (chunk.last_split, self.state.quarantined_at()) else {
             return Ok(());
         };
-        // The snapshot proves that the entry is committed, so its sender could have sent this heartbeat.
+        // The snapshot proves that the entry is committed, so its sender could have sent this
+        // heartbeat.
         let heartbeat = rpc_conversion::append_request(Append {
             vote: chunk.vote,
             prev: Some(split),
@@ -150,7 +154,8 @@ impl SnapshotReceiver {
         })
     }
 
-    /// Stores records. Returns where the snapshot is then: a partition gets a new generation with its first record.
+    /// Stores records. Returns where the snapshot is then: a partition gets a new generation with
+    /// its first record.
     pub(crate) async fn store(
         &self,
         mut to: SnapshotTarget,
@@ -186,8 +191,8 @@ impl SnapshotReceiver {
 /// Claims partitions for a group.
 ///
 /// # Errors
-/// Another group on this host has one of them: this replica, or the sender's, has not applied a split yet. The sender tries
-/// again later.
+/// Another group on this host has one of them: this replica, or the sender's, has not applied a
+/// split yet. The sender tries again later.
 fn claim(
     partitions: &PartitionStates,
     group: GroupId,

@@ -1,7 +1,7 @@
 //! Sends a snapshot to a replica that needs entries which are already purged.
 //!
-//! The group's records are sent in key order, in pieces, and a few pieces ahead of what the replica has
-//! stored. If a transfer fails, openraft starts a new one with a newer snapshot.
+//! The group's records are sent in key order, in pieces, and a few pieces ahead of what the replica
+//! has stored. If a transfer fails, openraft starts a new one with a newer snapshot.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -26,15 +26,18 @@ const PIECE_BYTES: usize = 512 * 1024;
 const PIECES_IN_FLIGHT_MAX: usize = 8;
 /// A large record is a piece of its own. Several of them would overflow the send queue of the mesh.
 const BYTES_IN_FLIGHT_MAX: usize = PIECES_IN_FLIGHT_MAX * PIECE_BYTES;
-/// The timeout of a piece grows by a second for this much of its data. That is the part of each transfer on a link of 2 Mbit/s.
+/// The timeout of a piece grows by a second for this much of its data. That is the part of each
+/// transfer on a link of 2 Mbit/s.
 const BYTES_PER_SECOND_MIN: usize = 128 * 1024;
-/// How long the replica may take to store a piece, from its reply to the one before. After the last one it also installs the snapshot.
+/// How long the replica may take to store a piece, from its reply to the one before. After the last
+/// one it also installs the snapshot.
 const PIECE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Limits the load on network and disks, so that calls remain fast during a transfer.
 const BYTES_PER_SECOND_MAX: usize = 96 * 1024 * 1024;
 /// Snapshots that one host sends at the same time.
 const TRANSFERS_MAX: usize = 3;
-/// Those of them to one host. They are fewer, so that a host behind a slow link does not delay the snapshots of others.
+/// Those of them to one host. They are fewer, so that a host behind a slow link does not delay the
+/// snapshots of others.
 const HOST_TRANSFERS_MAX: usize = 2;
 
 /// What all snapshot transfers of a host share.
@@ -62,7 +65,8 @@ impl Default for SnapshotSenders {
 /// The replicas that snapshots are being sent to, each as group and node.
 type Receivers = Arc<Mutex<BTreeSet<(GroupId, u64)>>>;
 
-/// Permits to send a snapshot to one replica. Another transfer to it can begin when this is dropped.
+/// Permits to send a snapshot to one replica. Another transfer to it can begin when this is
+/// dropped.
 pub(crate) struct SnapshotReceiverGuard {
     receivers: Receivers,
     receiver: (GroupId, u64),
@@ -75,8 +79,8 @@ impl Drop for SnapshotReceiverGuard {
 }
 
 impl SnapshotSenders {
-    /// Begins a transfer to a replica. Returns `None` during another one, because a replica that receives two
-    /// snapshots at a time completes neither.
+    /// Begins a transfer to a replica. Returns `None` during another one, because a replica that
+    /// receives two snapshots at a time completes neither.
     pub(crate) fn begin(&self, group: GroupId, node: u64) -> Option<SnapshotReceiverGuard> {
         let receiver = (group, node);
         let is_new = self.receivers.lock().insert(receiver);
@@ -105,10 +109,12 @@ impl SnapshotSenders {
     }
 }
 
-/// Sends a snapshot and waits until the replica has installed it. Returns the replica's vote at that time.
+/// Sends a snapshot and waits until the replica has installed it. Returns the replica's vote at
+/// that time.
 ///
 /// # Errors
-/// The reason as text, if the replica does not answer or rejects a piece, or if this host's replica is quarantined.
+/// The reason as text, if the replica does not answer or rejects a piece, or if this host's replica
+/// is quarantined.
 pub(crate) async fn send(
     rpc: &Arc<RpcClient>,
     senders: &SnapshotSenders,
@@ -138,7 +144,8 @@ pub(crate) async fn send(
         let records = blocking(move || state.read(after.as_deref(), PIECE_BYTES)).await??;
         after = records.last().map(|last| last.key.clone());
         let is_last = records.is_empty();
-        // A verification may have ended meanwhile. Without the last piece, the replica installs nothing.
+        // A verification may have ended meanwhile. Without the last piece, the replica installs
+        // nothing.
         check_state(&view)?;
         let size = |pair: &Pair| pair.key.len() + pair.value.len();
         let bytes: usize = records.iter().map(size).sum();

@@ -109,7 +109,8 @@ async fn interrupted_installation_leaves_the_old_state() {
     let mut follower = open(&target);
     apply(&mut follower, 1, create("mine", "1")).await;
     let state = target.partition(GROUP, PARTITION);
-    // a power failure after all records were copied and flushed, but before the new generation was activated
+    // a power failure after all records were copied and flushed, but before the new generation was
+    // activated
     let SnapshotData::Local(view) = built.snapshot else {
         panic!("a built snapshot is local")
     };
@@ -210,7 +211,8 @@ async fn event_log_continues_after_an_installed_snapshot() {
     assert_eq!(events, [(1, "a"), (2, "b"), (3, "c")]);
 }
 
-/// Checksums and backups read the same records, so they do not depend on what a replica has compacted.
+/// Checksums and backups read the same records, so they do not depend on what a replica has
+/// compacted.
 #[test]
 fn snapshot_has_only_the_outcomes_that_have_not_expired() {
     use crate::idempotency::stored_tests::{HOUR, call};

@@ -33,7 +33,8 @@ const LEADER: VoteRecord = VoteRecord {
 };
 const SPLIT_INDEX: usize = 3;
 
-/// A log of the partitions 1 and 2. Partition 2 gets an object and moves, and then partition 1 gets one.
+/// A log of the partitions 1 and 2. Partition 2 gets an object and moves, and then partition 1 gets
+/// one.
 fn entries() -> Vec<RaftEntry> {
     let normal = |operation| EntryPayload::Normal(Command::from(operation));
     let create = |partition| {
@@ -91,7 +92,8 @@ async fn snapshot() -> Chunk {
     }
 }
 
-/// A host that stores `stored` without knowing that they are committed, installs the snapshot, and crashes.
+/// A host that stores `stored` without knowing that they are committed, installs the snapshot, and
+/// crashes.
 async fn replica_after_snapshot(stored: &[RaftEntry]) -> TestDataDir {
     let dir = TestDataDir::new();
     let node = dir.store.node();

@@ -1,5 +1,6 @@
 //! The log entries that change messages without a turn: deliveries between partitions, due timers,
-//! asynchronous calls and actions on dead letters. [`crate::messaging::apply_command`] applies them. Tags never change.
+//! asynchronous calls and actions on dead letters. [`crate::messaging::apply_command`] applies
+//! them. Tags never change.
 
 use oprc_types::id::{ClassId, PartitionId};
 
@@ -92,8 +93,8 @@ pub(crate) struct TrimOutbox {
 /// Selects due timers.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub(crate) struct FireTimers {
-    /// The leader knows that no timer is due before this time. The search begins here, because a search over
-    /// the tombstones of fired timers would be slow.
+    /// The leader knows that no timer is due before this time. The search begins here, because a
+    /// search over the tombstones of fired timers would be slow.
     #[prost(uint64, tag = "1")]
     pub(crate) from_ms: u64,
     /// Maximum number of timers.
@@ -142,8 +143,8 @@ pub(crate) struct EnqueueInvocation {
     /// The call, without a message id.
     #[prost(message, required, tag = "1")]
     pub(crate) message: Message,
-    /// Maximum number of calls that wait for the object. The limits are part of the entry, so that hosts of
-    /// different versions decide alike.
+    /// Maximum number of calls that wait for the object. The limits are part of the entry, so that
+    /// hosts of different versions decide alike.
     #[prost(uint64, tag = "2")]
     pub(crate) calls_max: u64,
     /// Maximum size of the waiting calls together. A single call may be larger.
@@ -192,6 +193,7 @@ pub(crate) enum MessageReply {
 
     /// To [`MessageOperation::Enqueue`].
     Enqueued(EnqueueResult),
-    /// To [`MessageOperation::Accept`], the new high-water mark. To the others, the number of changed records.
+    /// To [`MessageOperation::Accept`], the new high-water mark. To the others, the number of
+    /// changed records.
     Done(u64),
 }

@@ -4,18 +4,19 @@ use oprc_types::id::PartitionId;
 
 use super::message::{Message, OutgoingMessage};
 
-/// The name of an object's timer. Guests and clients can neither see nor cancel it, because their names have no control
-/// characters.
+/// The name of an object's timer. Guests and clients can neither see nor cancel it, because their
+/// names have no control characters.
 pub const EXPIRY_TIMER: &str = "\0expiry";
 /// The sender of its message, in place of a class. So the message has a delivery queue of its own.
 const EXPIRY_SENDER: &str = "$expiry";
 /// What listings show in place of a method.
 const EXPIRY_METHOD: &str = "expire";
 
-/// The name of a field's timer begins with this. The key of the field follows. Guests and clients can neither see nor cancel
-/// it, because their names have no control characters.
+/// The name of a field's timer begins with this. The key of the field follows. Guests and clients
+/// can neither see nor cancel it, because their names have no control characters.
 const TIMER_PREFIX: &str = "\0field/";
-/// The sender of its message, in place of a class. So these messages have a delivery queue of their own.
+/// The sender of its message, in place of a class. So these messages have a delivery queue of their
+/// own.
 const FIELD_SENDER: &str = "$field-expiry";
 /// What listings show in place of a method.
 const FIELD_METHOD: &str = "expire-field";
@@ -67,7 +68,8 @@ impl Message {
         self.from_class == EXPIRY_SENDER
     }
 
-    /// The key of the field that the message deletes. `None` if it calls a method, or deletes the whole object.
+    /// The key of the field that the message deletes. `None` if it calls a method, or deletes the
+    /// whole object.
     pub fn expired_field(&self) -> Option<&str> {
         let key = (self.from_class == FIELD_SENDER).then_some(&self.payload)?;
         std::str::from_utf8(key).ok()

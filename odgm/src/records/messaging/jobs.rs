@@ -25,7 +25,8 @@ pub fn step_task_key(workflow: &str, step: &str) -> String {
     format!("{workflow}/{step}")
 }
 
-/// One event in the life of a workflow. Its turns append the starts and ends of steps; the partition appends the inputs.
+/// One event in the life of a workflow. Its turns append the starts and ends of steps; the
+/// partition appends the inputs.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct JournalEntry {
     /// When it happened, by the partition's clock.
@@ -100,7 +101,8 @@ pub struct Suspension {
     /// The number of the class that has run. The sender of the message may not have known it.
     #[prost(message, required, tag = "1")]
     pub class: ClassId,
-    /// The length of the journal that the turn has read. If it is longer by now, the workflow runs again at once.
+    /// The length of the journal that the turn has read. If it is longer by now, the workflow runs
+    /// again at once.
     #[prost(uint64, tag = "2")]
     pub read_entries: u64,
     /// The entries to append.

@@ -1,5 +1,5 @@
-//! Messages, and what a commit does with them: it sends some, cancels timers, and settles the message that
-//! caused it.
+//! Messages, and what a commit does with them: it sends some, cancels timers, and settles the
+//! message that caused it.
 //!
 //! These records are stored in logs and databases: fields may be added, and tags never change.
 
@@ -56,7 +56,8 @@ pub struct Message {
     /// Set if the message is a client's asynchronous call.
     #[prost(message, optional, tag = "12")]
     pub async_invocation: Option<AsyncInvocation>,
-    /// How often it was retried as a dead letter. Each such retry makes its nested calls under new ids.
+    /// How often it was retried as a dead letter. Each such retry makes its nested calls under new
+    /// ids.
     #[prost(uint32, tag = "13")]
     pub dead_letter_retries: u32,
     /// The sender's span as a W3C `traceparent`; empty if the sender was not traced.
@@ -65,20 +66,23 @@ pub struct Message {
     /// The message was sent with a delay, so its turn begins a new trace.
     #[prost(bool, tag = "15")]
     pub delayed: bool,
-    /// The number that the receiver's class had when the message was sent. Absent if no class had the name.
+    /// The number that the receiver's class had when the message was sent. Absent if no class had
+    /// the name.
     #[prost(message, optional, tag = "17")]
     pub class_number: Option<ClassId>,
-    /// The number of the sender's class; assigned with the id. Absent for an asynchronous call and for the run of a schedule.
+    /// The number of the sender's class; assigned with the id. Absent for an asynchronous call and
+    /// for the run of a schedule.
     #[prost(message, optional, tag = "18")]
     pub sender_number: Option<ClassId>,
     /// What it asks for.
     #[prost(enumeration = "MessageKind", tag = "19")]
     pub kind: i32,
-    /// The key of a task or of a reply, or the name of a signal. A task without a key has its id as one.
+    /// The key of a task or of a reply, or the name of a signal. A task without a key has its id as
+    /// one.
     #[prost(string, tag = "20")]
     pub key: String,
-    /// The id of the workflow that a reply, a signal or a cancellation is for. Without one, a reply calls `method`, and the
-    /// others are for all workflows of the object.
+    /// The id of the workflow that a reply, a signal or a cancellation is for. Without one, a reply
+    /// calls `method`, and the others are for all workflows of the object.
     #[prost(string, optional, tag = "21")]
     pub workflow: Option<String>,
     /// Set if the sender gets a reply.
@@ -101,7 +105,8 @@ pub enum MessageKind {
     Workflow = 2,
     /// A workflow that has committed a turn.
     ResumedWorkflow = 3,
-    /// A signal for workflows. This kind and the next ones are not queued: they take effect in the sender's commit.
+    /// A signal for workflows. This kind and the next ones are not queued: they take effect in the
+    /// sender's commit.
     Signal = 4,
     /// The cancellation of a task.
     CancelTask = 5,
@@ -165,21 +170,24 @@ impl Message {
         )
     }
 
-    /// The number of the only class that may run or read this message. `None` if any class with the name may.
+    /// The number of the only class that may run or read this message. `None` if any class with the
+    /// name may.
     pub fn bound_class(&self) -> Option<ClassId> {
         let of_call = self.async_invocation.as_ref().map(|call| call.class);
         of_call.or(self.class_number)
     }
 
-    /// The number of the class whose limits the message counts for. That is its sender, so that a class that floods another one
-    /// does not use up the limits of that one. A message without a sender counts for its receiver.
+    /// The number of the class whose limits the message counts for. That is its sender, so that a
+    /// class that floods another one does not use up the limits of that one. A message without a
+    /// sender counts for its receiver.
     pub(crate) fn owner(&self) -> ClassId {
         self.sender_number
             .or(self.bound_class())
             .unwrap_or(ClassId::NONE)
     }
 
-    /// Whether it calls a method or function. The other messages cancel a job, or delete an object or a field that has expired.
+    /// Whether it calls a method or function. The other messages cancel a job, or delete an object
+    /// or a field that has expired.
     pub(crate) fn is_call(&self) -> bool {
         !self.is_expiry() && self.expired_field().is_none() && !self.kind().is_cancellation()
     }
@@ -254,7 +262,8 @@ pub struct OutgoingMessage {
     /// Do not deliver it before this time; 0 to deliver it at once.
     #[prost(uint64, tag = "3")]
     pub due_ms: u64,
-    /// The timer's name, unique for the sender. A message replaces a waiting timer of the same name.
+    /// The timer's name, unique for the sender. A message replaces a waiting timer of the same
+    /// name.
     #[prost(string, optional, tag = "4")]
     pub key: Option<String>,
 }
@@ -303,7 +312,8 @@ impl MessageEffects {
     }
 }
 
-/// Identifies a ready message or a timer within its partition. Keys sort by time, then by log position.
+/// Identifies a ready message or a timer within its partition. Keys sort by time, then by log
+/// position.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Message)]
 pub struct ReadyKey {
     /// The message must not run before this time.
@@ -345,7 +355,8 @@ impl ReadyKey {
 /// Decides what happens to a ready message. It is part of the commit of the message's turn.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct SettleMessage {
-    /// The message. If it is no longer ready, it was settled before, and the whole commit is rejected.
+    /// The message. If it is no longer ready, it was settled before, and the whole commit is
+    /// rejected.
     #[prost(message, required, tag = "1")]
     pub key: ReadyKey,
     /// What happens to the message.
@@ -354,7 +365,8 @@ pub struct SettleMessage {
     /// When to run it again, for [`SettleAction::Retry`] and [`SettleAction::Postpone`].
     #[prost(uint64, tag = "3")]
     pub retry_at_ms: u64,
-    /// The error of the last attempt, for [`SettleAction::Dead`] and for an asynchronous call that runs again.
+    /// The error of the last attempt, for [`SettleAction::Dead`] and for an asynchronous call that
+    /// runs again.
     #[prost(message, optional, tag = "4")]
     pub problem: Option<Problem>,
     /// The receiver's partition, for [`SettleAction::Forward`].
@@ -363,13 +375,15 @@ pub struct SettleMessage {
     /// For [`SettleAction::Dead`], if the message's durable turn is released.
     #[prost(message, optional, tag = "6")]
     pub effects: Option<TurnEffects>,
-    /// The new [`crate::ReadyMessage::waiting_since_ms`]. With `None`, a postponed message keeps its value.
+    /// The new [`crate::ReadyMessage::waiting_since_ms`]. With `None`, a postponed message keeps
+    /// its value.
     #[prost(uint64, optional, tag = "7")]
     pub waiting_since_ms: Option<u64>,
     /// The new [`crate::ReadyMessage::lost_runs`], for [`SettleAction::SetLostRuns`].
     #[prost(uint32, tag = "8")]
     pub lost_runs: u32,
-    /// The reply, for [`SettleAction::Consumed`] of a message that has run and whose sender gets one.
+    /// The reply, for [`SettleAction::Consumed`] of a message that has run and whose sender gets
+    /// one.
     #[prost(message, optional, tag = "9")]
     pub outcome: Option<Outcome>,
     /// For [`SettleAction::Suspend`].
@@ -390,7 +404,8 @@ impl SettleMessage {
     }
 }
 
-/// Returns a copy of a problem with its long texts cut, for a dead letter or a waiting call. It has no spare capacity.
+/// Returns a copy of a problem with its long texts cut, for a dead letter or a waiting call. It has
+/// no spare capacity.
 ///
 /// Replicas call this when they apply a release, so all builds must return the same texts.
 pub fn shortened_problem(problem: &Problem) -> Problem {
@@ -427,7 +442,8 @@ pub enum SettleAction {
     Forward = 3,
     /// The turn could not begin. The message runs again later, and no attempt is counted.
     Postpone = 4,
-    /// The message stays ready under its key. Only its number of lost runs changes. Each run of a task begins with this.
+    /// The message stays ready under its key. Only its number of lost runs changes. Each run of a
+    /// task begins with this.
     SetLostRuns = 5,
     /// The turn of a workflow took effect. The message runs again when one of its steps can end.
     Suspend = 6,

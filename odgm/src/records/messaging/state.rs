@@ -1,4 +1,5 @@
-//! The records of messages in a partition's state. Their keys are in [`crate::messaging::keys`]. Tags never change.
+//! The records of messages in a partition's state. Their keys are in [`crate::messaging::keys`].
+//! Tags never change.
 
 use std::iter;
 use std::ops::RangeInclusive;
@@ -20,7 +21,8 @@ pub(crate) struct TimerRecord {
     pub(crate) class: ClassId,
 }
 
-/// Number and size of the messages of one object that are not due yet, or wait because a turn has locked the object.
+/// Number and size of the messages of one object that are not due yet, or wait because a turn has
+/// locked the object.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct TimerTotals {
     /// Their number.
@@ -31,8 +33,8 @@ pub struct TimerTotals {
     pub bytes: u64,
 }
 
-/// The messages to one partition: those that it has not accepted yet have the numbers after `trimmed`, up to
-/// `last`, except for `skipped`. Numbers count from 1 and are never reused.
+/// The messages to one partition: those that it has not accepted yet have the numbers after
+/// `trimmed`, up to `last`, except for `skipped`. Numbers count from 1 and are never reused.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct OutboxRecord {
     #[prost(uint64, tag = "1")]
@@ -152,7 +154,8 @@ pub(crate) struct ReadyRecord {
     pub(crate) job: Option<Vec<u8>>,
 }
 
-/// An unfinished task or workflow. Its message is in a delivery queue or, for a workflow, can be a dead letter.
+/// An unfinished task or workflow. Its message is in a delivery queue or, for a workflow, can be a
+/// dead letter.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct JobRecord {
     /// The id of its object.
@@ -167,7 +170,8 @@ pub struct JobRecord {
     /// When its message was sent.
     #[prost(uint64, tag = "4")]
     pub sent_ms: u64,
-    /// The key under which its message is ready. `None` for a dead letter, and before the first wait of a workflow.
+    /// The key under which its message is ready. `None` for a dead letter, and before the first
+    /// wait of a workflow.
     #[prost(message, optional, tag = "5")]
     pub ready: Option<ReadyKey>,
     /// The runs of a task that have begun.
@@ -185,7 +189,8 @@ pub struct JobRecord {
     /// The size of that journal.
     #[prost(uint64, tag = "10")]
     pub bytes: u64,
-    /// The name of the first step that it waits for. For the task of a workflow, the name of its step.
+    /// The name of the first step that it waits for. For the task of a workflow, the name of its
+    /// step.
     #[prost(string, tag = "12")]
     pub step: String,
     /// Its journal has a cancellation.
@@ -193,16 +198,19 @@ pub struct JobRecord {
     pub is_cancelled: bool,
 }
 
-/// An accepted asynchronous call without an outcome. Its message is in a delivery queue or among the dead letters.
+/// An accepted asynchronous call without an outcome. Its message is in a delivery queue or among
+/// the dead letters.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct PendingInvocation {
     /// Distinguishes the call from another one with the same id.
     #[prost(bytes = "bytes", tag = "1")]
     pub fingerprint: Bytes,
-    /// The id of its message. A call that is forwarded from another partition can have the same invocation id.
+    /// The id of its message. A call that is forwarded from another partition can have the same
+    /// invocation id.
     #[prost(string, tag = "2")]
     pub(crate) message: String,
-    /// Its dead letter without the arguments, if the call has used up its attempts. Otherwise it waits for its turn or runs.
+    /// Its dead letter without the arguments, if the call has used up its attempts. Otherwise it
+    /// waits for its turn or runs.
     #[prost(message, optional, tag = "3")]
     pub dead: Option<DeadLetterRecord>,
     /// The key of that letter.
@@ -214,7 +222,8 @@ pub struct PendingInvocation {
     /// The last failed attempt, if the call waits for another one.
     #[prost(message, optional, tag = "6")]
     pub failure: Option<InvocationFailure>,
-    /// The call must not run, even if its stored outcome has expired. It only waits to leave its queue.
+    /// The call must not run, even if its stored outcome has expired. It only waits to leave its
+    /// queue.
     #[prost(bool, tag = "7")]
     pub is_cancelled: bool,
     /// The id of the workflow that the call runs, unless it is a dead letter.
@@ -270,7 +279,8 @@ pub struct DeadLetterKey {
     pub nth: u32,
 }
 
-/// Number and size of some messages. The timers of an object are counted like this, and read as [`TimerTotals`].
+/// Number and size of some messages. The timers of an object are counted like this, and read as
+/// [`TimerTotals`].
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub(crate) struct Totals {
     #[prost(uint64, tag = "1")]

@@ -1,4 +1,5 @@
-//! Runs of atomic methods, and the accounts that their calls lock. See `participant.rs` and `transaction_scope.rs` of the host.
+//! Runs of atomic methods, and the accounts that their calls lock. See `participant.rs` and
+//! `transaction_scope.rs` of the host.
 
 use super::events::{Event, Rule};
 use super::partition::Account;
@@ -147,8 +148,8 @@ impl World {
         self.runs.insert(transaction, run);
     }
 
-    /// Whether the host of a branch still has all changes of the calls so far. Real hosts compare random numbers of branches.
-    /// Here no account is called twice, so the accounts say the same.
+    /// Whether the host of a branch still has all changes of the calls so far. Real hosts compare
+    /// random numbers of branches. Here no account is called twice, so the accounts say the same.
     pub(super) fn has_whole_branch(
         &self,
         transaction: TransactionId,

@@ -62,7 +62,8 @@ impl World {
         }
     }
 
-    /// Prepares a branch, or ends it if its transaction `reads_only`. Returns `false` if the transaction cannot commit.
+    /// Prepares a branch, or ends it if its transaction `reads_only`. Returns `false` if the
+    /// transaction cannot commit.
     pub(super) fn prepare(&mut self, key: BranchKey, reads_only: bool) -> bool {
         let Some(mut branch) = self.branches.remove(&key) else {
             return false;
@@ -102,7 +103,8 @@ impl World {
         partition.term == locked.term && partition.view.accounts[&locked.account].tag == locked.tag
     }
 
-    /// Proposes the commit of a run. If no branch waits for it, no other event can tell whether it is decided yet.
+    /// Proposes the commit of a run. If no branch waits for it, no other event can tell whether it
+    /// is decided yet.
     pub(super) fn propose(&mut self, transaction: TransactionId) -> Result<(), String> {
         let Some(mut run) = self.runs.remove(&transaction) else {
             return Ok(());
@@ -126,8 +128,8 @@ impl World {
         }
     }
 
-    /// Applies the commit of a run: its payer, the accounts that it has called in the same partition, and the record of the
-    /// decision.
+    /// Applies the commit of a run: its payer, the accounts that it has called in the same
+    /// partition, and the record of the decision.
     pub(super) fn decide(&mut self, transaction: TransactionId) -> Result<(), String> {
         let Some(run) = self.runs.remove(&transaction) else {
             return Ok(());
@@ -180,8 +182,8 @@ impl World {
         Ok(())
     }
 
-    /// Checks that the method has the outcome that it would have alone: at the time of its decision, or, if it changes
-    /// nothing, when its last call had ended.
+    /// Checks that the method has the outcome that it would have alone: at the time of its
+    /// decision, or, if it changes nothing, when its last call had ended.
     fn add_outcome(&mut self, transaction: TransactionId, run: &Run) -> Result<(), String> {
         let transfer = self.transfer(transaction);
         let succeeds = !run.has_failed;

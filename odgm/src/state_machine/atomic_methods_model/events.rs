@@ -5,7 +5,8 @@ use super::transaction::{BranchKey, Host, TransactionId};
 /// Something that happens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Event {
-    /// The leader of the payer's partition begins to run a client's call. The client may have repeated it.
+    /// The leader of the payer's partition begins to run a client's call. The client may have
+    /// repeated it.
     Begin { call: u8 },
     /// A run makes its next call, which locks the account.
     Call(TransactionId),

@@ -1,5 +1,5 @@
-//! Runs a few transfers in every possible order of events. No order has a wrong result, and from every state all calls can
-//! still be finished.
+//! Runs a few transfers in every possible order of events. No order has a wrong result, and from
+//! every state all calls can still be finished.
 
 use std::collections::HashSet;
 
@@ -9,7 +9,8 @@ use super::transfers::{ACCOUNTS, Transfer};
 use super::world::World;
 use crate::state_machine::model_checker::States;
 
-/// Accounts 0 and 1 are in the first partition, 2 and 3 in the second one, and 4 is in the third one.
+/// Accounts 0 and 1 are in the first partition, 2 and 3 in the second one, and 4 is in the third
+/// one.
 const BALANCES: [i32; ACCOUNTS] = [3, 1, 3, 1, 3];
 
 /// Clients' calls, with the faults that may happen meanwhile.

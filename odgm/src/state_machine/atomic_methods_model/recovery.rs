@@ -1,4 +1,5 @@
-//! What follows a decision, and how hosts end what others have left. See `two_phase.rs` and `recovery.rs` of the host.
+//! What follows a decision, and how hosts end what others have left. See `two_phase.rs` and
+//! `recovery.rs` of the host.
 
 use super::events::{Event, Rule};
 use super::records::{delete_decision, end_lock};
@@ -8,7 +9,8 @@ use super::world::World;
 use crate::records::{Commit, CommitReply};
 
 impl World {
-    /// The branches that can follow a decision, the records that can be deleted, and the accounts that can be unlocked.
+    /// The branches that can follow a decision, the records that can be deleted, and the accounts
+    /// that can be unlocked.
     pub(super) fn next_recoveries(&self) -> Vec<Event> {
         let mut events = Vec::new();
         for partition in &self.partitions {
@@ -48,8 +50,9 @@ impl World {
         events
     }
 
-    /// Whether a host can answer that the branch of a committed transaction has followed. If another leader has prepared the
-    /// branch, this one first asks for the decision about each account.
+    /// Whether a host can answer that the branch of a committed transaction has followed. If
+    /// another leader has prepared the branch, this one first asks for the decision about each
+    /// account.
     fn can_finish(&self, transaction: TransactionId, host: Host) -> bool {
         let partition = &self.partitions[host.partition];
         let has_branch = self.branches.contains_key(&BranchKey { host, transaction });
@@ -129,7 +132,8 @@ impl World {
         }
     }
 
-    /// Whether a transaction has committed, by a host of the coordinating partition. `None` if it does not know.
+    /// Whether a transaction has committed, by a host of the coordinating partition. `None` if it
+    /// does not know.
     fn read_decision(&self, transaction: TransactionId, asked: Host) -> Option<bool> {
         let partition = &self.partitions[asked.partition];
         let outdated = partition

@@ -1,5 +1,5 @@
-//! Simulates accounts that pay each other, with faults in random order. Each transfer takes effect as a whole and once, or
-//! not at all.
+//! Simulates accounts that pay each other, with faults in random order. Each transfer takes effect
+//! as a whole and once, or not at all.
 
 use proptest::prelude::*;
 

@@ -1,4 +1,5 @@
-//! What hosts keep in memory of transactions: runs of atomic methods, and the branches that they have locked.
+//! What hosts keep in memory of transactions: runs of atomic methods, and the branches that they
+//! have locked.
 
 use std::collections::{BTreeMap, BTreeSet};
 

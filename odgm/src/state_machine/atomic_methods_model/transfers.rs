@@ -42,11 +42,11 @@ impl Call {
     }
 }
 
-/// An atomic method of the account `payer`. It makes its calls one after the other, and then pays for the deposits. It fails
-/// if its balance is too low.
+/// An atomic method of the account `payer`. It makes its calls one after the other, and then pays
+/// for the deposits. It fails if its balance is too low.
 ///
-/// No account is called twice. It makes no difference here whether the payer calls an account, or one of its callees does:
-/// the account is locked, prepared and committed in the same way.
+/// No account is called twice. It makes no difference here whether the payer calls an account, or
+/// one of its callees does: the account is locked, prepared and committed in the same way.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Transfer {
     pub(super) payer: usize,

@@ -19,7 +19,8 @@ pub(super) struct World {
     pub(super) transfers: Rc<[Transfer]>,
     pub(super) runs: BTreeMap<TransactionId, Run>,
     pub(super) branches: BTreeMap<BranchKey, Branch>,
-    /// Branches that have followed a decision, with their partitions, as far as the coordinator knows.
+    /// Branches that have followed a decision, with their partitions, as far as the coordinator
+    /// knows.
     pub(super) finished: BTreeSet<(TransactionId, usize)>,
     /// Whether each decided call has succeeded.
     pub(super) outcomes: BTreeMap<u8, bool>,
@@ -79,7 +80,8 @@ impl World {
         partition.apply(commits)
     }
 
-    /// Checks that every account that can be read has the balance after all committed transfers, and after no other.
+    /// Checks that every account that can be read has the balance after all committed transfers,
+    /// and after no other.
     fn check_accounts(&self) -> Result<(), String> {
         for (account, found) in self
             .partitions

@@ -1,10 +1,12 @@
 //! Notifications about new events, for the readers that wait for those of one class.
 //!
-//! Classes share a partition and its event log. If each entry woke every reader, the idle readers of one class would
-//! slow down the commits of all others. So an entry wakes only the readers of the classes that it has events of.
+//! Classes share a partition and its event log. If each entry woke every reader, the idle readers
+//! of one class would slow down the commits of all others. So an entry wakes only the readers of
+//! the classes that it has events of.
 //!
-//! A reader that was not woken has not read the events of other classes, and the log may have deleted them since. It
-//! continues after [`EventWaiter::skip_to`], so it neither reads them nor reports them as a gap.
+//! A reader that was not woken has not read the events of other classes, and the log may have
+//! deleted them since. It continues after [`EventWaiter::skip_to`], so it neither reads them nor
+//! reports them as a gap.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -16,7 +18,8 @@ use tokio::sync::watch;
 /// The newest event of a partition, and the readers that wait for later ones.
 #[derive(Default)]
 pub(crate) struct EventNotify {
-    /// The number of the newest event that readers may see. It changes only while `waiting` is locked.
+    /// The number of the newest event that readers may see. It changes only while `waiting` is
+    /// locked.
     newest: watch::Sender<u64>,
     /// By class. A class is removed when its readers are woken, or when the last one leaves.
     waiting: Mutex<HashMap<ClassId, ClassWaiters>>,
@@ -48,8 +51,9 @@ impl EventNotify {
         self.newest.subscribe()
     }
 
-    /// Publishes the events up to number `last`. `classes` has the class of each new event. If it does not account
-    /// for all new numbers, as after a snapshot or a recovery, the readers of all classes are woken.
+    /// Publishes the events up to number `last`. `classes` has the class of each new event. If it
+    /// does not account for all new numbers, as after a snapshot or a recovery, the readers of all
+    /// classes are woken.
     pub(crate) fn publish(&self, last: u64, classes: &[ClassId]) {
         let mut waiting = self.waiting.lock();
         let before = self.newest();
@@ -82,7 +86,8 @@ impl EventNotify {
 }
 
 impl EventWaiter<'_> {
-    /// Returns once the log may have an event of the class that is newer than this waiter, or a gap. Cancel safe.
+    /// Returns once the log may have an event of the class that is newer than this waiter, or a
+    /// gap. Cancel safe.
     pub async fn woken(&mut self) {
         // the sender is dropped only after it has set the value
         let _ = self.woken_after.wait_for(Option::is_some).await;

@@ -1,8 +1,9 @@
 //! What is known of a partition's durable turns without the database.
 //!
-//! `apply` decides by this index, so it must equal the stored turns before each entry. Entries change these only by
-//! `put_lock`, which stages the change; the applier publishes it before the next entry. Snapshots and restores write a new replica
-//! generation, and the index is loaded whenever a generation comes into use. Splits of logs change no durable turn.
+//! `apply` decides by this index, so it must equal the stored turns before each entry. Entries
+//! change these only by `put_lock`, which stages the change; the applier publishes it before the
+//! next entry. Snapshots and restores write a new replica generation, and the index is loaded
+//! whenever a generation comes into use. Splits of logs change no durable turn.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::ops::Bound;
@@ -35,7 +36,8 @@ struct Locks {
     totals: HashMap<Option<ClassId>, LockTotals>,
     /// The messages that durable turns were run for.
     messages: HashSet<ReadyKey>,
-    /// The same as `objects`, each after the invocation id of its turn. The objects of a transaction all have its id.
+    /// The same as `objects`, each after the invocation id of its turn. The objects of a
+    /// transaction all have its id.
     invocations: BTreeSet<(String, LockId)>,
 }
 
@@ -60,8 +62,8 @@ impl LockIndex {
         Ok(())
     }
 
-    /// Sets or removes the lock of an object, but not before [`Self::publish`]. A reader that does not see a lock any longer must
-    /// see what its last commit has changed.
+    /// Sets or removes the lock of an object, but not before [`Self::publish`]. A reader that does
+    /// not see a lock any longer must see what its last commit has changed.
     pub(crate) fn stage(&self, class: ClassId, object: &str, header: Option<LockHeader>) {
         self.staged
             .lock()

@@ -13,8 +13,8 @@ pub(crate) struct Wakeups {
     pub(crate) ready: bool,
 }
 
-/// One notification for each kind of work. Each has at most one listener; a notification without a listener
-/// is kept for the next one.
+/// One notification for each kind of work. Each has at most one listener; a notification without a
+/// listener is kept for the next one.
 #[derive(Debug, Default)]
 pub(crate) struct MessageNotify {
     /// The outbox has a new message.

@@ -1,8 +1,8 @@
 //! The state of one Raft group or partition: its keys in the state database, and what follows them
 //! in memory.
 //!
-//! An entry stages its changes of indexes and caches. They are published, and listeners are notified,
-//! only when the entry is stored.
+//! An entry stages its changes of indexes and caches. They are published, and listeners are
+//! notified, only when the entry is stored.
 
 mod event_notify;
 mod lock_index;

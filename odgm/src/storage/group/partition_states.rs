@@ -1,12 +1,13 @@
 //! The partitions on this host: the state of each, and the group that changes it.
 //!
-//! A partition's data stays where it is when the partition moves to another group. Only the record of its current
-//! generation names another group then, so a split copies nothing.
+//! A partition's data stays where it is when the partition moves to another group. Only the record
+//! of its current generation names another group then, so a split copies nothing.
 //!
-//! **One group changes a partition.** After a split, two replicas on one host could both have the partition: that of the
-//! old group, which has not applied the split yet, and that of the new group, which another host leads already. So a replica
-//! [claims](PartitionStates::claim) its partitions before it gets their data. If the old group still has one, the replica
-//! of the new group waits until the split is applied here.
+//! **One group changes a partition.** After a split, two replicas on one host could both have the
+//! partition: that of the old group, which has not applied the split yet, and that of the new
+//! group, which another host leads already. So a replica [claims](PartitionStates::claim) its
+//! partitions before it gets their data. If the old group still has one, the replica of the new
+//! group waits until the split is applied here.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
@@ -31,7 +32,8 @@ pub(crate) struct PartitionStates {
 /// The group that changes a partition.
 struct Claim {
     group: GroupId,
-    /// The open state. There is one for all users, so that those who wait for its events follow it to the next group.
+    /// The open state. There is one for all users, so that those who wait for its events follow it
+    /// to the next group.
     state: Weak<ReplicaState>,
 }
 
@@ -43,7 +45,8 @@ impl Claim {
 }
 
 impl PartitionStates {
-    /// Reads which group changes each partition. Deletes the data of partitions that have no group here any longer.
+    /// Reads which group changes each partition. Deletes the data of partitions that have no group
+    /// here any longer.
     pub(crate) fn open(db: &Arc<StateDb>) -> Result<Self, OdgmError> {
         let mut claims = HashMap::new();
         for owner in db.owners()? {
@@ -61,7 +64,8 @@ impl PartitionStates {
         })
     }
 
-    /// Claims partitions for a group. Returns `false`, and changes nothing, if another group has one of them.
+    /// Claims partitions for a group. Returns `false`, and changes nothing, if another group has
+    /// one of them.
     pub(crate) fn claim(&self, group: GroupId, partitions: &[PartitionId]) -> bool {
         let mut claims = self.claims.lock();
         let is_free = |partition| {
@@ -88,7 +92,8 @@ impl PartitionStates {
         }
     }
 
-    /// Gives up all partitions of a group except for `kept`, because its state was replaced or deleted.
+    /// Gives up all partitions of a group except for `kept`, because its state was replaced or
+    /// deleted.
     pub(crate) fn release_others(&self, group: GroupId, kept: &[PartitionId]) {
         self.claims
             .lock()

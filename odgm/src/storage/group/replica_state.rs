@@ -1,10 +1,12 @@
-//! The state of one group or partition in the state database: its replica generations and its last applied entry.
+//! The state of one group or partition in the state database: its replica generations and its last
+//! applied entry.
 //!
-//! A partition has a state of its own, and its Raft group has another one with the last applied entry.
+//! A partition has a state of its own, and its Raft group has another one with the last applied
+//! entry.
 //!
 //! An installed snapshot is written to a new generation while the current one still serves reads.
-//! [`ReplicaState::activate`] then switches to it with one durable write, so a crash leaves either the old
-//! state or the new one.
+//! [`ReplicaState::activate`] then switches to it with one durable write, so a crash leaves either
+//! the old state or the new one.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -39,8 +41,8 @@ pub(crate) struct ReplicaState {
     generation: AtomicU64,
     /// The next generation. Each number is used for one installation, even if it fails.
     next_generation: Mutex<u64>,
-    /// The state as of the last checkpoint, which is durable. The snapshot that the checkpoint requests takes
-    /// it.
+    /// The state as of the last checkpoint, which is durable. The snapshot that the checkpoint
+    /// requests takes it.
     checkpoint: Mutex<Option<StateView>>,
     pub(crate) event_notify: EventNotify,
     message_notify: MessageNotify,
@@ -63,7 +65,8 @@ pub(crate) struct StateView {
 }
 
 impl ReplicaState {
-    /// Opens the current generation of a state; a new state begins with generation 1. Deletes all others.
+    /// Opens the current generation of a state; a new state begins with generation 1. Deletes all
+    /// others.
     pub(crate) fn open(db: &Arc<StateDb>, id: impl Into<StateId>) -> Result<Self, OdgmError> {
         let id = id.into();
         let current: Option<GenerationRecord> =
@@ -138,8 +141,8 @@ impl ReplicaState {
 
     /// Estimates the size of the partition, and keeps the result for [`Self::size_bytes`]. Blocks.
     ///
-    /// The estimate of the database leaves out blob files, and the counters of classes leave out events and index rows. So this
-    /// is the larger of the two.
+    /// The estimate of the database leaves out blob files, and the counters of classes leave out
+    /// events and index rows. So this is the larger of the two.
     pub(crate) fn sample_size(&self) -> u64 {
         let start = self.space().prefix();
         let end = prefix_end(start.clone()).unwrap_or_default();
@@ -198,8 +201,8 @@ impl ReplicaState {
         checked(snapshot.source().get(&space.applied_state())?)
     }
 
-    /// Writes the changes of an entry together with its position in the log, so that no crash can separate
-    /// them.
+    /// Writes the changes of an entry together with its position in the log, so that no crash can
+    /// separate them.
     pub(crate) fn write(
         &self,
         mut batch: WriteBatch,
@@ -223,8 +226,8 @@ impl ReplicaState {
         self.locks.publish();
     }
 
-    /// Returns a new, empty generation for a snapshot. Deletes the generation before the current one, and
-    /// what an earlier, interrupted installation has left.
+    /// Returns a new, empty generation for a snapshot. Deletes the generation before the current
+    /// one, and what an earlier, interrupted installation has left.
     pub(crate) fn new_generation(&self) -> Result<KeySpace, OdgmError> {
         let newest = self.delete_other_generations()?;
         let mut next = self.next_generation.lock();
@@ -233,8 +236,8 @@ impl ReplicaState {
         Ok(self.space_of(generation))
     }
 
-    /// Makes a generation with an installed snapshot the current one. The pointer and the last applied entry
-    /// change in one write, which is durable when this returns. Blocks.
+    /// Makes a generation with an installed snapshot the current one. The pointer and the last
+    /// applied entry change in one write, which is durable when this returns. Blocks.
     pub(crate) fn activate(&self, to: KeySpace, applied: &AppliedRecord) -> Result<(), OdgmError> {
         self.activate_with(to, applied, WriteBatch::default())
     }
@@ -290,7 +293,8 @@ impl ReplicaState {
         *self.checkpoint.lock() = Some(checkpoint);
     }
 
-    /// Like [`Self::set_checkpoint`], unless an earlier view was not used yet. Returns the view that the next snapshot takes.
+    /// Like [`Self::set_checkpoint`], unless an earlier view was not used yet. Returns the view
+    /// that the next snapshot takes.
     pub(crate) fn set_checkpoint_if_absent(&self, checkpoint: StateView) -> StateView {
         self.checkpoint.lock().get_or_insert(checkpoint).clone()
     }
@@ -300,16 +304,16 @@ impl ReplicaState {
         self.checkpoint.lock().take()
     }
 
-    /// Deletes the generations before the current one. [`Self::activate`] does not do this, because readers may still use
-    /// them for a moment.
+    /// Deletes the generations before the current one. [`Self::activate`] does not do this, because
+    /// readers may still use them for a moment.
     pub(crate) fn delete_replaced_generations(&self) -> Result<(), OdgmError> {
         let current = self.space().generation;
         self.delete_generations(|generation| generation < current)?;
         Ok(())
     }
 
-    /// Deletes replaced generations and those of interrupted installations, and returns the highest number
-    /// found.
+    /// Deletes replaced generations and those of interrupted installations, and returns the highest
+    /// number found.
     fn delete_other_generations(&self) -> Result<u64, OdgmError> {
         let current = self.space().generation;
         Ok(current.max(self.delete_generations(|generation| generation != current)?))
@@ -349,7 +353,8 @@ impl ReplicaState {
     }
 }
 
-/// A search that counts more in the read meter leaves the threads of the runtime. This is about a millisecond.
+/// A search that counts more in the read meter leaves the threads of the runtime. This is about a
+/// millisecond.
 const SHORT_SEARCH_BYTES_MAX: u64 = 128 * 1024;
 
 /// The generation of a new state.

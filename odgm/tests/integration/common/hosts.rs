@@ -47,7 +47,8 @@ pub(crate) async fn try_start(
     let end = Instant::now() + TIMEOUT;
     let prepared = loop {
         match Odgm::prepare(config.clone()).await {
-            // A stopped host is not a process that has ended, so its directory can stay locked for a moment.
+            // A stopped host is not a process that has ended, so its directory can stay locked for
+            // a moment.
             Err(OdgmError::Locked { .. }) if Instant::now() < end => {
                 sleep(Duration::from_millis(20)).await;
             }

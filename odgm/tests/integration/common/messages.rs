@@ -56,8 +56,8 @@ pub(crate) fn sending(sends: Vec<OutgoingMessage>) -> MessageEffects {
     }
 }
 
-/// Settles each ready message of a partition, like a host after its turn. Adds the payloads to `received`, by
-/// pair of objects.
+/// Settles each ready message of a partition, like a host after its turn. Adds the payloads to
+/// `received`, by pair of objects.
 pub(crate) async fn run_ready(
     partition: &Partition,
     received: &mut BTreeMap<String, Vec<String>>,

@@ -81,7 +81,8 @@ pub(crate) fn commit(
     }
 }
 
-/// Sends a commit, which must be accepted. Returns the object's new version; `(0, 0)` if it does not exist.
+/// Sends a commit, which must be accepted. Returns the object's new version; `(0, 0)` if it does
+/// not exist.
 pub(crate) async fn committed(partition: &Partition, commit: Commit) -> Tag {
     match partition.commit(commit).await.unwrap() {
         CommitReply::Committed(tag) => tag.unwrap_or_default(),

@@ -1,4 +1,5 @@
-//! `bare-handler ADDRESS`: the HTTP server that oprc is compared with. It is axum, returning the body of `POST /echo`.
+//! `bare-handler ADDRESS`: the HTTP server that oprc is compared with. It is axum, returning the
+//! body of `POST /echo`.
 
 use axum::Router;
 use axum::body::Bytes;
@@ -15,7 +16,8 @@ static ALLOCATOR: MiMalloc = MiMalloc;
 async fn main() -> std::io::Result<()> {
     let address = std::env::args().nth(1).unwrap_or_default();
     let listener = TcpListener::bind(address).await?.tap_io(|stream| {
-        // otherwise small responses wait for acknowledgements; an error only makes the connection slower
+        // otherwise small responses wait for acknowledgements; an error only makes the connection
+        // slower
         let _ = stream.set_nodelay(true);
     });
     let routes = Router::new().route("/echo", post(async |body: Bytes| body));

@@ -31,7 +31,8 @@ fn database(_: Request, _: Params) -> Response {
     Response::new(200, sqlite::Connection::open_default().is_ok().to_string())
 }
 
-/// Sets the key to the body, or deletes it if there is none. Returns its value before, whether it exists then, and all keys.
+/// Sets the key to the body, or deletes it if there is none. Returns its value before, whether it
+/// exists then, and all keys.
 fn store(request: Request, params: Params) -> Response {
     let key = params.get("key").unwrap_or_default();
     let run = || {

@@ -66,7 +66,8 @@ impl wasip3::exports::http::handler::Guest for Handler {
     }
 }
 
-/// Sends a request, and returns `<status> <body>` or the name of the error. The request begins before it has its `body`.
+/// Sends a request, and returns `<status> <body>` or the name of the error. The request begins
+/// before it has its `body`.
 pub async fn fetch(method: &str, url: &str, body: impl Future<Output = String>) -> String {
     let (mut writer, reader) = wit_stream::new();
     let request = new_request(method, url, Some(reader));
@@ -84,7 +85,8 @@ pub async fn fetch(method: &str, url: &str, body: impl Future<Output = String>) 
     }
 }
 
-/// Reads the body of a request of its own with an error, and returns the text that the sender of the request gets.
+/// Reads the body of a request of its own with an error, and returns the text that the sender of
+/// the request gets.
 pub async fn pass_error(text: String) -> String {
     let (request, sent) = Request::new(Fields::new(), None, no_trailers(), None);
     let _body = Request::consume_body(request, written(Err(ErrorCode::InternalError(Some(text)))));

@@ -7,7 +7,8 @@ use wasmcloud_component::{http, info, warn};
 struct Handler;
 
 impl http::Server for Handler {
-    /// Returns the value of the configuration whose name is in the path. `/count` counts its requests.
+    /// Returns the value of the configuration whose name is in the path. `/count` counts its
+    /// requests.
     fn handle(
         request: http::IncomingRequest,
     ) -> http::Result<http::Response<impl http::OutgoingBody>> {

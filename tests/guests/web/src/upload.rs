@@ -18,7 +18,8 @@ pub fn measure(request: &IncomingRequest) -> String {
     }
 }
 
-/// Sends each piece back at once. Then stores in the field `end` of an object how the body has ended.
+/// Sends each piece back at once. Then stores in the field `end` of an object how the body has
+/// ended.
 pub fn pipe(request: &IncomingRequest, answer: ResponseOutparam, class: &str, id: &str) {
     let body = begin_response(answer);
     let output = body.write().unwrap();

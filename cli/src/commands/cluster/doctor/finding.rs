@@ -64,7 +64,8 @@ impl Finding {
         self
     }
 
-    /// The finding for a terminal: severity, subject and detail, with the remedy on a line of its own.
+    /// The finding for a terminal: severity, subject and detail, with the remedy on a line of its
+    /// own.
     pub(super) fn text(&self) -> String {
         let severity = format!("{:?}", self.severity).to_lowercase();
         let mut text = format!("{}: {}", self.subject, self.detail);
@@ -75,7 +76,8 @@ impl Finding {
     }
 }
 
-/// Prints the findings. Fails if one of them is an error, with a message that begins with `consequence`.
+/// Prints the findings. Fails if one of them is an error, with a message that begins with
+/// `consequence`.
 pub(super) fn report(findings: &[Finding], as_json: bool, consequence: &str) -> Result<()> {
     if as_json {
         output::json(&json!({ "items": findings }))?;

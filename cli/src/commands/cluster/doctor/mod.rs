@@ -1,5 +1,6 @@
-//! `oprc cluster doctor`: checks a data directory, the settings of a server, this machine and a cluster. It changes nothing.
-//! [`upgrade`] is `oprc cluster check-upgrade`, which checks whether a cluster can be upgraded.
+//! `oprc cluster doctor`: checks a data directory, the settings of a server, this machine and a
+//! cluster. It changes nothing. [`upgrade`] is `oprc cluster check-upgrade`, which checks whether a
+//! cluster can be upgraded.
 //!
 //! Each check returns [`finding::Finding`]s. [`run`] prints them.
 

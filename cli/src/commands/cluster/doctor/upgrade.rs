@@ -1,4 +1,5 @@
-//! `oprc cluster check-upgrade`: checks whether the hosts of a cluster can be replaced by this program now, one after the other.
+//! `oprc cluster check-upgrade`: checks whether the hosts of a cluster can be replaced by this
+//! program now, one after the other.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -21,7 +22,8 @@ use crate::terminal::relative_time::age;
 const VERSIONS: &str = "versions";
 const BACKUP: &str = "backup";
 
-/// A replica that is further behind may need a snapshot, because its leader keeps this number of entries.
+/// A replica that is further behind may need a snapshot, because its leader keeps this number of
+/// entries.
 const LAG_MAX: u64 = 1_000;
 /// Replicas that a finding names.
 const NAMED_REPLICAS_MAX: usize = 3;

@@ -1,5 +1,5 @@
-//! Helpers for the tests of the mesh: hosts that record datagrams, connections that can fail, and waits for
-//! conditions.
+//! Helpers for the tests of the mesh: hosts that record datagrams, connections that can fail, and
+//! waits for conditions.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
@@ -75,7 +75,8 @@ impl Datagrams {
     }
 }
 
-/// Answers reads of its status with its name. It has no catalog, and never answers other operations.
+/// Answers reads of its status with its name. It has no catalog, and never answers other
+/// operations.
 pub(crate) struct NamedHost(pub(crate) String);
 
 impl OperationHandler for NamedHost {
@@ -201,7 +202,8 @@ pub(crate) fn soon(ms: u64) -> Instant {
     Instant::now() + Duration::from_millis(ms)
 }
 
-/// An endpoint below the ephemeral ports, so that no other socket gets its port before the test listens.
+/// An endpoint below the ephemeral ports, so that no other socket gets its port before the test
+/// listens.
 pub(crate) fn free_endpoint() -> String {
     static TAKEN: AtomicU32 = AtomicU32::new(0);
     let next = |_| {

@@ -15,8 +15,8 @@ use tokio::time::Instant;
 use super::{Timeouts, exchange};
 use crate::limits::{ClassPool, test_class};
 
-/// Sends a request to a server that answers with `response` and then closes the connection. Returns the size of the body;
-/// `None` if the response is rejected.
+/// Sends a request to a server that answers with `response` and then closes the connection. Returns
+/// the size of the body; `None` if the response is rejected.
 fn receive(response: &[u8]) -> Option<usize> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()

@@ -16,7 +16,8 @@ impl From<RejectedOperation> for store::Error {
 }
 
 impl Bucket {
-    /// Returns the last key of the page before a cursor. `None` if the cursor is not that of the last page.
+    /// Returns the last key of the page before a cursor. `None` if the cursor is not that of the
+    /// last page.
     fn last_key(&self, cursor: Option<u64>) -> Option<&str> {
         match (cursor, &self.last_page) {
             (None, _) => Some(""),
@@ -52,7 +53,8 @@ impl store::HostBucket for StoreData {
         for_guest(value.map(|value| value.is_some()))
     }
 
-    /// A cursor is a number here, and cannot contain a key. So the bucket stores where its last page ended.
+    /// A cursor is a number here, and cannot contain a key. So the bucket stores where its last
+    /// page ended.
     async fn list_keys(
         &mut self,
         bucket: Handle,
@@ -80,7 +82,8 @@ impl store::HostBucket for StoreData {
 }
 
 impl atomics::Host for StoreData {
-    /// Numbers have no sign here, but fields have numbers with a sign. The bits are the same, so a guest can also subtract.
+    /// Numbers have no sign here, but fields have numbers with a sign. The bits are the same, so a
+    /// guest can also subtract.
     async fn increment(&mut self, bucket: Handle, key: String, delta: u64) -> Reply<u64> {
         let mut bucket = self.bucket_of(&bucket, "atomics.increment")?;
         let sum = bucket.increment(&key, delta.cast_signed()).await;

@@ -119,7 +119,8 @@ impl atomics::HostCas for StoreData {
             operation: "cas.current",
         };
         let value = bucket.get(&key).await;
-        // The guest computes its new value from this one, so the swap must expect this one. Other writers may have changed it since `new`.
+        // The guest computes its new value from this one, so the swap must expect this one. Other
+        // writers may have changed it since `new`.
         if is_named && let Ok(value) = &value {
             self.table.get_mut(&cas)?.expected = value.as_deref().map(Digest::of);
         }

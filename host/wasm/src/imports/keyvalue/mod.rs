@@ -1,7 +1,8 @@
-//! Implements `wasi:keyvalue` and Spin's key-value store. A bucket is an object, and each key is the key of a field.
+//! Implements `wasi:keyvalue` and Spin's key-value store. A bucket is an object, and each key is
+//! the key of a field.
 //!
-//! The package has two versions with different types, and components use both. An interface has only the conversion of its types;
-//! [`open_bucket`] does the work.
+//! The package has two versions with different types, and components use both. An interface has
+//! only the conversion of its types; [`open_bucket`] does the work.
 
 mod draft;
 mod draft2;
@@ -36,7 +37,8 @@ pub(crate) fn add_to_linker(linker: &mut Linker<StoreData>) -> wasmtime::Result<
     keyvalue::Imports::add_to_linker::<_, HasSelf<StoreData>>(linker, |data| data)
 }
 
-/// Converts the result of an operation. The guest can handle the errors that it has caused; others end the turn.
+/// Converts the result of an operation. The guest can handle the errors that it has caused; others
+/// end the turn.
 fn for_guest<T, E: From<RejectedOperation>>(result: Result<T, Problem>) -> ImportResult<T, E> {
     let problem = match result {
         Ok(value) => return Ok(Ok(value)),

@@ -1,4 +1,5 @@
-//! The operations on a bucket. In a method they belong to its turn. Without an object, each is a read or a commit of its own.
+//! The operations on a bucket. In a method they belong to its turn. Without an object, each is a
+//! read or a commit of its own.
 
 use std::collections::BTreeMap;
 
@@ -43,9 +44,11 @@ pub(super) enum Swap {
 }
 
 impl StoreData {
-    /// Opens the bucket with this name, if there is one. A method has only its object; other runs have the objects of their class.
+    /// Opens the bucket with this name, if there is one. A method has only its object; other runs
+    /// have the objects of their class.
     ///
-    /// A function has no default bucket: a client can call any method as a function, which would run it without its transaction.
+    /// A function has no default bucket: a client can call any method as a function, which would
+    /// run it without its transaction.
     pub(super) fn open_bucket(&mut self, name: &str) -> wasmtime::Result<Option<Handle>> {
         let name = if name.is_empty() { DEFAULT } else { name };
         let object = match (self.access.object(), ObjectId::parse(name)) {
@@ -153,7 +156,8 @@ impl OpenBucket<'_> {
         }
     }
 
-    /// Adds `delta` to a number and returns the sum. It retries after each other write to the object, until the run's deadline.
+    /// Adds `delta` to a number and returns the sum. It retries after each other write to the
+    /// object, until the run's deadline.
     pub(super) async fn increment(&mut self, name: &str, delta: i64) -> Result<i64, Problem> {
         let key = field_key(name, self.operation)?;
         loop {
@@ -187,8 +191,8 @@ impl OpenBucket<'_> {
         }
     }
 
-    /// Returns a key's value, and the precondition that the object is still as it was then. A method needs none for its own
-    /// object, which nothing else changes during its turn.
+    /// Returns a key's value, and the precondition that the object is still as it was then. A
+    /// method needs none for its own object, which nothing else changes during its turn.
     async fn read_for_update(
         &mut self,
         name: &str,
@@ -218,7 +222,8 @@ impl OpenBucket<'_> {
         Ok((field.map(|field| field.value), Some(unchanged)))
     }
 
-    /// Writes `items` to the turn, or commits them together. One without a value is deleted. Returns `false` if the precondition fails.
+    /// Writes `items` to the turn, or commits them together. One without a value is deleted.
+    /// Returns `false` if the precondition fails.
     async fn write(
         &mut self,
         items: Vec<(String, Option<Bytes>)>,

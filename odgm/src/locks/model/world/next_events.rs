@@ -97,8 +97,8 @@ impl World {
         (before.awaits.is_some() && (!is_own || counts_own)).then_some(before)
     }
 
-    /// How a run stops waiting for a call that has no outcome. `None` if it waits until the call has one. See
-    /// `host/src/mailbox/wait_die.rs`.
+    /// How a run stops waiting for a call that has no outcome. `None` if it waits until the call
+    /// has one. See `host/src/mailbox/wait_die.rs`.
     fn end_of_wait(&self, key: RunKey, run: &Run, awaited: &AwaitedCall) -> Option<Event> {
         if awaited.is_given_back {
             return Some(Event::Yield(key));
@@ -113,7 +113,8 @@ impl World {
         (!other_may_yield).then_some(Event::Cancel(key))
     }
 
-    /// Whether the durable turns can still run again when the time has passed: the callees' outcomes must be stored until then.
+    /// Whether the durable turns can still run again when the time has passed: the callees'
+    /// outcomes must be stored until then.
     fn can_tick(&self) -> bool {
         let mut locks = self.partitions.iter().filter_map(Partition::object_lock);
         locks.all(|lock| self.now_ms + 2 * TICK_MS <= lock.begun_ms + NESTED_RETENTION_MS)

@@ -1,29 +1,9 @@
 import { type CallError, type Change, message, MethodError, remote, socket, timer } from "oprc-sdk";
 
+import type { Rich, Simple } from "./values";
+
 export { Jobs } from "./jobs";
-
-export class Money {
-  constructor(public cents: bigint) {}
-}
-
-type Tree = { name: string; children: Tree[] };
-/** WIT has types for the members of this one. */
-export type Simple = {
-  at: Date;
-  tags: Set<string>;
-  data: Uint8Array;
-  kind: "a" | "dark-green";
-  pair: [number, string | null];
-  note?: string;
-};
-export type Rich = {
-  unitPrice: Money;
-  status: "IN_PROGRESS" | "DONE";
-  byDay: Map<number, Date>;
-  either: string | Date;
-  anything: unknown;
-  tree: Tree;
-};
+export * from "./values";
 
 class Counted {
   count = 0;

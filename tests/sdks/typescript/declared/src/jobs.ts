@@ -12,7 +12,7 @@ import {
   task,
 } from "oprc-sdk";
 
-import type { Rich, Simple } from "./index";
+import type { Rich, Simple } from "./values";
 
 export class Jobs {
   count = 0;

@@ -10,8 +10,10 @@
 
 pub(crate) mod output_starts;
 pub(crate) mod participant;
+mod read_only;
 pub(crate) mod reservation;
 pub(crate) mod run_outcome;
 mod turn_executor;
 
-pub(crate) use turn_executor::{TurnExecutor, run_read_only};
+pub(crate) use read_only::run_read_only;
+pub(crate) use turn_executor::TurnExecutor;

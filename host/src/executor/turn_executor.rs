@@ -22,7 +22,7 @@ use oprc_telemetry::trace::Span;
 use oprc_types::catalog::{CallTarget, Class, MethodKind};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
-use oprc_types::wire::{AwaitObject, Invoked, WriteObject};
+use oprc_types::wire::{AwaitObject, WriteObject};
 use oprc_wasm::{CallOutput, Callee};
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::task::TaskTracker;
@@ -37,10 +37,9 @@ use crate::components::class_registry::{ClassRegistry, LoadedClass, find_class};
 use crate::durable::registry::{DurableTurns, LockKey};
 use crate::durable::state_machine::{DurableTurn, LazyTurn};
 use crate::grid::object_client::ObjectClient;
-use crate::grid::read_consistency::confirm_object_read;
 use crate::guest::external_access::RunMode;
 use crate::guest::method_access::MethodAccess;
-use crate::guest::runner::{GuestRunner, call_context, reply};
+use crate::guest::runner::{GuestRunner, call_context};
 use crate::mailbox::commit_pipeline::SpeculativeState;
 use crate::mailbox::wait_die::name_busy_object;
 use crate::mailbox::{MailboxTicket, Mailboxes};
@@ -722,44 +721,6 @@ fn pause(nth: u32, seed: u64) -> Duration {
         .checked_shl(nth)
         .map_or(PAUSE_MS_MAX, |ms| ms.min(PAUSE_MS_MAX));
     Duration::from_millis(1 + seed.rotate_right(nth) % longest)
-}
-
-/// Runs a method that the manifest lists as read-only: beside the mailbox, on the committed state
-/// of one moment.
-///
-/// # Errors
-/// `suspended`, `not-leader`, `no-quorum`, `unavailable`, and what the method fails with.
-pub(crate) async fn run_read_only(
-    turns: &TurnExecutor,
-    class: &LoadedClass,
-    object: &ObjectId,
-    call: &MethodCall<'_>,
-) -> Result<Invoked, Problem> {
-    let location = turns
-        .locator
-        .locate_for(&class.class, &class.name, object)?;
-    call.check_allowed(&location.catalog(), &class.name, Some(object))?;
-
-    let replica = &location.partition;
-    let consistency = call.invoke.consistency();
-    let permission =
-        confirm_object_read(replica, location.class, object, consistency, call.deadline).await?;
-    let reader = location.partition.object_snapshot(location.class, object)?;
-    let snapshot = TurnSnapshot::new(&class.name, object, location, permission.term, reader, None)?;
-    let version = Some(snapshot.base().version);
-
-    let guests = &turns.guests;
-    let run = MethodAccess::new(guests.objects.clone(), snapshot, RunMode::Plain, true);
-    // also for a message: nested calls only read, so they need no ids that differ between attempts
-    let source = TurnSource::Caller;
-    let context = call_context(class, &MethodCall { source, ..*call });
-    let (result, _) = guests.attempt(class, call, context, run, |_| false).await;
-
-    Ok(Invoked {
-        version,
-        stale_ms: permission.stale_ms,
-        ..reply(class, result?)
-    })
 }
 
 /// Fails with `call-timeout` if a replay repeats a call that an earlier run has cancelled.

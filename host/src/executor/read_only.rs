@@ -1,0 +1,52 @@
+//! Read-only methods, which need neither the mailbox nor a commit.
+
+use oprc_types::error::Problem;
+use oprc_types::id::ObjectId;
+use oprc_types::wire::Invoked;
+
+use super::turn_executor::TurnExecutor;
+use crate::components::class_registry::LoadedClass;
+use crate::grid::read_consistency::confirm_object_read;
+use crate::guest::external_access::RunMode;
+use crate::guest::method_access::MethodAccess;
+use crate::guest::runner::{call_context, reply};
+use crate::turn::request::{MethodCall, TurnSource};
+use crate::turn::snapshot::TurnSnapshot;
+
+/// Runs a method that the manifest lists as read-only: beside the mailbox, on the committed state
+/// of one moment.
+///
+/// # Errors
+/// `suspended`, `not-leader`, `no-quorum`, `unavailable`, and what the method fails with.
+pub(crate) async fn run_read_only(
+    turns: &TurnExecutor,
+    class: &LoadedClass,
+    object: &ObjectId,
+    call: &MethodCall<'_>,
+) -> Result<Invoked, Problem> {
+    let location = turns
+        .locator
+        .locate_for(&class.class, &class.name, object)?;
+    call.check_allowed(&location.catalog(), &class.name, Some(object))?;
+
+    let replica = &location.partition;
+    let consistency = call.invoke.consistency();
+    let permission =
+        confirm_object_read(replica, location.class, object, consistency, call.deadline).await?;
+    let reader = location.partition.object_snapshot(location.class, object)?;
+    let snapshot = TurnSnapshot::new(&class.name, object, location, permission.term, reader, None)?;
+    let version = Some(snapshot.base().version);
+
+    let guests = &turns.guests;
+    let run = MethodAccess::new(guests.objects.clone(), snapshot, RunMode::Plain, true);
+    // also for a message: nested calls only read, so they need no ids that differ between attempts
+    let source = TurnSource::Caller;
+    let context = call_context(class, &MethodCall { source, ..*call });
+    let (result, _) = guests.attempt(class, call, context, run, |_| false).await;
+
+    Ok(Invoked {
+        version,
+        stale_ms: permission.stale_ms,
+        ..reply(class, result?)
+    })
+}

@@ -1,7 +1,7 @@
 //! Copies the project templates to `OUT_DIR`, from where `src/project/template.rs` embeds them.
 //!
 //! `include_dir!` takes everything in a folder, and does not tell Cargo about new files. A template
-//! or an SDK in which somebody has worked also holds installed packages and build output. So only
+//! or an SDK that was built in its place also holds installed packages and build output. So only
 //! the entries below are copied, and Cargo watches only them.
 
 use std::path::Path;
@@ -60,6 +60,9 @@ const CONTENTS: [(&str, &[&str]); 5] = [
 const GENERATED: [&str; 4] = ["__pycache__", "dist", "node_modules", "target"];
 
 fn main() -> io::Result<()> {
+    // see .cargo/config.toml
+    println!("cargo::rerun-if-env-changed=OPRC_CHECKOUT");
+
     let out_dir = env::var_os("OUT_DIR").ok_or_else(|| io::Error::other("OUT_DIR is not set"))?;
     let staged = Path::new(&out_dir).join("templates");
     if staged.exists() {

@@ -402,7 +402,7 @@ mod tests {
         assert_eq!(spare_after(2, &[]), 1);
         assert_eq!(spare_after(1, &[3]), 1, "a former leader is ignored");
         assert_eq!(spare_after(2, &[3]), 0);
-        let end = directory.stalled.read()[&7].announced_at + STALLED_AGE_MAX;
+        let end = directory.stalled.read()[&PartitionId(7)].announced_at + STALLED_AGE_MAX;
         assert_eq!(directory.redundancy_at(end).spare_hosts, 0);
         let later = end + Duration::from_millis(1);
         assert_eq!(directory.redundancy_at(later).spare_hosts, 1);
@@ -537,7 +537,7 @@ mod tests {
         for node in [1, 2] {
             directory.add_live_node(NodeId(node));
             directory.update_leader(Leadership {
-                partition: node,
+                partition: PartitionId(node),
                 term: 3,
                 node,
             });

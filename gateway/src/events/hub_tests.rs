@@ -196,7 +196,7 @@ fn heartbeats_contain_the_position_and_do_not_accumulate() {
     );
     let position = EventCursor {
         class: CLASS_ID,
-        positions: BTreeMap::from([(1, 9), (2, 0)]),
+        positions: BTreeMap::from([(PartitionId(1), 9), (PartitionId(2), 0)]),
     };
     assert_eq!(blocks(&all), [("heartbeat".to_owned(), position.id())]);
 }
@@ -305,9 +305,9 @@ fn hub_stops_with_its_last_lease() {
             drop,
         )
     };
-    let first = lease(1);
-    let second = lease(1);
-    let other = lease(2);
+    let first = lease(ClassId(1));
+    let second = lease(ClassId(1));
+    let other = lease(ClassId(2));
     assert!(Arc::ptr_eq(&first.hub, &second.hub));
     assert!(
         !Arc::ptr_eq(&first.hub, &other.hub),
@@ -320,7 +320,7 @@ fn hub_stops_with_its_last_lease() {
     assert!(hub.stop.is_cancelled() && !other.hub.stop.is_cancelled());
     other.hub.end(StreamEnd::Moved);
     assert!(
-        !Arc::ptr_eq(&lease(2).hub, &other.hub),
+        !Arc::ptr_eq(&lease(ClassId(2)).hub, &other.hub),
         "an ended hub is replaced"
     );
 }
@@ -335,7 +335,7 @@ fn each_content_has_a_hub_of_its_own() {
         Arc::ptr_eq(&hubs.lease(key(open), drop), &leases[2]),
         "equal queries share a hub"
     );
-    let requests = leases.map(|lease| lease.hub.read_request(1));
+    let requests = leases.map(|lease| lease.hub.read_request(PartitionId(1)));
     let options = requests.map(|read| (read.values, read.conditions.len()));
     assert_eq!(options, [(false, 0), (true, 0), (false, 1)]);
 }
@@ -353,6 +353,7 @@ proptest! {
         let mut last = BTreeMap::from([(1, 0), (2, 0)]);
         let mut all = Vec::new();
         for (partition, count) in pages {
+            let partition = PartitionId(partition);
             let items: Vec<Event> = (0..count).map(|n| {
                 let seq = last.entry(partition).or_default();
                 *seq += 1;

@@ -162,7 +162,7 @@ mod tests {
     fn class_position_is_valid_for_an_object() {
         let of_class = EventCursor {
             class: ClassId(1),
-            positions: BTreeMap::from([(2, 5), (3, 6)]),
+            positions: BTreeMap::from([(PartitionId(2), 5), (PartitionId(3), 6)]),
         };
         assert_eq!(
             StartPosition::After(of_class).cursor(ClassId(1), &[PartitionId(3)]),

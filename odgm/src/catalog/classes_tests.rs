@@ -4,9 +4,9 @@
 
 use std::collections::HashSet;
 
-use oprc_types::catalog::{Node, OwnGrid};
+use oprc_types::catalog::{CATALOG_PARTITION, Node, OwnGrid};
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::ClassId;
+use oprc_types::id::{ClassId, PartitionId};
 use oprc_types::limits::SLOTS;
 
 use super::change_set::CatalogReply;
@@ -45,7 +45,7 @@ fn default_grid_owns_all_slots() {
         .map(|partition| partition.id)
         .collect();
     assert_eq!(partitions.len(), 16);
-    assert!(!partitions.contains(&0));
+    assert!(!partitions.contains(&CATALOG_PARTITION));
     assert!(
         grid.partitions
             .iter()
@@ -87,7 +87,7 @@ fn each_deployment_increments_the_version_unless_nothing_changes() {
     let first = catalog.deploy("A", "one", None).unwrap();
     assert_eq!(
         (first.class.id, first.class.version, first.unchanged),
-        (1, 1, false)
+        (ClassId(1), 1, false)
     );
     assert_eq!(
         (first.class.revision, first.revision),
@@ -99,7 +99,7 @@ fn each_deployment_increments_the_version_unless_nothing_changes() {
         (first.class, true, first.revision)
     );
     let second = catalog.deploy("A", "two", None).unwrap();
-    assert_eq!((second.class.id, second.class.version), (1, 2));
+    assert_eq!((second.class.id, second.class.version), (ClassId(1), 2));
     assert!(second.class.revision > same.class.revision);
     assert_eq!(
         catalog.deploy("B", "one", None).unwrap().class.id,
@@ -142,7 +142,7 @@ fn redeployed_class_continues_with_its_number_and_version() {
     let back = catalog.deploy("A", "one", None).unwrap();
     assert_eq!(
         (back.class.id, back.class.version, back.unchanged),
-        (1, 2, false)
+        (ClassId(1), 2, false)
     );
     assert_eq!(catalog.state.versions("A").unwrap().len(), 2);
 }
@@ -157,10 +157,10 @@ fn number_of_a_purged_class_is_not_reused() {
         catalog
             .state
             .purged(vec![ClassId(1), ClassId(2), ClassId(99)]),
-        [1]
+        [ClassId(1)]
     );
     let anew = catalog.deploy("A", "one", None).unwrap();
-    assert_eq!((anew.class.id, anew.class.version), (2, 1));
+    assert_eq!((anew.class.id, anew.class.version), (ClassId(2), 1));
     // A removed class can be purged.
     remove(&mut catalog, "A", false).unwrap();
     remove(&mut catalog, "A", true).unwrap();
@@ -210,13 +210,16 @@ fn own_grid_is_created_with_the_class_and_deleted_by_its_purge() {
             .grid("A")
             .map(|grid| grid.partitions.iter().map(|p| p.id).collect::<Vec<_>>())
     };
-    assert_eq!(partitions(&catalog), Some(vec![18, 19, 20]));
+    assert_eq!(
+        partitions(&catalog),
+        Some(vec![PartitionId(18), PartitionId(19), PartitionId(20)])
+    );
     remove(&mut catalog, "A", false).unwrap();
     assert!(partitions(&catalog).is_some());
     remove(&mut catalog, "A", true).unwrap();
     assert_eq!(partitions(&catalog), None);
     catalog.deploy("A", "one", own_grid(1, 1)).unwrap();
-    assert_eq!(partitions(&catalog), Some(vec![22]));
+    assert_eq!(partitions(&catalog), Some(vec![PartitionId(22)]));
 }
 
 #[test]

@@ -4,7 +4,7 @@
 
 use oprc_types::catalog::{Founding, HostStart, Node, NodeState, OwnGrid, PartitionInfo};
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::GroupId;
+use oprc_types::id::{GroupId, PartitionId};
 use oprc_types::limits::SLOTS;
 
 use super::change_set::CatalogReply;
@@ -425,7 +425,7 @@ fn group_is_deleted_if_its_number_was_assigned_and_no_grid_has_it() {
         .unwrap();
     let deleted = |catalog: &TestCatalog| {
         (0..40)
-            .filter(|group| catalog.state.is_group_deleted(*group))
+            .filter(|group| catalog.state.is_group_deleted(GroupId(*group)))
             .collect::<Vec<u64>>()
     };
     assert!(deleted(&catalog).is_empty());
@@ -438,4 +438,5 @@ fn group_is_deleted_if_its_number_was_assigned_and_no_grid_has_it() {
         }))
         .unwrap();
     assert_eq!(deleted(&catalog), [33, 34, 35]);
+    assert!(catalog.state.is_partition_deleted(PartitionId(33)));
 }

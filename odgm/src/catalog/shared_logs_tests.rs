@@ -49,7 +49,10 @@ fn users(catalog: &TestCatalog) -> BTreeMap<GroupId, Vec<PartitionId>> {
 #[test]
 fn partitions_are_divided_among_the_logs() {
     let shared = founded();
-    let expected = BTreeMap::from([(17, (1..=8).collect()), (18, (9..=16).collect())]);
+    let expected = BTreeMap::from([
+        (GroupId(17), (1..=8).map(PartitionId).collect()),
+        (GroupId(18), (9..=16).map(PartitionId).collect()),
+    ]);
     assert_eq!(users(&shared), expected);
     let view = shared.view();
     let slots: Vec<u32> = view.partitions().map(|info| info.slot_first).collect();
@@ -60,13 +63,13 @@ fn partitions_are_divided_among_the_logs() {
 fn members_of_a_log_are_those_of_all_its_partitions() {
     let mut catalog = founded();
     report(&mut catalog, GroupId(17));
-    let founded: Vec<u64> = catalog
+    let founded: Vec<PartitionId> = catalog
         .view()
         .partitions()
         .filter(|info| info.founded)
         .map(|info| info.id)
         .collect();
-    assert_eq!(founded, (1..=8).collect::<Vec<_>>());
+    assert_eq!(founded, (1..=8).map(PartitionId).collect::<Vec<_>>());
     let assign = PartitionAssignment {
         group: GroupId(17),
         nodes: vec![1, 2, 3],
@@ -97,7 +100,7 @@ fn split_moves_half_of_the_partitions_when_the_new_log_reports() {
     let split = split(GroupId(17), 8);
     catalog.run(&split).unwrap();
     let begun = catalog.view();
-    assert!(begun.is_splitting(GroupId(17)) && begun.groups().contains_key(&19));
+    assert!(begun.is_splitting(GroupId(17)) && begun.groups().contains_key(&GroupId(19)));
     assert_eq!(
         users(&catalog).len(),
         2,
@@ -120,9 +123,9 @@ fn split_moves_half_of_the_partitions_when_the_new_log_reports() {
 
     report(&mut catalog, GroupId(19));
     let expected = BTreeMap::from([
-        (17, (1..=4).collect()),
-        (18, (9..=16).collect()),
-        (19, (5..=8).collect()),
+        (GroupId(17), (1..=4).map(PartitionId).collect()),
+        (GroupId(18), (9..=16).map(PartitionId).collect()),
+        (GroupId(19), (5..=8).map(PartitionId).collect()),
     ]);
     assert_eq!(users(&catalog), expected);
     assert!(!catalog.view().is_splitting(GroupId(17)));
@@ -147,8 +150,8 @@ fn split_by_load_moves_the_chosen_partitions() {
             moved,
         })
     };
-    for not_possible in [&[1, 2][..], &[2, 9]] {
-        let rejected = catalog.run(&split(GroupId(17), not_possible));
+    for not_possible in [[1, 2], [2, 9]] {
+        let rejected = catalog.run(&split(GroupId(17), &not_possible.map(PartitionId)));
         assert_eq!(
             rejected.unwrap_err().kind(),
             Code::Conflict,
@@ -161,9 +164,11 @@ fn split_by_load_moves_the_chosen_partitions() {
         .unwrap()
         .desired_nodes
         .clone();
-    catalog.run(&split(GroupId(17), &[2, 7])).unwrap();
-    assert_eq!(catalog.view().groups()[&17].desired_nodes, before);
-    let second = catalog.run(&split(GroupId(18), &[10]));
+    catalog
+        .run(&split(GroupId(17), &[2, 7].map(PartitionId)))
+        .unwrap();
+    assert_eq!(catalog.view().groups()[&GroupId(17)].desired_nodes, before);
+    let second = catalog.run(&split(GroupId(18), &[PartitionId(10)]));
     assert_eq!(
         second.unwrap_err().kind(),
         Code::Conflict,
@@ -172,11 +177,11 @@ fn split_by_load_moves_the_chosen_partitions() {
 
     report(&mut catalog, GroupId(19));
     let users = users(&catalog);
-    assert_eq!(users[&17], [1, 3, 4, 5, 6, 8]);
-    assert_eq!(users[&19], [2, 7]);
+    assert_eq!(users[&GroupId(17)], [1, 3, 4, 5, 6, 8].map(PartitionId));
+    assert_eq!(users[&GroupId(19)], [2, 7].map(PartitionId));
     let view = catalog.view();
-    assert_eq!(view.groups()[&17].desired_nodes, before);
-    assert_eq!(view.groups()[&19].desired_nodes, before);
+    assert_eq!(view.groups()[&GroupId(17)].desired_nodes, before);
+    assert_eq!(view.groups()[&GroupId(19)].desired_nodes, before);
 }
 
 #[test]
@@ -210,7 +215,10 @@ fn unfounded_logs_of_a_removed_host_are_replaced_with_all_their_partitions() {
         };
         catalog.run(&CatalogCommand::SetNodeState(change)).unwrap();
     }
-    let expected = BTreeMap::from([(19, (1..=8).collect()), (20, (9..=16).collect())]);
+    let expected = BTreeMap::from([
+        (GroupId(19), (1..=8).map(PartitionId).collect()),
+        (GroupId(20), (9..=16).map(PartitionId).collect()),
+    ]);
     assert_eq!(users(&catalog), expected);
     assert!(
         catalog
@@ -232,10 +240,13 @@ fn own_grid_has_one_log_that_can_be_split() {
         replicas: 3,
     };
     catalog.deploy("A", "one", Some(grid)).unwrap();
-    assert_eq!(users(&catalog)[&23], [19, 20, 21, 22]);
+    assert_eq!(
+        users(&catalog)[&GroupId(23)],
+        [19, 20, 21, 22].map(PartitionId)
+    );
     report(&mut catalog, GroupId(23));
     catalog.run(&split(GroupId(23), 4)).unwrap();
     report(&mut catalog, GroupId(24));
-    assert_eq!(users(&catalog)[&23], [19, 20]);
-    assert_eq!(users(&catalog)[&24], [21, 22]);
+    assert_eq!(users(&catalog)[&GroupId(23)], [19, 20].map(PartitionId));
+    assert_eq!(users(&catalog)[&GroupId(24)], [21, 22].map(PartitionId));
 }

@@ -338,7 +338,8 @@ impl CatalogState {
         self.is_retired(partition.0)
     }
 
-    /// Whether a partition or group has had this number, and neither has it now.
+    /// Whether a partition or group has had this number, and neither has it now. Both are checked
+    /// for either kind of id, because stored data does not always tell which kind its owner is.
     fn is_retired(&self, number: u64) -> bool {
         let has_number = |info: &PartitionInfo| {
             info.id == PartitionId(number) || info.uses_group(GroupId(number))

@@ -53,8 +53,8 @@ fn led() -> LedGroups {
 fn split_waits_for_leadership_and_complete_replicas() {
     let view = view();
     let splits = |led: &LedGroups| splittable_groups(&view, NodeId(1), led, &alive());
-    assert_eq!(splits(&led()), [17]);
-    assert!(splits(&LedLogs::new()).is_empty());
+    assert_eq!(splits(&led()), [GroupId(17)]);
+    assert!(splits(&LedGroups::new()).is_empty());
     assert!(splittable_groups(&view, NodeId(2), &led(), &alive()).is_empty());
     let changes: [fn(&mut Replication); 6] = [
         |group| group.members.voters = [1].into(),
@@ -117,7 +117,7 @@ fn logs_after(hosts: u64, work: fn(u32, u64) -> (u32, u64)) -> Vec<usize> {
             let (runs, ms) = work(interval, number);
             let processor_time = Duration::from_millis(ms);
             (
-                number,
+                PartitionId(number),
                 GuestWork {
                     runs,
                     processor_time,
@@ -164,7 +164,7 @@ fn moved_by_size(view: &CatalogView, bytes: [u64; 4]) -> Option<Vec<PartitionId>
     choose_split_by_size(
         view,
         &[17, 18].map(GroupId),
-        &(1..).zip(bytes).collect(),
+        &(1..).map(PartitionId).zip(bytes).collect(),
         1_000,
     )
     .map(|split| split.moved)
@@ -175,15 +175,21 @@ fn log_is_split_into_equal_halves_one_byte_past_the_limit() {
     assert_eq!(moved_by_size(&view(), [100, 400, 300, 200]), None);
     assert_eq!(
         moved_by_size(&view(), [100, 400, 300, 201]),
-        Some(vec![3, 4])
+        Some(vec![PartitionId(3), PartitionId(4)])
     );
 }
 
 #[test]
 fn large_partition_gets_a_log_of_its_own_and_is_not_split_further() {
     let mut view = view();
-    assert_eq!(moved_by_size(&view, [0, 0, 5_000, 0]), Some(vec![3]));
-    view.grids[0].partitions[2].group = 18;
+    assert_eq!(
+        moved_by_size(&view, [0, 0, 5_000, 0]),
+        Some(vec![PartitionId(3)])
+    );
+    view.grids[0].partitions[2].group = GroupId(18);
     assert_eq!(moved_by_size(&view, [0, 0, 5_000, 0]), None);
-    assert_eq!(moved_by_size(&view, [600, 600, 5_000, 0]), Some(vec![2]));
+    assert_eq!(
+        moved_by_size(&view, [600, 600, 5_000, 0]),
+        Some(vec![PartitionId(2)])
+    );
 }

@@ -368,7 +368,10 @@ mod tests {
         let number = |name: &str| {
             BackupObjects::class_number(catalog.clone(), &ClassName::parse(name).unwrap()).unwrap()
         };
-        assert_eq!((number("Order"), number("Orders")), (Some(7), None));
+        assert_eq!(
+            (number("Order"), number("Orders")),
+            (Some(ClassId(7)), None)
+        );
     }
 
     mod fuzz_tests {
@@ -386,6 +389,7 @@ mod tests {
                 0..2_u64,
             );
             let record = parts.prop_map(|(is_head, class, object, generation)| {
+                let class = ClassId(class);
                 if is_head {
                     head(class, object, generation)
                 } else {

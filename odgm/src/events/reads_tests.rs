@@ -367,7 +367,7 @@ proptest! {
         for (index, entry) in (1..).zip(&entries) {
             let commits: Vec<_> = entry
                 .iter()
-                .map(|(class, object)| Commit { class: *class, ..emit(&format!("o{object}"), 1) })
+                .map(|(class, object)| Commit { class: ClassId(*class), ..emit(&format!("o{object}"), 1) })
                 .collect();
             apply_at(&state, index, &commits);
             all.extend(entry.iter().copied());

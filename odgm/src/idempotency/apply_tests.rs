@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+use oprc_types::id::ClassId;
 use oprc_types::wire::Tag;
 
 use crate::records::{Change, Commit, CommitReply};
@@ -148,7 +149,10 @@ fn outcomes_count_until_they_expire_by_the_clock_of_the_log() {
     assert_eq!(model.calls.clock_ms, 1_000, "it never goes back");
     model.apply_at(&[], 6, HOUR_MS + 999);
     assert_eq!(
-        (model.calls.outcomes.len(), model.usage[&1].outcomes),
+        (
+            model.calls.outcomes.len(),
+            model.usage[&ClassId(1)].outcomes
+        ),
         (1, 1)
     );
     model.apply_at(&[], 7, HOUR_MS * 101 / 100);

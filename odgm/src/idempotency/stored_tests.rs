@@ -67,9 +67,9 @@ fn outcomes_share_a_bucket_and_stop_counting_after_a_restart() {
     apply_timed(&state, 3, HOUR, &[call("d")]);
     assert_eq!(state.due_buckets(u64::MAX).unwrap().len(), 2);
     let state = dir.state(PartitionId(1));
-    assert_eq!(state.usage().of(1).outcomes, 4);
+    assert_eq!(state.usage().of(ClassId(1)).outcomes, 4);
     apply_timed(&state, 4, 2 * HOUR, &[]);
-    assert_eq!(state.usage().of(1).outcomes, 1);
+    assert_eq!(state.usage().of(ClassId(1)).outcomes, 1);
     apply_timed(&state, 5, 3 * HOUR, &[]);
-    assert!(state.usage().of(1).is_zero());
+    assert!(state.usage().of(ClassId(1)).is_zero());
 }

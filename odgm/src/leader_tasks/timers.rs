@@ -225,7 +225,7 @@ mod tests {
         replace_timer(&state, 1, 150, 100);
         message_entry(&state, 2, 200, |messages| {
             messages.now_ms().unwrap();
-            assert!(cancel_timer(messages, 1, "", "only").unwrap());
+            assert!(cancel_timer(messages, ClassId(1), "", "only").unwrap());
         });
         let mut search = TimerSearch::default();
         let mut next_ms = search.next_due_ms(&state, 200).await.unwrap();

@@ -276,7 +276,7 @@ fn message_of_an_object_lock_is_settled_by_that_turn_only() {
         message: Some(MESSAGE),
         ..ObjectLock::default()
     };
-    model.locks.insert((1, "a".into()), lock);
+    model.locks.insert((ClassId(1), "a".into()), lock);
     let settle = Commit {
         settle: Some(SettleMessage {
             key: MESSAGE,
@@ -324,7 +324,7 @@ fn timer_of_a_locked_object_is_not_cancelled_from_outside() {
 /// Class 1 has locked an object, and uses `bytes` of the capacity for that.
 fn insert_lock(model: &mut Model, bytes: u64) {
     model.locks.insert(
-        (1, "large".into()),
+        (ClassId(1), "large".into()),
         ObjectLock {
             id: 1,
             bytes,
@@ -390,7 +390,7 @@ fn number_of_object_locks_of_a_class_is_limited() {
     for n in 1..LOCKS_MAX / 2 {
         model
             .locks
-            .insert((1, n.to_string()), ObjectLock::default());
+            .insert((ClassId(1), n.to_string()), ObjectLock::default());
     }
     let replies = model.apply(
         &[

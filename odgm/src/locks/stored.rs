@@ -183,7 +183,7 @@ mod tests {
                 &state,
                 id,
                 Commit {
-                    class,
+                    class: ClassId(class),
                     lock_change,
                     ..unchanged
                 },
@@ -195,8 +195,8 @@ mod tests {
             let (page, more) = lock_page(&state, class, after, 9).unwrap();
             (ids(&page), more)
         };
-        assert_eq!(of_class(1, ""), (vec![1, 2], true));
-        assert_eq!(of_class(1, "b"), (vec![3], false));
-        assert_eq!(of_class(2, ""), (vec![4], false));
+        assert_eq!(of_class(ClassId(1), ""), (vec![1, 2], true));
+        assert_eq!(of_class(ClassId(1), "b"), (vec![3], false));
+        assert_eq!(of_class(ClassId(2), ""), (vec![4], false));
     }
 }

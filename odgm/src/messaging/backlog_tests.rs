@@ -69,7 +69,10 @@ fn backlog(messages: usize) {
 }
 
 fn drain_outbox(state: &ReplicaState, messages: usize, index: &mut u64) {
-    assert_eq!(Messages(state).outbox_receivers().unwrap(), [6]);
+    assert_eq!(
+        Messages(state).outbox_receivers().unwrap(),
+        [PartitionId(6)]
+    );
     let mut delivered = 0;
     loop {
         let batch = Messages(state)

@@ -430,7 +430,7 @@ mod tests {
             .unwrap();
             send(
                 messages,
-                1,
+                ClassId(1),
                 &OutgoingMessage::field_expiry("C", "o", PartitionId(1), "k", 8_000),
             )
             .unwrap();

@@ -248,7 +248,7 @@ mod tests {
         let (sender, mut queue) = mpsc::channel(8);
         let submit = |bytes, commits| {
             let (caller, answer) = oneshot::channel();
-            let commits = vec![(1, Commit::default()); commits];
+            let commits = vec![(PartitionId(1), Commit::default()); commits];
             assert!(
                 sender
                     .try_send(Submission {

@@ -61,10 +61,13 @@ mod tests {
     fn commit_past_the_limit_waits_only_for_its_own_class() {
         let in_flight = BytesInFlight::default();
         let acquire = |class, kib: usize| in_flight.acquire(class, kib * KIB, 64).now_or_never();
-        let permits = [63, 1].map(|kib| acquire(1, kib).unwrap());
-        assert!(acquire(1, 1).is_none() && acquire(2, 64).is_some());
+        let permits = [63, 1].map(|kib| acquire(ClassId(1), kib).unwrap());
+        assert!(acquire(ClassId(1), 1).is_none() && acquire(ClassId(2), 64).is_some());
         drop(permits);
-        assert!(acquire(1, 65).is_some(), "a single commit may be larger");
+        assert!(
+            acquire(ClassId(1), 65).is_some(),
+            "a single commit may be larger"
+        );
         assert_eq!(in_flight.0.lock().len(), 1);
     }
 }

@@ -89,10 +89,20 @@ mod tests {
             ..Commit::default()
         };
         let mut builder = EntryBuilder::new(0);
-        builder.add(vec![(7, named("a"))]);
-        builder.add(vec![(3, named("b")), (7, named("b7")), (5, named("b5"))]);
-        builder.add(vec![(7, named("c")), (7, named("c7"))]);
-        builder.add(vec![(5, named("d")), (3, named("d3"))]);
+        builder.add(vec![(PartitionId(7), named("a"))]);
+        builder.add(vec![
+            (PartitionId(3), named("b")),
+            (PartitionId(7), named("b7")),
+            (PartitionId(5), named("b5")),
+        ]);
+        builder.add(vec![
+            (PartitionId(7), named("c")),
+            (PartitionId(7), named("c7")),
+        ]);
+        builder.add(vec![
+            (PartitionId(5), named("d")),
+            (PartitionId(3), named("d3")),
+        ]);
         let (entry, indexes) = builder.finish();
         let SharedCommits {
             partitions,
@@ -115,9 +125,13 @@ mod tests {
         assert_eq!(
             parts,
             [
-                vec![(3, "b"), (7, "b7"), (5, "b5")],
-                vec![(7, "c"), (7, "c7")],
-                vec![(5, "d"), (3, "d3")]
+                vec![
+                    (PartitionId(3), "b"),
+                    (PartitionId(7), "b7"),
+                    (PartitionId(5), "b5")
+                ],
+                vec![(PartitionId(7), "c"), (PartitionId(7), "c7")],
+                vec![(PartitionId(5), "d"), (PartitionId(3), "d3")]
             ]
         );
     }

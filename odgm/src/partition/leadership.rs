@@ -131,7 +131,7 @@ mod tests {
             (5, None),
             (1, None),
         ] {
-            leadership.set(partition, term);
+            leadership.set(PartitionId(partition), term);
         }
         assert_eq!(
             *leadership.watch().borrow(),

@@ -117,7 +117,7 @@ impl LocalPartitions {
 
     /// The running Raft group with this id.
     pub(crate) fn group(&self, group: GroupId) -> Option<Arc<Group>> {
-        self.logs.read().get(&log).map(|log| log.group().clone())
+        self.logs.read().get(&group).map(|log| log.group().clone())
     }
 
     /// The running Raft groups, ordered by number.

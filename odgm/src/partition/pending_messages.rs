@@ -71,11 +71,11 @@ mod tests {
     fn lock_keeps_out_only_its_own_sender_and_is_forgotten() {
         let locks = SenderLocks::default();
         let lock = |from_partition| locks.lock(from_partition).now_or_never();
-        let first = lock(1).unwrap();
-        assert!(lock(2).is_some());
-        assert!(lock(1).is_none());
+        let first = lock(PartitionId(1)).unwrap();
+        assert!(lock(PartitionId(2)).is_some());
+        assert!(lock(PartitionId(1)).is_none());
         drop(first);
-        assert!(lock(1).is_some());
+        assert!(lock(PartitionId(1)).is_some());
         assert_eq!(locks.0.lock().len(), 1);
     }
 }

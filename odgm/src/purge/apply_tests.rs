@@ -67,7 +67,7 @@ fn purged_class_is_empty_and_rejects_commits() {
         let second = commit("a", tag, Change::Replace, &[("x", Some("2"))]);
         applied(&state, index + 10, Commit { class, ..second });
     }
-    assert_eq!(unpurged_classes(&state,).unwrap(), [1, 2, 3]);
+    assert_eq!(unpurged_classes(&state,).unwrap(), [1, 2, 3].map(ClassId));
     let step = PurgeClass {
         class: ClassId(2),
         revision: 9,
@@ -80,7 +80,7 @@ fn purged_class_is_empty_and_rejects_commits() {
     );
     assert_eq!(
         unpurged_classes(&state,).unwrap(),
-        [1, 2, 3],
+        [1, 2, 3].map(ClassId),
         "timers may be left"
     );
     purge(
@@ -91,7 +91,7 @@ fn purged_class_is_empty_and_rejects_commits() {
             ..step.clone()
         },
     );
-    assert_eq!(unpurged_classes(&state,).unwrap(), [1, 3]);
+    assert_eq!(unpurged_classes(&state,).unwrap(), [1, 3].map(ClassId));
     // a turn that began before the purge, and another leader that repeats the purge
     let late = apply_at(
         &state,
@@ -109,7 +109,7 @@ fn purged_class_is_empty_and_rejects_commits() {
             unpurged_classes(&state,).unwrap(),
             records(&state, ClassId(2))
         ),
-        (vec![1, 3], 0)
+        (vec![ClassId(1), ClassId(3)], 0)
     );
 }
 
@@ -142,7 +142,7 @@ fn object_of_a_turn_that_ends_during_the_purge_is_deleted() {
         3,
         Commit {
             lock_change: Some(LockChange::End(7)),
-            ..create(PartitionId(2), "a")
+            ..create(ClassId(2), "a")
         },
     );
     assert!(records(&state, ClassId(2)) > 0);
@@ -183,31 +183,31 @@ fn only_timers_of_the_class_are_deleted() {
                 due_ms: 9_000,
                 key: Some("k".into()),
             };
-            send(messages, 1 + n % 2, &outgoing).unwrap();
+            send(messages, ClassId(1 + n % 2), &outgoing).unwrap();
         }
     });
     let search = |classes: &[ClassId], from, items, bytes| {
         let classes: BTreeSet<ClassId> = classes.iter().copied().collect();
         timers_of_classes(&state, &classes, from, items, bytes).unwrap()
     };
-    let both = search(&[1, 2], ReadyKey::default(), 99, usize::MAX).found;
-    assert_eq!([both[&1].len(), both[&2].len()], [5, 5]);
+    let both = search(&[1, 2].map(ClassId), ReadyKey::default(), 99, usize::MAX).found;
+    assert_eq!([both[&ClassId(1)].len(), both[&ClassId(2)].len()], [5, 5]);
     let mut found = Vec::new();
     let mut next = Some(ReadyKey::default());
     while let Some(from) = next {
-        let scan = search(&[2], from, 3, usize::MAX);
+        let scan = search(&[ClassId(2)], from, 3, usize::MAX);
         assert!(scan.found.values().flatten().count() <= 3);
         found.extend(scan.found.into_values().flatten());
         next = scan.next;
     }
-    assert_eq!(found, both[&2]);
-    let first = search(&[2], ReadyKey::default(), 99, 1);
+    assert_eq!(found, both[&ClassId(2)]);
+    let first = search(&[ClassId(2)], ReadyKey::default(), 99, 1);
     assert!(
         first.found.is_empty(),
         "a timer of class 1 uses up the size"
     );
-    let second = search(&[2], first.next.unwrap(), 99, 1);
-    assert_eq!(second.found[&2], found[..1]);
+    let second = search(&[ClassId(2)], first.next.unwrap(), 99, 1);
+    assert_eq!(second.found[&ClassId(2)], found[..1]);
     let all = state
         .scan(
             &Vec::from(message_keys::TIMER),
@@ -232,7 +232,7 @@ fn only_timers_of_the_class_are_deleted() {
         5,
         "those of class 1 remain"
     );
-    let left = search(&[2], ReadyKey::default(), 99, usize::MAX);
+    let left = search(&[ClassId(2)], ReadyKey::default(), 99, usize::MAX);
     assert!(left.found.is_empty());
 }
 
@@ -241,7 +241,7 @@ fn purged_class_counts_until_its_objects_and_due_timers_are_gone() {
     let dir = TestDataDir::new();
     let state = dir.state(PartitionId(1));
     for class in [1, 2] {
-        applied(&state, class, create(class, "a"));
+        applied(&state, class, create(ClassId(class), "a"));
     }
     message_entry(&state, 3, 1_000, |messages| {
         send(
@@ -259,8 +259,8 @@ fn purged_class_counts_until_its_objects_and_due_timers_are_gone() {
         is_last,
         ..PurgeClass::default()
     };
-    purge(&state, 4, &step(1, false));
-    purge(&state, 5, &step(2, true));
+    purge(&state, 4, &step(ClassId(1), false));
+    purge(&state, 5, &step(ClassId(2), true));
     assert_eq!(counted(), [false, true, false]);
     let timer = Messages(&state).first_timer(ReadyKey::default()..ReadyKey::END);
     let timers = vec![timer.unwrap().unwrap()];
@@ -269,7 +269,7 @@ fn purged_class_counts_until_its_objects_and_due_timers_are_gone() {
         6,
         &PurgeClass {
             timers,
-            ..step(2, true)
+            ..step(ClassId(2), true)
         },
     );
     assert_eq!(counted(), [false; 3]);
@@ -280,11 +280,11 @@ fn class_with_only_a_schedule_is_found() {
     let dir = TestDataDir::new();
     let state = dir.state(PartitionId(1));
     for (class, name) in [(2, "a"), (2, "b"), (300, "a")] {
-        let key = message_keys::SCHEDULE.class(class).raw(name);
+        let key = message_keys::SCHEDULE.class(ClassId(class)).raw(name);
         let key = state.space().message_record(&key);
         state.db.db.put(key, [8, 1]).unwrap();
     }
-    assert_eq!(unpurged_classes(&state,).unwrap(), [2, 300]);
+    assert_eq!(unpurged_classes(&state,).unwrap(), [2, 300].map(ClassId));
 }
 
 #[test]

@@ -159,7 +159,7 @@ mod tests {
         assert!(next_groups(&[IDLE]).is_empty());
         assert_eq!(
             next_groups(&[IDLE, due(2, 9), due(3, 8)]),
-            [3],
+            [GroupId(3)],
             "it has been due for longest"
         );
         assert!(next_groups(&[due(2, 9), running]).is_empty());
@@ -183,11 +183,11 @@ mod tests {
         };
         assert_eq!(
             next_groups(&[due, demanded(2), demanded(3), demanded(4)]),
-            [2, 3]
+            [2, 3].map(GroupId)
         );
         assert_eq!(
             next_groups(&[due, running(2), demanded(3), demanded(4)]),
-            [3]
+            [GroupId(3)]
         );
         assert!(next_groups(&[due, running(2), running(3), demanded(4)]).is_empty());
     }

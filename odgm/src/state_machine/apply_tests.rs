@@ -93,7 +93,7 @@ fn commit_of_an_older_revision_is_rejected() {
         model.apply(&[at(3, "c"), at(4, "d")], 7)[..],
         [CommitReply::Committed(_), _]
     ));
-    assert_eq!(model.revisions[&1], 4);
+    assert_eq!(model.revisions[&ClassId(1)], 4);
 }
 
 #[test]

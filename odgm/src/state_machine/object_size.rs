@@ -94,7 +94,11 @@ mod tests {
                 .map(|(key, value)| key.len() + value.len())
                 .sum();
             let expected = texts + (fields.len() + 1) * (RECORD_OVERHEAD_BYTES + 1);
-            assert_eq!(model.usage[&1].bytes(), expected as u64, "step {index}");
+            assert_eq!(
+                model.usage[&ClassId(1)].bytes(),
+                expected as u64,
+                "step {index}"
+            );
         }
         model.apply(&[commit("a", model.tag("a"), Change::Delete, &[])], 9);
         assert!(model.usage.is_empty());

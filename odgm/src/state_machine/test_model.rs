@@ -58,9 +58,9 @@ pub(crate) struct Model {
     /// Those of each class.
     pub(crate) indexes: Arc<ClassIndexes>,
     /// Index, values and object.
-    pub(crate) index_rows: BTreeSet<(ClassId, Vec<u8>, String)>,
+    pub(crate) index_rows: BTreeSet<(u64, Vec<u8>, String)>,
     /// The version in the last row of each index and object.
-    pub(crate) row_tags: BTreeMap<(ClassId, String), Option<Tag>>,
+    pub(crate) row_tags: BTreeMap<(u64, String), Option<Tag>>,
 }
 
 impl ObjectLocks for Model {
@@ -343,7 +343,7 @@ impl Model {
 
     /// The fields that a reader sees.
     pub(crate) fn fields(&self, object: &str) -> Vec<(String, String)> {
-        let Some(record) = self.heads.get(&(1, object.to_owned())) else {
+        let Some(record) = self.heads.get(&(ClassId(1), object.to_owned())) else {
             return Vec::new();
         };
         let current = self
@@ -368,7 +368,7 @@ impl Model {
 
     pub(crate) fn tag(&self, object: &str) -> Tag {
         self.heads
-            .get(&(1, object.to_owned()))
+            .get(&(ClassId(1), object.to_owned()))
             .map(|record| record.head.tag)
             .unwrap_or_default()
     }

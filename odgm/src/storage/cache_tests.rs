@@ -84,7 +84,7 @@ fn any_commit(
 /// The usage and the revision of the class.
 fn records(state: &ReplicaState) -> (ClassUsage, u64) {
     (
-        state.usage().of(1),
+        state.usage().of(ClassId(1)),
         state.class_revision(ClassId(1)).unwrap(),
     )
 }

@@ -23,7 +23,7 @@ pub struct RecordPage<T> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use oprc_types::id::PartitionId;
+    use oprc_types::id::{ClassId, PartitionId};
     use prost::Message as _;
 
     use super::*;
@@ -51,7 +51,7 @@ mod tests {
                 };
                 send(
                     messages,
-                    1,
+                    ClassId(1),
                     &OutgoingMessage {
                         message,
                         to_partition: PartitionId(1),

@@ -236,7 +236,7 @@ mod tests {
                 .keys()
                 .copied()
                 .collect::<Vec<_>>(),
-            [5]
+            [GroupId(5)]
         );
         host.forget_halted(GroupId(5));
         assert!(host.watch_halted().borrow().is_empty());

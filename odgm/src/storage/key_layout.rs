@@ -393,7 +393,7 @@ impl KeySpace {
 
 /// Whether a key or prefix is that of stored outcomes or events.
 pub(super) fn is_expiring(key: &[u8]) -> bool {
-    key.get(STATE_PREFIX_BYTES - 8..STATE_PREFIX_BYTES) == Some(&EXPIRING_RECORDS.to_be_bytes())
+    key.get(STATE_PREFIX_BYTES - 8..STATE_PREFIX_BYTES) == Some(&EXPIRING_RECORDS.0.to_be_bytes())
 }
 
 #[cfg(test)]

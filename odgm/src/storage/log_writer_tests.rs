@@ -26,21 +26,37 @@ async fn written_entries_are_read_by_group() {
             .await
             .unwrap();
     }
-    dir.writer.write(1, LogOp::Truncate(1..2)).await.unwrap();
+    dir.writer
+        .write(GroupId(1), LogOp::Truncate(1..2))
+        .await
+        .unwrap();
     let read = |group| dir.store.log.read(group, 0, 9, usize::MAX).unwrap().len();
-    assert_eq!((read(1), read(2)), (1, 1));
-    assert_eq!(dir.store.log.groups().unwrap(), [1, 2]);
-    dir.writer.write(1, LogOp::DeleteGroup).await.unwrap();
-    assert_eq!((read(1), dir.store.log.groups().unwrap()), (0, vec![2]));
+    assert_eq!((read(GroupId(1)), read(GroupId(2))), (1, 1));
+    assert_eq!(dir.store.log.groups().unwrap(), [1, 2].map(GroupId));
+    dir.writer
+        .write(GroupId(1), LogOp::DeleteGroup)
+        .await
+        .unwrap();
+    assert_eq!(
+        (read(GroupId(1)), dir.store.log.groups().unwrap()),
+        (0, vec![GroupId(2)])
+    );
     assert_eq!(dir.writer.stats().entries, 3);
 }
 
 #[tokio::test]
 async fn acknowledged_entry_survives_a_crash() {
     let dir = TestDataDir::new();
-    dir.writer.write(1, append(0)).await.unwrap();
+    dir.writer.write(GroupId(1), append(0)).await.unwrap();
     let dir = dir.crash();
-    assert_eq!(dir.store.log.read(1, 0, 9, usize::MAX).unwrap().len(), 1);
+    assert_eq!(
+        dir.store
+            .log
+            .read(GroupId(1), 0, 9, usize::MAX)
+            .unwrap()
+            .len(),
+        1
+    );
 }
 
 /// The first completion blocks the thread while more operations are queued. All of them must share
@@ -75,10 +91,10 @@ fn operations_queued_during_a_write_share_the_next_fsync() {
 #[tokio::test]
 async fn nothing_is_written_after_a_failed_write() {
     let dir = TestDataDir::new();
-    dir.writer.write(1, append(0)).await.unwrap();
+    dir.writer.write(GroupId(1), append(0)).await.unwrap();
     dir.writer
         .fail_next(io::Error::from(io::ErrorKind::StorageFull));
-    assert!(dir.writer.write(1, append(1)).await.is_err());
+    assert!(dir.writer.write(GroupId(1), append(1)).await.is_err());
     let mut poisoned = dir.poison.watch();
     let reason = poisoned
         .wait_for(Option::is_some)
@@ -89,13 +105,20 @@ async fn nothing_is_written_after_a_failed_write() {
     for index in 2..5 {
         let error = dir
             .writer
-            .write(1, append(index))
+            .write(GroupId(1), append(index))
             .await
             .unwrap_err()
             .to_string();
         assert!(error.contains(&reason), "{error} / {reason}");
     }
-    assert_eq!(dir.store.log.read(1, 0, 9, usize::MAX).unwrap().len(), 1);
+    assert_eq!(
+        dir.store
+            .log
+            .read(GroupId(1), 0, 9, usize::MAX)
+            .unwrap()
+            .len(),
+        1
+    );
     // the state is not written either
     assert!(dir.store.state.write(WriteBatch::default()).is_err());
     assert!(dir.store.state.flush_through(u64::MAX).is_err());
@@ -107,7 +130,7 @@ async fn closed_log_rejects_writes() {
     dir.writer.stop();
     assert!(
         dir.writer
-            .write(1, append(0))
+            .write(GroupId(1), append(0))
             .await
             .unwrap_err()
             .to_string()

@@ -244,7 +244,7 @@ mod tests {
                 target,
                 &catalog(),
                 alive,
-                |partition| leader.filter(|_| partition == 2).map(NodeId),
+                |partition| leader.filter(|_| partition == PartitionId(2)).map(NodeId),
                 attempt,
             )
         };
@@ -307,19 +307,22 @@ mod tests {
         assert_eq!(routed(Target::Catalog, 0), host(2, Some(CATALOG_PARTITION)));
         assert_eq!(routed(Target::Node(NodeId(9)), 0), host(9, None));
         assert_eq!(
-            routed(Target::ClassPartition(&class, 1), 1),
+            routed(Target::ClassPartition(&class, PartitionId(1)), 1),
             host(2, Some(PartitionId(1)))
         );
-        assert_eq!(routed(Target::ClassPartition(&class, 9), 0), Route::NoHost);
         assert_eq!(
-            routed(Target::Partition(1), 1),
+            routed(Target::ClassPartition(&class, PartitionId(9)), 0),
+            Route::NoHost
+        );
+        assert_eq!(
+            routed(Target::Partition(PartitionId(1)), 1),
             host(2, Some(PartitionId(1)))
         );
-        assert_eq!(routed(Target::Partition(9), 0), Route::NoHost);
+        assert_eq!(routed(Target::Partition(PartitionId(9)), 0), Route::NoHost);
         for target in [
             Target::Function(&other),
             Target::Object(&other, &object),
-            Target::ClassPartition(&other, 1),
+            Target::ClassPartition(&other, PartitionId(1)),
         ] {
             assert_eq!(routed(target, 0), Route::UnknownClass);
         }

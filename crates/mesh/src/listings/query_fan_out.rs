@@ -170,7 +170,10 @@ mod tests {
             let (read, skipped): (Vec<PartitionId>, Vec<PartitionId>) =
                 partitions.partition(|partition| !is_split || partition.0 % 2 == first.0 % 2);
             let mut found = (0..OBJECTS)
-                .filter(|n| read.contains(&(u64::from(*n) % PARTITIONS)) && query.after < vec![*n])
+                .filter(|n| {
+                    read.contains(&PartitionId(u64::from(*n) % PARTITIONS))
+                        && query.after < vec![*n]
+                })
                 .map(|n| QueryMatch {
                     position: vec![n].into(),
                     fields: vec![Field {
@@ -193,7 +196,7 @@ mod tests {
         /// split.
         async fn find(&self, limit: usize) -> (Vec<u8>, bool) {
             let send = |first, query| ready(Ok::<_, Problem>(self.answer(first, &query)));
-            let sets = vec![(0..PARTITIONS).collect()];
+            let sets = vec![(0..PARTITIONS).map(PartitionId).collect()];
             let page = find_page(&QueryObjects::default(), sets, &Bytes::new(), limit, send)
                 .await
                 .unwrap();
@@ -216,10 +219,17 @@ mod tests {
         let mut query = QueryObjects::default();
         assert_eq!(
             partition_sets(&grid, &query),
-            [vec![4], vec![1, 3], vec![2]]
+            [
+                vec![PartitionId(4)],
+                vec![PartitionId(1), PartitionId(3)],
+                vec![PartitionId(2)]
+            ]
         );
         query.is_scan = true;
-        assert_eq!(partition_sets(&grid, &query), [[1], [2], [3], [4]]);
+        assert_eq!(
+            partition_sets(&grid, &query),
+            [1, 2, 3, 4].map(|id| [PartitionId(id)])
+        );
     }
 
     #[tokio::test]

@@ -86,7 +86,10 @@ mod tests {
                 (GroupId(9), PartitionId(3))
             ]
         );
-        assert_eq!(view.group(GroupId(9)).map(|info| info.id), Some(3));
+        assert_eq!(
+            view.group(GroupId(9)).map(|info| info.id),
+            Some(PartitionId(3))
+        );
         assert_eq!(
             view.group(GroupId(2)),
             None,

@@ -136,10 +136,10 @@ mod tests {
                 < 100
         );
         let positions = (0..u64::from(GRID_PARTITIONS_MAX))
-            .map(|n| (u64::MAX - 300 + n, u64::MAX))
+            .map(|n| (PartitionId(u64::MAX - 300 + n), u64::MAX))
             .collect();
         let largest = EventCursor {
-            class: u64::MAX,
+            class: ClassId(u64::MAX),
             positions,
         };
         assert_eq!(EventCursor::parse(&largest.id()), Ok(largest));

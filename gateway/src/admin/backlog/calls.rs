@@ -241,7 +241,7 @@ pub(crate) async fn purge_inbox(
     };
     let partitions = partition_ids(&context).await?;
     // the audit log gets one record for all partitions
-    record(&context, &op(0)).await?;
+    record(&context, &op(PartitionId::default())).await?;
     let requests = partitions
         .into_iter()
         .map(|partition| (Target::Partition(partition), op(partition)));

@@ -255,7 +255,14 @@ async fn change(
     };
     let partitions = partition_ids(context).await?;
     // the audit log gets one record for all partitions
-    record(context, &op(0, ids.iter().map(|id| id.local).collect())).await?;
+    record(
+        context,
+        &op(
+            PartitionId::default(),
+            ids.iter().map(|id| id.local).collect(),
+        ),
+    )
+    .await?;
     let mut requests = Vec::new();
     for partition in partitions {
         let in_partition = ids.iter().filter(|id| id.partition == partition);

@@ -124,7 +124,7 @@ mod tests {
         .unwrap();
         while let Some(read) = pager.next_read() {
             let first = read.after.first().map_or(1, |last| last + 1);
-            let mut found = (first..=3).filter(|_| read.partition != 2);
+            let mut found = (first..=3).filter(|_| read.partition != PartitionId(2));
             let item = |n| (Bytes::from(vec![n]), 10 * read.partition.0 + u64::from(n));
             let items = found.by_ref().take(read.limit as usize).map(item).collect();
             pager.add(read.partition, 0, found.next().is_some(), items);

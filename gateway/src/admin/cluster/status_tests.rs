@@ -139,13 +139,13 @@ fn log_has_the_commits_of_its_partitions_from_their_leaders() {
         ..ReplicaStatus::default()
     };
     let follower = NodeStatus {
-        replicas: vec![replica(7, 900, Some(2_000))],
+        replicas: vec![replica(PartitionId(7), 900, Some(2_000))],
         ..NodeStatus::default()
     };
     let replicas = vec![
-        replica(7, 5, Some(1_000)),
-        replica(8, 30, None),
-        replica(10, 600, Some(50)),
+        replica(PartitionId(7), 5, Some(1_000)),
+        replica(PartitionId(8), 30, None),
+        replica(PartitionId(10), 600, Some(50)),
     ];
     let leader = NodeStatus {
         replicas,

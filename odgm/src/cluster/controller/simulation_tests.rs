@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use oprc_types::catalog::{CatalogView, Founding, Node, NodeState, OwnGrid};
+use oprc_types::catalog::{CATALOG_GROUP, CatalogView, Founding, Node, NodeState, OwnGrid};
 use oprc_types::id::GroupId;
 use proptest::prelude::*;
 use tokio::time::Instant;
@@ -65,7 +65,7 @@ impl World {
         let now = Instant::now();
         let mut world = Self {
             catalog,
-            groups: BTreeMap::from([(0, group)]),
+            groups: BTreeMap::from([(CATALOG_GROUP, group)]),
             alive: BTreeSet::new(),
             liveness: NodeLiveness::new(now),
             now,
@@ -128,7 +128,7 @@ impl World {
         }
         let view = self.view();
         self.groups
-            .retain(|id, _| *id == 0 || view.group(*id).is_some());
+            .retain(|id, _| *id == CATALOG_GROUP || view.group(*id).is_some());
         let alive = self.alive.clone();
         for (id, group) in &mut self.groups {
             let can_lead = |id: &u64| alive.contains(id) && group.voters.contains(id);
@@ -147,7 +147,7 @@ impl World {
             group.progress.retain(|id, _| members.contains(id));
             let runs = |host: &u64| {
                 alive.contains(host)
-                    && (*id == 0
+                    && (*id == CATALOG_GROUP
                         || view
                             .group(*id)
                             .is_some_and(|info| info.current_nodes.contains(host)))
@@ -165,7 +165,7 @@ impl World {
     fn round(&mut self) {
         self.liveness.update(&self.alive, self.now);
         self.run_raft();
-        let Some(leader) = self.groups[&0].leader else {
+        let Some(leader) = self.groups[&CATALOG_GROUP].leader else {
             return;
         };
         for command in plan(&self.view(), leader, &self.liveness, CONFIG, self.now) {
@@ -185,7 +185,7 @@ impl World {
         let view = self.view();
         let group = self.groups[&id].clone();
         let Some(me) = group.leader else { return };
-        let desired = if id == 0 {
+        let desired = if id == CATALOG_GROUP {
             let members = catalog_members(&view.nodes, &group.voters);
             DesiredState {
                 voters: members.voters,
@@ -294,7 +294,7 @@ impl World {
     /// The catalog must assign a group to all its members. Otherwise their hosts would stop it.
     fn check_held(&self) {
         let view = self.view();
-        for (id, group) in self.groups.iter().filter(|(id, _)| **id != 0) {
+        for (id, group) in self.groups.iter().filter(|(id, _)| **id != CATALOG_GROUP) {
             let Some(info) = view.group(*id) else {
                 continue;
             };
@@ -338,7 +338,7 @@ impl World {
             let range = copies.values().max().unwrap() - copies.values().min().unwrap();
             assert!(range <= 1, "{copies:?}");
         }
-        let catalog = &self.groups[&0];
+        let catalog = &self.groups[&CATALOG_GROUP];
         assert!(self.has_quorum(&catalog.voters), "{catalog:?}");
         assert!(catalog.voters.union(&catalog.learners).count() >= live.len());
     }
@@ -381,7 +381,7 @@ fn cluster_grows_to_five_hosts_and_shrinks_to_three() {
         world.run(400);
         world.check_settled();
     }
-    assert_eq!(world.groups[&0].voters.len(), 5);
+    assert_eq!(world.groups[&CATALOG_GROUP].voters.len(), 5);
     deploy_grid(&mut world, 7);
     world.run(100);
     world.check_settled();
@@ -407,7 +407,10 @@ fn cluster_grows_to_five_hosts_and_shrinks_to_three() {
             .partitions()
             .all(|info| info.desired_nodes.iter().all(|id| (3..=5).contains(id)))
     );
-    assert_eq!(world.groups[&0].voters, BTreeSet::from([3, 4, 5]));
+    assert_eq!(
+        world.groups[&CATALOG_GROUP].voters,
+        BTreeSet::from([3, 4, 5])
+    );
 }
 
 #[test]

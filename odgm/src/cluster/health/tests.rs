@@ -15,7 +15,7 @@ use crate::recovery::verification_tests::{Cluster, until};
 use crate::storage::log_writer::LogOp;
 
 /// A cluster, one of its partitions, and the leader of that.
-async fn start() -> (Cluster, u64, Arc<Odgm>) {
+async fn start() -> (Cluster, PartitionId, Arc<Odgm>) {
     let cluster = Cluster::with_groups(1, 1).await;
     let partition = cluster.hosts[0].partitions()[0].id();
     cluster.create(partition, "before").await;

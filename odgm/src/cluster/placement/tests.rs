@@ -105,7 +105,7 @@ fn placed_on(nodes: &[u64], replicas: u32) -> PartitionPlacement {
 fn moved(nodes: &[Node], placed: PartitionPlacement) -> Vec<u64> {
     let before = placed.nodes.clone();
     place_partitions(nodes, &[placed])
-        .remove(&1)
+        .remove(&GroupId(1))
         .unwrap_or(before)
 }
 

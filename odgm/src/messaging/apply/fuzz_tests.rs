@@ -105,7 +105,7 @@ fn partition() -> TestPartition {
             1,
             &OutgoingMessage {
                 due_ms,
-                ..outgoing("s", "r", to_partition, "x")
+                ..outgoing("s", "r", PartitionId(to_partition), "x")
             },
         );
     }

@@ -18,7 +18,7 @@ fn own(kind: MessageKind, key: &str) -> OutgoingMessage {
     let mut outgoing = outgoing("o", "o", PARTITION, key);
     let message = &mut outgoing.message;
     message.class = "S".into();
-    message.class_number = Some(1);
+    message.class_number = Some(ClassId(1));
     message.key = key.into();
     message.set_kind(kind);
     if kind == MessageKind::Task {

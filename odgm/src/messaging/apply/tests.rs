@@ -93,7 +93,7 @@ fn command_of_another_term_has_no_effect() {
 fn outboxes_are_numbered_for_each_partition_and_trimmed_once() {
     let mut partition = TestPartition::new(PartitionId(1));
     for (to_partition, payload) in [(2, "a"), (3, "x"), (2, "b"), (2, "c")] {
-        partition.send(1, &outgoing("s", "r", to_partition, payload));
+        partition.send(1, &outgoing("s", "r", PartitionId(to_partition), payload));
     }
     let outbox = |partition: &TestPartition, to_partition, first| -> Vec<String> {
         partition
@@ -102,8 +102,8 @@ fn outboxes_are_numbered_for_each_partition_and_trimmed_once() {
             .map(text)
             .collect()
     };
-    assert_eq!(outbox(&partition, 2, 1), ["a", "b", "c"]);
-    assert_eq!(outbox(&partition, 3, 1), ["x"]);
+    assert_eq!(outbox(&partition, PartitionId(2), 1), ["a", "b", "c"]);
+    assert_eq!(outbox(&partition, PartitionId(3), 1), ["x"]);
     let trim = |partition: &mut TestPartition, through| {
         partition.command(
             1,
@@ -119,19 +119,23 @@ fn outboxes_are_numbered_for_each_partition_and_trimmed_once() {
         MessageReply::Done(0),
         "trimmed before"
     );
-    assert_eq!(outbox(&partition, 2, 1), ["c"]);
+    assert_eq!(outbox(&partition, PartitionId(2), 1), ["c"]);
     assert_eq!(
         trim(&mut partition, 99),
         MessageReply::Done(1),
         "there is only one more"
     );
     partition.send(1, &outgoing("s", "r", PartitionId(2), "d"));
-    assert_eq!(outbox(&partition, 2, 4), ["d"], "numbers are not reused");
+    assert_eq!(
+        outbox(&partition, PartitionId(2), 4),
+        ["d"],
+        "numbers are not reused"
+    );
 }
 
 #[test]
 fn message_ids_are_unique() {
-    let mut partition = TestPartition::new(0xa);
+    let mut partition = TestPartition::new(PartitionId(0xa));
     partition.entry(7, |messages| {
         send(
             messages,

@@ -97,7 +97,7 @@ fn timers_of_an_object_are_counted_until_they_are_sent_or_cancelled() {
         for name in ["a", "b"] {
             send(
                 messages,
-                1,
+                ClassId(1),
                 &named(name, at(10, outgoing("s", "r", PartitionId(1), "12345"))),
             )
             .unwrap();
@@ -196,7 +196,9 @@ fn timers_of_a_locked_object_wait_until_the_lock_ends() {
     // The turn was told that these timers exist, and may still cancel them.
     assert!(partition.cancel_timer(60, ClassId(1), "s", "cancelled"));
     partition.is_locked = false;
-    partition.entry(70, |messages| send_parked_timers(messages, 1, "s").unwrap());
+    partition.entry(70, |messages| {
+        send_parked_timers(messages, ClassId(1), "s").unwrap()
+    });
     assert_eq!(partition.run_all(70), ["first", "second"]);
     partition.fire_timers(900, 99);
     assert_eq!(

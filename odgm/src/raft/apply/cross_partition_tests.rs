@@ -44,6 +44,7 @@ fn outdated(version: u64) -> CommitReply {
 /// and commit of each part.
 fn entry(batches: [Vec<Commit>; 3], together: &[&[(u32, u32)]]) -> SharedCommits {
     let partitions = (1..)
+        .map(PartitionId)
         .zip(batches)
         .map(|(partition, commits)| PartitionCommits {
             partition,
@@ -91,7 +92,7 @@ fn events(dir: &TestDataDir) -> [u64; 3] {
     [1, 2, 3].map(|partition| {
         dir.store
             .partitions
-            .state(partition)
+            .state(PartitionId(partition))
             .unwrap()
             .event_notify
             .newest()
@@ -203,7 +204,7 @@ async fn repeated_call_changes_no_partition() {
 async fn partition_that_has_left_the_log_rejects_all_parts() {
     let dir = TestDataDir::new();
     let mut log = three_partitions(&dir);
-    split(&mut log, 4, &[3]);
+    split(&mut log, 4, &[PartitionId(3)]);
     let moved = CommitReply::Rejected(Rejection::Term { current: 2 });
     for (index, parts) in (5..).zip([ALL_FIRST, &[(2, 0), (0, 0), (1, 0)]]) {
         let batches = [(); 3].map(|()| vec![set(1, "new")]);

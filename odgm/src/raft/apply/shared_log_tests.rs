@@ -152,7 +152,10 @@ async fn one_entry_commits_to_all_partitions_and_their_states_are_separate() {
             value(&dir, partition, "a"),
             pairs(&[("x", &format!("a of {partition}"))])
         );
-        assert_eq!(value(&dir, partition, "b").is_empty(), partition != 2);
+        assert_eq!(
+            value(&dir, partition, "b").is_empty(),
+            partition != PartitionId(2)
+        );
     }
     run(
         &mut log,
@@ -162,7 +165,11 @@ async fn one_entry_commits_to_all_partitions_and_their_states_are_separate() {
             last_split: None,
         }),
     );
-    assert_eq!(numbers(&log), [1, 2, 3], "only a new log gets partitions");
+    assert_eq!(
+        numbers(&log),
+        [1, 2, 3].map(PartitionId),
+        "only a new log gets partitions"
+    );
 }
 
 #[tokio::test]
@@ -170,7 +177,7 @@ async fn split_passes_partitions_to_a_log_that_continues_the_numbers() {
     let dir = TestDataDir::new();
     let mut old = three_partitions(&dir);
     split(&mut old, 4, &[2, 3].map(PartitionId));
-    assert_eq!(numbers(&old), [1]);
+    assert_eq!(numbers(&old), [PartitionId(1)]);
     let [kept, moved] = create(&mut old, 5, &[1, 2].map(PartitionId), "b")
         .try_into()
         .unwrap();
@@ -181,7 +188,7 @@ async fn split_passes_partitions_to_a_log_that_continues_the_numbers() {
     );
 
     let mut new = open(&dir, NEW_GROUP);
-    assert_eq!(numbers(&new), [2, 3]);
+    assert_eq!(numbers(&new), [2, 3].map(PartitionId));
     assert_eq!(
         new.applied_state().await.unwrap().0,
         Some(log_id(LogIdRecord { term: 1, index: 4 }))
@@ -196,14 +203,19 @@ async fn split_that_is_not_possible_changes_nothing() {
     let dir = TestDataDir::new();
     let mut log = three_partitions(&dir);
     for (index, partitions) in (4..).zip([&[][..], &[1, 2, 3], &[3, 4], &[3, 2]]) {
-        split(&mut log, index, partitions);
-        assert_eq!(numbers(&log), [1, 2, 3], "{partitions:?}");
+        let partitions: Vec<_> = partitions.iter().copied().map(PartitionId).collect();
+        split(&mut log, index, &partitions);
+        assert_eq!(numbers(&log), [1, 2, 3].map(PartitionId), "{partitions:?}");
     }
     let joint = Membership::new_with_defaults(vec![BTreeSet::from([1]), BTreeSet::from([2])], []);
     apply(&mut log, 8, EntryPayload::Membership(joint));
     split(&mut log, 9, &[PartitionId(3)]);
-    assert_eq!(numbers(&log), [1, 2, 3], "the members are changing");
-    assert!(!dir.store.state.contains(NEW_GROUP).unwrap());
+    assert_eq!(
+        numbers(&log),
+        [1, 2, 3].map(PartitionId),
+        "the members are changing"
+    );
+    assert!(!dir.store.state.contains(NEW_GROUP.into()).unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -217,16 +229,19 @@ async fn crash_undoes_a_split_as_a_whole_until_it_is_durable() {
     let mut log = open(&dir, GROUP);
     assert_eq!(
         (numbers(&log), dir.store.partitions.claimed_by(NEW_GROUP)),
-        (vec![1, 2, 3], Vec::new())
+        (
+            vec![PartitionId(1), PartitionId(2), PartitionId(3)],
+            Vec::new()
+        )
     );
-    assert!(!dir.store.state.contains(NEW_GROUP).unwrap());
+    assert!(!dir.store.state.contains(NEW_GROUP.into()).unwrap());
     split(&mut log, 4, &[PartitionId(3)]);
     flush(&dir);
     drop(log);
     let dir = dir.crash();
     assert_eq!(
         (numbers(&open(&dir, GROUP)), numbers(&open(&dir, NEW_GROUP))),
-        (vec![1, 2], vec![3])
+        (vec![PartitionId(1), PartitionId(2)], vec![PartitionId(3)])
     );
     assert_eq!(value(&dir, PartitionId(3), "a"), pairs(&[("x", "a of 3")]));
 }
@@ -298,13 +313,16 @@ async fn snapshot_contains_the_partitions_that_use_the_log() {
 
     split(&mut leader, 5, &[PartitionId(3)]);
     send(&source, &target, &mut follower).await.unwrap();
-    assert_eq!(numbers(&follower), [1, 2]);
-    assert!(!target.store.partitions.contains(3), "its new log sends it");
+    assert_eq!(numbers(&follower), [1, 2].map(PartitionId));
+    assert!(
+        !target.store.partitions.contains(PartitionId(3)),
+        "its new log sends it"
+    );
     assert_eq!(checksum(&source).await, checksum(&target).await);
     create(&mut follower, 6, &[PartitionId(1)], "c");
     drop(follower);
     let target = target.crash();
-    assert_eq!(numbers(&open(&target, GROUP)), [1, 2]);
+    assert_eq!(numbers(&open(&target, GROUP)), [1, 2].map(PartitionId));
     assert_eq!(
         value(&target, PartitionId(1), "b"),
         pairs(&[("x", "b of 1")])
@@ -326,7 +344,10 @@ async fn outdated_snapshot_does_not_replace_a_partition_of_a_newer_log() {
         error.contains("another log on this host has one of the partitions [3]"),
         "{error}"
     );
-    assert_eq!(target.store.partitions.claimed_by(NEW_GROUP), [3]);
+    assert_eq!(
+        target.store.partitions.claimed_by(NEW_GROUP),
+        [PartitionId(3)]
+    );
 }
 
 #[test]

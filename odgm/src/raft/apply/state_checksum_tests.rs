@@ -168,7 +168,7 @@ fn any_commit(rng: &mut StdRng, reader: &Reader, index: u64) -> Commit {
         }),
         sends: vec![OutgoingMessage {
             message,
-            to_partition: rng.random_range(1..3),
+            to_partition: PartitionId(rng.random_range(1..3)),
             due_ms,
             key: None,
         }],
@@ -270,7 +270,7 @@ async fn each_damaged_record_changes_the_checksum_unless_it_is_local() {
             .unwrap()
     };
     let applied = replica.dir.state(GROUP).space().applied_state();
-    let keys = [vec![applied.clone()], keys(0), keys(1)].concat();
+    let keys = [vec![applied.clone()], keys(ClassId::NONE), keys(ClassId(1))].concat();
     let mut local = 0;
     for key in &keys {
         let parsed = StateKey::parse(key).map(|(_, parsed)| parsed);

@@ -18,11 +18,14 @@ async fn log(dir: &TestDataDir, entries: std::ops::Range<u64>, purged: Option<u6
         bytes: vec![CLUSTER_VERSION as u8, 0, 0, 0, 0, 0, 0, 0, 0, 1].into(),
     };
     let encoded = entries.map(encode).collect();
-    dir.writer.write(1, LogOp::Append(encoded)).await.unwrap();
+    dir.writer
+        .write(GroupId(1), LogOp::Append(encoded))
+        .await
+        .unwrap();
     if let Some(index) = purged {
         let last = LogIdRecord { term: 1, index };
         dir.writer
-            .write(1, LogOp::Purge(0..index + 1, last))
+            .write(GroupId(1), LogOp::Purge(0..index + 1, last))
             .await
             .unwrap();
     }
@@ -76,7 +79,10 @@ async fn state_may_be_ahead_of_the_log_if_other_replicas_have_committed_the_entr
             term,
             ..VoteRecord::default()
         };
-        dir.writer.write(1, LogOp::Vote(vote)).await.unwrap();
+        dir.writer
+            .write(GroupId(1), LogOp::Vote(vote))
+            .await
+            .unwrap();
         let mut state = state(Some(5), false);
         state.membership.get_or_insert_default().nodes = nodes;
         assert_eq!(

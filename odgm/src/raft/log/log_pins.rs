@@ -69,17 +69,17 @@ mod tests {
     #[test]
     fn log_is_pinned_during_all_transfers_and_for_a_while_after() {
         let pins = LogPins::default();
-        assert!(!pins.contains(1));
+        assert!(!pins.contains(GroupId(1)));
         let first = pins.pin(GroupId(1));
         let second = pins.pin(GroupId(1));
         drop(first);
-        assert!(pins.contains(1) && !pins.contains(2));
+        assert!(pins.contains(GroupId(1)) && !pins.contains(GroupId(2)));
         drop(second);
-        assert!(pins.contains(1));
+        assert!(pins.contains(GroupId(1)));
         pins.0
             .lock()
             .values_mut()
             .for_each(|pin| pin.until = Some(Instant::now()));
-        assert!(!pins.contains(1));
+        assert!(!pins.contains(GroupId(1)));
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use openraft::EntryPayload;
 use oprc_types::catalog::{CATALOG_GROUP, PartitionInfo};
-use oprc_types::id::{ClassId, GroupId};
+use oprc_types::id::{ClassId, GroupId, PartitionId};
 use oprc_types::wire::Tag;
 use tokio::time::{sleep, timeout};
 
@@ -100,7 +100,7 @@ async fn interrupt_split(dir: &Path, in_catalog: InCatalog, in_log: InLog) -> Lo
     if in_log != InLog::Missing {
         let split = SharedOperation::Split(SplitGroup {
             new_group: NEW_GROUP,
-            partitions: (9..=16).collect(),
+            partitions: (9..=16).map(PartitionId).collect(),
         });
         payloads.push(EntryPayload::Normal(split.into()));
     }

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use futures::FutureExt as _;
 use openraft::EntryPayload;
 use openraft::storage::{RaftSnapshotBuilder as _, RaftStateMachine as _};
-use oprc_types::id::{ClassId, PartitionId};
+use oprc_types::id::{ClassId, GroupId, PartitionId};
 use oprc_types::wire::Tag;
 
 use crate::events::{EventFilter, read_events};
 use crate::objects::reader::Reader;
-use crate::raft::apply::shared_log_tests::{LOG, install, receive};
+use crate::raft::apply::shared_log_tests::{GROUP, install, receive};
 use crate::raft::apply::{EntryApplier, GroupKind, SnapshotData, shared_log_tests};
 use crate::raft::log::log_id;
 use crate::raft::types::{Command, RaftEntry};
@@ -66,7 +66,7 @@ async fn installed_snapshot_replaces_the_state_and_survives_a_crash() {
 
     let mut follower = open(&target);
     apply(&mut follower, 1, create("stray", "1")).await;
-    let neighbour = shared_log_tests::open(&target, 2);
+    let neighbour = shared_log_tests::open(&target, GroupId(2));
     drop(neighbour);
     install(built, &target, &mut follower).await;
     let (applied, _) = follower.applied_state().await.unwrap();

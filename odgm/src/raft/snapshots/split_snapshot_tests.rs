@@ -13,7 +13,7 @@ use oprc_types::id::PartitionId;
 use oprc_types::wire::Tag;
 
 use super::snapshot_receiver::SnapshotReceiver;
-use crate::raft::apply::shared_log_tests::{LOG, NEW_LOG, flush, open, value};
+use crate::raft::apply::shared_log_tests::{GROUP, NEW_GROUP, flush, open, value};
 use crate::raft::apply::{GroupKind, SnapshotData};
 use crate::raft::group::{Group, GroupContext};
 use crate::raft::log::log_codec;
@@ -55,12 +55,12 @@ fn entries() -> Vec<RaftEntry> {
             numbers: vec![PartitionId(1), PartitionId(2)],
             last_split: None,
         })),
-        create(2),
+        create(PartitionId(2)),
         normal(SharedOperation::Split(SplitGroup {
             new_group: NEW_GROUP,
             partitions: vec![PartitionId(2)],
         })),
-        create(1),
+        create(PartitionId(1)),
     ];
     let entry = |(index, payload)| RaftEntry {
         log_id: log_codec::log_id(LogIdRecord { term: 1, index }),
@@ -127,7 +127,7 @@ async fn replica_after_snapshot(stored: &[RaftEntry]) -> TestDataDir {
 async fn replica_that_has_stored_the_split_keeps_the_moved_partitions() {
     let dir = replica_after_snapshot(&entries()[..=SPLIT_INDEX]).await;
     assert_eq!(value(&dir, PartitionId(1), "a"), pairs(&[("x", "1")]));
-    assert_eq!(dir.store.partitions.claimed_by(NEW_GROUP), [2]);
+    assert_eq!(dir.store.partitions.claimed_by(NEW_GROUP), [PartitionId(2)]);
     assert_eq!(value(&dir, PartitionId(2), "a"), pairs(&[("x", "1")]));
 }
 
@@ -135,5 +135,5 @@ async fn replica_that_has_stored_the_split_keeps_the_moved_partitions() {
 async fn replica_without_the_split_leaves_the_moved_partitions_to_the_new_log() {
     let dir = replica_after_snapshot(&entries()[..SPLIT_INDEX]).await;
     assert_eq!(value(&dir, PartitionId(1), "a"), pairs(&[("x", "1")]));
-    assert!(!dir.store.partitions.contains(2));
+    assert!(!dir.store.partitions.contains(PartitionId(2)));
 }

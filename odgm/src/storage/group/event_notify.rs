@@ -142,7 +142,7 @@ mod tests {
     #[test]
     fn events_of_unknown_classes_wake_all_waiters() {
         // a snapshot, an older snapshot, and a recovery that skips numbers
-        for (last, classes) in [(9, &[][..]), (1, &[]), (1 << 48, &[1])] {
+        for (last, classes) in [(9, &[][..]), (1, &[]), (1 << 48, &[ClassId(1)])] {
             let notify = EventNotify::default();
             notify.publish(2, &[1, 1].map(ClassId));
             let mut waiter = notify.waiter(ClassId(2));

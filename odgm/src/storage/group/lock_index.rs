@@ -204,12 +204,18 @@ mod tests {
     fn object_is_listed_and_counted_until_its_lock_ends() {
         let index = LockIndex::default();
         for (class, object, number) in [(2, "a", 30), (1, "b", 20), (1, "a", 10), (1, "b", 25)] {
-            index.stage(class, object, Some(header(number)));
+            index.stage(ClassId(class), object, Some(header(number)));
         }
         index.publish();
         let first = index.objects(None, 2);
-        assert_eq!(first, [(1, "a".to_owned()), (1, "b".to_owned())]);
-        assert_eq!(index.objects(first.last(), 2), [(2, "a".to_owned())]);
+        assert_eq!(
+            first,
+            [(ClassId(1), "a".to_owned()), (ClassId(1), "b".to_owned())]
+        );
+        assert_eq!(
+            index.objects(first.last(), 2),
+            [(ClassId(2), "a".to_owned())]
+        );
         let totals = [None, Some(ClassId(1)), Some(ClassId(3))].map(|class| index.totals(class));
         assert_eq!(
             totals.map(|totals| (totals.turns, totals.bytes)),
@@ -220,8 +226,8 @@ mod tests {
         index.stage(ClassId(1), "b", None);
         index.publish();
         assert_eq!(index.oldest_ms(), Some(30));
-        assert_eq!(index.objects_of("t"), [(2, "a".to_owned())]);
+        assert_eq!(index.objects_of("t"), [(ClassId(2), "a".to_owned())]);
         assert!(index.objects_of("s").is_empty() && index.objects_of("u").is_empty());
-        assert!(!index.published.read().totals.contains_key(&Some(1)));
+        assert!(!index.published.read().totals.contains_key(&Some(ClassId(1))));
     }
 }

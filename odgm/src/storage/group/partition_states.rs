@@ -183,7 +183,10 @@ mod tests {
             "a claim can be repeated"
         );
         assert!(!partitions.claim(GroupId(9), &[2, 3].map(PartitionId)));
-        assert!(!partitions.contains(3), "a claim that fails claims nothing");
+        assert!(
+            !partitions.contains(PartitionId(3)),
+            "a claim that fails claims nothing"
+        );
         let state = partitions.state(PartitionId(2)).unwrap();
         partitions.pass_on(&[PartitionId(2)], GroupId(9));
         assert!(
@@ -200,7 +203,7 @@ mod tests {
                 partitions.claimed_by(GroupId(8)),
                 partitions.claimed_by(GroupId(9))
             ),
-            (vec![1], vec![3])
+            (vec![PartitionId(1)], vec![PartitionId(3)])
         );
         assert!(partitions.state(PartitionId(2)).is_err());
     }
@@ -232,8 +235,8 @@ mod tests {
         let partitions = PartitionStates::open(&dir.store.state).unwrap();
         assert_eq!(
             (partitions.claimed_by(GroupId(8)), partitions.groups()),
-            (vec![1], BTreeSet::from([8]))
+            (vec![PartitionId(1)], BTreeSet::from([GroupId(8)]))
         );
-        assert_eq!(dir.store.state.owners().unwrap(), [1, 3]);
+        assert_eq!(dir.store.state.owners().unwrap(), [1, 3].map(StateId));
     }
 }

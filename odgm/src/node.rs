@@ -34,7 +34,6 @@ use crate::raft::{Group, GroupContext, RpcReceiver, last_verification};
 use crate::recovery::backup::HostBackup;
 use crate::recovery::replica_verification::begin_verification;
 use crate::recovery::storage_faults::Outcome;
-use crate::storage::key_layout::StateId;
 use crate::storage::log_writer::LogStats;
 
 /// The Object Data Grid Manager of a host: its partitions and its copy of the catalog.
@@ -269,10 +268,8 @@ impl Odgm {
     /// The error of a partition whose group has halted on this host.
     pub fn halted(&self, partition: PartitionId) -> Option<Problem> {
         let view = self.catalog.view();
-        let info = view.partition(partition)?;
-        let reason = self.halted_groups().remove(&info.group)?;
-        // This error calls the group by the number of the requested partition.
-        let group = StateId::from(partition).as_group();
+        let group = view.partition(partition)?.group;
+        let reason = self.halted_groups().remove(&group)?;
         Some(Problem::from(OdgmError::Halted { group, reason }).with_execution(Execution::NotRun))
     }
 

@@ -41,7 +41,7 @@ pub(crate) struct Counters {
     /// The log index of the last change.
     #[prost(uint64, tag = "1")]
     pub(crate) revision: u64,
-    #[prost(message, required, tag = "2")]
+    #[prost(uint64, tag = "2")]
     pub(crate) next_class: u64,
     /// For partitions and Raft groups alike.
     #[prost(uint64, tag = "3")]

@@ -74,7 +74,8 @@ impl CronExpression {
     }
 }
 
-/// Finds a word of a field that is neither a star, a name, nor a number up to `last`.
+/// Finds a word of a field that is neither a star, a name, nor a number up to `last`, or a step
+/// that is no number.
 ///
 /// `croner` would accept extensions such as `L` and `5#2`. It would also accept `*/90` for the
 /// minute, which does not mean every 90 minutes.
@@ -84,9 +85,11 @@ fn unsupported_word(field: &str, last: u8) -> Option<&str> {
         [b'0'..=b'9'] | [b'0'..=b'9', _] => word.parse().is_ok_and(|number: u8| number <= last),
         name => name.len() == 3 && name.iter().all(u8::is_ascii_alphabetic),
     };
-    field
-        .split([',', '-', '/'])
+    let mut words = field.split([',', '-', '/']);
+    let mut steps = field.split(',').filter_map(|part| part.split('/').nth(1));
+    words
         .find(|word| !is_supported(word))
+        .or_else(|| steps.find(|step| step.parse::<u8>().is_err()))
 }
 
 /// Writes Sunday at the end of a range as 7, or as 0 if the range also begins with it. `croner`
@@ -226,6 +229,7 @@ mod tests {
             ("1, * * * *", "\"\""),
             ("5-1 * * * *", "Range out of bounds"),
             ("*/0 * * * *", "Step cannot be zero"),
+            ("* * * */feb *", "\"feb\" is not allowed"),
             ("*/60 * * * *", "\"60\" is not allowed"),
             ("5/10 * * * *", "X-Y/10"),
             ("* * * jan-may/x *", "month: \"x\""),

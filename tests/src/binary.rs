@@ -50,7 +50,7 @@ fn build_programs() -> PathBuf {
     let mut cargo = Command::new(env!("CARGO"));
     cargo
         .args(["build", "--workspace", "--bin=oprc", "--bin=oprc-bench"])
-        .args(["--profile", &profile()])
+        .args(["--locked", "--profile", &profile()])
         .arg("--message-format=json-render-diagnostics")
         .current_dir(root())
         .stderr(Stdio::inherit());

@@ -350,7 +350,7 @@ proptest! {
     ) {
         let hub = hub();
         let stream = subscribe(&hub, &by_prefix(&prefix));
-        let mut last = BTreeMap::from([(1, 0), (2, 0)]);
+        let mut last = BTreeMap::from([(PartitionId(1), 0), (PartitionId(2), 0)]);
         let mut all = Vec::new();
         for (partition, count) in pages {
             let partition = PartitionId(partition);

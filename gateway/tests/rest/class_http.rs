@@ -1,5 +1,6 @@
 //! Requests to a class's own HTTP handler.
 
+use oprc_types::id::ClassId;
 use oprc_types::wire::{HandleHttp, Op};
 use reqwest::Method;
 
@@ -49,7 +50,7 @@ async fn request_is_forwarded_once_with_path_headers_and_body() {
             (last.method.as_str(), last.path.as_str()),
             (method.as_str(), forwarded)
         );
-        assert_eq!(last.class_id, 1);
+        assert_eq!(last.class_id, ClassId(1));
         assert_eq!(
             (last.invocation, last.authority),
             (id, server.address.to_string())

@@ -1,5 +1,6 @@
 //! The state of the cluster, and the health of the gateway.
 
+use oprc_types::id::GroupId;
 use serde_json::json as value;
 
 use crate::fake_host::{NODE, PARTITIONS};
@@ -130,7 +131,7 @@ async fn split_names_the_log_of_the_partition() {
     view.grids[0]
         .partitions
         .iter_mut()
-        .for_each(|info| info.group = 9);
+        .for_each(|info| info.group = GroupId(9));
     server.mesh.announce_catalog(view.into());
     let begun = json(server.post("/cluster/split?partition=default/3", ""), 202).await;
     assert_eq!(begun, value!({"log": 9, "partitions": PARTITIONS}));

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use oprc_gateway::GatewayConfig;
 use oprc_types::catalog::{ClassSettings, SocketMethods};
 use oprc_types::events::EventCursor;
-use oprc_types::id::{Digest, PartitionId, slot};
+use oprc_types::id::{ClassId, Digest, PartitionId, slot};
 use oprc_types::wire::Op;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -232,7 +232,7 @@ async fn message_of_a_socket_is_a_call_of_the_class_at_the_handshake() {
     })
     .await;
     let class_id = server.host.view().class("Room").unwrap().id;
-    assert_ne!(class_id, 0);
+    assert_ne!(class_id, ClassId::NONE);
     assert_eq!(
         server.host.invocations()[0].class_id,
         class_id,

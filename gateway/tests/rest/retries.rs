@@ -215,6 +215,7 @@ async fn unreachable_leader_is_replaced_by_another_host() {
     }
     text(server.post(ECHO, "5"), 200).await;
     let leader = (1..=4)
+        .map(PartitionId)
         .filter_map(|partition| server.mesh.directory().leader(partition))
         .find(|leader| *leader == NODE);
     assert_eq!(

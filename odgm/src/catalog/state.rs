@@ -36,7 +36,7 @@ pub(crate) struct CatalogState {
 
 /// A class and its versions.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(super) struct ClassEntry {
+pub(crate) struct ClassEntry {
     pub(super) record: ClassRecord,
     /// Oldest first. The last one is current. Views and readers share them, because a copy of all
     /// could take 100 MB.

@@ -14,7 +14,7 @@ use crate::storage::key_encoding::{last_number, take_text};
 use crate::storage::scan::decode;
 
 /// A part of a partition's timers.
-pub(super) struct TimerScan {
+pub(crate) struct TimerScan {
     /// The timers of the searched classes, by class.
     pub(crate) found: BTreeMap<ClassId, Vec<ReadyKey>>,
     /// Where to continue; `None` at the end.
@@ -22,7 +22,7 @@ pub(super) struct TimerScan {
 }
 
 /// A dead letter without its content.
-pub(super) struct DeadLetterOwner {
+pub(crate) struct DeadLetterOwner {
     /// Its key in the state.
     pub(crate) key: Vec<u8>,
     /// The name of its class.

@@ -189,7 +189,7 @@ impl FakeHost {
     /// Waits for events like a real host, but without a timeout.
     async fn read_events(&self, read: &ReadEvents) -> EventPage {
         let in_partition = |events: &Vec<Event>| {
-            if read.partition == 1 {
+            if read.partition == PartitionId(1) {
                 events.clone()
             } else {
                 Vec::new()
@@ -421,7 +421,7 @@ impl FakeHost {
 fn verifications(begin: &BeginVerification) -> Answer {
     Answer::VerificationsBegun(BegunVerifications {
         items: vec![ReadChecksum {
-            group: begin.trusted.map_or(1, |trusted| trusted.group),
+            group: begin.trusted.map_or(GroupId(1), |trusted| trusted.group),
             index: begin.trusted.map_or(9, |trusted| trusted.node),
         }],
     })

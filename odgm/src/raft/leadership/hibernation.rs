@@ -86,7 +86,7 @@ impl Drop for AwakeGuard {
 }
 
 /// A leader's proposal to hibernate.
-pub(super) struct SleepProposal {
+pub(crate) struct SleepProposal {
     request: Sleep,
     /// All members except for the leader.
     others: Vec<u64>,

@@ -37,7 +37,7 @@ pub(crate) struct GroupLog {
 }
 
 /// The part of a log that is in memory.
-pub(super) struct LogMemory {
+pub(crate) struct LogMemory {
     pub(crate) vote: Option<RaftVote>,
     /// The last purged entry.
     pub(crate) purged: Option<LogId>,

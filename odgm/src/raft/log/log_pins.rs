@@ -27,7 +27,7 @@ struct PinCount {
 }
 
 /// Pins the log of a group until it is dropped, and for [`CATCH_UP`] after that.
-pub(super) struct LogPin {
+pub(crate) struct LogPin {
     pins: LogPins,
     group: GroupId,
 }

@@ -18,7 +18,7 @@ use crate::raft::types::{RaftEntry, RaftVote, TypeConfig};
 const CHUNK_BYTES: usize = 1024 * 1024;
 
 /// One group's log, as openraft reads it.
-pub(super) struct LogReader(pub(super) Arc<GroupLog>);
+pub(crate) struct LogReader(pub(super) Arc<GroupLog>);
 
 impl GroupLog {
     /// Reads the first entries with `start <= index < end` that the log has, in order and without a

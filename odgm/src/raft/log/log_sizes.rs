@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 /// The sizes of consecutive entries, up to the end of the log.
 #[derive(Default)]
-pub(super) struct LogSizes {
+pub(crate) struct LogSizes {
     /// The index of the first entry, if there is one.
     first: u64,
     bytes: VecDeque<u32>,

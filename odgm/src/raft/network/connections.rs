@@ -70,7 +70,7 @@ pub(crate) struct Network {
 }
 
 /// A connection to one replica, for messages of one priority.
-pub(super) struct Peer {
+pub(crate) struct Peer {
     network: Network,
     to: Destination,
     window: HostWindow,

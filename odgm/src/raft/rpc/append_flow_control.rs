@@ -35,7 +35,7 @@ struct WindowState {
 }
 
 /// Counts the bytes of one request as in flight until it is dropped.
-pub(super) struct InFlightBytes {
+pub(crate) struct InFlightBytes {
     window: HostWindow,
     bytes: usize,
     sent: Instant,

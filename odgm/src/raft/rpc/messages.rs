@@ -39,7 +39,7 @@ pub(crate) struct GroupMessage {
 
 /// The write counts of the sender and the receiver of a message (see `rollback_detector.rs`).
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub(super) struct WriteReport {
+pub(crate) struct WriteReport {
     /// The number of the sender's start.
     #[prost(uint64, tag = "1")]
     pub(crate) start: u64,
@@ -183,7 +183,7 @@ pub(crate) struct AppendParts {
 
 /// Identifies a heartbeat of a host by its time.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub(super) struct Heartbeat {
+pub(crate) struct Heartbeat {
     /// A random number of the sending process.
     #[prost(fixed64, tag = "1")]
     pub(crate) process: u64,
@@ -208,7 +208,7 @@ pub(crate) struct Appended {
     pub(crate) all: bool,
     /// The log does not contain `prev`.
     #[prost(bool, tag = "3")]
-    pub(super) conflict: bool,
+    pub(crate) conflict: bool,
     /// The replica has seen a newer leader or candidate.
     #[prost(message, optional, tag = "4")]
     pub(crate) higher: Option<VoteRecord>,

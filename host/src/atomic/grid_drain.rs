@@ -31,11 +31,11 @@ pub(crate) async fn drain_grid(
     partitions: Vec<DrainPartition>,
     until: Instant,
 ) -> Result<(), Problem> {
-    let drain = |partition: DrainPartition| async move {
-        let op = step_op(&Transaction::default(), partition);
+    let drain = |request: DrainPartition| async move {
+        let op = step_op(&Transaction::default(), request);
         let drained = host
             .objects
-            .send_to_partition(partition.id, op, until)
+            .send_to_partition(request.partition, op, until)
             .await;
         drained.map(drop)
     };

@@ -10,6 +10,7 @@ use oprc_mesh::OperationHandler;
 use oprc_mesh::testing::LocalNetwork;
 use oprc_types::error::Execution;
 use oprc_types::limits::COMPONENT_CHUNK_BYTES;
+use oprc_types::wire::{Answer, Op};
 use oprc_wasm::{Runtime, RuntimeConfig};
 use tempfile::TempDir;
 

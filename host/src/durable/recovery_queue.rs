@@ -109,8 +109,15 @@ mod tests {
         };
         let large = queue.enter(ClassId(1));
         let slots = large.acquire(0, usize::MAX).now_or_never().unwrap();
-        assert_eq!([runs(1, 0), runs(1, 1), runs(2, 0)], [false, true, true]);
+        assert_eq!(
+            [
+                runs(ClassId(1), 0),
+                runs(ClassId(1), 1),
+                runs(ClassId(2), 0)
+            ],
+            [false, true, true]
+        );
         drop(slots);
-        assert!(runs(1, 0));
+        assert!(runs(ClassId(1), 0));
     }
 }

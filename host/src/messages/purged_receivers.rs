@@ -4,6 +4,7 @@
 use oprc_odgm::Message;
 use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Problem};
+use oprc_types::id::ClassId;
 use tokio::time::Instant;
 
 use crate::executor::TurnExecutor;
@@ -26,7 +27,7 @@ pub(crate) fn is_for_purged_class(turns: &TurnExecutor, message: &Message) -> bo
 pub(super) fn check_receiver(
     turns: &TurnExecutor,
     message: &Message,
-    loaded: u64,
+    loaded: ClassId,
 ) -> Result<(), Problem> {
     match message.class_number {
         Some(class)

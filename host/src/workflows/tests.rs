@@ -4,7 +4,7 @@
 
 use oprc_odgm::{JournalEntry, JournalEvent};
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{FieldKey, MethodName};
+use oprc_types::id::{ClassId, FieldKey, MethodName};
 use oprc_types::limits::WORKFLOW_STEPS_MAX;
 use oprc_types::wire::Outcome;
 use oprc_wasm::{CallOutput, Callee, Purpose, Wait, WorkflowSteps as _};
@@ -35,7 +35,7 @@ impl Workflow {
     fn turn<T>(&mut self, guest: impl Fn(&mut Replay) -> Option<T>) -> Option<T> {
         let mut replay = self.replay();
         let result = guest(&mut replay);
-        let (end, messages) = replay.finish(1, Ok(CallOutput::NONE)).unwrap();
+        let (end, messages) = replay.finish(ClassId(1), Ok(CallOutput::NONE)).unwrap();
         self.sent
             .extend(messages.into_iter().map(|message| message.purpose));
         if let TurnEnd::Suspended(suspension) = end {
@@ -186,7 +186,7 @@ fn only_new_code_may_leave_out_a_step() {
     workflow.turn(|flow| wait(flow, "a", signal(None)));
     let problem = workflow
         .replay()
-        .finish(1, Ok(CallOutput::NONE))
+        .finish(ClassId(1), Ok(CallOutput::NONE))
         .err()
         .unwrap();
     assert!(problem.kind() == Code::NondeterministicReplay && problem.detail.contains("`a`"));

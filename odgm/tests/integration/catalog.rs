@@ -70,10 +70,7 @@ async fn deployments_are_visible_at_once_and_after_a_restart() {
         .deploy(revision("A", "two"), &operation())
         .await
         .unwrap();
-    assert_eq!(
-        (third.class.id, third.class.version),
-        (first.class.id, ClassId(3))
-    );
+    assert_eq!((third.class.id, third.class.version), (first.class.id, 3));
     let versions = catalog.versions(&class("A")).unwrap();
     assert_eq!(versions[2].digest, third.class.digest);
     assert!(versions[2].grid.is_empty() && versions[2].methods.is_empty());

@@ -271,7 +271,7 @@ async fn split_is_completed_although_the_leader_of_the_log_fails() {
     let first = view.partitions().next().unwrap();
     let split = SplitGroup {
         group: first.group,
-        partitions: PartitionId(16),
+        partitions: 16,
     };
     let number = leader(&hosts, first.id).await;
     let leads = |host: &Arc<Odgm>| {

@@ -125,7 +125,7 @@ async fn wait(
     }
 }
 
-/// The Raft group of a partition, such as `default/3`, or of the `catalog`.
+/// The Raft group that has a partition, such as `default/3`, or the `catalog`.
 fn find_group(cluster: &ClusterDocument, name: &str) -> Option<GroupId> {
     if name == "catalog" {
         return Some(CATALOG_GROUP);

@@ -118,7 +118,9 @@ impl Scenario {
         let is_placed = |cluster: &Cluster| {
             cluster.catalog().partitions().all(|info| {
                 let is_desired = |node| info.desired_nodes.contains(node);
-                info.founded && info.next_group == 0 && info.current_nodes.iter().all(is_desired)
+                info.founded
+                    && !info.is_changing_group()
+                    && info.current_nodes.iter().all(is_desired)
             })
         };
         let has_ended = self.cluster.run_until(5 * RECOVERY_MAX, is_placed);

@@ -228,6 +228,12 @@ mod tests {
         assert_eq!(index.oldest_ms(), Some(30));
         assert_eq!(index.objects_of("t"), [(ClassId(2), "a".to_owned())]);
         assert!(index.objects_of("s").is_empty() && index.objects_of("u").is_empty());
-        assert!(!index.published.read().totals.contains_key(&Some(ClassId(1))));
+        assert!(
+            !index
+                .published
+                .read()
+                .totals
+                .contains_key(&Some(ClassId(1)))
+        );
     }
 }

@@ -115,7 +115,7 @@ pub(super) async fn read_page(
         match read_events(state, class, read, deadline).await {
             Ok(page) => return page,
             Err(error) => {
-                tracing::debug!(group = read.partition.0, problem = %error.problem(), "cannot read events; trying again");
+                tracing::debug!(partition = read.partition.0, problem = %error.problem(), "cannot read events; trying again");
             }
         }
         retry_pause().await;

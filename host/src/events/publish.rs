@@ -36,7 +36,7 @@ async fn while_subscribed(
         tokio::select! {
             none_left = has_subscribers.wait_for(|any| !*any) => if none_left.is_err() { return },
             Err(error) = publish_new_events(&publisher, &odgm, &partition) => {
-                return tracing::warn!(group = partition.id().0, %error, "stopped publishing the events of a partition");
+                return tracing::warn!(partition = partition.id().0, %error, "stopped publishing the events of a partition");
             }
         }
     }

@@ -144,7 +144,7 @@ impl DeliveryLoop {
         loop {
             window.hold_back(read_only_classes(&views.borrow_and_update()));
             let next_ms = self.search(&mut window, &mut deliveries).await.unwrap_or_else(|error| {
-                tracing::warn!(group = self.partition.id().0, %error, "messages cannot be read");
+                tracing::warn!(partition = self.partition.id().0, %error, "messages cannot be read");
                 Some(self.partition.now_ms() + 1_000)
             });
             tokio::select! {
@@ -217,7 +217,7 @@ impl DeliveryLoop {
 
     async fn after_delivery(&self, entry: ReadyEntry, result: Result<(), Problem>) -> Progress {
         if let Err(problem) = result {
-            tracing::debug!(group = self.partition.id().0, %problem, "a message is delivered again later");
+            tracing::debug!(partition = self.partition.id().0, %problem, "a message is delivered again later");
         }
         // also without an error: the log rejects the settlement of a message whose own turn has
         // locked its object

@@ -152,7 +152,7 @@ impl StoredTurn<'_> {
                 // committed.
                 let partition_id = key.partition;
                 let transaction = &change.transaction.id;
-                tracing::warn!(group = partition_id.0, class = %key.name, object = %key.object, transaction, "dropped a change of an undecided transaction");
+                tracing::warn!(partition = partition_id.0, class = %key.name, object = %key.object, transaction, "dropped a change of an undecided transaction");
                 let locks = vec![(&ticket, turn.lock.id, Commit::from_bytes(&change.commit)?)];
                 end_locks(&turns.transactions, partition, locks, false).await
             } else {

@@ -93,7 +93,7 @@ async fn search(turns: Arc<TurnExecutor>, partition: Arc<Partition>) {
         let mut page = partition.locked_ids(after.as_ref(), SEARCH_ITEMS);
         for (class, object) in &page {
             if let Err(problem) = report(&turns, &partition, *class, object).await {
-                tracing::error!(group = partition.id().0, %problem, "a durable turn cannot be read");
+                tracing::error!(partition = partition.id().0, %problem, "a durable turn cannot be read");
             }
         }
         after = page.pop();
@@ -172,9 +172,9 @@ async fn finish(turns: &TurnExecutor, unfinished: &UnfinishedTurn) {
         let is_stuck = cause == ReplayCause::Stuck;
         if may_log(turns, key, &problem) {
             if is_stuck {
-                tracing::warn!(group = partition_id.0, %class, %object, %problem, "a durable turn waits for an operator");
+                tracing::warn!(partition = partition_id.0, %class, %object, %problem, "a durable turn waits for an operator");
             } else {
-                tracing::info!(group = partition_id.0, %class, %object, %problem, "a durable turn is not finished yet");
+                tracing::info!(partition = partition_id.0, %class, %object, %problem, "a durable turn is not finished yet");
             }
         }
         unfinished.end_run(problem, cause);
@@ -464,7 +464,7 @@ impl<'a> StoredTurn<'a> {
                 if may_log(turns, key, problem) {
                     let partition = key.partition;
                     let invocation = &self.lock.invocation;
-                    tracing::warn!(group = partition.0, class = %key.name, object = %key.object, %method, invocation, %problem, "gave up a durable turn");
+                    tracing::warn!(partition = partition.0, class = %key.name, object = %key.object, %method, invocation, %problem, "gave up a durable turn");
                 }
                 Ok(())
             }

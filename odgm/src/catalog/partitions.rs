@@ -24,7 +24,7 @@ pub(super) fn assign(
     let reject = |detail: &str| {
         Err(Problem::new(
             Code::Conflict,
-            format!("partition {} {detail}", assignment.group),
+            format!("Raft group {} {detail}", assignment.group),
         ))
     };
     if !info.founded {
@@ -158,7 +158,7 @@ fn is_splitting(state: &CatalogState, group: GroupId) -> bool {
 fn find(state: &CatalogState, group: GroupId) -> Result<(&Grid, &PartitionInfo), Problem> {
     state
         .group(group)
-        .ok_or_else(|| Problem::new(Code::NotFound, format!("there is no partition {group}")))
+        .ok_or_else(|| Problem::new(Code::NotFound, format!("there is no Raft group {group}")))
 }
 
 /// Gives all partitions of a group this placement. Partitions that were moving to the group have

@@ -69,7 +69,7 @@ pub(crate) async fn maintain_indexes(partition: &Partition, catalog: &SharedCata
             match take_step(partition, class, step).await {
                 Ok(()) => has_advanced = true,
                 Err(problem) => {
-                    tracing::debug!(group = partition.id().0, class = class.id.0, %problem, "indexes are built later");
+                    tracing::debug!(partition = partition.id().0, class = class.id.0, %problem, "indexes are built later");
                 }
             }
             tokio::task::yield_now().await; // A step without an entry does not wait for anything.

@@ -51,7 +51,7 @@ pub(crate) async fn purge_classes(partition: &Partition, catalog: &SharedCatalog
         if purges > 0
             && let Err(problem) = purge_all(partition, catalog, searched[0] != purges).await
         {
-            tracing::debug!(group = partition.id().0, %problem, "a purge continues later");
+            tracing::debug!(partition = partition.id().0, %problem, "a purge continues later");
             pause = RETRY;
         } else {
             searched = [searched[1], purges];
@@ -132,7 +132,11 @@ async fn delete_classes(
             ..step(class)
         };
         partition.purge(last).await?;
-        tracing::info!(group = partition.id().0, class = class.0, "purged a class");
+        tracing::info!(
+            partition = partition.id().0,
+            class = class.0,
+            "purged a class"
+        );
     }
     Ok(())
 }

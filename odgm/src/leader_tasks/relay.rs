@@ -54,7 +54,7 @@ pub(crate) async fn relay_messages(context: &RelayContext, partition: &Partition
         let partitions = match partition.messages().outbox_receivers() {
             Ok(partitions) => partitions,
             Err(error) => {
-                tracing::warn!(group = partition.id().0, %error, "cannot read the outbox");
+                tracing::warn!(partition = partition.id().0, %error, "cannot read the outbox");
                 sleep(PAUSE_MAX).await;
                 Vec::new()
             }

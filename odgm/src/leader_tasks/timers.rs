@@ -77,7 +77,7 @@ pub(crate) async fn fire_timers(partition: &Partition) {
         let pause = match fire_due(partition, &mut search).await {
             Ok(pause) => pause,
             Err(error) => {
-                tracing::warn!(group = partition.id().0, %error, "cannot read the timers");
+                tracing::warn!(partition = partition.id().0, %error, "cannot read the timers");
                 Some(RETRY_PAUSE)
             }
         };
@@ -119,7 +119,7 @@ async fn fire_due(
             Ok(Some(Duration::ZERO))
         }
         Err(problem) => {
-            tracing::debug!(group = partition.id().0, %problem, "timers are delayed");
+            tracing::debug!(partition = partition.id().0, %problem, "timers are delayed");
             Ok(Some(RETRY_PAUSE))
         }
     }

@@ -292,8 +292,8 @@ mod tests {
             .collect();
         // As after decoding, both objects of a group share one buffer. The first one is small, and
         // belongs to the page.
-        let answer = |group: u64| {
-            let buffer = &buffers[group as usize];
+        let answer = |partition: u64| {
+            let buffer = &buffers[partition as usize];
             let found = |position, value| QueryMatch {
                 position,
                 fields: vec![Field {

@@ -21,7 +21,7 @@ use tokio::sync::watch;
 use super::event_notify::EventNotify;
 use super::lock_index::LockIndex;
 use super::message_notify::MessageNotify;
-use crate::error::OdgmError;
+use crate::error::{OdgmError, blocking};
 use crate::load_statistics::CommitRate;
 use crate::records::{AppliedRecord, GenerationRecord, GroupPartitions, NumberRecord};
 use crate::storage::database_snapshot::DatabaseSnapshot;
@@ -341,9 +341,7 @@ impl ReplicaState {
             return found;
         }
         let state = self.clone();
-        oprc_system::spawn_blocking(move || search(state.as_ref()))
-            .await
-            .map_err(|error| OdgmError::raft("search the state", self.space().group(), error))?
+        blocking(move || search(state.as_ref())).await?
     }
 
     /// Up to `limit` keys that begin with `prefix`, which must contain a class number.

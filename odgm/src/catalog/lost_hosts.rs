@@ -117,7 +117,7 @@ mod tests {
         }
         for (group, info) in catalog.view().groups().into_iter().skip(1) {
             let report = MembersReport {
-                group: group,
+                group,
                 members: info.desired_nodes.clone(),
                 placed: 0,
             };

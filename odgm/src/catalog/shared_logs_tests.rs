@@ -28,7 +28,7 @@ fn founded() -> TestCatalog {
 fn report(catalog: &mut TestCatalog, group: GroupId) {
     let placed = catalog.view().group(group).unwrap().placement_version;
     let members = MembersReport {
-        group: group,
+        group,
         members: vec![1, 2, 3],
         placed,
     };

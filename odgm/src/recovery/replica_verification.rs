@@ -197,7 +197,7 @@ async fn finish(group: &Arc<Group>, peers: &PeerClient, begun: BegunVerification
     match propose(group, Some(result.clone()), None).await {
         Ok(()) => report(&result),
         Err(problem) => {
-            tracing::debug!(group = group.id().0, %problem, "a verification ends later")
+            tracing::debug!(group = group.id().0, %problem, "a verification ends later");
         }
     }
 }

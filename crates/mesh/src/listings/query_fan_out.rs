@@ -290,7 +290,7 @@ mod tests {
                     .into()
             })
             .collect();
-        // As after decoding, both objects of a group share one buffer. The first one is small, and
+        // As after decoding, both objects of an answer share one buffer. The first is small, and
         // belongs to the page.
         let answer = |partition: u64| {
             let buffer = &buffers[partition as usize];

@@ -316,7 +316,7 @@ fn partition_documents(
             partitions.push(PartitionDocument {
                 grid: grid.name.clone(),
                 index,
-                group: group,
+                group,
                 next_group: info.next_group,
                 status: group_document(group, hosts, replica, reported, known_leader(info.id)),
             });

@@ -290,7 +290,7 @@ fn cancelled_call_is_neither_forwarded_nor_a_dead_letter() {
         let mut partition = TestPartition::new(PartitionId(1));
         enqueue(&mut partition, call("r", "k", b""));
         partition.entry(1, |messages| {
-            mark_cancelled(messages, ClassId(7), "r", "k").unwrap()
+            mark_cancelled(messages, ClassId(7), "r", "k").unwrap();
         });
         assert!(find(&partition, "r", "k").unwrap().is_cancelled);
         let key = first(&partition);

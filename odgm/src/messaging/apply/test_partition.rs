@@ -96,7 +96,7 @@ impl TestPartition {
 
     pub(super) fn send(&mut self, now_ms: u64, outgoing: &OutgoingMessage) {
         self.entry(now_ms, |messages| {
-            send(messages, ClassId(1), outgoing).unwrap()
+            send(messages, ClassId(1), outgoing).unwrap();
         });
     }
 

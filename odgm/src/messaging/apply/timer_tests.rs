@@ -197,7 +197,7 @@ fn timers_of_a_locked_object_wait_until_the_lock_ends() {
     assert!(partition.cancel_timer(60, ClassId(1), "s", "cancelled"));
     partition.is_locked = false;
     partition.entry(70, |messages| {
-        send_parked_timers(messages, ClassId(1), "s").unwrap()
+        send_parked_timers(messages, ClassId(1), "s").unwrap();
     });
     assert_eq!(partition.run_all(70), ["first", "second"]);
     partition.fire_timers(900, 99);

@@ -36,7 +36,7 @@ export type Query<K extends string = string> = {
    */
   limit?: number;
   /** `next` of the page before. */
-  after?: Uint8Array;
+  after?: Uint8Array | undefined;
 };
 
 /** A page of objects that a query has found. */
@@ -56,6 +56,17 @@ export type Page<T> = {
  *
  * A class with many objects needs a fitting `[[class.index]]` in its manifest, or the query ends
  * the call.
+ *
+ * To read all pages:
+ *
+ * ```ts
+ * let after: Uint8Array | undefined;
+ * do {
+ *   const page: Page<Order> = find("Order", { where: ["status=open"], after });
+ *   for (const order of page.items) console.log(order.id);
+ *   after = page.next;
+ * } while (after);
+ * ```
  */
 export function find<T>(
   className: string,
@@ -65,7 +76,9 @@ export function find<T>(
   const items = page.items.map((found) => ({
     id: found.id,
     version: Number(found.version),
-    fields: Object.fromEntries(found.fields.map(([key, value]) => [key, parse(toText(value))])),
+    fields: Object.fromEntries(
+      found.fields.map(([key, value]) => [key, parse(toText(value))]),
+    ) as Partial<Stored<T>>,
   }));
-  return { items, next: page.next } as Page<T>;
+  return { items, next: page.next ?? undefined };
 }

@@ -176,7 +176,8 @@ test("found objects have their fields", () => {
     limit: 9,
   });
   assert.deepEqual(page, { items: [{ id: "o", version: 3, fields: { due: 5 } }], next });
-  answer = () => ({ items: [], next: undefined });
+  // The bindings give `null` for an absent option.
+  answer = () => ({ items: [], next: null });
   assert.deepEqual(find("Order"), { items: [], next: undefined });
   assert.deepEqual(calls, [
     [

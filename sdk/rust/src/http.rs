@@ -25,7 +25,7 @@ use wasip2::http::types::{
 use wasip2::http::{outgoing_handler, types};
 use wasip2::io::streams::{InputStream, StreamError};
 
-use crate::{IS_COMPONENT, storage};
+use crate::{require_component, storage};
 
 /// WASI accepts 4,096 bytes in one write.
 const WRITE_BYTES: usize = 4096;
@@ -149,10 +149,9 @@ impl Request {
     /// # Panics
     /// In a unit test.
     pub fn stream(&self) -> Result<Response<Body>, Error> {
-        assert!(
-            IS_COMPONENT,
+        require_component(format_args!(
             "a unit test cannot send HTTP requests; replace the code that sends them"
-        );
+        ));
         let url = Url::parse(&self.url).ok_or(Error {
             origin: String::new(),
             code: ErrorCode::HttpRequestUriInvalid,

@@ -71,6 +71,16 @@ pub use serde_json::Value as Json;
 /// False in a unit test, where the interfaces of `oprc:odgm` do not exist.
 const IS_COMPONENT: bool = cfg!(target_family = "wasm");
 
+/// Panics with `advice` in a unit test, which has no host to call.
+#[track_caller]
+#[allow(
+    clippy::assertions_on_constants,
+    reason = "the caller must still compile for unit tests"
+)]
+fn require_component(advice: std::fmt::Arguments<'_>) {
+    assert!(IS_COMPONENT, "{advice}");
+}
+
 /// Ends the call. Unlike a panic, it names no line of the SDK in its message.
 fn abort(message: &str) -> ! {
     if IS_COMPONENT {

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use crate::bindings::oprc::odgm::messages::{self, Options};
 use crate::bindings::oprc::odgm::objects;
 use crate::bindings::oprc::odgm::types::ObjectRef;
-use crate::{Bytes, IS_COMPONENT, context, storage};
+use crate::{Bytes, IS_COMPONENT, context, require_component, storage};
 
 /// An object, by its class and id.
 #[derive(Debug, Clone)]
@@ -161,10 +161,9 @@ fn call<R: DeserializeOwned>(
     arguments: &impl Serialize,
     invoke: impl FnOnce(&[u8]) -> Result<Vec<u8>, objects::Error>,
 ) -> Result<R, CallError> {
-    assert!(
-        IS_COMPONENT,
+    require_component(format_args!(
         "a unit test cannot call other objects; replace the code that calls {method}"
-    );
+    ));
     let json = invoke(&to_payload(method, arguments)).map_err(|error| match error {
         objects::Error::Failed(error) => CallError::Method(error),
         objects::Error::Problem(problem) => CallError::Problem {

@@ -3,7 +3,7 @@
 use serde::de::DeserializeOwned;
 
 use crate::bindings::oprc::odgm::objects;
-use crate::{IS_COMPONENT, storage};
+use crate::{require_component, storage};
 
 /// A query for objects of a class. A class with many objects needs an index for it:
 /// `[[class.index]]` in its manifest.
@@ -82,11 +82,10 @@ impl Query {
     /// In a unit test. In a component, a query of many objects without a fitting index ends the
     /// call.
     pub fn find(&self, limit: u32) -> Page {
-        assert!(
-            IS_COMPONENT,
+        require_component(format_args!(
             "a unit test cannot find objects; replace the code that queries {}",
             self.class
-        );
+        ));
         let page = objects::find(&self.class, &self.query, limit);
         Page {
             objects: page.items.into_iter().map(FoundObject).collect(),

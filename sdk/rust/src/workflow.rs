@@ -52,7 +52,7 @@ use crate::bindings::oprc::odgm::types::Failure;
 use crate::bindings::oprc::odgm::workflows::{self, Completion};
 use crate::class::{Class, Target};
 use crate::object::{self, Due, Object, to_payload};
-use crate::{IS_COMPONENT, abort, storage};
+use crate::{IS_COMPONENT, abort, require_component, storage};
 
 /// Runs the body of a workflow, and returns its value. If the body returns the failure of a step,
 /// the workflow ends with that. A method with an error of its own returns it as `Ok(Err(error))`.
@@ -61,10 +61,9 @@ use crate::{IS_COMPONENT, abort, storage};
 /// # Panics
 /// In a unit test.
 pub fn run<T>(body: impl FnOnce(&Flow) -> Result<T, StepError>) -> T {
-    assert!(
-        IS_COMPONENT,
+    require_component(format_args!(
         "a unit test cannot run a workflow; start it on a `testing::TestServer`"
-    );
+    ));
     let flow = Flow {
         ended: RefCell::default(),
     };

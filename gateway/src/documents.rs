@@ -42,6 +42,7 @@ pub use crate::logs::line::LogLineDocument;
 pub use crate::logs::recent::LogLineList;
 pub use crate::rest::calls::asynchronous::{InvocationDocument, ResultDocument};
 pub use crate::rest::objects::count::ObjectCount;
-pub use crate::rest::objects::json::ObjectDocument;
+pub use crate::rest::objects::fields::{FieldDocument, FieldListing};
+pub use crate::rest::objects::json::{FieldValue, ObjectDocument};
 pub use crate::rest::objects::listing::ObjectSummary;
 pub use crate::rest::objects::timers::TimerDocument;

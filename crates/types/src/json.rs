@@ -32,6 +32,11 @@ pub fn write_value(out: &mut Vec<u8>, value: &[u8]) {
     {
         return out.extend_from_slice(value);
     }
+    write_text(out, text);
+}
+
+/// Writes a field value in the form `$text`.
+pub fn write_text(out: &mut Vec<u8>, text: &str) {
     out.extend_from_slice(b"{\"$text\":");
     write_string(out, text);
     out.push(b'}');

@@ -287,6 +287,7 @@ impl WriteRequest {
             let conditions = precondition_headers(options.precondition.as_ref())?;
             let write = ObjectWrite {
                 expires_at_ms: BTreeMap::new(),
+                object_expires_at_ms: None,
                 mode: self.mode,
                 fields: field_writes(self.set, self.delete)?,
                 precondition: etag::for_write(&conditions)?,

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use oprc_odgm::{Change, EXPIRY_TIMER, MessageEffects, OutgoingMessage, field_timer, time_record};
-use oprc_types::error::Problem;
+use oprc_types::error::{Code, Problem};
 use oprc_types::wire::FieldWrite;
 
 use crate::changes::buffered_changes::FieldExpirations;
@@ -15,28 +15,49 @@ use crate::turn::snapshot::TurnSnapshot;
 
 const HOUR_MS: u64 = 3_600_000;
 
-/// The timer that a change of the object sets. `None` if the object does not expire, or has a timer
-/// that is late enough.
+/// The timer that a change of the object sets. `None` if the object does not expire, has a timer
+/// that is late enough, or gets a [`requested_timer`] by `messages`.
 pub(super) fn expiry_timer(
     snapshot: &TurnSnapshot,
     change: &ObjectChange,
+    messages: &MessageEffects,
 ) -> Option<OutgoingMessage> {
     let sets_value = change.writes.iter().any(|write| write.value.is_some());
     if !renews_timer(change.change, snapshot.head.is_some(), sets_value) {
         return None;
     }
     let hours = snapshot.location.expire_after_hours;
-    if hours == 0 {
+    if hours == 0 || messages.sends.iter().any(|sent| sent.message.is_expiry()) {
         return None;
     }
 
     // Without the old timer, a new one replaces it.
     let waiting_ms = snapshot.timer_due_ms(EXPIRY_TIMER).ok().flatten();
     let due_ms = next_due_ms(u64::from(hours), snapshot.now_ms(), waiting_ms)?;
+    Some(object_timer(snapshot, due_ms))
+}
+
+/// The timer for the time at which a write from outside wants its object to expire.
+///
+/// # Errors
+/// `conflict` if the objects of the class do not expire, so that the timer would delete nothing.
+pub(super) fn requested_timer(
+    snapshot: &TurnSnapshot,
+    at_ms: u64,
+) -> Result<OutgoingMessage, Problem> {
+    if snapshot.location.expire_after_hours == 0 {
+        let detail = "the object has an expiry time, but the objects of the class do not expire";
+        let hint = "set expire_after_hours in the manifest, or leave out object_expires_at_ms";
+        return Err(Problem::new(Code::Conflict, detail).hint(hint));
+    }
+    Ok(object_timer(snapshot, at_ms.max(snapshot.now_ms())))
+}
+
+fn object_timer(snapshot: &TurnSnapshot, due_ms: u64) -> OutgoingMessage {
     let partition = snapshot.location.partition.id();
     let class = snapshot.class.as_str();
     let timer = OutgoingMessage::expiry(class, snapshot.object.as_str(), partition, due_ms);
-    Some(bound(snapshot, timer))
+    bound(snapshot, timer)
 }
 
 /// Binds a timer to the class of its object. Its message can outlast a purge, and must delete
@@ -175,7 +196,6 @@ fn next_due_ms(hours: u64, now_ms: u64, waiting_ms: Option<u64>) -> Option<u64> 
 mod tests {
     use oprc_types::wire::FieldWrite;
 
-    use oprc_types::error::Code;
     use oprc_types::id::PartitionId;
 
     use super::*;

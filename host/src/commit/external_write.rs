@@ -10,6 +10,7 @@ use oprc_types::limits::KIB;
 use oprc_types::wire::{FieldWrite, Precondition, Tag, WriteMode, WriteObject};
 use prost::Message as _;
 
+use super::expiry_timer::requested_timer;
 use super::write_set::{WriteSet, WriteSetBuilder, consume};
 use crate::changes::buffered_changes::FieldExpirations;
 use crate::changes::write_buffer::{ObjectChange, check_value, writes_bytes};
@@ -36,6 +37,7 @@ fn expirations(
         };
         let at_ms = Some(at_ms).filter(|at_ms| *at_ms > snapshot.start_ms);
         field.value = field.value.take().filter(|_| at_ms.is_some());
+        let at_ms = at_ms.filter(|at_ms| *at_ms != WriteObject::NEVER);
         let key = FieldKey::parse(&field.key)?;
         expirations.set(key, at_ms, &snapshot.location.limits)?;
     }
@@ -225,7 +227,8 @@ fn change(write: &WriteObject, snapshot: &TurnSnapshot) -> Result<Option<ObjectC
 ///
 /// # Errors
 /// `version-mismatch` if the precondition fails; `not-found` if there is nothing to delete or to
-/// merge into; `write-limit`; those of [`check_state_version`] and [`WriteSetBuilder::of_write`].
+/// merge into; `write-limit`; those of [`check_state_version`], [`requested_timer`] and
+/// [`WriteSetBuilder::of_write`].
 pub(crate) fn write_set_of_write(
     builder: WriteSetBuilder<'_>,
     write: &WriteObject,
@@ -235,13 +238,20 @@ pub(crate) fn write_set_of_write(
     // before the reads, whose number it limits
     check_size(&write.fields, &snapshot.location.limits)?;
 
-    let Some(mut change) = change(write, snapshot)? else {
-        return Ok(None);
+    let mut change = match change(write, snapshot)? {
+        Some(change) => change,
+        None if write.object_expires_at_ms.is_some() => ObjectChange::none(),
+        None => return Ok(None),
     };
     detach(&mut change.writes, write.encoded_len());
     check_state_version(builder.class, snapshot, &change)?;
     let expirations = expirations(write, snapshot, &mut change)?;
-    builder.of_write(change, expirations).map(Some)
+    let mut write_set = builder.of_write(change, expirations)?;
+    if let Some(at_ms) = write.object_expires_at_ms {
+        let timer = requested_timer(snapshot, at_ms)?;
+        write_set.messages.sends.push(timer);
+    }
+    Ok(Some(write_set))
 }
 
 /// The write set that settles the message of a field's timer. It deletes the field, unless that has

@@ -75,7 +75,7 @@ pub(crate) fn commit_of(
     mut write_set: WriteSet,
     invocation: &str,
 ) -> Commit {
-    let timer = expiry_timer(snapshot, &write_set.change);
+    let timer = expiry_timer(snapshot, &write_set.change, &write_set.messages);
     write_set.messages.sends.extend(timer);
     Commit {
         term: snapshot.term,

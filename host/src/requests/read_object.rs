@@ -1,8 +1,10 @@
 //! Reads of objects and fields from outside: on a snapshot of the committed state, beside the
 //! mailboxes.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
-use oprc_odgm::{FieldRange, Head, OdgmError, Reader};
+use oprc_odgm::{EXPIRY_TIMER, FieldRange, Head, OdgmError, Reader};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, FieldKey, ObjectId};
 use oprc_types::limits::{OBJECT_READ_BYTES_MAX, OBJECT_READ_FIELDS_MAX, PAGE_BYTES_MAX};
@@ -36,6 +38,8 @@ pub(crate) struct ObjectSnapshot {
     object: ObjectId,
     /// Fields whose time is over at this time are absent.
     now_ms: u64,
+    /// The class has `expire_after_hours`. Otherwise an expiry timer deletes nothing.
+    can_expire: bool,
     pub(crate) head: Head,
     pub(crate) stale_ms: Option<u64>,
 }
@@ -50,6 +54,29 @@ impl ObjectSnapshot {
     fn fields(&self, range: FieldRange<'_>) -> Result<(Vec<Field>, bool), OdgmError> {
         let Self { reader, head, .. } = self;
         reader.live_fields(self.class, &self.object, head, range, self.now_ms)
+    }
+
+    /// When those of `fields` expire that have a time.
+    fn field_times(&self, fields: &[Field]) -> Result<BTreeMap<String, u64>, OdgmError> {
+        let Self { reader, head, .. } = self;
+        let mut times = BTreeMap::new();
+        if reader.has_field_times(self.class, &self.object, head)? {
+            for Field { key, .. } in fields {
+                if let Some(at_ms) = reader.field_time(self.class, &self.object, head, key)? {
+                    times.insert(key.clone(), at_ms);
+                }
+            }
+        }
+        Ok(times)
+    }
+
+    /// When the object expires.
+    fn object_time(&self) -> Result<Option<u64>, OdgmError> {
+        if !self.can_expire {
+            return Ok(None);
+        }
+        self.reader
+            .timer_due_ms(self.class, &self.object, EXPIRY_TIMER)
     }
 }
 
@@ -85,6 +112,7 @@ pub(crate) async fn object_snapshot(
         reader,
         class,
         now_ms: location.partition.now_ms(),
+        can_expire: location.expire_after_hours > 0,
         object,
         head,
         stale_ms: permission.stale_ms,
@@ -179,6 +207,8 @@ pub(crate) async fn list_fields(
     let (items, more) = snapshot.fields(range)?;
     Ok(FieldPage {
         tag: snapshot.head.tag,
+        expires_at_ms: snapshot.field_times(&items)?,
+        object_expires_at_ms: snapshot.object_time()?,
         items,
         more,
         stale_ms: snapshot.stale_ms,

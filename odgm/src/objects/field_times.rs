@@ -76,6 +76,20 @@ impl Reader {
             .is_some_and(|at_ms| at_ms <= now_ms))
     }
 
+    /// Whether any field of the object has a time.
+    pub fn has_field_times(
+        &self,
+        class: ClassId,
+        object: &ObjectId,
+        head: &Head,
+    ) -> Result<bool, OdgmError> {
+        let first = FieldRange {
+            prefix: TIME_PREFIX,
+            ..FieldRange::first(1, 0)
+        };
+        Ok(!self.records(class, object, head, first)?.0.is_empty())
+    }
+
     /// The keys of all fields that have a time, with that time.
     pub fn field_times(
         &self,
@@ -132,11 +146,7 @@ impl Reader {
         now_ms: u64,
         page: impl Fn(&str) -> Result<(Vec<Field>, bool), E>,
     ) -> Result<(Vec<Field>, bool), E> {
-        let any_time = FieldRange {
-            prefix: TIME_PREFIX,
-            ..FieldRange::first(1, 0)
-        };
-        if self.records(class, object, head, any_time)?.0.is_empty() {
+        if !self.has_field_times(class, object, head)? {
             return page(after);
         }
         let mut after = after.to_owned();

@@ -83,9 +83,18 @@ pub struct WriteObject {
     /// See [`super::Invoke::class_id`].
     #[prost(message, required, tag = "10")]
     pub class_id: ClassId,
-    /// When some of `fields` expire, in milliseconds since the Unix epoch.
+    /// When some of `fields` expire, in milliseconds since the Unix epoch, or [`Self::NEVER`]. The
+    /// others keep the times that they have.
     #[prost(btree_map = "string, uint64", tag = "11")]
     pub expires_at_ms: BTreeMap<String, u64>,
+    /// When the object expires, in place of the time that `expire_after_hours` would give it.
+    #[prost(uint64, optional, tag = "12")]
+    pub object_expires_at_ms: Option<u64>,
+}
+
+impl WriteObject {
+    /// In [`Self::expires_at_ms`], removes the time of a field.
+    pub const NEVER: u64 = u64::MAX;
 }
 
 /// How a write treats the fields that it does not list.
@@ -234,6 +243,12 @@ pub struct FieldPage {
     /// See [`Object::stale_ms`].
     #[prost(uint64, optional, tag = "4")]
     pub stale_ms: Option<u64>,
+    /// When those of `items` expire that have a time, in milliseconds since the Unix epoch.
+    #[prost(btree_map = "string, uint64", tag = "5")]
+    pub expires_at_ms: BTreeMap<String, u64>,
+    /// When the object expires unless it is written before.
+    #[prost(uint64, optional, tag = "6")]
+    pub object_expires_at_ms: Option<u64>,
 }
 
 /// Lists one page of the objects of a class in one partition.

@@ -107,6 +107,7 @@ async fn change(
     let key = key.to_string();
     let write = ObjectWrite {
         expires_at_ms: BTreeMap::new(),
+        object_expires_at_ms: None,
         mode,
         fields: vec![FieldWrite { key, value }],
         precondition,
@@ -124,29 +125,47 @@ async fn change(
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub(crate) struct PrefixParam {
+pub(crate) struct FieldListParams {
     /// Only fields whose keys begin with this text, up to 256 bytes of UTF-8.
     prefix: Option<String>,
+    /// Return JSON as `$text` if it has line breaks or white space around it, or if strict parsers
+    /// refuse it. Each value then keeps all its bytes.
+    exact: Option<bool>,
 }
 
 /// A field of an object.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = Field)]
-struct FieldDocument {
-    key: String,
-    value: FieldValue,
+pub struct FieldDocument {
+    pub key: String,
+    pub value: FieldValue,
+    /// When the field expires, in milliseconds since the Unix epoch; absent for never.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expires_at_ms: Option<u64>,
+}
+
+/// A page of the fields of an object.
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct FieldListing {
+    pub items: Vec<FieldDocument>,
+    /// The cursor of the next page; null on the last page.
+    #[schema(required)]
+    pub next: Option<String>,
+    /// When the object expires unless it is written before; absent for never.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub object_expires_at_ms: Option<u64>,
 }
 
 /// List the fields of an object, ordered by key
 #[utoipa::path(get, path = "/api/v1/classes/{class}/objects/{id}/fields", operation_id = "listFields",
-    params(PrefixParam, PageParams, ConsistencyParam, ReadConditions),
+    params(FieldListParams, PageParams, ConsistencyParam, ReadConditions),
     responses(
-        (status = 200, description = "A page.", body = Listing<FieldDocument>, headers(("ETag"), ("Oprc-Stale-Ms"))),
+        (status = 200, description = "A page.", body = FieldListing, headers(("ETag"), ("Oprc-Stale-Ms"))),
         (status = 304, description = "The client has the current version.", headers(("ETag"), ("Oprc-Stale-Ms")))))]
 pub(crate) async fn list(
     context: Context,
     Path((class, object)): ObjectPath,
-    Query(PrefixParam { prefix }): Query<PrefixParam>,
+    Query(FieldListParams { prefix, exact }): Query<FieldListParams>,
     Query(page): Query<PageParams>,
     Query(consistency): Query<ConsistencyParam>,
     headers: HeaderMap,
@@ -157,16 +176,27 @@ pub(crate) async fn list(
         ..page.page(ListingKind::Field)?
     };
     let page = fetch_page(&context, &class, &object, &wanted).await?;
+    let to_json = if exact == Some(true) {
+        FieldValue::exact
+    } else {
+        FieldValue::new
+    };
     let items = page.items.into_iter().map(|field| {
-        FieldValue::new(&field.value).map(|value| FieldDocument {
+        to_json(&field.value).map(|value| FieldDocument {
+            expires_at_ms: page.expires_at_ms.get(&field.key).copied(),
             key: field.key,
             value,
         })
     });
     let items = items.collect::<Result<_, _>>()?;
-    let listing = Listing::page(ListingKind::Field, items, page.more, |last| {
+    let Listing { items, next } = Listing::page(ListingKind::Field, items, page.more, |last| {
         last.key.clone()
     });
+    let listing = FieldListing {
+        items,
+        next,
+        object_expires_at_ms: page.object_expires_at_ms,
+    };
     conditional(&headers, page.tag, page.stale_ms, Json(listing))
 }
 

@@ -22,8 +22,9 @@ use oprc_types::id::{ClassName, FieldKey, ObjectId};
 use oprc_types::json;
 use oprc_types::json::{JsonMembers, ReservedKey, reserved_key, write_value};
 use oprc_types::limits::FIELD_VALUE_BYTES_MAX;
-use oprc_types::wire::{Field, FieldWrite};
+use oprc_types::wire::{Field, FieldWrite, WriteObject};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
@@ -31,9 +32,9 @@ use crate::error::{ApiError, Result};
 
 /// The value of a field: any JSON text, `{"$text": "..."}` for other UTF-8, or `{"$base64": "..."}`
 /// for other bytes. In a PATCH, `{"$delete": true}` deletes the field.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(value_type = Value)]
-pub(crate) struct FieldValue(Box<RawValue>);
+pub struct FieldValue(pub Box<RawValue>);
 
 impl FieldValue {
     /// # Errors
@@ -41,6 +42,22 @@ impl FieldValue {
     pub(crate) fn new(value: &[u8]) -> Result<Self> {
         raw_json(|out| write_value(out, value)).map(Self)
     }
+
+    /// Like [`Self::new`], but JSON that is not [portable](is_portable) becomes `$text`.
+    pub(crate) fn exact(value: &[u8]) -> Result<Self> {
+        match str::from_utf8(value) {
+            Ok(text) if !is_portable(text) => raw_json(|out| json::write_text(out, text)).map(Self),
+            _ => Self::new(value),
+        }
+    }
+}
+
+/// Whether a text is JSON that keeps all its bytes inside a document of one line, and that strict
+/// parsers accept. These refuse unpaired surrogates, deep nesting and numbers beyond a double.
+fn is_portable(text: &str) -> bool {
+    text.trim_ascii() == text
+        && !text.contains(['\n', '\r'])
+        && serde_json::from_str::<Value>(text).is_ok()
 }
 
 /// An object with all its fields.
@@ -104,9 +121,13 @@ pub(super) struct WriteRequest<'a> {
     #[serde(borrow)]
     #[schema(value_type = HashMap<String, FieldValue>)]
     fields: JsonMembers<'a>,
-    /// When some of `fields` expire, in milliseconds since the Unix epoch.
+    /// When some of `fields` expire, in milliseconds since the Unix epoch; null for never. The
+    /// others keep the times that they have.
     #[serde(default)]
-    expires_at_ms: BTreeMap<String, u64>,
+    expires_at_ms: BTreeMap<String, Option<u64>>,
+    /// When the object expires unless it is written again. Only for a class with
+    /// `expire_after_hours`.
+    object_expires_at_ms: Option<u64>,
 }
 
 /// A checked [`WriteRequest`].
@@ -114,6 +135,7 @@ pub(super) struct WriteRequest<'a> {
 pub(crate) struct WriteDocument {
     pub(crate) fields: Vec<FieldWrite>,
     pub(crate) expires_at_ms: BTreeMap<String, u64>,
+    pub(crate) object_expires_at_ms: Option<u64>,
 }
 
 /// The kind of a write request.
@@ -166,9 +188,12 @@ pub(crate) fn read_object(
         );
         return Err(ApiError::invalid(detail));
     }
+    let times = document.expires_at_ms.into_iter();
+    let times = times.map(|(key, at_ms)| (key, at_ms.unwrap_or(WriteObject::NEVER)));
     Ok(WriteDocument {
         fields: writes.finish(),
-        expires_at_ms: document.expires_at_ms,
+        expires_at_ms: times.collect(),
+        object_expires_at_ms: document.object_expires_at_ms,
     })
 }
 
@@ -474,6 +499,14 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn exact_value_reads_back_as_the_same_bytes(value in value(), end in "[ \n]?") {
+            let value = [value, end.into_bytes()].concat();
+            let FieldValue(json) = FieldValue::exact(&value).unwrap();
+            prop_assert!(!json.get().contains('\n'));
+            prop_assert_eq!(from_json(json.get()), Some(value));
+        }
+
         #[test]
         fn written_documents_read_back_as_the_same_fields(
             fields in proptest::collection::btree_map("[^\\p{Cc}]{1,12}", value(), 0..6),

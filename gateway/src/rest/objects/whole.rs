@@ -139,6 +139,7 @@ async fn write_document(
         },
         fields: document.fields,
         expires_at_ms: document.expires_at_ms,
+        object_expires_at_ms: document.object_expires_at_ms,
         precondition,
     };
     let written = apply_write(context, class, object, write, &id).await?;
@@ -189,6 +190,7 @@ pub(crate) async fn delete(
         mode: WriteMode::Delete,
         fields: Vec::new(),
         expires_at_ms: BTreeMap::new(),
+        object_expires_at_ms: None,
         precondition,
     };
     let written = apply_write(&context, &class, &object, write, &id).await?;
@@ -201,6 +203,7 @@ pub(crate) struct ObjectWrite {
     pub(crate) fields: Vec<FieldWrite>,
     /// When some of `fields` expire, in milliseconds since the Unix epoch.
     pub(crate) expires_at_ms: BTreeMap<String, u64>,
+    pub(crate) object_expires_at_ms: Option<u64>,
     pub(crate) precondition: Option<Precondition>,
 }
 
@@ -235,6 +238,7 @@ pub(crate) async fn apply_write(
         mode: write.mode as i32,
         fields: fields.clone(),
         expires_at_ms: write.expires_at_ms.clone(),
+        object_expires_at_ms: write.object_expires_at_ms,
         revision,
         invocation: id.invocation.clone(),
         keyed: id.from_client,

@@ -143,6 +143,7 @@ impl FakeHost {
             items,
             more: rest.next().is_some(),
             stale_ms,
+            ..FieldPage::default()
         }))
     }
 

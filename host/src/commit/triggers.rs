@@ -164,6 +164,7 @@ pub(crate) fn event_of(
     result: &Result<CallOutput, Problem>,
 ) -> Option<TriggeringEvent> {
     let kind = match result {
+        _ if call.is_read() => return None,
         Ok(_) => TriggerEvent::Complete,
         Err(problem) if problem.execution() == Execution::NotRun || is_undecided(problem) => {
             return None;

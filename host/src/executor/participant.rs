@@ -181,8 +181,10 @@ async fn call_object(
     };
 
     let reads_only = locked.class.is_readonly(call.method);
+    let bytes_before = locked.changes.bytes();
     let (locked, result) = run(turns, scope, locked, call).await;
-    let has_written = result.is_ok() && !reads_only;
+    // A read-only method can add initial values.
+    let has_written = result.is_ok() && (!reads_only || locked.changes.bytes() != bytes_before);
     let too_large = check_bytes(branch.bytes() + locked.bytes()).err();
     running.end(Some(Box::new(locked)));
 
@@ -323,9 +325,9 @@ async fn run(
 
     if !reads_only {
         locked.events.extend(event_of(&class.class, &call, &result));
-        if result.is_ok() {
-            locked.changes = ended.changes;
-        }
+    }
+    if result.is_ok() && (!reads_only || ended.has_initialized) {
+        locked.changes = ended.changes;
     }
     let result = result.map(|output| reply(class, output));
     (locked, result)

@@ -1,8 +1,9 @@
-//! Read-only methods, which need neither the mailbox nor a commit.
+//! Read-only methods, which need neither the mailbox nor a commit, unless they are the first to use
+//! an initial value.
 
 use oprc_types::error::Problem;
 use oprc_types::id::ObjectId;
-use oprc_types::wire::Invoked;
+use oprc_types::wire::{Consistency, Invoke, Invoked};
 
 use super::turn_executor::TurnExecutor;
 use crate::components::class_registry::LoadedClass;
@@ -10,7 +11,7 @@ use crate::grid::read_consistency::confirm_object_read;
 use crate::guest::external_access::RunMode;
 use crate::guest::method_access::MethodAccess;
 use crate::guest::runner::{call_context, reply};
-use crate::turn::request::{MethodCall, TurnSource};
+use crate::turn::request::{MethodCall, TurnRequest, TurnSource};
 use crate::turn::snapshot::TurnSnapshot;
 
 /// Runs a method that the manifest lists as read-only: beside the mailbox, on the committed state
@@ -42,11 +43,43 @@ pub(crate) async fn run_read_only(
     // also for a message: nested calls only read, so they need no ids that differ between attempts
     let source = TurnSource::Caller;
     let context = call_context(class, &MethodCall { source, ..*call });
-    let (result, _) = guests.attempt(class, call, context, run, |_| false).await;
+    let (result, run) = guests.attempt(class, call, context, run, |_| false).await;
+    if run.has_initialized && result.is_ok() {
+        drop(run);
+        return Box::pin(run_as_turn(turns, class, object, call)).await;
+    }
 
     Ok(Invoked {
         version,
         stale_ms: permission.stale_ms,
         ..reply(class, result?)
     })
+}
+
+/// Runs a read-only method in the mailbox of its object, and commits the initial values that it
+/// sets. Of several such calls, the first decides the values, and the others read them.
+async fn run_as_turn(
+    turns: &TurnExecutor,
+    class: &LoadedClass,
+    object: &ObjectId,
+    call: &MethodCall<'_>,
+) -> Result<Invoked, Problem> {
+    let mut invoke = Invoke {
+        readonly: Some(true),
+        ..call.invoke.clone()
+    };
+    if invoke.consistency() == Consistency::Stale {
+        invoke.set_consistency(Consistency::Lease);
+    }
+    let call = MethodCall {
+        invoke: &invoke,
+        source: TurnSource::Caller,
+        ..*call
+    };
+    // A repetition finds the values, so the turn needs no stored outcome.
+    let request = TurnRequest {
+        key: None,
+        ..TurnRequest::method(&class.name, object, call)
+    };
+    turns.execute(&request, None).await?.into_invoked()
 }

@@ -392,7 +392,7 @@ impl TurnExecutor {
             TurnBody::Method(call) => {
                 let target = CallTarget::Object(object);
                 let class = self.classes.resolve(name, target).await?;
-                if class.is_readonly(call.method) {
+                if class.is_readonly(call.method) != call.is_read() {
                     return Err(readonly_changed());
                 }
                 let location = self.locator.locate_for(&class.class, name, object)?;
@@ -425,7 +425,9 @@ impl TurnExecutor {
                 return Box::pin(self.run_workflow(class, request, call, snapshot)).await;
             }
             ResolvedBody::Method(class, call) => {
-                let mode = if class.class.settings.is_atomic(call.method.as_str()) {
+                let mode = if call.is_read() {
+                    RunMode::Plain
+                } else if class.class.settings.is_atomic(call.method.as_str()) {
                     RunMode::Atomic(self.transactions.begin(&snapshot, request.age))
                 } else {
                     RunMode::Durable(LazyTurn::new(&self.durable, class, request))
@@ -442,7 +444,7 @@ impl TurnExecutor {
         RunOutcome::of_write(request, snapshot, planned)
     }
 
-    /// Runs a method that writes, once.
+    /// Runs the method of a turn, once.
     pub(crate) async fn run_method(
         &self,
         class: &LoadedClass,
@@ -452,7 +454,7 @@ impl TurnExecutor {
         mode: RunMode,
     ) -> RunOutcome {
         let context = call_context(class, call).replay_if(mode.state().is_replay());
-        let run = MethodAccess::new(self.guests.objects.clone(), snapshot, mode, false);
+        let run = MethodAccess::new(self.guests.objects.clone(), snapshot, mode, call.is_read());
         let is_locked = |run: &MethodAccess| run.external.mode.state().lock().is_some();
         let (result, run) = self
             .guests

@@ -35,6 +35,9 @@ pub(crate) struct MethodAccess {
     pub(crate) lease: Option<InstanceLease>,
     /// The steps, if the method is a workflow.
     pub(crate) workflow: Option<Box<Replay>>,
+    /// The run has set an initial value. Its result is valid only if its changes commit, even if
+    /// the method is read-only.
+    pub(crate) has_initialized: bool,
     /// The run upgrades the state of its object, before its method.
     is_upgrading: bool,
 }
@@ -53,6 +56,7 @@ impl MethodAccess {
             external: ExternalAccess::new(client, mode, reads_only),
             lease: None,
             workflow: None,
+            has_initialized: false,
             is_upgrading: false,
         }
     }
@@ -101,6 +105,16 @@ impl ObjectAccess for MethodAccess {
 
     fn set(&mut self, key: FieldKey, value: Bytes) -> Result<(), Problem> {
         self.check_writable("set", key.as_str())?;
+        self.changes
+            .fields
+            .set(key, value, &self.snapshot.location.limits)
+    }
+
+    fn initialize(&mut self, key: FieldKey, value: Bytes) -> Result<(), Problem> {
+        if !self.exists() {
+            return Ok(());
+        }
+        self.has_initialized = true;
         self.changes
             .fields
             .set(key, value, &self.snapshot.location.limits)
@@ -245,6 +259,7 @@ impl ObjectAccess for MethodAccess {
 
     fn restart(&mut self) {
         self.changes = BufferedChanges::default();
+        self.has_initialized = false;
         self.is_upgrading = false;
         if let RunMode::Durable(turn) = &mut self.external.mode {
             turn.restart();

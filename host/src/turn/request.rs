@@ -109,6 +109,11 @@ impl MethodCall<'_> {
         }
     }
 
+    /// Whether the caller relies on the method being read-only.
+    pub(crate) fn is_read(&self) -> bool {
+        self.invoke.readonly == Some(true)
+    }
+
     /// Checks that the caller knows whether the method only reads. It decides by that whether it
     /// may repeat the call.
     ///

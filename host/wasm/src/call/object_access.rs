@@ -54,6 +54,13 @@ pub trait ObjectAccess: Any + Send {
     fn set(&mut self, _key: FieldKey, _value: Bytes) -> Result<(), Problem> {
         Err(no_object())
     }
+    /// Sets a field to its initial value, if the object exists. A read-only method may do this too.
+    fn initialize(&mut self, key: FieldKey, value: Bytes) -> Result<(), Problem> {
+        if self.exists() {
+            self.set(key, value)?;
+        }
+        Ok(())
+    }
     /// Deletes a field. Returns whether it existed.
     fn delete(&mut self, _key: &FieldKey) -> Result<bool, Problem> {
         Err(no_object())

@@ -32,9 +32,44 @@ impl Host for StoreData {
         Ok(values)
     }
 
+    fn get_text(&mut self, key: String) -> Result<Option<String>> {
+        let operation = "fields.get-text";
+        let object = self.bound_object(operation)?;
+        let Some(value) = object.get(&field_key(&key, operation)?)? else {
+            return Ok(None);
+        };
+        let text = String::from_utf8(value.into())
+            .map_err(|_| misuse(operation, format!("the field {key} is not UTF-8")))?;
+        Ok(Some(text))
+    }
+
+    fn missing(&mut self, keys: Vec<String>) -> Result<Vec<String>> {
+        let operation = "fields.missing";
+        let object = self.bound_object(operation)?;
+        let mut missing = Vec::new();
+        for key in field_keys(&keys, operation)? {
+            if object.get(&key)?.is_none() {
+                missing.push(key.as_str().to_owned());
+            }
+        }
+        Ok(missing)
+    }
+
     fn set(&mut self, key: String, value: Vec<u8>) -> Result<()> {
         let object = self.bound_object("fields.set")?;
         Ok(set(object, field_key(&key, "fields.set")?, value.into())?)
+    }
+
+    fn set_text(&mut self, key: String, value: String) -> Result<()> {
+        let operation = "fields.set-text";
+        let object = self.bound_object(operation)?;
+        Ok(set(object, field_key(&key, operation)?, value.into())?)
+    }
+
+    fn initialize(&mut self, key: String, value: Vec<u8>) -> Result<()> {
+        let operation = "fields.initialize";
+        let object = self.bound_object(operation)?;
+        Ok(object.initialize(field_key(&key, operation)?, value.into())?)
     }
 
     fn set_many(&mut self, items: Vec<Field>) -> Result<()> {

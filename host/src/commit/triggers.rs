@@ -51,16 +51,22 @@ impl TriggeringEvent {
 }
 
 /// The argument of the method that a trigger calls: `change` of the interface `triggers` in wit/.
+/// Empty members are left out, because an optional member of a schema need not allow `null`.
 #[derive(Serialize)]
 struct TriggerPayload<'a> {
     class: &'a str,
     object: &'a str,
     action: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
     key: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     method: Option<&'a str>,
     version: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
     old: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     new: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     problem: Option<&'a str>,
 }
 

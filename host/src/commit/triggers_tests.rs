@@ -79,8 +79,8 @@ fn trigger_sends_what_changed() {
     ];
     let sent = fired(&class, &[vec![update], others.into()].concat()).unwrap();
     let expected = json!({
-        "class": "Order", "object": "o1", "action": "update", "key": "total", "method": null, "version": 7,
-        "old": "MQ==", "new": "Mg==", "problem": null,
+        "class": "Order", "object": "o1", "action": "update", "key": "total", "version": 7,
+        "old": "MQ==", "new": "Mg==",
     });
     assert_eq!(sent, [(Some("log".to_owned()), expected)]);
 }

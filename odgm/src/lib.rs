@@ -60,6 +60,7 @@ pub use events::EventFilter;
 pub use idempotency::ListedOutcome;
 pub use index::query::QueryReader;
 pub use index::rows::ObjectWrite;
+pub use index::state_versions::OutdatedObject;
 pub use locks::LockedObject;
 pub use messaging::{Messages, NEVER_MS, NamedTimer, ReadyEntry, ReadyMessage};
 #[doc(hidden)]

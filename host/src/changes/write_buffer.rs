@@ -165,6 +165,7 @@ impl WriteBuffer {
         }
 
         let mut beyond = false;
+        let mut written = 0;
         for (key, value) in self.range(prefix, after) {
             if horizon.is_some_and(|horizon| key > horizon) {
                 beyond |= value.is_some();
@@ -174,6 +175,11 @@ impl WriteBuffer {
                 Some(value) => merged.insert(key, value.clone()),
                 None => merged.remove(key),
             };
+            // The page is full with these values alone, so later writes cannot change it.
+            written += usize::from(value.is_some());
+            if written > limit {
+                break;
+            }
         }
 
         let found = merged.len();

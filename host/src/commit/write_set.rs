@@ -36,6 +36,8 @@ pub(crate) struct WriteSet {
     pub(crate) outcome: Option<CommitOutcome>,
     /// Ends the lock of the object.
     pub(crate) lock_change: Option<LockChange>,
+    /// The call goes on after this commit, so the next turn must not begin.
+    pub(crate) keeps_turn: bool,
 }
 
 /// Makes the write sets of one turn. Each includes the messages that the triggers of the class send
@@ -150,6 +152,21 @@ impl<'a> WriteSetBuilder<'a> {
         self.with_triggered(set, &fired)
     }
 
+    /// The write set of an upgrade. It changes the form of the values and not their meaning, so it
+    /// fires no triggers.
+    ///
+    /// # Errors
+    /// Those of [`Self::of_changes`].
+    pub(crate) fn of_upgrade(self, changes: BufferedChanges) -> Result<WriteSet, Problem> {
+        let mut class = self.class.without_methods();
+        class.settings.triggers.clear();
+
+        let builder = WriteSetBuilder::new(&class, self.snapshot, self.source);
+        let mut set = builder.of_changes(changes, Vec::new(), &mut ReadBudget::default())?;
+        set.keeps_turn = true;
+        Ok(set)
+    }
+
     /// The write set of a write from outside, or of an expiry.
     ///
     /// # Errors
@@ -253,6 +270,7 @@ impl WriteSet {
             messages: MessageEffects::default(),
             outcome: None,
             lock_change: None,
+            keeps_turn: false,
         }
     }
 
@@ -362,7 +380,7 @@ impl WriteSet {
         // The log has the end of a lock before the next turn's commits.
         let stays_locked = !matches!(self.lock_change, None | Some(LockChange::End(_)));
         match self.change.change {
-            _ if self.changes_timers() || stays_locked => None,
+            _ if self.changes_timers() || stays_locked || self.keeps_turn => None,
             Change::Merge => {
                 head.tag.version += 1;
                 Some(head)

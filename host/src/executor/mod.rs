@@ -6,13 +6,16 @@
 //!
 //! A read-only method skips the mailbox and the commit. A call within an atomic method runs in
 //! [`participant`], and leaves the commit to its transaction. A turn that had to abort for an older
-//! one is retried when [`reservation`] finds the busy object free.
+//! one is retried when [`reservation`] finds the busy object free. An object with an earlier state
+//! version first gets its [`state_upgrade`].
 
+pub(crate) mod idle_upgrades;
 pub(crate) mod output_starts;
 pub(crate) mod participant;
 mod read_only;
 pub(crate) mod reservation;
 pub(crate) mod run_outcome;
+mod state_upgrade;
 mod turn_executor;
 
 pub(crate) use read_only::run_read_only;

@@ -282,6 +282,11 @@ async fn lock(
             continue;
         }
 
+        if snapshot.is_outdated(&class.class)? {
+            Box::pin(turns.upgrade(&class, snapshot, &mut ticket, call.deadline)).await?;
+            continue;
+        }
+
         let call = Invoke {
             payload: Bytes::new(),
             headers: Vec::new(),

@@ -1,13 +1,14 @@
 //! Read-only methods, which need neither the mailbox nor a commit, unless they are the first to use
-//! an initial value.
+//! an initial value or a new state version.
 
-use oprc_types::error::Problem;
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::ObjectId;
 use oprc_types::wire::{Consistency, Invoke, Invoked};
 
+use super::idle_upgrades::upgrade_object;
 use super::turn_executor::TurnExecutor;
 use crate::components::class_registry::LoadedClass;
-use crate::grid::read_consistency::confirm_object_read;
+use crate::grid::read_consistency::{ReadPermission, confirm_object_read};
 use crate::guest::external_access::RunMode;
 use crate::guest::method_access::MethodAccess;
 use crate::guest::runner::{call_context, reply};
@@ -25,17 +26,11 @@ pub(crate) async fn run_read_only(
     object: &ObjectId,
     call: &MethodCall<'_>,
 ) -> Result<Invoked, Problem> {
-    let location = turns
-        .locator
-        .locate_for(&class.class, &class.name, object)?;
-    call.check_allowed(&location.catalog(), &class.name, Some(object))?;
-
-    let replica = &location.partition;
-    let consistency = call.invoke.consistency();
-    let permission =
-        confirm_object_read(replica, location.class, object, consistency, call.deadline).await?;
-    let reader = location.partition.object_snapshot(location.class, object)?;
-    let snapshot = TurnSnapshot::new(&class.name, object, location, permission.term, reader, None)?;
+    let (mut snapshot, mut permission) = read_snapshot(turns, class, object, call).await?;
+    if snapshot.is_outdated(&class.class)? {
+        Box::pin(upgrade_if_writable(turns, snapshot, call)).await?;
+        (snapshot, permission) = Box::pin(read_snapshot(turns, class, object, call)).await?;
+    }
     let version = Some(snapshot.base().version);
 
     let guests = &turns.guests;
@@ -54,6 +49,47 @@ pub(crate) async fn run_read_only(
         stale_ms: permission.stale_ms,
         ..reply(class, result?)
     })
+}
+
+/// The committed state of the object, with the consistency that the call asks for.
+async fn read_snapshot(
+    turns: &TurnExecutor,
+    class: &LoadedClass,
+    object: &ObjectId,
+    call: &MethodCall<'_>,
+) -> Result<(TurnSnapshot, ReadPermission), Problem> {
+    let location = turns
+        .locator
+        .locate_for(&class.class, &class.name, object)?;
+    call.check_allowed(&location.catalog(), &class.name, Some(object))?;
+
+    let replica = &location.partition;
+    let consistency = call.invoke.consistency();
+    let permission =
+        confirm_object_read(replica, location.class, object, consistency, call.deadline).await?;
+    let reader = location.partition.object_snapshot(location.class, object)?;
+    let snapshot = TurnSnapshot::new(&class.name, object, location, permission.term, reader, None)?;
+    Ok((snapshot, permission))
+}
+
+/// Upgrades an object before it is read. An object that cannot be written now stays readable: the
+/// run of the method then begins with the upgrade hook, and its writes are dropped.
+async fn upgrade_if_writable(
+    turns: &TurnExecutor,
+    snapshot: TurnSnapshot,
+    call: &MethodCall<'_>,
+) -> Result<(), Problem> {
+    let location = &snapshot.location;
+    if location
+        .partition
+        .has_lock_on(location.class, &snapshot.object)
+    {
+        return Ok(());
+    }
+    match upgrade_object(turns, &snapshot.class, &snapshot.object, call.deadline).await {
+        Err(problem) if matches!(problem.kind(), Code::Suspended | Code::DiskFull) => Ok(()),
+        upgraded => upgraded,
+    }
 }
 
 /// Runs a read-only method in the mailbox of its object, and commits the initial values that it

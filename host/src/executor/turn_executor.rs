@@ -29,6 +29,7 @@ use tokio_util::task::TaskTracker;
 
 use super::output_starts::OutputStarts;
 use super::run_outcome::{CompletedRun, RunOutcome};
+use super::state_upgrade::upgrade_state;
 use crate::atomic::transaction_scope::Transactions;
 use crate::commit::external_write::{write_set_of_expiry, write_set_of_write};
 use crate::commit::proposal::{CommitResult, Participants, commit_together};
@@ -248,6 +249,13 @@ impl TurnExecutor {
             }
             Span::current().set(|| [partition(snapshot.location.partition.id())]);
 
+            if let ResolvedBody::Method(class, _) = &body
+                && snapshot.is_outdated(&class.class)?
+            {
+                Box::pin(self.upgrade(class, snapshot, ticket, request.deadline)).await?;
+                continue;
+            }
+
             // Permit and run. The runtime takes the permit when it starts the guest. An operator
             // can interrupt the run.
             let calling_turn = &ticket.pipeline().calling_turn;
@@ -406,6 +414,23 @@ impl TurnExecutor {
                 let (class, location) = self.locator.find(name, object)?;
                 Ok((ResolvedBody::FieldExpiry(class, key), location))
             }
+        }
+    }
+
+    /// Makes one attempt to upgrade an object: see [`upgrade_state`].
+    pub(super) async fn upgrade(
+        &self,
+        class: &LoadedClass,
+        snapshot: TurnSnapshot,
+        ticket: &mut MailboxTicket,
+        deadline: Instant,
+    ) -> Result<(), Problem> {
+        let location = snapshot.location.clone();
+        let term = snapshot.term;
+        let tasks = &self.durable.tasks;
+        match upgrade_state(&self.guests, tasks, class.clone(), snapshot, ticket).await? {
+            Some(rejection) => self.wait_after(rejection, &location, term, deadline).await,
+            None => Ok(()),
         }
     }
 

@@ -354,9 +354,10 @@ impl ObjectClient {
         until: Instant,
     ) -> Result<O::Answer, Problem> {
         let op = op.into_op();
-        // a scan runs on another thread
-        let is_scan = matches!(&op, Op::QueryObjects(query) if query.is_scan);
-        let is_local = !is_scan && self.leads(&target);
+        // A scan runs on another thread, and upgrades are not the work of the run.
+        let is_long = matches!(&op, Op::QueryObjects(query) | Op::CountObjects(query)
+            if query.is_scan || self.has_upgrades(&query.class));
+        let is_local = !is_long && self.leads(&target);
         let client = self.clone();
         let read = async move {
             let target = match &target {
@@ -371,6 +372,13 @@ impl ObjectClient {
             return read.await.map_err(read_failure);
         }
         receive(read).await.map_err(read_failure)
+    }
+
+    /// Whether objects of the class can have an earlier state version.
+    fn has_upgrades(&self, class: &str) -> bool {
+        let catalog = self.catalog();
+        let class = catalog.class(class);
+        class.is_some_and(|class| class.state_version() > 1)
     }
 
     /// Whether this host leads the partition of `target`.

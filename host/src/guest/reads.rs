@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use super::external_access::ExternalAccess;
 use crate::durable::state_machine::LazyTurn;
 use crate::grid::object_client::ObjectClient;
+use crate::problems::given_up;
 use crate::turn::output_gate::OutputGate;
 use crate::turn::snapshot::TurnSnapshot;
 
@@ -66,6 +67,9 @@ impl ExternalAccess {
             client
                 .catalog()
                 .check_use(&call.class, &call.access, class, ClassUse::Read)?;
+            if call.is_replay && call.class == *class && matches!(read, ObjectRead::Find { .. }) {
+                check_state_version(&client, call)?;
+            }
             let answer = fetch(&client, class, read, until).await;
             // The read has looked up the name itself, in a catalog that may be newer.
             client.check_not_purged(call.class_id)?;
@@ -76,6 +80,17 @@ impl ExternalAccess {
             }
             Ok(answer)
         })
+    }
+}
+
+/// Ends a replay of earlier code that queries its own class. The query would wait for the upgrade
+/// of the turn's object, and that for the end of the turn.
+fn check_state_version(client: &ObjectClient, call: &CallContext) -> Result<(), Problem> {
+    match client.catalog().class(call.class.as_str()) {
+        Some(deployed) if deployed.state_version() > call.state_version.max(1) => Err(given_up(
+            "the method queries its class, whose state version was raised during the call",
+        )),
+        _ => Ok(()),
     }
 }
 

@@ -34,6 +34,7 @@ const SLOW_RUN_MIN: Duration = Duration::from_millis(250);
 const TASK_OVERLOADED_PAUSE_MS: u64 = 5_000;
 
 /// Runs guests of this host.
+#[derive(Clone)]
 pub(crate) struct GuestRunner {
     /// How guests reach other objects.
     pub(crate) objects: Arc<ObjectClient>,

@@ -72,7 +72,7 @@ struct Calls {
 /// A turn's position in its object's mailbox. Dropping it lets the next turn begin.
 pub(crate) struct MailboxTicket {
     mailbox: Arc<Mailbox>,
-    /// Counts from 1 in each mailbox.
+    /// Counts from 1 in each mailbox. 0 for a turn that is lent.
     number: u64,
     permit: Option<TurnPermit>,
     /// It counts among the mailbox's [`Calls::active`].
@@ -285,6 +285,24 @@ impl MailboxTicket {
     /// Whether it is this call's turn. That is true for at most one ticket of an object.
     pub(crate) fn has_turn(&self) -> bool {
         self.permit.is_some()
+    }
+
+    /// Moves the turn to a new ticket, for work that must not end with this call. If that ticket is
+    /// dropped instead of [taken back](Self::take_back), the next turn begins.
+    pub(crate) fn lend_turn(&mut self) -> Self {
+        Self {
+            mailbox: self.mailbox.clone(),
+            number: 0,
+            permit: self.permit.take(),
+            counted: false,
+            call: QueuedCall::default(),
+            needs_two_phases: false,
+        }
+    }
+
+    /// Takes the turn back from the ticket that [`Self::lend_turn`] has returned.
+    pub(crate) fn take_back(&mut self, mut lent: Self) {
+        self.permit = lent.permit.take();
     }
 
     /// Lets listings show whether the call has the turn.

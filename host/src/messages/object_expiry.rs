@@ -15,6 +15,8 @@ use crate::turn::retry_policy::attempt_deadline;
 const OTHER_MESSAGES_PAUSE_MS: u64 = 60_000;
 /// The same while the object has a task or a workflow.
 const JOB_PAUSE_MS: u64 = 3_600_000;
+/// The same if the object has changed just before its deletion.
+const CHANGED_PAUSE_MS: u64 = 100;
 /// How long an object of a removed class waits before it is examined again.
 const REMOVED_CLASS_PAUSE_MS: u64 = 24 * 3_600_000;
 
@@ -99,8 +101,11 @@ pub(super) async fn delete_expired(turns: &TurnExecutor, message: &Message) -> R
     let request = TurnRequest::write(&name, &object, &write, deadline);
     match turns.execute(&request, None).await {
         Ok(_) => Ok(()),
-        // The object was written or deleted meanwhile.
-        Err(problem) if matches!(problem.kind(), Code::VersionMismatch | Code::NotFound) => Ok(()),
+        Err(problem) if problem.kind() == Code::NotFound => Ok(()),
+        // An upgrade changes the version without a new timer, so the object is examined again.
+        Err(problem) if problem.kind() == Code::VersionMismatch => {
+            Err(postponed("the object has changed", CHANGED_PAUSE_MS))
+        }
         Err(problem) => Err(problem),
     }
 }

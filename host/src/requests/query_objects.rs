@@ -1,18 +1,29 @@
 //! Queries of gateways and guests. One request reads all its partitions that share a group, with
 //! one confirmation of the leadership and one snapshot.
+//!
+//! Conditions and fields are those of the deployed code. So a query only reads a snapshot in which
+//! all objects have the state version of that code, and first upgrades those that do not.
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use oprc_odgm::{OdgmError, Partition, QueryReader};
 use oprc_system::spawn_blocking;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassId, ClassName, PartitionId};
+use oprc_types::id::{ClassId, ClassName, ObjectId, PartitionId};
 use oprc_types::wire::{QueryCount, QueryObjects, QueryPage};
-use tokio::time::{Instant, timeout_at};
+use oprc_wasm::call_deadline;
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::checks::{class_number, known_class, page_limit};
+use crate::components::class_registry::find_class;
 use crate::executor::TurnExecutor;
+use crate::executor::idle_upgrades::{CONCURRENT_UPGRADES, UPGRADE_PAUSE, upgrade_objects};
 use crate::grid::read_consistency::confirm_read;
+use crate::problems::is_unfinished;
+
+/// When a caller repeats a query that has waited for upgrades in vain.
+const UPGRADE_RETRY_MS: u64 = 1_000;
 
 /// What a query has read from one log.
 struct LogRead<T> {
@@ -31,7 +42,10 @@ pub(crate) async fn query_objects(
     query: QueryObjects,
     deadline: Instant,
 ) -> Result<QueryPage, Problem> {
-    let limit = page_limit(query.limit)?;
+    let limit = match query.limit {
+        0 => 0,
+        limit => page_limit(limit)?,
+    };
     let page =
         move |reader: &QueryReader, class, query: &QueryObjects| reader.query(class, query, limit);
     let read = read_group(turns, query, deadline, page).await?;
@@ -94,7 +108,15 @@ async fn read_group<T: Send + 'static>(
         .filter(|_| !query.is_scan)
         .filter_map(|partition_id| turns.locator.partition(*partition_id).ok())
         .collect();
-    let reader = partition.query_reader(&local, query.consistency());
+    let snapshot = || partition.query_reader(&local, query.consistency());
+    let reader = if query.limit == 0 {
+        snapshot()
+    } else {
+        // early enough for the caller to learn the reason
+        let until = call_deadline(deadline);
+        let upgraded = timeout_at(until, upgraded_snapshot(turns, &name, snapshot, until));
+        upgraded.await.map_err(|_| still_upgrading(&name))??
+    };
     let mut skipped = others.to_vec();
     skipped.retain(|partition_id| !reader.includes(*partition_id));
     let found = if query.is_scan {
@@ -107,6 +129,61 @@ async fn read_group<T: Send + 'static>(
         stale_ms: permission.stale_ms,
         skipped,
     })
+}
+
+/// Returns a snapshot without outdated objects of the class, after upgrading them.
+///
+/// # Errors
+/// `conflict` if the upgrade of an object fails; `not-leader` on a follower; `suspended`.
+async fn upgraded_snapshot(
+    turns: &TurnExecutor,
+    name: &ClassName,
+    snapshot: impl Fn() -> QueryReader,
+    deadline: Instant,
+) -> Result<QueryReader, Problem> {
+    loop {
+        let outdated = {
+            let reader = snapshot();
+            let catalog = turns.locator.catalog();
+            let class = find_class(&catalog, name)?;
+            let current = class.state_version();
+            match reader.outdated_objects(class.id, current, Bytes::new(), CONCURRENT_UPGRADES)? {
+                Some(outdated) if outdated.is_empty() => return Ok(reader),
+                outdated => outdated,
+            }
+        };
+        let Some(outdated) = outdated else {
+            sleep(UPGRADE_PAUSE).await;
+            continue;
+        };
+
+        for (object, problem) in upgrade_objects(turns, name, outdated, deadline).await {
+            match problem.kind() {
+                Code::Overloaded | Code::Deadline => sleep(UPGRADE_PAUSE).await,
+                Code::Suspended => return Err(problem),
+                _ if is_unfinished(&problem) => return Err(problem),
+                _ => return Err(not_upgraded(name, &object)),
+            }
+        }
+        tokio::task::yield_now().await; // others may have upgraded all these objects
+    }
+}
+
+fn still_upgrading(class: &ClassName) -> Problem {
+    let detail = format!("the objects of {class} are being upgraded to its new state version");
+    Problem::not_run(Code::Overloaded, detail)
+        .retry_after_ms(UPGRADE_RETRY_MS)
+        .hint(format!(
+            "repeat the query later; `oprc class upgrade {class}` ends when all are upgraded"
+        ))
+}
+
+/// Leaves out the hook's own error, which can show values that the caller may not read.
+fn not_upgraded(class: &ClassName, object: &ObjectId) -> Problem {
+    let detail = format!("the query would misread {class}/{object}, whose state upgrade fails");
+    Problem::not_run(Code::Conflict, detail).hint(format!(
+        "`oprc class upgrade {class}` shows why; correct the upgrade hook, or replace or delete the object"
+    ))
 }
 
 /// Runs a query without an index on a blocking thread, because it can take seconds.

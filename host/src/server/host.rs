@@ -29,6 +29,7 @@ use crate::components::fetch::ComponentFetcher;
 use crate::components::{maintenance, preload};
 use crate::events::publish;
 use crate::executor::TurnExecutor;
+use crate::executor::idle_upgrades::upgrade_in_background;
 use crate::messages::delivery_loop;
 use crate::recovery;
 use crate::requests::response_streams::ResponseStreams;
@@ -168,6 +169,7 @@ impl Host {
         tasks.spawn(recovery::run(odgm(), turns(), stop()));
         tasks.spawn(publish(mesh.event_publisher().await?, odgm(), stop()));
         self.spawn(watch_branches(server.turns.transactions.clone()));
+        self.spawn(upgrade_in_background(turns()));
         self.spawn(preload::run(classes.clone()));
         self.spawn(maintenance::backfill(odgm(), classes.fetcher.clone()));
         self.spawn(maintenance::remove_unused(odgm(), self.runtime.clone()));

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use oprc_odgm::{AwakeGuard, FieldRange, Head, Reader, Rejection, TimerTotals};
-use oprc_types::error::Problem;
+use oprc_types::catalog::{Class, STATE_VERSION_FIELD, stored_state_version};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
 use oprc_types::limits::{KIB, PAGE_BYTES_MAX, WRITE_KIB};
 use oprc_types::wire::{Field, Tag};
@@ -145,6 +146,25 @@ impl TurnSnapshot {
                 .field(self.location.class, &self.object, head, key)?),
             None => Ok(None),
         }
+    }
+
+    /// Whether the object exists, and has another state version than `class`.
+    ///
+    /// # Errors
+    /// `stale-class` if newer code has upgraded it. The database cannot be read, or the stored
+    /// version is not a number.
+    pub(crate) fn is_outdated(&self, class: &Class) -> Result<bool, Problem> {
+        let current = class.state_version();
+        if current == 0 || self.head.is_none() {
+            return Ok(false);
+        }
+        let stored = self.field(&FieldKey::parse(STATE_VERSION_FIELD)?)?;
+        let stored = stored_state_version(stored.as_deref())?;
+        if stored > current && self.location.partition.class_revision(class.id)? > class.revision {
+            let detail = "a deployment has upgraded the object";
+            return Err(Problem::not_run(Code::StaleClass, detail));
+        }
+        Ok(stored != current)
     }
 
     /// When a field expires, in milliseconds since the Unix epoch. Turns that change times are

@@ -13,6 +13,7 @@ mod query_rows;
 pub(crate) mod rows;
 #[cfg(test)]
 mod rows_tests;
+pub(crate) mod state_versions;
 mod values;
 
 pub(crate) use self::definitions::put_index_change;

@@ -18,6 +18,7 @@ use oprc_types::wire::ObjectEntry;
 use crate::catalog::SharedCatalog;
 use crate::error::OdgmError;
 use crate::index::IndexValues;
+use crate::index::state_versions::state_version_index;
 use crate::objects::CommittedState as _;
 use crate::partition::handle::Partition;
 use crate::records::{BuildIndex, DefineIndexes, IndexChange, IndexOperation, StoredIndex};
@@ -87,15 +88,18 @@ pub(crate) async fn maintain_indexes(partition: &Partition, catalog: &SharedCata
 
 /// Proposes at most one entry for the indexes of a class.
 async fn take_step(partition: &Partition, class: &Class, step: &mut Step) -> Result<(), Problem> {
+    let mut indexes = class.settings.indexes.clone();
+    indexes.extend(state_version_index(class));
+
     let stored = partition.state().indexes(class.id)?;
     let definitions = stored.items.iter().map(|index| &index.definition);
-    if *step == Step::Compare && definitions.ne(&class.settings.indexes) {
+    if *step == Step::Compare && definitions.ne(&indexes) {
         *step = Step::Define;
     }
     let operation = if *step == Step::Define {
         IndexOperation::Define(DefineIndexes {
             revision: class.revision,
-            indexes: class.settings.indexes.clone(),
+            indexes,
         })
     } else if let Some(index) = stored.items.iter().find(|index| !index.is_built) {
         partition.check_class_space(class.id)?;

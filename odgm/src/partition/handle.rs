@@ -19,6 +19,7 @@ use crate::error::OdgmError;
 use crate::events::{EventFilter, read_events};
 use crate::index::query::QueryReader;
 use crate::load_statistics::GuestWork;
+use crate::objects::CommittedState as _;
 use crate::objects::reader::Reader;
 use crate::raft::{AwakeGuard, Group, LeaderStatus};
 use crate::storage::{EventWaiter, ReplicaState};
@@ -225,6 +226,14 @@ impl Partition {
             .map(|other| &*other.state)
             .collect();
         QueryReader::snapshot(&self.state, &states).at(self.now_ms())
+    }
+
+    /// The newest revision of a class that has committed in this partition.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn class_revision(&self, class: ClassId) -> Result<u64, OdgmError> {
+        self.state().class_revision(class)
     }
 
     /// Returns a reader that reads the same state of an object at all calls, like that of

@@ -28,7 +28,8 @@ pub struct QueryObjects {
     /// Only objects after this [`QueryMatch::position`]; empty for all.
     #[prost(bytes = "bytes", tag = "6")]
     pub after: Bytes,
-    /// Maximum number of items.
+    /// Maximum number of items. With 0, the query only asks whether the index is built, and does
+    /// not wait for state upgrades.
     #[prost(uint32, tag = "7")]
     pub limit: u32,
     /// What the read is guaranteed to see.

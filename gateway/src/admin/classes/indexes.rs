@@ -75,7 +75,7 @@ async fn read_state(context: &Context, name: &ClassName, grid: &Grid, index: &In
     let plan = QueryObjects {
         class: name.to_string(),
         index: index.clone(),
-        limit: 1,
+        limit: 0,
         consistency: context.state.consistency(None) as i32,
         ..QueryObjects::default()
     };

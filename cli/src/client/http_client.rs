@@ -42,6 +42,12 @@ impl Response {
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name)?.to_str().ok()
     }
+
+    /// The `ETag` of the object that was read or written.
+    pub(crate) fn etag(&self) -> Result<String> {
+        let etag = self.header("etag").map(str::to_owned);
+        etag.ok_or_else(|| Failure::unexpected("an object has no ETag"))
+    }
 }
 
 /// A client of one cluster. It stays with a server until that fails or says that another host

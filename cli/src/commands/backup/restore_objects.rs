@@ -8,17 +8,15 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use oprc_odgm::ObjectPart;
 use oprc_types::catalog::STATE_VERSION_FIELD;
 use oprc_types::id::ClassName;
-use reqwest::Method;
 use serde::Serialize;
-use serde_json::{Map, Value, json};
 
 use super::point_in_time::{BackupChoice, SelectedBackup};
 use super::stored_objects::read_objects;
-use crate::arguments::address::{Address, class_path};
+use crate::arguments::address::Address;
 use crate::arguments::past_time::PastTime;
 use crate::client::Client;
 use crate::commands::class::describe::read_class;
-use crate::commands::objects::set::exact_value;
+use crate::commands::objects::parts::{Part, PartEffect, concerns_all_objects};
 use crate::failure::{Failure, Result};
 use crate::terminal::message;
 use crate::terminal::output::counted;
@@ -200,42 +198,28 @@ impl ObjectWriter {
 
     /// Writes one part. `etag` is that after the part before; `None` for the first part.
     async fn write_part(&self, part: &ObjectPart, etag: Option<String>) -> Result<Progress> {
-        let path = class_path(&self.class, &["objects", part.object.as_str()]);
-        let request = |method| self.client.request(method, &path);
-        let request = match etag {
-            None => request(Method::PUT).header("if-none-match", (!self.overwrite).then_some("*")),
-            // No other client may have changed the object since its first part.
-            Some(_) => request(Method::PATCH).header("if-match", etag),
+        let effect = match etag {
+            Some(etag) => PartEffect::Extend(etag),
+            None if self.overwrite => PartEffect::Replace(None),
+            None => PartEffect::Create,
         };
-        let mut fields: Map<String, Value> = part
-            .fields
-            .iter()
-            .map(|field| (field.key.clone(), exact_value(&field.value)))
-            .collect();
-        if self.needs_state_version {
-            let version = Value::from(part.state_version);
-            fields.insert(STATE_VERSION_FIELD.to_owned(), version);
+        let mut body = Part::default();
+        for field in &part.fields {
+            let expires_at_ms = part.expires_at_ms.get(&field.key).copied();
+            body.set(&field.key, &field.value, expires_at_ms);
         }
-        let body = json!({ "fields": fields, "expires_at_ms": part.expires_at_ms });
-        match request.json(&body).send().await {
-            Ok(response) => match response.header("etag") {
-                Some(etag) => Ok(Progress::Written(etag.to_owned())),
-                None => Err(Failure::unexpected("a write has no ETag")),
-            },
+        if self.needs_state_version {
+            let version = part.state_version.to_string();
+            body.set(STATE_VERSION_FIELD, version.as_bytes(), None);
+        }
+
+        let request = body.into_request(&self.client, &self.class, &part.object, &effect);
+        match request.send().await {
+            Ok(response) => response.etag().map(Progress::Written),
             Err(failure) if part.is_first && failure.code() == "version-mismatch" => {
                 Ok(Progress::Existing)
             }
             Err(failure) => Err(failure),
         }
-    }
-}
-
-/// Whether the writes of other objects would fail alike.
-fn concerns_all_objects(failure: &Failure) -> bool {
-    match failure {
-        Failure::Problem(_) => failure.concerns_class(),
-        // A server can close the connection while it receives a body that is too large.
-        Failure::Transport { .. } => false,
-        _ => true,
     }
 }

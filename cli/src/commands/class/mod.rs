@@ -3,6 +3,7 @@
 mod config;
 pub(crate) mod describe;
 pub(crate) mod method_table;
+mod transfer;
 mod typed_client;
 mod upgrade;
 mod versions;
@@ -12,6 +13,8 @@ use oprc_types::id::{ClassName, MethodName};
 use reqwest::Method;
 
 use self::config::{ConfigArgs, SecretArgs};
+use self::transfer::export::{self, ExportArgs};
+use self::transfer::import::{self, ImportArgs};
 use self::typed_client::ClientCodeArgs;
 use self::upgrade::ClassUpgradeArgs;
 use self::versions::RollbackArgs;
@@ -47,6 +50,16 @@ pub(crate) enum ClassCommand {
     /// find the new values. It is safe to interrupt and to repeat: an object that is up to date is
     /// not written.
     Upgrade(ClassUpgradeArgs),
+    /// Write the objects of a class as JSON Lines
+    ///
+    /// With their fields, collections, state versions and expiry times, but without timers,
+    /// messages, tasks and workflows. Each object is read as of one moment, while calls go on.
+    Export(ExportArgs),
+    /// Create objects of a class from JSON Lines, such as those of an export
+    ///
+    /// A bad line is named and skipped. It is safe to interrupt and to repeat: an object that has
+    /// the same values already is not written.
+    Import(ImportArgs),
     /// Refuse writes of a class's objects and calls of methods that may write, or permit them again
     ///
     /// Reads, read-only methods, queries, events and backups go on. Messages, asynchronous calls
@@ -102,6 +115,8 @@ pub(crate) async fn run(client: &Client, command: ClassCommand) -> Result<()> {
         ClassCommand::Secret(args) => config::secret(client, args).await,
         ClassCommand::Client(args) => typed_client::run(client, args).await,
         ClassCommand::Upgrade(args) => upgrade::run(client, args).await,
+        ClassCommand::Export(args) => export::run(client, args).await,
+        ClassCommand::Import(args) => import::run(client, args).await,
         ClassCommand::ReadOnly(args) => {
             suspend(client, &class_path(&args.class, &["read-only"]), args.state).await
         }

@@ -10,9 +10,9 @@ use oprc_gateway::documents::ObjectDocument;
 use oprc_odgm::ObjectPart;
 use oprc_types::id::FieldKey;
 use oprc_types::json::write_value;
-use serde::Deserialize;
 use serde_json::value::RawValue;
 
+use super::set::ValueForm;
 use crate::arguments::address::{Address, ObjectAddress};
 use crate::arguments::consistency::Consistency;
 use crate::arguments::past_time::PastTime;
@@ -147,16 +147,9 @@ pub(crate) fn field_path<'a>(object: &[&'a str], field: &'a FieldKey) -> Result<
 /// A field's value for the terminal: text without quotes, the size of other bytes, and JSON
 /// unchanged.
 fn shown(value: &RawValue) -> String {
-    #[derive(Deserialize)]
-    enum Bytes {
-        #[serde(rename = "$text")]
-        Text(String),
-        #[serde(rename = "$base64")]
-        Base64(String),
-    }
     match serde_json::from_str(value.get()) {
-        Ok(Bytes::Text(text)) => text,
-        Ok(Bytes::Base64(text)) => format!(
+        Ok(ValueForm::Text(text)) => text,
+        Ok(ValueForm::Base64(text)) => format!(
             "({} bytes)",
             STANDARD.decode(text).unwrap_or_default().len()
         ),

@@ -4,6 +4,7 @@ pub(crate) mod get;
 pub(crate) mod invoke;
 pub(crate) mod logs;
 pub(crate) mod ls;
+pub(crate) mod parts;
 pub(crate) mod rm;
 pub(crate) mod set;
 pub(crate) mod watch;

@@ -3,7 +3,10 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
+use oprc_types::json::{ReservedKey, reserved_key};
 use reqwest::Method;
+use serde::Deserialize;
+use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
 use crate::arguments::address::{Assignment, ObjectAddress};
@@ -57,6 +60,26 @@ pub(crate) fn exact_value(bytes: &[u8]) -> Value {
     match std::str::from_utf8(bytes) {
         Ok(text) => json!({ "$text": text }),
         Err(_) => json!({ "$base64": STANDARD.encode(bytes) }),
+    }
+}
+
+/// The JSON forms of a field's value that is not itself JSON.
+#[derive(Deserialize)]
+pub(super) enum ValueForm {
+    #[serde(rename = "$text")]
+    Text(String),
+    #[serde(rename = "$base64")]
+    Base64(String),
+}
+
+/// The bytes that the JSON of a field's value stands for; `None` for a malformed form.
+pub(crate) fn value_bytes(json: &RawValue) -> Option<Vec<u8>> {
+    if matches!(reserved_key(json.get()), ReservedKey::None) {
+        return Some(json.get().into());
+    }
+    match serde_json::from_str(json.get()).ok()? {
+        ValueForm::Text(text) => Some(text.into_bytes()),
+        ValueForm::Base64(text) => STANDARD.decode(text).ok(),
     }
 }
 

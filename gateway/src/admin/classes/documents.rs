@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use oprc_types::catalog::{
     CatalogView, Class, Colocation, InstancePolicy, Method, MethodKind, Param, Schedule,
+    TriggerEvent,
 };
 use oprc_types::clock::now_ms;
 use oprc_types::limits::LIMIT_SETTINGS;
@@ -141,6 +142,9 @@ pub struct ClassDocument {
     pub mcp: Option<McpDocument>,
     /// The indexes for queries.
     pub indexes: Vec<IndexDocument>,
+    /// The keys or patterns of the fields whose changes fire triggers; absent for none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub trigger_fields: Vec<String>,
     /// The calls at fixed times.
     pub schedules: Vec<ScheduleDocument>,
     /// The limits, with the keys of the manifest.
@@ -195,6 +199,7 @@ impl ClassDocument {
                 tools: mcp.tools.clone(),
             }),
             indexes,
+            trigger_fields: trigger_fields(class),
             schedules: settings.schedules.iter().map(Into::into).collect(),
             limits: keys.zip(settings.limits.values()).collect(),
             methods: methods(class),
@@ -238,6 +243,14 @@ pub struct ReachDocument {
     /// Classes that the deployer can deploy too, so that they have the same owner.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub deployable: Option<Vec<String>>,
+}
+
+fn trigger_fields(class: &Class) -> Vec<String> {
+    let triggers = class.settings.triggers.iter();
+    triggers
+        .filter(|trigger| trigger.on().any(TriggerEvent::is_field_event))
+        .map(|trigger| trigger.subject.clone())
+        .collect()
 }
 
 /// The schema of what [`serialize_limits`] writes.

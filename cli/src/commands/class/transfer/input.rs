@@ -1,0 +1,205 @@
+//! Checks the lines of an import, and groups them into objects. An object is passed on only if all
+//! its lines are there and valid.
+
+use std::io::{self, BufRead, Read as _};
+
+use oprc_types::id::ObjectId;
+use oprc_types::json::without_byte_order_mark;
+use oprc_types::limits::MIB;
+
+use super::line::{Line, ObjectLines, UNFINISHED_FIELD};
+use crate::failure::{Result, cannot_read};
+
+/// The size of a line. It bounds the memory also for a file that has no line breaks.
+const LINE_BYTES_MAX: usize = 16 * MIB;
+
+/// What begins at a line of the input.
+pub(super) struct Entry<T> {
+    /// Counted from 1.
+    pub(super) line: u64,
+    /// The error says what is wrong.
+    pub(super) content: Result<T, String>,
+}
+
+/// The input of an import.
+pub(super) struct Input<R> {
+    reader: R,
+    lines_read: u64,
+    /// Lines before this one are skipped.
+    first_line: u64,
+    /// A line that was read, but did not continue the object before it.
+    unread: Option<Entry<(ObjectId, Line)>>,
+}
+
+impl<R: BufRead> Input<R> {
+    pub(super) fn new(reader: R, first_line: u64) -> Self {
+        Self {
+            reader,
+            lines_read: 0,
+            first_line,
+            unread: None,
+        }
+    }
+
+    /// Reads the next object or bad line; `None` at the end.
+    ///
+    /// # Errors
+    /// The input or a temporary file cannot be used.
+    pub(super) fn next_object(&mut self) -> Result<Option<Entry<ObjectLines>>> {
+        let Some(Entry { line, content }) = self.next_line()? else {
+            return Ok(None);
+        };
+        let content = match content {
+            Ok((id, first)) => self.complete(id, first)?,
+            Err(reason) => Err(reason),
+        };
+        Ok(Some(Entry { line, content }))
+    }
+
+    /// Reads the rest of the object that begins with `line`.
+    fn complete(&mut self, id: ObjectId, mut line: Line) -> Result<Result<ObjectLines, String>> {
+        if let Some(part @ 1..) = line.part {
+            return Ok(Err(format!("part {part} of {id} lacks a part before it")));
+        }
+        let mut object = ObjectLines::new(id);
+        object.push(&line)?;
+        while line.more {
+            line = match self.next_line()? {
+                Some(Entry {
+                    content: Ok((id, next)),
+                    ..
+                }) if id == object.id && next.part == Some(object.count) => next,
+                other => {
+                    self.unread = other;
+                    return Ok(Err(format!(
+                        "{} lacks its part {}",
+                        object.id, object.count
+                    )));
+                }
+            };
+            object.push(&line)?;
+        }
+        Ok(Ok(object))
+    }
+
+    /// Reads the next line that is not blank.
+    fn next_line(&mut self) -> Result<Option<Entry<(ObjectId, Line)>>> {
+        if self.unread.is_some() {
+            return Ok(self.unread.take());
+        }
+        while let Some(text) = self.next_text().map_err(cannot_read("the input"))? {
+            self.lines_read += 1;
+            let is_blank = text.len() <= LINE_BYTES_MAX && text.trim_ascii().is_empty();
+            if self.lines_read >= self.first_line && !is_blank {
+                return Ok(Some(Entry {
+                    line: self.lines_read,
+                    content: check(&text),
+                }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Reads a line, and keeps at most one byte more than [`LINE_BYTES_MAX`].
+    fn next_text(&mut self) -> io::Result<Option<Vec<u8>>> {
+        let mut text = Vec::new();
+        let mut limited = self.reader.by_ref().take(LINE_BYTES_MAX as u64 + 1);
+        let bytes = limited.read_until(b'\n', &mut text)?;
+        if bytes > LINE_BYTES_MAX && !text.ends_with(b"\n") {
+            self.reader.skip_until(b'\n')?;
+        }
+        Ok((bytes > 0).then_some(text))
+    }
+}
+
+fn check(text: &[u8]) -> Result<(ObjectId, Line), String> {
+    if text.len() > LINE_BYTES_MAX {
+        return Err(format!(
+            "it has more than {LINE_BYTES_MAX} bytes; split the object into parts"
+        ));
+    }
+    let line = Line::parse(without_byte_order_mark(text))?;
+    let id = ObjectId::parse(&line.id).map_err(|error| error.to_string())?;
+    if line.fields.contains_key(UNFINISHED_FIELD) {
+        return Err(format!("the field {UNFINISHED_FIELD} is reserved"));
+    }
+    line.stored_fields()?;
+    Ok((id, line))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GOOD: &str = r#"{"id":"good","fields":{}}"#;
+    const PARTS: [&str; 3] = [
+        r#"{"id":"big","more":true,"fields":{"a":1}}"#,
+        r#"{"id":"big","part":1,"more":true,"fields":{"b":1}}"#,
+        r#"{"id":"big","part":2,"fields":{"c":1}}"#,
+    ];
+
+    /// Each entry as its line, with its id or what is wrong.
+    fn entries(lines: &[&str], first_line: u64) -> Vec<String> {
+        let text = lines.join("\n");
+        let mut input = Input::new(text.as_bytes(), first_line);
+        let entries = std::iter::from_fn(|| input.next_object().unwrap());
+        entries
+            .map(|Entry { line, content }| match content {
+                Ok(object) => format!("{line} is {}", object.id),
+                Err(reason) => format!("{line}: {reason}"),
+            })
+            .collect()
+    }
+
+    #[test]
+    fn bad_line_is_named_and_the_next_one_is_read() {
+        let long = "x".repeat(LINE_BYTES_MAX + 9);
+        for (line, reason) in [
+            (r#"{"id":"a","fields":{"#, "at column 20"),
+            (r#"{"id":"a"}"#, "missing field `fields`"),
+            (r#"{"id":"..","fields":{}}"#, "object id"),
+            (r#"{"id":"a","fields":{},"timers":[]}"#, "`timers`"),
+            (r#"{"id":"a","fields":{"":1}}"#, "field key"),
+            (r#"{"id":"a","fields":{"k":{"$base64":"?"}}}"#, "field k"),
+            (r#"{"id":"a","fields":{"k":{"$delete":true}}}"#, "field k"),
+            (
+                r#"{"id":"a","fields":{},"expires_at_ms":{"k":1}}"#,
+                "no field",
+            ),
+            (
+                r#"{"id":"a","fields":{"m/k":1},"collections":{"m":{"k":2}}}"#,
+                "twice",
+            ),
+            (long.as_str(), "more than"),
+        ] {
+            let read = entries(&[line, GOOD], 1);
+            assert!(
+                read[0].starts_with("1: ") && read[0].contains(reason),
+                "{read:?}"
+            );
+            assert_eq!(read[1..], ["2 is good"]);
+        }
+    }
+
+    #[test]
+    fn object_needs_all_its_parts() {
+        assert_eq!(entries(&PARTS, 1), ["1 is big"]);
+        assert_eq!(entries(&PARTS[..2], 1), ["1: big lacks its part 2"]);
+        assert_eq!(
+            entries(&[PARTS[0], PARTS[2], GOOD], 1),
+            [
+                "1: big lacks its part 1",
+                "2: part 2 of big lacks a part before it",
+                "3 is good"
+            ]
+        );
+    }
+
+    #[test]
+    fn skipped_and_blank_lines_are_counted() {
+        assert_eq!(
+            entries(&["bad", GOOD, "\r", GOOD], 2),
+            ["2 is good", "4 is good"]
+        );
+    }
+}

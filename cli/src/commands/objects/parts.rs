@@ -1,0 +1,74 @@
+//! Writes a copy of an object, from a backup or an export. A large object takes several requests:
+//! the first replaces the object, and each further one adds fields if nobody has written between.
+
+use std::collections::BTreeMap;
+
+use oprc_types::id::{ClassName, ObjectId};
+use reqwest::Method;
+use serde::Serialize;
+use serde_json::{Map, Value, json};
+
+use super::set::exact_value;
+use crate::arguments::address::class_path;
+use crate::client::{Client, Request};
+use crate::failure::Failure;
+
+/// The body of one request.
+#[derive(Default, Serialize)]
+pub(crate) struct Part {
+    fields: Map<String, Value>,
+    expires_at_ms: BTreeMap<String, Option<u64>>,
+    pub(crate) object_expires_at_ms: Option<u64>,
+}
+
+/// What a part does to its object.
+#[derive(Clone)]
+pub(crate) enum PartEffect {
+    /// Creates the object, and fails with `version-mismatch` if it exists.
+    Create,
+    /// Replaces the object; with an `ETag`, only at that version.
+    Replace(Option<String>),
+    /// Adds to the object, which must have this `ETag`.
+    Extend(String),
+}
+
+impl Part {
+    /// Adds a field. Without a time it never expires, even if the field that it replaces would.
+    pub(crate) fn set(&mut self, key: &str, value: &[u8], expires_at_ms: Option<u64>) {
+        self.fields.insert(key.to_owned(), exact_value(value));
+        self.expires_at_ms.insert(key.to_owned(), expires_at_ms);
+    }
+
+    /// Deletes a field that an earlier part has set.
+    pub(crate) fn delete(&mut self, key: &str) {
+        self.fields
+            .insert(key.to_owned(), json!({ "$delete": true }));
+    }
+
+    /// The request that writes the part.
+    pub(crate) fn into_request<'c>(
+        self,
+        client: &'c Client,
+        class: &ClassName,
+        object: &ObjectId,
+        effect: &PartEffect,
+    ) -> Request<'c> {
+        let path = class_path(class, &["objects", object.as_str()]);
+        let request = |method| client.request(method, &path).json(&self);
+        match effect {
+            PartEffect::Create => request(Method::PUT).header("if-none-match", Some("*")),
+            PartEffect::Replace(etag) => request(Method::PUT).header("if-match", etag.as_ref()),
+            PartEffect::Extend(etag) => request(Method::PATCH).header("if-match", Some(etag)),
+        }
+    }
+}
+
+/// Whether the writes of other objects would fail alike.
+pub(crate) fn concerns_all_objects(failure: &Failure) -> bool {
+    match failure {
+        Failure::Problem(_) => failure.concerns_class(),
+        // A server can close the connection while it receives a body that is too large.
+        Failure::Transport { .. } => false,
+        _ => true,
+    }
+}

@@ -4,7 +4,7 @@ import { get, path } from "./api.js";
 import { count, failure, h, link, pages, sequential } from "./dom.js";
 
 /** The beginning of a condition that names its operator. Other texts are values. */
-const OPERATOR = /^(\^=|[<>]=?|=)/;
+const OPERATOR = /^([\^@!]=|[<>]=?|=)/;
 
 /** A form with an input for each field of the index, and the objects that it finds. */
 export async function indexSearch({ name, index, signal }) {
@@ -30,7 +30,7 @@ export async function indexSearch({ name, index, signal }) {
     find();
   };
   await find();
-  const hint = h("small", {}, "a value such as open, or a condition such as >=5 or ^=Al");
+  const hint = h("small", {}, "a value such as open, or a condition such as >=5, ^=Al or @=element");
   const labels = fields.map((field, at) =>
     h("label", {}, h("span", {}, h("code", {}, field), " ", hint.cloneNode(true)), inputs[at]),
   );

@@ -91,6 +91,9 @@ pub enum OdgmError {
         /// What is wrong with it.
         detail: String,
     },
+    /// The stored values do not allow a correct answer to a query.
+    #[error("{0}")]
+    Query(Problem),
     /// The limit of the read meter has stopped a read.
     #[error("the read has reached its limit")]
     ReadLimit,
@@ -182,8 +185,8 @@ impl OdgmError {
     /// The storage fault that has caused this error. `RocksDB` and openraft pass on causes only as
     /// text.
     pub(crate) fn fault(&self) -> Option<StorageFault> {
-        // It may be the error of another host.
-        if matches!(self, Self::Catalog(_)) {
+        // It may be the error of another host, or quote a client.
+        if matches!(self, Self::Catalog(_) | Self::Query(_)) {
             return None;
         }
         let text = self.to_string().to_lowercase();
@@ -231,7 +234,7 @@ impl OdgmError {
 impl From<OdgmError> for Problem {
     fn from(error: OdgmError) -> Self {
         match error {
-            OdgmError::Catalog(problem) => problem,
+            OdgmError::Catalog(problem) | OdgmError::Query(problem) => problem,
             OdgmError::Poisoned {
                 can_others_write: true,
                 ..

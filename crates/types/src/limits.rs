@@ -75,10 +75,13 @@ pub const CLASS_INDEXES_MAX: usize = 16;
 pub const INDEX_FIELDS_MAX: usize = 4;
 /// Members in the JSON pointer of such a field; more is `invalid`.
 pub const INDEX_MEMBERS_MAX: usize = 32;
-/// Length of a text in a query; longer is `invalid`. Indexes compare no more of a field, and order
-/// longer texts with the same beginning by the ids of their objects.
+/// Length of a text or number in a query; longer is `invalid`. Indexes compare no more of a field,
+/// and order longer values with the same beginning by the ids of their objects.
 pub const INDEX_TEXT_BYTES_MAX: usize = 256;
-/// Size of a field's value in an index. A larger one counts as missing.
+/// Elements of a list that get rows in an index. A query reads a longer list from its object,
+/// within the limits of a scan.
+pub const INDEX_ELEMENTS_MAX: usize = 1_000;
+/// Size of a field's value in an index. A larger one counts as missing, unless it is a list.
 pub const INDEXED_VALUE_BYTES_MAX: usize = 64 * KIB;
 /// Conditions of a query; more is `invalid`.
 pub const QUERY_CONDITIONS_MAX: usize = 16;

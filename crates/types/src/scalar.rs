@@ -13,7 +13,7 @@ use serde_json::value::RawValue;
 
 use crate::json::{Text, unexpected_string};
 
-/// A value without members.
+/// A value as queries see it. Lists and records are not compared as a whole.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Scalar<'a> {
     /// There is no value that can be compared.
@@ -24,14 +24,18 @@ pub enum Scalar<'a> {
     Number(&'a str),
     /// A text.
     Text(Cow<'a, str>),
+    /// A JSON array, with its text: see [`Self::elements`].
+    List(&'a str),
+    /// A JSON object.
+    Record,
 }
 
 impl<'a> Scalar<'a> {
     /// The value of a field. If `pointer` is not empty, the value that this JSON pointer (RFC 6901)
     /// leads to in the field's document.
     ///
-    /// UTF-8 that is not JSON is a text. Arrays, objects, other bytes and members that do not exist
-    /// are [`Self::Null`].
+    /// UTF-8 that is not JSON is a text. Other bytes and members that do not exist are
+    /// [`Self::Null`]. A value that an SDK has tagged with its `$type` counts as its `$value`.
     pub fn of_field(value: &'a [u8], pointer: &str) -> Self {
         let Ok(text) = std::str::from_utf8(value) else {
             return Self::Null;
@@ -43,9 +47,21 @@ impl<'a> Scalar<'a> {
         }
     }
 
+    /// The elements of a list. Other values have none.
+    pub fn elements(&self) -> impl ExactSizeIterator<Item = Scalar<'a>> + use<'a> {
+        let items: Vec<&'a RawValue> = match *self {
+            Self::List(json) => serde_json::from_str(json).unwrap_or_default(),
+            _ => Vec::new(),
+        };
+        items.into_iter().map(|item| Self::of_json(item.get()))
+    }
+
     /// `json` is valid.
     fn of_json(json: &'a str) -> Self {
+        let json = tagged_value(json).unwrap_or(json);
         match json.as_bytes().first() {
+            Some(b'[') => Self::List(json),
+            Some(b'{') => Self::Record,
             Some(b't') => Self::Bool(true),
             Some(b'f') => Self::Bool(false),
             Some(b'-' | b'0'..=b'9') => Self::Number(json),
@@ -55,6 +71,16 @@ impl<'a> Scalar<'a> {
             _ => Self::Null,
         }
     }
+}
+
+/// The `$value` of a JSON object that also has a `$type`.
+fn tagged_value(json: &str) -> Option<&str> {
+    if !json.starts_with('{') {
+        return None;
+    }
+    let member = |pointer| find(json, pointer).ok().flatten();
+    member("/$type")?;
+    member("/$value").map(RawValue::get)
 }
 
 /// Follows a JSON pointer. Reads the document once, however many members the pointer names:
@@ -162,10 +188,11 @@ mod tests {
             (b"true", Scalar::Bool(true)),
             (b"false", Scalar::Bool(false)),
             (b"null", Scalar::Null),
-            (b"[1]", Scalar::Null),
-            (b"{\"a\": 1}", Scalar::Null),
+            (b"[1]", Scalar::List("[1]")),
+            (br#"{"$type": "bigint", "$value": 7}"#, Scalar::Number("7")),
+            (b"{\"a\": 1}", Scalar::Record),
             // serde_json 1.0.157 rejects this name, which would change the keys of indexes
-            (b"{\"$serde_json::private::RawValue\": 1}", Scalar::Null),
+            (b"{\"$serde_json::private::RawValue\": 1}", Scalar::Record),
             (b"\"\\ud800\"", Scalar::Null),
             (b"\xff", Scalar::Null),
         ] {
@@ -186,7 +213,7 @@ mod tests {
             ("/a/b~1c/2", Scalar::Null),
             ("/a/b~1c/9", Scalar::Null),
             ("/d/e", Scalar::Null),
-            ("/a/b~1c", Scalar::Null),
+            ("/a/b~1c", Scalar::List(r#"[1, "x"]"#)),
             ("/a/b~1c/x", Scalar::Null),
             ("/a/b~1c/0/e", Scalar::Null),
             ("/", Scalar::Number("2")),

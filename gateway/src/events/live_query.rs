@@ -23,7 +23,7 @@ use super::subscribe::subscribe;
 use super::subscription_request::SubscriptionRequest;
 use crate::context::Context;
 use crate::error::{ApiError, Result};
-use crate::rest::objects::query::ClassQuery;
+use crate::rest::objects::query::{ClassQuery, parse_conditions};
 
 /// Objects in the result of a live query; one more ends the stream.
 pub(super) const OBJECTS_MAX: usize = 10_000;
@@ -54,7 +54,7 @@ pub(crate) async fn open(
         current => current,
     };
     let query = ObjectQuery {
-        conditions,
+        conditions: parse_conditions(&conditions)?,
         ..ObjectQuery::default()
     };
     let query = ClassQuery::plan(context, class, query, consistency).await?;

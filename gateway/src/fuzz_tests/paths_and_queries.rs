@@ -135,10 +135,9 @@ proptest! {
         {
             prop_assert!((1..=PAGE_ITEMS_MAX).contains(&page.limit));
         }
-        if let Ok(condition) = parse_condition(&query) {
-            prop_assert!(query.starts_with(&condition.field) && query.ends_with(&condition.value));
-        }
-        let conditions = vec![query.clone()];
+        let Ok(condition) = parse_condition(&query) else { return Ok(()) };
+        prop_assert!(query.starts_with(&condition.field) && query.ends_with(&condition.value));
+        let conditions = vec![condition];
         let wanted = ObjectQuery { conditions, order: query, ..ObjectQuery::default() };
         if let Ok(plan) = wanted.plan(&Class::default()) {
             // a scan would ignore a condition whose field is not in its index

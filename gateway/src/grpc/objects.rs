@@ -6,7 +6,7 @@ use bytes::Bytes;
 use oprc_types::access::Action;
 use oprc_types::id::{FieldKey, ObjectId};
 use oprc_types::indexes::ObjectQuery;
-use oprc_types::wire::{FieldWrite, QueryMatch, WriteMode};
+use oprc_types::wire::{Condition, ConditionOperator, FieldWrite, QueryMatch, WriteMode};
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Request, Response, Status};
 
@@ -18,7 +18,7 @@ use super::request_parsing::{
     authorize, consistency, first_page, idempotency_key, precondition_headers,
 };
 use super::status::{respond, subject};
-use crate::error::Result;
+use crate::error::{ApiError, Result};
 use crate::http::{ReadCondition, etag};
 use crate::rest::objects::count::{ObjectCount, count_objects};
 use crate::rest::objects::json::FieldWrites;
@@ -222,7 +222,7 @@ async fn find(request: Request<pb::FindRequest>) -> Result<pb::FindResponse> {
         cursor => query::position(cursor)?,
     };
     let wanted = ObjectQuery {
-        conditions: message.conditions,
+        conditions: conditions(message.conditions)?,
         order: message.order,
         fields: message.fields,
         after,
@@ -235,6 +235,30 @@ async fn find(request: Request<pb::FindRequest>) -> Result<pb::FindResponse> {
         next,
         stale_ms: page.stale_ms,
     })
+}
+
+fn conditions(messages: Vec<pb::Condition>) -> Result<Vec<Condition>> {
+    let condition = |message: pb::Condition| {
+        let operator = match message.operator() {
+            pb::Operator::Unspecified => {
+                return Err(ApiError::invalid("a condition has no known operator"));
+            }
+            pb::Operator::Equal => ConditionOperator::Equal,
+            pb::Operator::NotEqual => ConditionOperator::NotEqual,
+            pb::Operator::Less => ConditionOperator::Less,
+            pb::Operator::AtMost => ConditionOperator::AtMost,
+            pb::Operator::Greater => ConditionOperator::Greater,
+            pb::Operator::AtLeast => ConditionOperator::AtLeast,
+            pb::Operator::Prefix => ConditionOperator::Prefix,
+            pb::Operator::Has => ConditionOperator::Has,
+        };
+        Ok(Condition::from_json(
+            &message.field,
+            operator,
+            &message.value,
+        )?)
+    };
+    messages.into_iter().map(condition).collect()
 }
 
 fn found_object(found: QueryMatch) -> Result<pb::FoundObject> {
@@ -250,7 +274,12 @@ async fn count(request: Request<pb::CountRequest>) -> Result<pb::CountResponse> 
     let (_, extensions, message) = request.into_parts();
     let (context, class) = authorize(&extensions, Action::Read, &message.class_name)?;
     let consistency = consistency(message.consistency)?;
-    let counted = count_objects(context, &class, message.conditions, consistency);
+    let counted = count_objects(
+        context,
+        &class,
+        conditions(message.conditions)?,
+        consistency,
+    );
     let (ObjectCount { count, more }, stale_ms) = counted.await?;
     Ok(pb::CountResponse {
         count,

@@ -18,6 +18,7 @@ use oprc_types::catalog::Class;
 use oprc_types::clock::now_ms;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, Digest};
+use oprc_types::indexes::check_indexed_fields;
 use oprc_types::triggers::check_against_methods;
 use oprc_types::wire::{
     AuditedOperation, ChunkStored, Deploy, DeployAnswer, Deployed, DeploymentStart,
@@ -195,6 +196,8 @@ async fn check_revision(
         .map_err(|problem| problem.on("deploy", &class))?;
     let state = Box::pin(component.describe_state(&class, &deploy.settings)).await;
     let state = state.map_err(|problem| problem.on("deploy", &class))?;
+    check_indexed_fields(&deploy.settings.indexes, state.as_ref())
+        .map_err(|problem| problem.on("deploy", &class))?;
     Ok(NewRevision {
         class,
         digest,

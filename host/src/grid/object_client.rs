@@ -9,7 +9,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use oprc_mesh::Mesh;
 use oprc_mesh::cluster_client::{ClusterClient, ClusterRequest, Idempotency, Target};
-use oprc_mesh::listings::{ItemPage, PartialAnswer, find_page, merge_pages, partition_sets};
+use oprc_mesh::listings::{
+    ItemPage, PartialAnswer, count_matches, find_page, merge_pages, partition_sets,
+};
 use oprc_odgm::Odgm;
 use oprc_telemetry::trace::in_current_span;
 use oprc_types::catalog::{CallTarget, CatalogView, Class, NodeState};
@@ -18,8 +20,8 @@ use oprc_types::id::{ClassId, ClassName, FieldKey, NodeId, ObjectId, PartitionId
 use oprc_types::indexes::ObjectQuery;
 use oprc_types::limits::PAGE_ITEMS_MAX;
 use oprc_types::wire::{
-    Answer, Consistency, FieldRead, ListObjects, ObjectEntry, ObjectPage, Op, Operation,
-    QueryObjects, QueryPage, ReadField,
+    Answer, Condition, Consistency, CountObjects, FieldRead, ListObjects, ObjectEntry, ObjectPage,
+    Op, Operation, QueryObjects, QueryPage, ReadField,
 };
 use oprc_wasm::limits::ClassPool;
 use oprc_wasm::{KeyRange, Runtime};
@@ -307,21 +309,8 @@ impl ObjectClient {
         limit: usize,
         until: Instant,
     ) -> Result<QueryPage, Problem> {
-        let catalog = self.catalog();
-        let known = find_class(&catalog, class)?;
-        let grid = catalog
-            .grid(&known.grid)
-            .ok_or_else(|| no_partition(class))?;
-        let plan = query
-            .plan(known)
-            .map_err(|problem| cannot_find(class, problem))?;
-        let plan = &QueryObjects {
-            consistency: Consistency::Lease as i32,
-            revision: known.revision,
-            class_id: known.id,
-            ..plan
-        };
-
+        let (plan, sets) = self.plan_query(class, query)?;
+        let plan = &plan;
         let send = |partition, query: QueryObjects| async move {
             let target = ReadTarget::Partition(partition);
             let page = self.remote_read(target, query, until).await?;
@@ -331,8 +320,6 @@ impl ObjectClient {
             Ok(page)
         };
 
-        let sets = partition_sets(grid, plan);
-        drop(catalog);
         let mut page = find_page(plan, sets, &plan.after, limit, send).await?;
         plan.end_page(&mut page.items);
         Ok(QueryPage {
@@ -341,6 +328,62 @@ impl ObjectClient {
             is_built: true,
             ..QueryPage::default()
         })
+    }
+
+    /// The number of all objects that meet the conditions. Only the time of the turn limits it.
+    ///
+    /// # Errors
+    /// Those of [`Self::find_objects`].
+    pub(crate) async fn count_objects(
+        self: &Arc<Self>,
+        class: &ClassName,
+        conditions: Vec<Condition>,
+        until: Instant,
+    ) -> Result<u64, Problem> {
+        let query = ObjectQuery {
+            conditions,
+            ..ObjectQuery::default()
+        };
+        let (plan, sets) = self.plan_query(class, query)?;
+        let plan = &plan;
+        let send = |partition, query: QueryObjects| async move {
+            // A local read need not wait, so a long count would otherwise keep its thread.
+            tokio::task::yield_now().await;
+            let target = ReadTarget::Partition(partition);
+            let counted = self.remote_read(target, CountObjects(query), until).await?;
+            if !counted.is_built {
+                return Err(index_not_ready(class, plan));
+            }
+            Ok(counted)
+        };
+
+        let (total, _) = count_matches(plan, sets, u64::MAX, send).await?;
+        Ok(total.count)
+    }
+
+    /// Plans a query, and returns it with its [`partition_sets`].
+    fn plan_query(
+        &self,
+        class: &ClassName,
+        query: ObjectQuery,
+    ) -> Result<(QueryObjects, Vec<Vec<PartitionId>>), Problem> {
+        let catalog = self.catalog();
+        let known = find_class(&catalog, class)?;
+        let grid = catalog
+            .grid(&known.grid)
+            .ok_or_else(|| no_partition(class))?;
+        let plan = query
+            .plan(known)
+            .map_err(|problem| cannot_find(class, problem))?;
+        let plan = QueryObjects {
+            consistency: Consistency::Lease as i32,
+            revision: known.revision,
+            class_id: known.id,
+            ..plan
+        };
+
+        let sets = partition_sets(grid, &plan);
+        Ok((plan, sets))
     }
 
     /// Sends a read to the leader of a partition.

@@ -7,8 +7,10 @@ use futures::future::BoxFuture;
 use oprc_types::catalog::ClassUse;
 use oprc_types::error::Problem;
 use oprc_types::id::ClassName;
+use oprc_types::wire::Condition;
 use oprc_wasm::journal::{Answer, Asked, Journal, OptionalBytes};
 use oprc_wasm::{CallContext, ObjectRead};
+use prost::Message as _;
 use tokio::time::Instant;
 
 use super::external_access::ExternalAccess;
@@ -108,14 +110,24 @@ fn ask(journal: &Journal, class: &ClassName, read: &ObjectRead) -> Result<Asked,
             journal.ask(&[b"list", parts[0], parts[1], parts[2], &limit])
         }
         ObjectRead::Find { query, limit } => {
-            let counts = [*limit, query.conditions.len()].map(usize::to_le_bytes);
+            let limit = limit.to_le_bytes();
+            let conditions = encoded(&query.conditions);
             let mut question = Vec::from(["find", class, &query.order].map(str::as_bytes));
-            question.extend([&query.after[..], &counts[0], &counts[1]]);
-            let texts = query.conditions.iter().chain(&query.fields);
-            question.extend(texts.map(String::as_bytes));
+            question.extend([&query.after[..], &limit[..], &conditions[..]]);
+            question.extend(query.fields.iter().map(String::as_bytes));
             journal.ask(&question)
         }
+        ObjectRead::Count(conditions) => {
+            journal.ask(&[b"count", class.as_bytes(), &encoded(conditions)])
+        }
     }
+}
+
+fn encoded(conditions: &[Condition]) -> Vec<u8> {
+    conditions
+        .iter()
+        .flat_map(Condition::encode_length_delimited_to_vec)
+        .collect()
 }
 
 async fn fetch(
@@ -136,6 +148,10 @@ async fn fetch(
         ObjectRead::Find { query, limit } => {
             let page = client.find_objects(class, query, limit, until);
             page.await.map(Answer::Matches)
+        }
+        ObjectRead::Count(conditions) => {
+            let count = client.count_objects(class, conditions, until);
+            count.await.map(Answer::Count)
         }
     }
 }

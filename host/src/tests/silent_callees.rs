@@ -106,7 +106,7 @@ async fn run_without_a_lock_times_out() {
 #[tokio::test(flavor = "multi_thread")]
 async fn malformed_query_after_an_effect_fails_at_once() {
     let host = host_with_caller(&[]).await;
-    let problem = failure_of(&host, Some("o"), "call-and-find", "no operator").await;
+    let problem = failure_of(&host, Some("o"), "call-and-find", "no JSON").await;
     assert_eq!(problem.kind(), Code::Invalid, "{problem}");
     host.odgm.shutdown().await;
 }

@@ -103,6 +103,9 @@ fn build_index(
         };
         values.read(state, class, object, record.head)?;
         let rows = space.index_rows_prefix(class, index.number);
+        for row in values.element_rows(&index.definition) {
+            batch.put(row_key(rows.clone(), &row, object), row_value(object, None));
+        }
         batch.put(
             row_key(rows, &values.row(&index.definition), object),
             row_value(object, row_tag(&record)),

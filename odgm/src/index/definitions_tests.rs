@@ -7,11 +7,13 @@ use oprc_types::catalog::{CLUSTER_VERSION, Index};
 use oprc_types::id::{ClassId, PartitionId};
 use oprc_types::indexes::parse_condition;
 use oprc_types::limits::{
-    COUNT_STEP_MAX, PAGE_BYTES_MAX, QUERY_VALUES_BYTES_MAX, SCAN_BYTES_MAX, SCAN_OBJECTS_MAX,
+    COUNT_STEP_MAX, INDEX_ELEMENTS_MAX, INDEXED_VALUE_BYTES_MAX, PAGE_BYTES_MAX,
+    QUERY_VALUES_BYTES_MAX, SCAN_BYTES_MAX, SCAN_OBJECTS_MAX,
 };
 use oprc_types::wire::{QueryObjects, Tag};
 
 use super::*;
+use crate::index::keys::MAIN_SECTION;
 use crate::index::query::QueryReader;
 use crate::objects::reader::Reader;
 use crate::records::{AppliedRecord, Change, LogIdRecord, PurgeClass};
@@ -219,6 +221,41 @@ fn query_has_the_order_of_its_index() {
 }
 
 #[test]
+fn object_with_lists_is_found_once() {
+    let long = format!("{:?}", (0..=INDEX_ELEMENTS_MAX).collect::<Vec<_>>());
+    let large = format!("[1, {:?}]", "x".repeat(INDEXED_VALUE_BYTES_MAX));
+    for first in ["x", "-x"] {
+        let dir = TestDataDir::new();
+        let state = dir.state(PartitionId(1));
+        let by_x = index("by-x", &[first, "n", "y"]);
+        create(
+            &state,
+            1,
+            "a",
+            &[("x", "[1, 2, 1.0]"), ("n", "4"), ("y", "[1, 2]")],
+        );
+        create(&state, 2, "b", &[("x", &long), ("n", "3")]);
+        define(&state, 3, 1, std::slice::from_ref(&by_x));
+        build(&state, 4, rows(&state).0, &["a", "b"], true);
+        create(&state, 5, "c", &[("x", "[1]"), ("n", "2")]);
+        create(&state, 6, "d", &[("x", &large), ("n", "1")]);
+        create(&state, 7, "e", &[("x", "[]"), ("n", "0")]);
+
+        let find = |conditions: &[&str], is_reversed| {
+            find(&state, &by_x, conditions, is_reversed)
+                .unwrap()
+                .concat()
+        };
+        assert_eq!(find(&[], false), "edcba");
+        assert_eq!(find(&["x@=1"], false), "dcba");
+        assert_eq!(find(&["x@=1"], true), "abcd");
+        assert_eq!(find(&["x@=2"], false), "ba");
+        assert_eq!(find(&["x@=1", "n>1", "n!=3"], false), "ca");
+        assert_eq!(find(&["x=null"], false), "");
+    }
+}
+
+#[test]
 fn query_returns_the_requested_fields_up_to_their_limit() {
     let dir = TestDataDir::new();
     let state = dir.state(PartitionId(1));
@@ -328,7 +365,7 @@ fn count_ends_at_its_limit() {
         batch.put(
             row_key(
                 state.space().index_rows_prefix(ClassId(1), number),
-                &[],
+                &[MAIN_SECTION],
                 &object,
             ),
             &object,
@@ -347,7 +384,7 @@ fn count_ends_at_its_limit() {
     batch.put(
         row_key(
             state.space().index_rows_prefix(ClassId(1), number),
-            &[],
+            &[MAIN_SECTION],
             "p",
         ),
         "p",

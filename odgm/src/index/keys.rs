@@ -1,13 +1,16 @@
-//! The keys of index rows: the values of an object's fields as bytes that sort like the values,
-//! then its id.
+//! The keys of index rows: a byte for the section, the values of an object's fields as bytes that
+//! sort like the values, then its id.
 //!
 //! | value | bytes |
 //! | --- | --- |
 //! | none, or one that cannot be compared | `01` |
 //! | `false`, `true` | `02`, and `00` or `01` |
-//! | number | `03`, 8 bytes for the nearest double, 2 bytes for the difference of an integer from it |
+//! | number | `03`, `00` to `02` for its sign, then its magnitude: see [`push_number`] |
 //! | text | `04`, the escaped text up to [`INDEX_TEXT_BYTES_MAX`], and `01` if it is longer, otherwise `00` |
 //! | time, in a field that has times | `05`, 8 bytes for the seconds since 1970, 4 bytes for the nanoseconds |
+//! | record | `06` |
+//! | list | `07` |
+//! | in place of the elements of a list that is too long for a row each | `08` |
 //!
 //! In a descending field all bits are inverted. No value is a prefix of another one, so the order
 //! of several fields is that of their bytes. They are on disks, and replicas compute them: they
@@ -16,13 +19,12 @@
 use std::ops::Range;
 
 use oprc_types::catalog::Index;
-use oprc_types::float::parse_float;
 use oprc_types::indexes::{IndexField, IndexTime};
-use oprc_types::limits::{INDEX_TEXT_BYTES_MAX, INDEXED_VALUE_BYTES_MAX};
+use oprc_types::limits::{INDEX_ELEMENTS_MAX, INDEX_TEXT_BYTES_MAX, INDEXED_VALUE_BYTES_MAX};
 use oprc_types::scalar::Scalar;
 use oprc_types::wire::Condition;
 use oprc_types::wire::ConditionOperator::{
-    AtLeast, AtMost, Equal, Greater, Less, NotEqual, Prefix,
+    AtLeast, AtMost, Equal, Greater, Has, Less, NotEqual, Prefix,
 };
 
 use crate::storage::key_encoding::{prefix_end, push_bytes, push_text};
@@ -32,18 +34,83 @@ const BOOL: u8 = 0x02;
 const NUMBER: u8 = 0x03;
 const TEXT: u8 = 0x04;
 const TIME: u8 = 0x05;
+const RECORD: u8 = 0x06;
+const LIST: u8 = 0x07;
+const LONG_LIST: u8 = 0x08;
 
-/// Appends the value of a field to the values of an object.
-pub(crate) fn push_field(values: &mut Vec<u8>, field: IndexField<'_>, value: Option<&[u8]>) {
-    let value = value.filter(|value| value.len() <= INDEXED_VALUE_BYTES_MAX);
-    let scalar = value.map_or(Scalar::Null, |value| {
-        Scalar::of_field(value, field.pointer())
+/// The section with one row for each object. Section `n` has the rows for the elements of the
+/// index's field `n`, counted from 1.
+pub(super) const MAIN_SECTION: u8 = 0;
+
+/// The section of an index that has the rows for these conditions.
+pub(super) fn section(index: &Index, conditions: &[Condition]) -> u8 {
+    let has = conditions
+        .iter()
+        .find(|condition| condition.operator() == Has);
+    let position = has.and_then(|has| {
+        index
+            .parsed_fields()
+            .position(|field| field.path == has.field)
     });
-    let begin = values.len();
-    push_value(values, field, &scalar);
-    if field.is_descending {
-        invert(&mut values[begin..]);
+    position.map_or(MAIN_SECTION, |position| position as u8 + 1)
+}
+
+/// The value that an index sees in the content of a field. Replicas do not parse a large one.
+fn indexed_value<'c>(field: IndexField<'_>, content: Option<&'c [u8]>) -> Scalar<'c> {
+    match content {
+        Some(content) if content.len() <= INDEXED_VALUE_BYTES_MAX => {
+            Scalar::of_field(content, field.pointer())
+        }
+        Some([b'[', ..]) if field.pointer().is_empty() => Scalar::List("[]"),
+        _ => Scalar::Null,
     }
+}
+
+/// Appends the value of a field to the values of an object, and returns it.
+pub(crate) fn push_field<'c>(
+    values: &mut Vec<u8>,
+    field: IndexField<'_>,
+    content: Option<&'c [u8]>,
+) -> Scalar<'c> {
+    let scalar = indexed_value(field, content);
+    push_directed(values, field, &scalar);
+    scalar
+}
+
+/// What the rows for the elements of a field have in its place. `value` is what [`push_field`] has
+/// returned for this `content`.
+pub(super) fn element_keys(
+    field: IndexField<'_>,
+    content: &[u8],
+    value: &Scalar<'_>,
+) -> Vec<Vec<u8>> {
+    let elements = value.elements();
+    let may_hide_list = content.len() > INDEXED_VALUE_BYTES_MAX
+        && matches!(content.trim_ascii_start(), [b'[' | b'{', ..]);
+    if may_hide_list || elements.len() > INDEX_ELEMENTS_MAX {
+        return vec![vec![directed(field, LONG_LIST)]];
+    }
+    elements.map(|element| value_key(field, &element)).collect()
+}
+
+/// A value as the rows have it in this field.
+pub(super) fn value_key(field: IndexField<'_>, scalar: &Scalar<'_>) -> Vec<u8> {
+    let mut key = Vec::new();
+    push_directed(&mut key, field, scalar);
+    key
+}
+
+/// Appends a value in the direction of its field.
+fn push_directed(key: &mut Vec<u8>, field: IndexField<'_>, scalar: &Scalar<'_>) {
+    let begin = key.len();
+    push_value(key, field, scalar);
+    if field.is_descending {
+        invert(&mut key[begin..]);
+    }
+}
+
+fn directed(field: IndexField<'_>, byte: u8) -> u8 {
+    if field.is_descending { !byte } else { byte }
 }
 
 /// The key of an object's row. `rows` is the prefix of all rows of the index.
@@ -63,7 +130,7 @@ pub(super) fn invert(bytes: &mut [u8]) {
 
 /// Appends a value in ascending order.
 fn push_value(key: &mut Vec<u8>, field: IndexField<'_>, scalar: &Scalar<'_>) {
-    if field.is_time {
+    if field.is_time && !matches!(scalar, Scalar::List(_)) {
         push_time(key, scalar);
     } else {
         push_scalar(key, scalar);
@@ -89,6 +156,8 @@ fn push_time(key: &mut Vec<u8>, scalar: &Scalar<'_>) {
 fn push_scalar(key: &mut Vec<u8>, scalar: &Scalar<'_>) {
     match scalar {
         Scalar::Null => key.push(NULL),
+        Scalar::Record => key.push(RECORD),
+        Scalar::List(_) => key.push(LIST),
         Scalar::Bool(value) => key.extend([BOOL, u8::from(*value)]),
         Scalar::Number(text) => push_number(key, text),
         Scalar::Text(text) => {
@@ -100,33 +169,83 @@ fn push_scalar(key: &mut Vec<u8>, scalar: &Scalar<'_>) {
     }
 }
 
-/// Appends a number in the form of JSON. Doubles and 64-bit integers keep their exact order; other
-/// numbers are rounded to doubles.
+/// Appends a number in the form of JSON, by its exact decimal value.
+///
+/// The magnitude is `0.DIGITS` times a power of ten, without zeros at either end of the digits. Its
+/// bytes are 4 for the exponent, the digits up to [`INDEX_TEXT_BYTES_MAX`], and `01` if there are
+/// more, otherwise `00`. They are inverted for a negative number, and zero has none. Conditions
+/// have neither more digits nor larger exponents than fit, so each comparison with them is exact.
 fn push_number(key: &mut Vec<u8>, text: &str) {
-    let nearest = parse_float::<f64>(text).unwrap_or_default() + 0.0; // turns -0 into 0
-    let integer = text
-        .parse::<i64>()
-        .map(i128::from)
-        .or_else(|_| text.parse::<u64>().map(i128::from));
-    // At most 1,024: doubles of this size are 2,048 apart.
-    let difference = integer.map_or(0, |integer| integer - nearest as i128) as i16;
-    let bits = nearest.to_bits();
-    let ordered = if nearest.is_sign_negative() {
-        !bits
+    let is_negative = text.starts_with('-');
+    let magnitude = text.trim_start_matches('-');
+    let (mantissa, exponent) = magnitude.split_once(['e', 'E']).unwrap_or((magnitude, "0"));
+    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+    let written = [whole, fraction].concat();
+    let significant = written.trim_start_matches('0');
+    let digits = significant.trim_end_matches('0').as_bytes();
+    if digits.is_empty() {
+        key.extend([NUMBER, 1]);
+        return;
+    }
+
+    let length = |digits: &str| i32::try_from(digits.len()).unwrap_or(i32::MAX);
+    let overflow = if exponent.starts_with('-') {
+        i32::MIN
     } else {
-        bits | (1 << 63)
+        i32::MAX
     };
-    let [high, low] = difference.to_be_bytes();
-    key.push(NUMBER);
-    key.extend_from_slice(&ordered.to_be_bytes());
-    key.extend([high ^ 0x80, low]);
+    let exponent = exponent.parse::<i32>().unwrap_or(overflow);
+    let exponent = exponent.saturating_add(length(significant) - length(fraction));
+
+    key.extend([NUMBER, if is_negative { 0 } else { 2 }]);
+    let begin = key.len();
+    key.extend((exponent ^ i32::MIN).to_be_bytes());
+    key.extend(digits.iter().take(INDEX_TEXT_BYTES_MAX));
+    key.push(u8::from(digits.len() > INDEX_TEXT_BYTES_MAX));
+    if is_negative {
+        invert(&mut key[begin..]);
+    }
+}
+
+/// Whether a condition has no meaning for a list. Only `has` and the test for `null` have one.
+pub(super) fn needs_single_value(condition: &Condition) -> bool {
+    condition.operator() != Has && condition.scalar() != Scalar::Null
+}
+
+/// The rows that do not tell whether their objects meet the conditions: those of long lists for
+/// `has`, and those of all lists for a condition that [`needs_single_value`]. The arguments are
+/// those of [`matching_rows`].
+pub(super) fn undecided_rows(
+    mut rows: Vec<u8>,
+    index: &Index,
+    conditions: &[Condition],
+) -> Vec<Range<Vec<u8>>> {
+    let mut ranges = Vec::new();
+    for field in index.parsed_fields() {
+        let of_field = || {
+            conditions
+                .iter()
+                .filter(|condition| condition.field == field.path)
+        };
+        let Some(first) = of_field().next() else {
+            break;
+        };
+        let marked = |marker| all_with([rows.as_slice(), &[directed(field, marker)]].concat());
+        if first.operator() == Has {
+            ranges.push(marked(LONG_LIST));
+        } else if of_field().any(needs_single_value) {
+            ranges.push(marked(LIST));
+        }
+        push_directed(&mut rows, field, &first.scalar());
+    }
+    ranges
 }
 
 /// The keys of the rows whose objects meet the conditions other than `!=`. `rows` is the prefix of
-/// all rows of the index.
+/// all rows in their [`section`] of the index.
 ///
 /// The conditions must be for the first fields. All of these except the last one have a condition
-/// with `=`.
+/// with `=` or `has`.
 pub(super) fn matching_rows(
     mut rows: Vec<u8>,
     index: &Index,
@@ -139,9 +258,8 @@ pub(super) fn matching_rows(
             .collect();
         match of_field[..] {
             [] => break,
-            [only] if only.operator() == Equal => {
-                let field = IndexField { path: "", ..field }; // The pointer does not apply to the condition's value.
-                push_field(&mut rows, field, Some(only.value.as_bytes()));
+            [only] if only.operator().selects_one_value() => {
+                push_directed(&mut rows, field, &only.scalar());
             }
             _ => {
                 let ranges = of_field
@@ -162,7 +280,7 @@ pub(super) fn matching_ranges(
     index: &Index,
     conditions: &[Condition],
 ) -> Vec<Range<Vec<u8>>> {
-    let is_equal = |condition: &&Condition| condition.operator() == Equal;
+    let is_equal = |condition: &&Condition| condition.operator().selects_one_value();
     let mut ranges = vec![matching_rows(rows.to_vec(), index, conditions)];
     for excluding in conditions.iter().filter(|it| it.operator() == NotEqual) {
         let equal = Condition {
@@ -194,6 +312,13 @@ pub(super) fn matching_ranges(
 /// Whether the value of a condition's field meets the condition, exactly as in an index.
 pub(super) fn meets_condition(condition: &Condition, value: Option<&[u8]>) -> bool {
     let field = field_of(condition);
+    if condition.operator() == Has {
+        let wanted = value_key(field, &condition.scalar());
+        let list = Scalar::of_field(value.unwrap_or_default(), field.pointer());
+        return list
+            .elements()
+            .any(|element| value_key(field, &element) == wanted);
+    }
     let mut row = vec![0]; // stands for the prefix of an index's rows
     let matching = range(&row, field, condition);
     push_field(&mut row, field, value);
@@ -228,11 +353,7 @@ fn range(rows: &[u8], field: IndexField<'_>, condition: &Condition) -> Range<Vec
         push_text(&mut value, &condition.value);
         value.truncate(value.len() - 2); // without the end of the text
     } else {
-        push_value(
-            &mut value,
-            field,
-            &Scalar::of_field(condition.value.as_bytes(), ""),
-        );
+        push_value(&mut value, field, &condition.scalar());
     }
     if field.is_descending {
         invert(&mut value);
@@ -240,7 +361,7 @@ fn range(rows: &[u8], field: IndexField<'_>, condition: &Condition) -> Range<Vec
     let equal = all_with([rows, &value].concat());
     let same_type = all_with([rows, &value[..1]].concat());
     match (condition.operator(), field.is_descending) {
-        (Equal | NotEqual | Prefix, _) => equal,
+        (Equal | Has | NotEqual | Prefix, _) => equal,
         (Less, false) | (Greater, true) => same_type.start..equal.start,
         (AtMost, false) | (AtLeast, true) => same_type.start..equal.end,
         (Greater, false) | (Less, true) => equal.end..same_type.end,

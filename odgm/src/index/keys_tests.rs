@@ -34,7 +34,7 @@ fn compare_numbers(left: &str, right: &str) -> Ordering {
 /// The order that the documentation promises; `None` if the values have different types.
 fn compare(left: &Scalar<'_>, right: &Scalar<'_>) -> Option<Ordering> {
     Some(match (left, right) {
-        (Scalar::Null, Scalar::Null) => Ordering::Equal,
+        (Scalar::Null, Scalar::Null) | (Scalar::Record, Scalar::Record) => Ordering::Equal,
         (Scalar::Bool(left), Scalar::Bool(right)) => left.cmp(right),
         (Scalar::Number(left), Scalar::Number(right)) => compare_numbers(left, right),
         (Scalar::Text(left), Scalar::Text(right)) => left.cmp(right),
@@ -55,6 +55,7 @@ fn meets(value: &str, condition: &Condition) -> bool {
     order.is_some_and(|order| match condition.operator() {
         ConditionOperator::NotEqual => order.is_ne(),
         ConditionOperator::Equal | ConditionOperator::Prefix => order.is_eq(),
+        ConditionOperator::Has => false,
         ConditionOperator::Less => order.is_lt(),
         ConditionOperator::AtMost => order.is_le(),
         ConditionOperator::Greater => order.is_gt(),
@@ -78,7 +79,7 @@ fn value() -> impl Strategy<Value = String> {
             "null",
             "true",
             "false",
-            "[1]",
+            "{}",
             "-0",
             "0",
             "0.0",
@@ -157,11 +158,46 @@ proptest! {
         let mut values = key("a", Some(first.as_bytes()));
         push_field(&mut values, IndexField::parse(fields[1]), Some(second.as_bytes()));
         let row = row_key(ROWS.to_vec(), &values, "id");
+        // The planner refuses `=` beside another condition for the same field.
+        let equality = conditions.iter().find(|it| it.operator() == Equal).cloned();
+        let conditions = equality.map_or(conditions, |only| vec![only]);
         let conditions = [vec![equal("a", &wanted)], conditions].concat();
-        let range = matching_rows(ROWS.to_vec(), &index(&fields), &conditions);
+        let ranges = matching_ranges(ROWS, &index(&fields), &conditions);
         let is_match = meets(&first, &conditions[0])
             && conditions[1..].iter().all(|condition| meets(&second, condition));
-        prop_assert_eq!(range.contains(&row), is_match);
+        prop_assert_eq!(ranges.iter().any(|range| range.contains(&row)), is_match);
+    }
+}
+
+#[test]
+fn numbers_sort_by_all_their_digits() {
+    let number = |text: &str| key("a", Some(text.as_bytes()));
+    let barely_more = format!("1.{}1", "0".repeat(2 * INDEX_TEXT_BYTES_MAX));
+    let ascending = [
+        "-1e99999999999",
+        "-25000000000000000007",
+        "-25000000000000000000",
+        "-1e-400",
+        "0",
+        "1e-99999999999",
+        "1e-400",
+        "0.09",
+        "1",
+        &barely_more,
+        "1.000000000000000001",
+        "1.000000000000000002",
+        "25000000000000000000",
+        "25000000000000000007",
+        "1e400",
+        "2e400",
+    ];
+    assert!(
+        ascending
+            .map(number)
+            .is_sorted_by(|left, right| left < right)
+    );
+    for same in ["120.00", "1.2E+2", "0.012e4", "1200e-1"] {
+        assert_eq!(number(same), number("120"), "{same}");
     }
 }
 
@@ -253,9 +289,11 @@ fn assigned_bytes_never_change() {
     };
     assert_eq!(hex("a", "null"), "01");
     assert_eq!(hex("a", "true"), "0201");
-    assert_eq!(hex("a", "1"), "03bff00000000000008000");
-    assert_eq!(hex("a", "-1"), "03400fffffffffffff8000");
-    assert_eq!(hex("a", "9007199254740993"), "03c3400000000000008001");
+    assert_eq!(hex("a", "1"), "0302800000013100");
+    assert_eq!(hex("a", "-1"), "03007ffffffeceff");
+    assert_eq!(hex("a", "0"), "0301");
+    assert_eq!(hex("a", "{}"), "06");
+    assert_eq!(hex("a", "[1]"), "07");
     assert_eq!(hex("a", "open"), "046f70656e000000");
     assert_eq!(hex("-a", "open"), "fb908f9a91ffffff");
     assert_eq!(

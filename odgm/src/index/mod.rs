@@ -5,6 +5,10 @@
 //! behind. `leader_tasks/index_builder.rs` proposes the entries that define an index and add the
 //! existing objects to it, and [`definitions`] applies them. A [`query`] merges the rows of the
 //! partitions of one log ([`query_rows`]).
+//!
+//! An object also has one row for each distinct element of an indexed list. These rows are in a
+//! section of their own for each field. A query with `has` reads the rows of one element there, and
+//! other queries read only the main section, so no query meets an object twice.
 
 mod definitions;
 pub(crate) mod keys;

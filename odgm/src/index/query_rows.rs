@@ -1,22 +1,30 @@
 //! The index rows that a query finds in several partitions, merged into the order of the query. A
-//! scan computes the rows of an index that the class does not have.
+//! scan computes the rows of an index that the class does not have. The rows of lists that are too
+//! long for their index are computed in the same way.
 //!
 //! The merge is lazy: it reads one row of each partition, and then one for each row that the caller
 //! takes.
 
 use std::cmp::Reverse;
 use std::collections::binary_heap::PeekMut;
-use std::collections::{BinaryHeap, VecDeque};
+use std::collections::{BTreeSet, BinaryHeap, VecDeque};
 use std::ops::Range;
 
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ObjectId};
-use oprc_types::limits::{SCAN_BYTES_MAX, SCAN_OBJECTS_MAX};
-use oprc_types::wire::{ObjectEntry, QueryObjects};
+use oprc_types::limits::{
+    INDEX_ELEMENTS_MAX, INDEXED_VALUE_BYTES_MAX, SCAN_BYTES_MAX, SCAN_OBJECTS_MAX,
+};
+use oprc_types::scalar::Scalar;
+use oprc_types::wire::{ConditionOperator, QueryObjects};
 
-use super::keys::{invert, matching_ranges, push_field, row_key};
+use super::keys::{
+    invert, matching_ranges, meets_condition, needs_single_value, push_field, row_key, section,
+    undecided_rows, value_key,
+};
 use crate::error::OdgmError;
 use crate::objects::reader::Reader;
-use crate::records::{ClassIndexes, Head};
+use crate::records::{ClassIndexes, Head, parse_row_value};
 use crate::storage::scan::Records;
 
 /// Stands for the prefix of an index's rows in a scan.
@@ -38,7 +46,8 @@ pub(super) struct Row {
 
 /// Merges the rows of several partitions.
 pub(super) struct RowMerge<'r> {
-    /// One for each partition, and one more for each value that `!=` excludes from its index.
+    /// For each partition: its stored rows, split at each value that `!=` excludes, and its
+    /// computed rows.
     ranges: Vec<PartitionRows<'r>>,
     /// The current row of each range that has one.
     current: BinaryHeap<Reverse<Row>>,
@@ -166,7 +175,10 @@ impl Reader {
         let Some(index) = built.find(|index| index.definition == query.index) else {
             return Ok(None);
         };
-        let prefix = space.index_rows_prefix(class, index.number);
+        let mut prefix = space.index_rows_prefix(class, index.number);
+        prefix.push(section(&query.index, &query.conditions));
+        let computed = self.rows_of_undecided(class, query, &prefix)?;
+
         let prefix_bytes = prefix.len();
         let ranges = remaining_rows(&prefix, query).into_iter().map(|range| {
             let mut rows = state.range(range);
@@ -175,7 +187,38 @@ impl Reader {
             }
             PartitionRows::Stored { rows, prefix_bytes }
         });
-        Ok(Some(ranges.collect()))
+        Ok(Some(ranges.chain(computed).collect()))
+    }
+
+    /// Computes the rows that a query finds among the objects of its [`undecided_rows`]. `None` if
+    /// there are no such objects.
+    fn rows_of_undecided(
+        &self,
+        class: ClassId,
+        query: &QueryObjects,
+        prefix: &[u8],
+    ) -> Result<Option<PartitionRows<'_>>, OdgmError> {
+        let state = self.scan_source();
+        let mut objects = BTreeSet::new();
+        for range in undecided_rows(prefix.to_vec(), &query.index, &query.conditions) {
+            let mut rows = state.range(range);
+            while objects.len() <= SCAN_OBJECTS_MAX
+                && let Some((_, value)) = rows.next_record()?
+            {
+                let (object, _) = parse_row_value(value)
+                    .ok_or_else(|| OdgmError::corrupt("an index row", "its value"))?;
+                objects.insert(object.to_owned());
+            }
+        }
+        if objects.is_empty() {
+            return Ok(None);
+        }
+
+        let is_complete = objects.len() <= SCAN_OBJECTS_MAX;
+        match self.compute_rows(class, query, objects)? {
+            Some(rows) if is_complete => Ok(Some(rows)),
+            _ => Err(too_many_long_lists(query)),
+        }
     }
 
     /// Computes the rows that a query finds from all objects of the class, in the order of the
@@ -190,10 +233,23 @@ impl Reader {
         if more {
             return Ok(None);
         }
+        self.compute_rows(class, query, objects.into_iter().map(|entry| entry.id))
+    }
+
+    /// Computes the rows that a query finds among these objects. `None` beyond [`SCAN_BYTES_MAX`].
+    ///
+    /// # Errors
+    /// [`OdgmError::Query`] if a condition compares a whole list.
+    fn compute_rows(
+        &self,
+        class: ClassId,
+        query: &QueryObjects,
+        objects: impl IntoIterator<Item = String>,
+    ) -> Result<Option<PartitionRows<'_>>, OdgmError> {
         let ranges = remaining_rows(SCAN_PREFIX, query);
         let mut rows = Vec::new();
         let mut read_bytes = 0;
-        for ObjectEntry { id: object, .. } in objects {
+        'objects: for object in objects {
             let id =
                 ObjectId::parse(&object).map_err(|error| OdgmError::corrupt("an id", error))?;
             let reader = self.clone().pin(class, &id)?;
@@ -205,7 +261,23 @@ impl Reader {
                 if read_bytes > SCAN_BYTES_MAX {
                     return Ok(None);
                 }
-                push_field(&mut values, field, value.as_deref());
+
+                let conditions = || query.conditions.iter().filter(|it| it.field == field.path);
+                if let Some(has) = conditions().find(|it| it.operator() == ConditionOperator::Has) {
+                    if !meets_condition(has, value.as_deref()) {
+                        continue 'objects;
+                    }
+                    values.extend(value_key(field, &has.scalar()));
+                    continue;
+                }
+
+                let scalar = push_field(&mut values, field, value.as_deref());
+                if matches!(scalar, Scalar::List(_))
+                    && let Some(condition) = conditions().find(|it| needs_single_value(it))
+                {
+                    let subject = format!("{} of {}/{object}", field.path, query.class);
+                    return Err(OdgmError::Query(condition.compares_list(&subject)));
+                }
             }
             let key = row_key(SCAN_PREFIX.to_vec(), &values, &object);
             if ranges.iter().any(|range| range.contains(&key)) {
@@ -220,8 +292,18 @@ impl Reader {
     }
 }
 
+fn too_many_long_lists(query: &QueryObjects) -> OdgmError {
+    let detail = format!(
+        "a partition has more than {SCAN_BYTES_MAX} bytes of lists that are too long for the index {}",
+        query.index.name
+    );
+    OdgmError::Query(Problem::new(Code::Invalid, detail).hint(format!(
+        "keep lists within {INDEX_ELEMENTS_MAX} elements and {INDEXED_VALUE_BYTES_MAX} bytes, or make each element an object"
+    )))
+}
+
 /// The ranges of rows that the query finds after its position. None is empty. `prefix` is that of
-/// all rows of the index.
+/// all rows in its section of the index.
 fn remaining_rows(prefix: &[u8], query: &QueryObjects) -> Vec<Range<Vec<u8>>> {
     let remaining = |Range { start, end }: Range<Vec<u8>>| {
         if query.after.is_empty() {

@@ -6,17 +6,13 @@ use oprc_types::wire::{FieldWrite, Tag};
 use rocksdb::WriteBatch;
 
 use super::keys::row_key;
-use super::values::IndexValues;
+use super::values::{IndexValues, ROW_OVERHEAD_BYTES};
 use crate::error::OdgmError;
 use crate::objects::CommittedState;
 use crate::records::{
     Change, ClassIndexes, Commit, Head, ObjectRecord, StoredIndex, TIME_PREFIX, row_value,
 };
 use crate::storage::key_layout::KeySpace;
-
-/// Counted for each index in which a commit may move its object: each replica deletes one row and
-/// writes another.
-pub(super) const ROW_OVERHEAD_BYTES: usize = 256;
 
 /// The part of a commit that changes the fields of one object.
 #[derive(Debug, Clone, Copy)]
@@ -95,15 +91,23 @@ pub(crate) fn write_index_rows<'a>(
     if let Some(head) = before {
         old.read(state, class, object, head)?;
     }
-    let mut new = old.clone();
-    for field in new.fields_mut() {
-        match last_write(&commit.writes, field.key) {
-            Some(write) => field.set(write.value.as_deref()),
-            None if keeps_fields => {}
-            None => field.set(None),
-        }
-    }
+    let writes = after.map_or(&[][..], |_| &commit.writes[..]);
+    let new = written_values(&old, keeps_fields, writes);
     for index in touched {
+        // The rows of elements have no version, so a commit writes only those that change.
+        let [removed, added] = old.element_changes(&new, &index.definition);
+        let removed = removed.into_iter().map(|row| (Some(row), None));
+        for (old, new) in removed.chain(added.into_iter().map(|row| (None, Some(row)))) {
+            write_row(RowWrite {
+                class,
+                index: index.number,
+                object,
+                old,
+                new,
+                tag: None,
+            });
+        }
+
         let old = before.map(|_| old.row(&index.definition));
         let new = after.map(|_| new.row(&index.definition));
         if old != new || !has_same_tag {
@@ -120,8 +124,25 @@ pub(crate) fn write_index_rows<'a>(
     Ok(())
 }
 
-/// The version that the rows of an object contain, so that a page of a query need not read the
-/// object. Each commit then writes all its rows, so large objects have none. Nor have objects with
+/// The values of an object after these writes.
+fn written_values<'i>(
+    old: &IndexValues<'i>,
+    keeps_fields: bool,
+    writes: &[FieldWrite],
+) -> IndexValues<'i> {
+    let mut new = old.clone();
+    for field in new.fields_mut() {
+        match last_write(writes, field.key) {
+            Some(write) => field.set(write.value.as_deref()),
+            None if keeps_fields => {}
+            None => field.set(None),
+        }
+    }
+    new
+}
+
+/// The version that the main rows of an object contain, so that a page of a query need not read the
+/// object. Each commit then writes all of them, so large objects have none. Nor have objects with
 /// fields that expire, which a query must check.
 pub(super) fn row_tag(record: &ObjectRecord) -> Option<Tag> {
     let has_times = record.fields().any(|(key, _)| key.starts_with(TIME_PREFIX));
@@ -147,7 +168,22 @@ pub(crate) fn index_work(
         bytes += ROW_OVERHEAD_BYTES + paths.sum::<usize>();
     }
     let head = state.head(write.class, write.object)?.filter(|_| exists);
-    for field in IndexValues::new(touched.iter().map(|index| &index.definition)).fields() {
+    let mut old = IndexValues::new(touched.iter().map(|index| &index.definition));
+    if let Some(head) = head {
+        old.read(state, write.class, write.object, head)?;
+    }
+    let new = written_values(&old, keeps_fields, write.writes);
+    for index in &touched {
+        for row in old
+            .element_changes(&new, &index.definition)
+            .iter()
+            .flatten()
+        {
+            bytes += ROW_OVERHEAD_BYTES + row.len();
+        }
+    }
+
+    for field in old.fields() {
         let stored = match head {
             Some(head) => state.field_bytes(write.class, write.object, head, field.key)?,
             None => 0,

@@ -11,8 +11,9 @@ use oprc_types::limits::INDEXED_VALUE_BYTES_MAX;
 use oprc_types::wire::Tag;
 use proptest::prelude::*;
 
-use super::keys::push_field;
-use super::rows::{ObjectWrite, ROW_OVERHEAD_BYTES, index_work, write_index_rows};
+use super::keys::{MAIN_SECTION, push_field};
+use super::rows::{ObjectWrite, index_work, write_index_rows};
+use super::values::ROW_OVERHEAD_BYTES;
 use crate::error::OdgmError;
 use crate::objects::CommittedState;
 use crate::records::{
@@ -107,7 +108,7 @@ fn check(model: &Model) {
     for index in &model.indexes.items {
         for object in model.objects() {
             let fields = model.fields(&object);
-            let mut values = Vec::new();
+            let mut values = vec![MAIN_SECTION];
             for field in index.definition.parsed_fields() {
                 let value = fields.iter().find(|(key, _)| key == field.key());
                 push_field(&mut values, field, value.map(|(_, value)| value.as_bytes()));
@@ -188,6 +189,28 @@ fn rows_have_the_version_only_of_a_small_object_without_times() {
 }
 
 #[test]
+fn commit_writes_only_the_rows_of_elements_that_change() {
+    let mut model = indexed();
+    let set = |model: &Model, key, value| {
+        commit("a", model.tag("a"), Change::Merge, &[(key, Some(value))])
+    };
+    model.apply(&[set(&model, "y", "[1, 2, 2.0, 3]")], 1);
+    assert_eq!(model.index_rows.len(), 2 + 3);
+
+    let head = model.head(ClassId(1), "a").unwrap();
+    for (key, value, expected) in [("z", "1", 0), ("y", "[4, 3, 2, 1]", 1), ("x", "1", 6)] {
+        let write = set(&model, key, value);
+        let mut rows = Vec::new();
+        write_index_rows(&model, &write, head, head, |row| rows.push(row)).unwrap();
+        let of_elements = rows.iter().filter(|row| row.tag.is_none());
+        assert_eq!(of_elements.count(), expected, "{key}");
+    }
+
+    model.apply(&[commit("a", model.tag("a"), Change::Delete, &[])], 2);
+    assert!(model.index_rows.is_empty());
+}
+
+#[test]
 fn commit_reads_each_field_once_for_all_indexes() {
     let mut model = with_document(100);
     let write = commit("a", model.tag("a"), Change::Merge, &[("t", Some("1"))]);
@@ -227,10 +250,13 @@ fn work_of_a_commit_includes_the_fields_that_it_does_not_write() {
         ROWS + 18 * 1_000,
         "as when the object expires"
     );
+    // Each member of an unparsed document may be a list, so it has a row that says so: one byte for
+    // the section, and one for each field.
+    let long_lists = 16 * 3 * (ROW_OVERHEAD_BYTES + 5);
     let too_large = with_document(20 * INDEXED_VALUE_BYTES_MAX);
     assert_eq!(
         work(&too_large, delete()),
-        ROWS + 20 * INDEXED_VALUE_BYTES_MAX,
+        ROWS + long_lists + 20 * INDEXED_VALUE_BYTES_MAX,
         "it is read, and not parsed"
     );
 }

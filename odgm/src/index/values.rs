@@ -1,15 +1,20 @@
 //! The values that indexes take from one object. Indexes can share fields, and a field can be a
 //! large document. So each field is read once, and each JSON pointer is followed once.
 
+use std::collections::BTreeSet;
+
 use oprc_types::catalog::Index;
 use oprc_types::id::ClassId;
 use oprc_types::indexes::IndexField;
 use oprc_types::limits::INDEXED_VALUE_BYTES_MAX;
 
-use super::keys::push_field;
+use super::keys::{MAIN_SECTION, element_keys, push_field};
 use crate::error::OdgmError;
 use crate::objects::CommittedState;
 use crate::records::Head;
+
+/// The work that is counted for each row that replicas write, delete or move.
+pub(super) const ROW_OVERHEAD_BYTES: usize = 256;
 
 /// The values of the distinct fields of some indexes.
 #[derive(Clone)]
@@ -21,8 +26,15 @@ pub(crate) struct IndexValues<'i> {
 #[derive(Clone)]
 pub(super) struct FieldValues<'i> {
     pub(super) key: &'i str,
-    /// Each value as it is in a row.
-    values: Vec<(IndexField<'i>, Vec<u8>)>,
+    values: Vec<(IndexField<'i>, RowValue)>,
+}
+
+/// A value as it is in rows.
+#[derive(Clone, Default, PartialEq)]
+struct RowValue {
+    whole: Vec<u8>,
+    /// Empty unless it is a list.
+    elements: Vec<Vec<u8>>,
 }
 
 impl<'i> IndexValues<'i> {
@@ -33,10 +45,10 @@ impl<'i> IndexValues<'i> {
             let key = field.key();
             match fields.iter_mut().find(|known| known.key == key) {
                 Some(known) if known.values.iter().any(|(other, _)| *other == field) => {}
-                Some(known) => known.values.push((field, Vec::new())),
+                Some(known) => known.values.push((field, RowValue::default())),
                 None => fields.push(FieldValues {
                     key,
-                    values: vec![(field, Vec::new())],
+                    values: vec![(field, RowValue::default())],
                 }),
             }
         }
@@ -67,31 +79,72 @@ impl<'i> IndexValues<'i> {
         Ok(())
     }
 
-    /// The bytes that [`Self::read`] reads and parses.
+    /// The bytes that [`Self::read`] reads and parses, and the work for the rows of elements.
     pub(crate) fn stored_bytes(
-        &self,
+        mut self,
         state: &impl CommittedState,
         class: ClassId,
         object: &str,
         head: Head,
     ) -> Result<usize, OdgmError> {
+        self.read(state, class, object, head)?;
         let mut bytes = 0;
         for field in &self.fields {
+            let elements = field.values.iter().map(|(_, value)| value.elements.len());
+            bytes += elements.sum::<usize>() * ROW_OVERHEAD_BYTES;
             bytes += field.work_bytes(state.field_bytes(class, object, head, field.key)?);
         }
         Ok(bytes)
     }
 
-    /// The values of the row in `index`, which is one of those given to [`Self::new`].
+    /// The section and values of the main row in `index`, which is one of those given to
+    /// [`Self::new`].
     pub(super) fn row(&self, index: &Index) -> Vec<u8> {
-        let mut row = Vec::new();
-        for field in index.parsed_fields() {
-            let mut all = self.fields.iter().flat_map(|known| &known.values);
-            if let Some((_, value)) = all.find(|(known, _)| *known == field) {
-                row.extend_from_slice(value);
+        self.row_in(index, MAIN_SECTION, &[])
+    }
+
+    /// The same for the rows of the elements of lists.
+    pub(super) fn element_rows(&self, index: &Index) -> BTreeSet<Vec<u8>> {
+        let mut rows = BTreeSet::new();
+        for (section, value) in (1..).zip(self.of_index(index)) {
+            for element in &value.elements {
+                rows.insert(self.row_in(index, section, element));
             }
         }
+        rows
+    }
+
+    /// The rows of elements that are removed, and those that are added, when these values change to
+    /// the `new` ones.
+    pub(super) fn element_changes(&self, new: &Self, index: &Index) -> [BTreeSet<Vec<u8>>; 2] {
+        if self.of_index(index).eq(new.of_index(index)) {
+            return [BTreeSet::new(), BTreeSet::new()];
+        }
+        let mut removed = self.element_rows(index);
+        let mut added = new.element_rows(index);
+        added.retain(|row| !removed.remove(row));
+        [removed, added]
+    }
+
+    /// A row of a section, with `element` in place of the field of that section.
+    fn row_in(&self, index: &Index, section: u8, element: &[u8]) -> Vec<u8> {
+        let mut row = vec![section];
+        for (position, value) in (1_u8..).zip(self.of_index(index)) {
+            row.extend_from_slice(if position == section {
+                element
+            } else {
+                &value.whole
+            });
+        }
         row
+    }
+
+    fn of_index<'a>(&'a self, index: &'a Index) -> impl Iterator<Item = &'a RowValue> {
+        index.parsed_fields().filter_map(move |field| {
+            let mut all = self.fields.iter().flat_map(|known| &known.values);
+            all.find(|(known, _)| *known == field)
+                .map(|(_, value)| value)
+        })
     }
 }
 
@@ -99,8 +152,9 @@ impl FieldValues<'_> {
     /// Takes the values from the content of the field.
     pub(super) fn set(&mut self, content: Option<&[u8]>) {
         for (field, value) in &mut self.values {
-            value.clear();
-            push_field(value, *field, content);
+            value.whole.clear();
+            let scalar = push_field(&mut value.whole, *field, content);
+            value.elements = element_keys(*field, content.unwrap_or_default(), &scalar);
         }
     }
 

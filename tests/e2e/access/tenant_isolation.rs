@@ -6,7 +6,7 @@ use oprc_types::error::Code;
 use serde_json::{Value, json};
 
 use crate::access::authorization::{closed, key};
-use crate::objects::queries::{built, index};
+use crate::objects::queries::{built, guest_condition, index};
 
 /// The cluster of two teams, whose classes begin with `Red` and `Blue`.
 struct Teams {
@@ -160,12 +160,15 @@ async fn query_finds_objects_of_another_team_only_if_both_allow_it(kind: Kind) {
         name: "BlueAbsent".to_owned(),
         ..payroll.clone()
     };
-    let search = |class: &Class, condition: &str| json!({ "class": class.name, "conditions": [condition], "order": "", "field": "n", "limit": 9 });
+    let search = |class: &Class, field: &str| {
+        let positive = guest_condition(field, "greater", "0");
+        json!({ "class": class.name, "conditions": [positive], "order": "", "field": "n", "limit": 9 })
+    };
     // the error does not show which classes and indexes exist
     let attacks = [
-        search(&payroll, "n>0"),
-        search(&payroll, "no-index=1"),
-        search(&absent, "n>0"),
+        search(&payroll, "n"),
+        search(&payroll, "no-index"),
+        search(&absent, "n"),
     ];
     for scopes in [&[][..], &["invoke:Blue*"]] {
         let red = team_key(&root, "Red", scopes).await;
@@ -193,13 +196,13 @@ async fn query_finds_objects_of_another_team_only_if_both_allow_it(kind: Kind) {
         .await
         .object("o");
     let found = reader
-        .invoke("search", search(&payroll, "n>0"))
+        .invoke("search", search(&payroll, "n"))
         .await
         .expect(200)
         .json();
     assert_eq!(found, json!([["payroll", "7"]]));
     reader
-        .invoke("search", search(&private, "n>0"))
+        .invoke("search", search(&private, "n"))
         .await
         .problem(Code::Denied);
 }

@@ -12,6 +12,7 @@ embedded!(
     conditions_mean_what_they_say,
     cursor_of_another_index_is_rejected,
     guests_find_objects,
+    lists_are_searched_by_their_elements,
     methods_and_writes_move_objects,
     times_compare_by_their_instants
 );
@@ -19,6 +20,19 @@ embedded!(
 /// An index in a manifest.
 pub(crate) fn index(name: &str, fields: &[&str]) -> String {
     format!("\n[[class.index]]\nname = {name:?}\nfields = {fields:?}\n")
+}
+
+/// A condition for the prober. The operator has its name in WIT, and the value is JSON.
+pub(crate) fn guest_condition(field: &str, operator: &str, value: &str) -> Value {
+    json!({ "field": field, "operator": operator, "value": value })
+}
+
+pub(crate) fn grpc_condition(field: &str, operator: pb::Operator, value: &str) -> pb::Condition {
+    pb::Condition {
+        field: field.to_owned(),
+        operator: operator.into(),
+        value: value.to_owned(),
+    }
 }
 
 pub(crate) async fn built(class: &Class) {
@@ -104,6 +118,41 @@ async fn conditions_mean_what_they_say(server: Server) {
         for condition in ["status<>open", "status==open", "status = open"] {
             let path = format!("{}/objects?where={}", class.path(), encode(condition));
             class.http.get(path).send().await.problem(Code::Invalid);
+        }
+    }
+}
+
+async fn lists_are_searched_by_their_elements(server: Server) {
+    for manifest in [String::new(), index("by-member", &["members", "n"])] {
+        let class = Class::deploy(&server, "Board", guests::prober(), &manifest).await;
+        for (id, fields) in [
+            ("a", json!({ "n": 1, "members": ["ann", "bob", "ann"] })),
+            ("b", json!({ "n": 2, "members": ["ann"] })),
+            ("c", json!({ "n": 3, "members": [] })),
+        ] {
+            class.object(id).put(&fields).send().await.expect(201);
+        }
+        built(&class).await;
+        assert_eq!(find(&class, &["members@=ann"], "-n", 1).await, ["b", "a"]);
+
+        let has_ann = guest_condition("members", "has", "\"ann\"");
+        for (conditions, expected) in [(json!([]), 3), (json!([has_ann]), 2)] {
+            let arguments = json!([class.name, conditions]);
+            let counted = class.object("a").invoke("census", arguments).await;
+            assert_eq!(counted.expect(200).json(), expected);
+        }
+
+        let without_ann = json!({ "members": ["bob"] });
+        class.object("a").patch(&without_ann).send().await.ok();
+        assert_eq!(find(&class, &["members@=ann"], "", 1).await, ["b"]);
+
+        for condition in ["members=ann", "members!=ann", "members^=a"] {
+            let path = format!("{}/objects?where={}", class.path(), encode(condition));
+            let problem = class.http.get(path).send().await.problem(Code::Invalid);
+            assert!(
+                problem["hint"].as_str().unwrap().contains("members@="),
+                "{problem}"
+            );
         }
     }
 }
@@ -258,7 +307,7 @@ async fn answers_have_the_requested_fields(server: Server) {
     assert!(table.contains(r#"{"status":"open"}"#), "{table}");
 
     let mut objects = Grpc::to(&server).await.objects;
-    let conditions = vec!["due>1".to_owned()];
+    let conditions = vec![grpc_condition("due", pb::Operator::Greater, "1")];
     let mut find = pb::FindRequest {
         class_name: class.name.clone(),
         conditions: conditions.clone(),
@@ -297,7 +346,7 @@ async fn answers_have_the_requested_fields(server: Server) {
             ..find.clone()
         },
         pb::FindRequest {
-            conditions: vec!["due=1".to_owned(); 17],
+            conditions: vec![grpc_condition("due", pb::Operator::Greater, "1"); 17],
             ..find.clone()
         },
         pb::FindRequest {
@@ -323,13 +372,13 @@ async fn guests_find_objects(server: Server) {
             .expect(200);
     }
     built(&class).await;
-    let arguments = |conditions: &[&str], limit: u32| json!({ "class": class.name, "conditions": conditions, "order": "-n", "field": "n", "limit": limit });
+    let arguments = |conditions: &[Value], limit: u32| json!({ "class": class.name, "conditions": conditions, "order": "-n", "field": "n", "limit": limit });
     let expected: Vec<_> = (3..=9)
         .rev()
         .map(|n| json!([format!("s{n}"), n.to_string()]))
         .collect();
     for limit in [1, 2, 1000] {
-        let search = arguments(&["n>2"], limit);
+        let search = arguments(&[guest_condition("n", "greater", "2")], limit);
         let found = class
             .function("search")
             .json(&search)
@@ -349,7 +398,10 @@ async fn guests_find_objects(server: Server) {
         );
     }
     for (wrong, expected) in [
-        (arguments(&["n"], 5), "not a condition"),
+        (
+            arguments(&[guest_condition("n", "equal", "two")], 5),
+            "not JSON",
+        ),
         (arguments(&[], 1001), "allowed is 1 to 1000"),
     ] {
         let problem = class

@@ -6,7 +6,7 @@ use oprc_tests::{Class, Kind, Server, eventually, guests, run};
 use oprc_types::limits::DEFAULT_GRID_PARTITIONS;
 use serde_json::json;
 
-use crate::objects::queries::{built, index, page};
+use crate::objects::queries::{built, guest_condition, index, page};
 
 const OBJECTS: u64 = 100;
 const PAGE: u64 = 10;
@@ -104,7 +104,8 @@ async fn check_costs(server: &Server, class: &Class, logs: u64) {
     };
     costs(server, cost, count).await;
 
-    let search = json!({ "class": class.name, "conditions": ["n<3"], "order": "-n", "field": "n", "limit": PAGE });
+    let first = guest_condition("n", "less", "3");
+    let search = json!({ "class": class.name, "conditions": [first], "order": "-n", "field": "n", "limit": PAGE });
     let guest = || async {
         let found = class.function("search").json(&search).send().await;
         let expected = json!([["o2", "2"], ["o1", "1"], ["o0", "0"]]);

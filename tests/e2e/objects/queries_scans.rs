@@ -7,7 +7,7 @@ use oprc_types::error::Code;
 use oprc_types::limits::SCAN_OBJECTS_MAX;
 use serde_json::json;
 
-use crate::objects::queries::{built, find, index, page};
+use crate::objects::queries::{built, find, grpc_condition, guest_condition, index, page};
 
 embedded!(few_objects_are_found_without_an_index);
 
@@ -39,7 +39,10 @@ async fn few_objects_are_found_without_an_index(server: Server) {
     );
     let request = pb::FindRequest {
         class_name: class.name.clone(),
-        conditions: conditions.map(str::to_owned).to_vec(),
+        conditions: vec![
+            grpc_condition("even", pb::Operator::Equal, "true"),
+            grpc_condition("n", pb::Operator::Greater, "4"),
+        ],
         order: "-n".to_owned(),
         ..pb::FindRequest::default()
     };
@@ -58,7 +61,8 @@ async fn few_objects_are_found_without_an_index(server: Server) {
             .collect::<Vec<_>>(),
         expected
     );
-    let search = json!({ "class": class.name, "conditions": ["n>27"], "order": "-n", "field": "n", "limit": 1 });
+    let last = guest_condition("n", "greater", "27");
+    let search = json!({ "class": class.name, "conditions": [last], "order": "-n", "field": "n", "limit": 1 });
     let found = class
         .function("search")
         .json(&search)
@@ -97,7 +101,8 @@ fn scan_of_too_many_objects_names_the_index_to_declare() {
         }
         assert_eq!(find(&class, &["n<2"], "", 5).await, ["o0", "o1"]);
         put(&SCAN_OBJECTS_MAX).await.expect(201);
-        let search = json!({ "class": class.name, "conditions": ["n<2"], "order": "", "field": "n", "limit": 5 });
+        let first = guest_condition("n", "less", "2");
+        let search = json!({ "class": class.name, "conditions": [first], "order": "", "field": "n", "limit": 5 });
         for request in [
             class
                 .http

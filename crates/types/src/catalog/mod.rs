@@ -38,6 +38,7 @@ pub use settings::{
     MethodNames, MissedRuns, OwnGrid, Schedule, SocketMethods, StuckTurnPolicy, Trigger,
     TriggerEvent,
 };
+pub(crate) use state_schema::{Schema as StateSchema, Types as StoredTypes};
 pub use state_shape::{STATE_VERSION_FIELD, StateShape, UPGRADE_METHOD, stored_state_version};
 pub use suspension::HTTP_HANDLER_METHOD;
 pub use view::{

@@ -25,7 +25,7 @@ const TEXT_ITEMS_MAX: usize = 8;
 
 /// A schema inside its document, in which references are resolved.
 #[derive(Clone, Copy)]
-pub(super) struct Schema<'a> {
+pub(crate) struct Schema<'a> {
     node: &'a Value,
     document: &'a Value,
 }
@@ -43,14 +43,14 @@ struct Alternative<'a> {
 }
 
 impl<'a> Schema<'a> {
-    pub(super) fn root(document: &'a Value) -> Self {
+    pub(crate) fn root(document: &'a Value) -> Self {
         Self {
             node: document,
             document,
         }
     }
 
-    pub(super) fn properties(self) -> impl Iterator<Item = (&'a str, Self)> {
+    pub(crate) fn properties(self) -> impl Iterator<Item = (&'a str, Self)> {
         let members = self.node["properties"].as_object().into_iter().flatten();
         members.map(move |(name, node)| (name.as_str(), self.with(node)))
     }
@@ -231,6 +231,78 @@ impl<'a> Alternative<'a> {
             }
             _ => name.to_owned(),
         }
+    }
+}
+
+/// The types that a field, or a value inside it, can have. Queries are checked against them.
+pub(crate) struct Types<'a>(Vec<Alternative<'a>>);
+
+impl<'a> Types<'a> {
+    /// The types of all these schemas. Beyond [`ALTERNATIVES_MAX`], any value is allowed.
+    pub(crate) fn of(schemas: impl IntoIterator<Item = Schema<'a>>) -> Self {
+        let all = schemas.into_iter().flat_map(Schema::alternatives);
+        let all: Vec<_> = all.take(ALTERNATIVES_MAX).collect();
+        if all.len() == ALTERNATIVES_MAX {
+            return Self::any();
+        }
+        Self(all)
+    }
+
+    pub(crate) fn any() -> Self {
+        Self(Schema::root(&Value::Null).alternatives())
+    }
+
+    /// Whether a value can have one of these JSON types, as the keyword `type` names them.
+    pub(crate) fn allows(&self, kinds: &[&str]) -> bool {
+        self.0
+            .iter()
+            .any(|each| each.kind == "any" || kinds.contains(&each.kind))
+    }
+
+    /// The types of the elements of those that are lists.
+    pub(crate) fn elements(&self) -> Self {
+        let lists = self
+            .0
+            .iter()
+            .filter(|each| matches!(each.kind, "array" | "any"));
+        Self::of(lists.flat_map(|list| {
+            let schema = list.schema;
+            let tuple = schema.list("prefixItems");
+            let rest = tuple.is_empty().then(|| schema.child("items"));
+            tuple.iter().map(move |item| schema.with(item)).chain(rest)
+        }))
+    }
+
+    /// The types after one step of a JSON pointer. `None` if no value has this member.
+    pub(crate) fn member(&self, name: &str) -> Option<Self> {
+        let found = Self::of(self.0.iter().filter_map(|each| {
+            let schema = each.schema;
+            match (each.tag, each.kind) {
+                (Some(_), _) => {
+                    matches!(name, "$type" | "$value").then(|| schema.with(&Value::Null))
+                }
+                (None, "any") => Some(schema),
+                (None, "array") => {
+                    let item = schema.list("prefixItems").get(name.parse::<usize>().ok()?);
+                    Some(schema.with(item.unwrap_or(&schema.node["items"])))
+                }
+                (None, "object") => {
+                    let others = entries(schema);
+                    let is_map = others.node.is_object() || schema.properties().next().is_none();
+                    let declared = schema.node["properties"].get(name);
+                    declared
+                        .map(|node| schema.with(node))
+                        .or(is_map.then_some(others))
+                }
+                _ => None,
+            }
+        }));
+        (!found.0.is_empty()).then_some(found)
+    }
+
+    /// See [`Schema::text`].
+    pub(crate) fn text(&self) -> String {
+        joined(self.0.iter().map(|each| each.text(TEXT_DEPTH)), " | ")
     }
 }
 

@@ -65,7 +65,7 @@ impl StateShape {
         Comparison::default().of_fields(Schema::root(&stored), Schema::root(&read))
     }
 
-    fn document(&self) -> Value {
+    pub(crate) fn document(&self) -> Value {
         serde_json::from_str(&self.schema).unwrap_or_default()
     }
 }

@@ -21,12 +21,15 @@ fn text() -> impl Strategy<Value = String> {
 
 /// Most of them are valid alone.
 fn query() -> impl Strategy<Value = ObjectQuery> {
-    let condition = prop_oneof![8 => "(a|b|c#/d)(=|=|<|>=|\\^=)[1xé]{0,2}", 1 => text()];
+    let condition = prop_oneof![8 => "(a|b|c#/d)(=|=|@=|<|>=|\\^=)[1xé]{0,2}", 1 => text()];
     let order = prop_oneof![4 => "(-?(a|b|c#/d),){0,2}", 1 => text()];
     let fields = prop::collection::vec(prop_oneof![4 => "[ab]", 1 => text()], 0..2);
     (prop::collection::vec(condition, 0..4), order, fields).prop_map(
         |(conditions, order, fields)| ObjectQuery {
-            conditions,
+            conditions: conditions
+                .iter()
+                .filter_map(|text| parse_condition(text).ok())
+                .collect(),
             order,
             fields,
             ..ObjectQuery::default()
@@ -57,7 +60,7 @@ proptest! {
     fn accepted_condition_has_a_bounded_field_and_value(text in text()) {
         if let Ok(condition) = parse_condition(&text) {
             prop_assert!(condition.field.len() <= FIELD_KEY_BYTES_MAX && text.starts_with(&condition.field));
-            prop_assert!(condition.value.len() <= INDEX_TEXT_BYTES_MAX);
+            prop_assert!(condition.value.trim_matches('"').len() <= INDEX_TEXT_BYTES_MAX);
             // A prefix that is written as a JSON string loses its quotes.
             let quoted_prefix = format!("{}^=\"{}\"", condition.field, condition.value);
             prop_assert!(text.ends_with(&condition.value) || text == quoted_prefix);

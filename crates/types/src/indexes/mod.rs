@@ -1,6 +1,7 @@
 //! Indexes of objects by the values of their fields: their form in the manifest, and which of them
 //! fits a query.
 
+mod declared_fields;
 mod definition;
 #[cfg(test)]
 mod fuzz_tests;
@@ -8,6 +9,7 @@ mod object_query;
 mod query;
 mod time;
 
+pub use declared_fields::check_indexed_fields;
 pub use definition::IndexField;
 pub(crate) use definition::{IndexTable, check_index_tables};
 pub use object_query::ObjectQuery;

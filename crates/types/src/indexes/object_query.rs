@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::query::{IndexChoice, choose_index, parse_condition, parse_order, with_declared_type};
+use super::declared_fields::check_queried_fields;
+use super::query::{IndexChoice, choose_index, parse_order, with_declared_type};
 use crate::catalog::{Class, Index};
 use crate::error::{Code, Problem};
 use crate::id::FieldKey;
@@ -11,7 +12,7 @@ use crate::limits::{
     FIELD_KEY_BYTES_MAX, INDEX_FIELDS_MAX, QUERY_CONDITIONS_MAX, QUERY_FIELDS_MAX,
     QUERY_POSITION_BYTES_MAX, SCAN_BYTES_MAX, SCAN_OBJECTS_MAX,
 };
-use crate::wire::{QueryMatch, QueryObjects};
+use crate::wire::{Condition, QueryMatch, QueryObjects};
 
 /// Length of an order: the fields of an index, each with a sign and a comma.
 const ORDER_BYTES_MAX: usize = INDEX_FIELDS_MAX * (FIELD_KEY_BYTES_MAX + 2);
@@ -19,8 +20,8 @@ const ORDER_BYTES_MAX: usize = INDEX_FIELDS_MAX * (FIELD_KEY_BYTES_MAX + 2);
 /// A query for objects of a class. It is not checked yet.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ObjectQuery {
-    /// Conditions such as `status=open`. Objects meet all of them.
-    pub conditions: Vec<String>,
+    /// From [`Condition::from_json`] or [`super::parse_condition`]. Objects meet all of them.
+    pub conditions: Vec<Condition>,
     /// The order, such as `-due,name`.
     pub order: String,
     /// Keys of the fields to return with each object.
@@ -34,16 +35,18 @@ impl ObjectQuery {
     /// members of the result: the partitions, the limit, the consistency and the revision.
     ///
     /// # Errors
-    /// `invalid` for a malformed or oversized part, and if no index could fit.
+    /// `invalid` for a malformed or oversized part, for one that does not fit the declared state of
+    /// the class, and if no index could fit.
     pub fn plan(self, class: &Class) -> Result<QueryObjects, Problem> {
         self.check_limits()?;
         let indexes = &class.settings.indexes;
         let conditions = self
             .conditions
-            .iter()
-            .map(|text| with_declared_type(parse_condition(text)?, indexes));
+            .into_iter()
+            .map(|condition| with_declared_type(condition, indexes));
         let conditions = conditions.collect::<Result<Vec<_>, _>>()?;
         let order = parse_order(&self.order);
+        check_queried_fields(class, &conditions, &order, &self.fields)?;
         let IndexChoice {
             index,
             is_reversed,
@@ -149,6 +152,7 @@ fn invalid(detail: String) -> Problem {
 mod tests {
     use super::*;
     use crate::catalog::ClassSettings;
+    use crate::indexes::parse_condition;
 
     fn plan(query: ObjectQuery) -> Result<QueryObjects, String> {
         let by_due = Index {
@@ -176,7 +180,7 @@ mod tests {
     #[test]
     fn plan_has_the_index_and_its_direction() {
         let query = ObjectQuery {
-            conditions: vec!["due>5".into()],
+            conditions: vec![parse_condition("due>5").unwrap()],
             order: "-due".into(),
             fields: vec!["status".into()],
             after: Bytes::new(),
@@ -209,7 +213,7 @@ mod tests {
 
     fn plan_of(condition: &str, order: &str) -> Result<QueryObjects, String> {
         plan(ObjectQuery {
-            conditions: vec![condition.into()],
+            conditions: vec![parse_condition(condition).unwrap()],
             order: order.into(),
             ..ObjectQuery::default()
         })
@@ -255,7 +259,7 @@ mod tests {
     #[test]
     fn parts_of_a_query_are_limited() {
         let conditions = |count| ObjectQuery {
-            conditions: vec!["due>5".into(); count],
+            conditions: vec![parse_condition("due>5").unwrap(); count],
             ..ObjectQuery::default()
         };
         let fields = |count: usize| {

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use serde::de::IgnoredAny;
+
 use super::definition::{IndexField, check_fields, is_time_field};
 use super::time::IndexTime;
 use crate::catalog::Index;
@@ -12,7 +14,8 @@ use crate::scalar::Scalar;
 use crate::wire::{Condition, ConditionOperator};
 
 /// The operators of conditions. One that begins with another one comes first.
-const OPERATORS: [(&str, ConditionOperator); 7] = [
+const OPERATORS: [(&str, ConditionOperator); 8] = [
+    ("@=", ConditionOperator::Has),
     ("!=", ConditionOperator::NotEqual),
     ("<=", ConditionOperator::AtMost),
     (">=", ConditionOperator::AtLeast),
@@ -21,6 +24,11 @@ const OPERATORS: [(&str, ConditionOperator); 7] = [
     (">", ConditionOperator::Greater),
     ("=", ConditionOperator::Equal),
 ];
+
+/// Digits in the exponent of a condition's number. Indexes keep exponents in 32 bits.
+const EXPONENT_DIGITS_MAX: usize = 9;
+/// Length of a condition's value as JSON, where an escape takes up to 6 bytes for one.
+const VALUE_JSON_BYTES_MAX: usize = 8 * INDEX_TEXT_BYTES_MAX;
 
 /// How a query reads an index.
 #[derive(Debug, PartialEq, Eq)]
@@ -33,15 +41,57 @@ pub(super) struct IndexChoice {
     pub(super) is_scan: bool,
 }
 
-/// Reads a condition, such as `status=open`, `due<5` or `name^=Al`.
+impl Condition {
+    /// A condition that compares a field with a value in JSON.
+    ///
+    /// # Errors
+    /// `invalid` unless the value is one that indexes compare exactly with this operator.
+    pub fn from_json(
+        field: &str,
+        operator: ConditionOperator,
+        json: &str,
+    ) -> Result<Self, Problem> {
+        let condition = checked_condition(field, operator, json)?;
+        let is_text = matches!(Scalar::of_field(json.as_bytes(), ""), Scalar::Text(_));
+        let fault = if serde_json::from_str::<IgnoredAny>(json).is_err() {
+            "a value that is not JSON; a text needs quotes"
+        } else if operator == ConditionOperator::Prefix && !is_text {
+            "a prefix that is not a text"
+        } else {
+            return Ok(condition);
+        };
+        Err(impossible(format!("the condition for {field} has {fault}")))
+    }
+
+    /// The value that the field is compared with.
+    pub fn scalar(&self) -> Scalar<'_> {
+        match self.operator() {
+            ConditionOperator::Prefix => Scalar::Text(self.value.as_str().into()),
+            _ => Scalar::of_field(self.value.as_bytes(), ""),
+        }
+    }
+
+    /// The error of a condition that compares a whole list. `subject` names the list.
+    pub fn compares_list(&self, subject: &str) -> Problem {
+        impossible(format!(
+            "{subject} is a list, which cannot be compared with one value"
+        ))
+        .hint(format!(
+            "look for an element with `has`; in a URL or a command, write {}@=VALUE",
+            self.field
+        ))
+    }
+}
+
+/// Reads a condition of a URL, such as `status=open`, `due<5`, `name^=Al` or `members@=ann`.
 ///
 /// # Errors
 /// `invalid` without an operator, or for a value that is longer than indexes compare.
 pub fn parse_condition(text: &str) -> Result<Condition, Problem> {
-    // `!` is only an operator before `=`, so the key of a field can have it.
+    // `!` and `@` are only operators before `=`, so the key of a field can have them.
     let found = text.find(['=', '<', '>', '^']).and_then(|at| {
-        let is_negated = text[at..].starts_with('=') && text[..at].ends_with('!');
-        let (field, rest) = text.split_at(at - usize::from(is_negated));
+        let begins_earlier = text[at..].starts_with('=') && text[..at].ends_with(['!', '@']);
+        let (field, rest) = text.split_at(at - usize::from(begins_earlier));
         OPERATORS
             .into_iter()
             .find_map(|(symbol, operator)| Some((field, operator, rest.strip_prefix(symbol)?)))
@@ -59,6 +109,15 @@ pub fn parse_condition(text: &str) -> Result<Condition, Problem> {
             Problem::new(Code::Invalid, format!("{shown:?} is not a condition")).hint(hint),
         );
     };
+    checked_condition(field, operator, value)
+}
+
+/// A condition within the limits. `value` is written like that of a field.
+fn checked_condition(
+    field: &str,
+    operator: ConditionOperator,
+    value: &str,
+) -> Result<Condition, Problem> {
     if field.len() > FIELD_KEY_BYTES_MAX {
         let detail = format!(
             "a condition for a field of {} bytes; {FIELD_KEY_BYTES_MAX} are allowed",
@@ -66,15 +125,13 @@ pub fn parse_condition(text: &str) -> Result<Condition, Problem> {
         );
         return Err(Problem::new(Code::Invalid, detail));
     }
-    if value.len() > INDEX_TEXT_BYTES_MAX {
-        let detail = format!(
-            "the condition for {field} has a value of {} bytes; {INDEX_TEXT_BYTES_MAX} are allowed",
-            value.len()
-        );
-        return Err(Problem::new(Code::Invalid, detail));
-    }
+
+    let scalar = Scalar::of_field(value.as_bytes(), "");
+    check_value(value, &scalar)
+        .map_err(|fault| impossible(format!("the condition for {field} has {fault}")))?;
+
     // A prefix is always a text, so the condition has it without quotes.
-    let value = match Scalar::of_field(value.as_bytes(), "") {
+    let value = match scalar {
         Scalar::Text(text) if operator == ConditionOperator::Prefix => text.into_owned(),
         _ => value.to_owned(),
     };
@@ -86,14 +143,39 @@ pub fn parse_condition(text: &str) -> Result<Condition, Problem> {
     })
 }
 
+/// Checks that indexes compare all stored values exactly with this one.
+fn check_value(written: &str, scalar: &Scalar<'_>) -> Result<(), String> {
+    let bytes = match scalar {
+        Scalar::Text(text) if written.len() <= VALUE_JSON_BYTES_MAX => text.len(),
+        _ => written.len(),
+    };
+    let exponent_digits = |number: &str| {
+        let (_, exponent) = number.split_once(['e', 'E']).unwrap_or_default();
+        exponent.trim_start_matches(['+', '-', '0']).len()
+    };
+    match scalar {
+        Scalar::List(_) | Scalar::Record => Err(
+            "a list or a record; compare one member, or look for one element with `has`".to_owned(),
+        ),
+        Scalar::Null if written.trim() != "null" => Err("a text that is not Unicode".to_owned()),
+        Scalar::Number(number) if exponent_digits(number) > EXPONENT_DIGITS_MAX => Err(format!(
+            "an exponent of more than {EXPONENT_DIGITS_MAX} digits"
+        )),
+        _ if bytes > INDEX_TEXT_BYTES_MAX => Err(format!(
+            "a value of {bytes} bytes; {INDEX_TEXT_BYTES_MAX} are allowed"
+        )),
+        _ => Ok(()),
+    }
+}
+
 /// Whether a condition can only mean what it is read as. Otherwise it may be in the syntax of
-/// another query language, such as `a <> 'b'`, `a~=b`, `a=[1,2]` or `a=1 and b=2`, and would find
+/// another query language, such as `a <> 'b'`, `a~=b`, `a@>b` or `a=1 and b=2`, and would find
 /// other objects than its author meant.
 fn is_unambiguous(field: &str, value: &str) -> bool {
     const SYMBOLS: [char; 3] = ['=', '<', '>'];
-    let is_plain_field = field == field.trim() && !field.ends_with(['!', '~', '*', '$', '|', ':']);
+    let is_plain_field =
+        field == field.trim() && !field.ends_with(['!', '@', '~', '*', '$', '|', ':']);
     let is_plain_value = match Scalar::of_field(value.as_bytes(), "") {
-        Scalar::Null => value == "null",
         Scalar::Text(text) if text == value => {
             let has_second_condition = value
                 .split_once([' ', '&', '|', ','])
@@ -157,9 +239,16 @@ pub(super) fn choose_index(
     conditions: &[Condition],
     order: &[IndexField<'_>],
 ) -> Result<IndexChoice, Problem> {
+    let is_has = |condition: &&Condition| condition.operator() == ConditionOperator::Has;
+    if conditions.iter().filter(is_has).count() > 1 {
+        return Err(
+            impossible("a query can have one condition with `has`".to_owned())
+                .hint("return the other list with each object, and check it there"),
+        );
+    }
     let (equal, ranged): (Vec<&Condition>, Vec<&Condition>) = conditions
         .iter()
-        .partition(|condition| condition.operator() == ConditionOperator::Equal);
+        .partition(|condition| condition.operator().selects_one_value());
     let equal: Vec<&str> = equal
         .into_iter()
         .map(|condition| condition.field.as_str())
@@ -171,7 +260,7 @@ pub(super) fn choose_index(
     for (position, field) in equal.iter().enumerate() {
         if equal[..position].contains(field) || ranged.contains(field) {
             return Err(impossible(format!(
-                "{field} has a condition with = and another one"
+                "{field} has a condition with = or `has`, and another one"
             )));
         }
     }
@@ -295,6 +384,7 @@ mod tests {
             ("a!b=\"<\"", "a!b", ConditionOperator::Equal, "\"<\""),
             ("name^=\"A \"", "name", ConditionOperator::Prefix, "A "),
             ("name=Ann Lee", "name", ConditionOperator::Equal, "Ann Lee"),
+            ("a@b@=c@d", "a@b", ConditionOperator::Has, "c@d"),
             ("due>1", "due", ConditionOperator::Greater, "1"),
         ] {
             let expected = Condition {
@@ -321,12 +411,28 @@ mod tests {
             "a='b'",
             "a=[1]",
             "a={}",
+            "a@>b",
+            "a=1e1000000000",
             "a=1 and b=2",
             "a=1&b=2",
             "a=\"b",
         ] {
             assert!(parse_condition(text).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn value_of_a_condition_is_one_json_scalar() {
+        let equal = |json: &str| Condition::from_json("a", ConditionOperator::Equal, json);
+        assert_eq!(
+            equal("\"null\"").unwrap().scalar(),
+            Scalar::Text("null".into())
+        );
+        assert!(equal(&format!("\"{}\"", "\\u0000".repeat(INDEX_TEXT_BYTES_MAX))).is_ok());
+        for json in ["", "open", "[1]", "{}", "\"\\ud800\""] {
+            assert!(equal(json).is_err(), "{json}");
+        }
+        assert!(Condition::from_json("a", ConditionOperator::Prefix, "5").is_err());
     }
 
     #[test]
@@ -391,6 +497,7 @@ mod tests {
             (&["status=open", "due>1", "due<=5"], "", "status"),
             (&["status=open", "due>1"], "-due", "-status"),
             (&["status=open", "owner=al"], "", "owner"),
+            (&["status@=open"], "-due", "-status"),
             (&["status^=o"], "", "status"),
             (&[], "due", "-due"),
             (&["due>1"], "", "-due"),
@@ -431,8 +538,12 @@ mod tests {
 
     #[test]
     fn query_without_a_single_range_is_rejected() {
-        assert!(choose(&["a=1", "a=2"], "").contains("a has a condition with = and another one"));
+        assert!(
+            choose(&["a=1", "a=2"], "")
+                .contains("a has a condition with = or `has`, and another one")
+        );
         assert!(choose(&["a>1", "a=2"], "").contains("and another one"));
+        assert!(choose(&["a@=1", "b@=2"], "").contains("one condition with `has`"));
         assert!(choose(&["a>1", "b>2"], "").contains("a and b have ranges"));
         assert!(choose(&["a>1"], "b").contains("the order must begin with it"));
     }

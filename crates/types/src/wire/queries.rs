@@ -86,6 +86,16 @@ pub enum ConditionOperator {
     Prefix = 5,
     /// The field has another value, of any type, or none.
     NotEqual = 6,
+    /// The field is a list with this element.
+    Has = 7,
+}
+
+impl ConditionOperator {
+    /// Whether the matching rows of an index all have the same value in the field, so that the next
+    /// field orders them.
+    pub fn selects_one_value(self) -> bool {
+        matches!(self, Self::Equal | Self::Has)
+    }
 }
 
 /// A page of objects that a query has found.

@@ -8,8 +8,8 @@ use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_mesh::listings::{ItemPage, find_page, partition_sets};
 use oprc_types::error::{Code, Execution};
 use oprc_types::id::{ClassName, PartitionId};
-use oprc_types::indexes::ObjectQuery;
-use oprc_types::wire::{Consistency, QueryMatch, QueryObjects, QueryPage};
+use oprc_types::indexes::{ObjectQuery, parse_condition};
+use oprc_types::wire::{Condition, Consistency, QueryMatch, QueryObjects, QueryPage};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -28,8 +28,9 @@ const BUILD_RETRY_MS: u64 = 1_000;
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct WhereParam {
-    /// Only objects that meet all these conditions: a field, one of `=`, `!=`, `<`, `<=`, `>`, `>=`
-    /// and `^=` (begins with), and a value. A class with many objects needs an index for them.
+    /// Only objects that meet all these conditions: a field, one of `=`, `!=`, `<`, `<=`, `>`,
+    /// `>=`, `^=` (begins with) and `@=` (has the element), and a value. A class with many objects
+    /// needs an index for them.
     #[serde(default, rename = "where")]
     #[param(example = json!(["status=open"]))]
     pub(crate) conditions: Vec<String>,
@@ -83,7 +84,7 @@ pub(crate) async fn list(
     }
     let after = page.cursor.as_deref().map(position).transpose()?;
     let wanted = ObjectQuery {
-        conditions,
+        conditions: parse_conditions(&conditions)?,
         order: params.order.unwrap_or_default(),
         fields: params.field,
         after: after.unwrap_or_default(),
@@ -96,6 +97,15 @@ pub(crate) async fn list(
         .map(|found| ObjectSummary::of_match(found, has_fields));
     let listing = Listing::with_cursor(items.collect::<Result<_, _>>()?, next);
     Ok(with_staleness(Json(listing).into_response(), page.stale_ms))
+}
+
+/// Reads the conditions of a URL.
+///
+/// # Errors
+/// Those of [`parse_condition`].
+pub(crate) fn parse_conditions(texts: &[String]) -> Result<Vec<Condition>> {
+    let conditions = texts.iter().map(|text| parse_condition(text));
+    Ok(conditions.collect::<Result<_, _>>()?)
 }
 
 /// The position in a cursor.

@@ -103,8 +103,8 @@ impl Guest for Component {
 
     fn unpaid() -> Vec<String> {
         let page = Query::new("Cart")
-            .filter("status=reserved")
-            .order("due")
+            .filter(STATUS.eq(RESERVED))
+            .ascending(&DUE)
             .find(100);
         page.objects
             .iter()

@@ -328,4 +328,6 @@ pub enum ObjectRead {
     /// The objects whose fields match a query. The answer is [`Answer::Matches`]. It may have fewer
     /// than `limit` objects, but has at least one if more follow.
     Find { query: ObjectQuery, limit: usize },
+    /// The number of objects that meet all conditions. The answer is [`Answer::Count`].
+    Count(Vec<wire::Condition>),
 }

@@ -84,6 +84,7 @@ wasmtime::component::bindgen!({
         "oprc:odgm/fields.list": async | trappable,
         "oprc:odgm/objects.get": async | trappable,
         "oprc:odgm/objects.list": async | trappable,
+        "oprc:odgm/objects.count": async | trappable,
         "oprc:odgm/objects.find": async | trappable,
         "oprc:odgm/objects.invoke": async | trappable,
         "oprc:odgm/objects.call": async | trappable,

@@ -5,12 +5,12 @@ use std::future::poll_fn;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
 use oprc_types::indexes::ObjectQuery;
-use oprc_types::limits::OBJECT_ID_BYTES_MAX;
-use oprc_types::wire::QueryMatch;
+use oprc_types::limits::{OBJECT_ID_BYTES_MAX, QUERY_CONDITIONS_MAX};
+use oprc_types::wire::{Condition, ConditionOperator, QueryMatch};
 use wasmtime::Result;
 
 use super::arguments::{callee, check_range, field_key, page_limit};
-use super::bindings::oprc::odgm::objects::{self, FoundPage, ObjectRef, Query};
+use super::bindings::oprc::odgm::objects::{self, FoundPage, ObjectRef, Operator, Query};
 use crate::call::{CallOutcome, Callee, KeyRange, ObjectRead, call_deadline};
 use crate::error::misuse;
 use crate::instance::StoreData;
@@ -67,7 +67,7 @@ impl objects::Host for StoreData {
         let class = class(&class_name, operation)?;
         let limit = page_limit(limit, operation)?;
         let query = ObjectQuery {
-            conditions: query.conditions,
+            conditions: conditions(query.conditions, operation)?,
             order: query.order,
             fields: query.fields,
             after: query.after.unwrap_or_default().into(),
@@ -82,6 +82,16 @@ impl objects::Host for StoreData {
             items: page.items.into_iter().map(found_object).collect(),
             next,
         })
+    }
+
+    async fn count(&mut self, class_name: String, wanted: Vec<objects::Condition>) -> Result<u64> {
+        let operation = "objects.count";
+        let class = class(&class_name, operation)?;
+        let read = ObjectRead::Count(conditions(wanted, operation)?);
+        match self.read(&class, read).await? {
+            Answer::Count(count) => Ok(count),
+            _ => Err(Answer::unexpected().into()),
+        }
     }
 
     async fn invoke(&mut self, to: ObjectRef, method: String, payload: Vec<u8>) -> CallResult {
@@ -142,6 +152,31 @@ fn guest_error(problem: Problem) -> objects::Error {
         code,
         detail: problem.detail,
     })
+}
+
+fn conditions(wanted: Vec<objects::Condition>, operation: &str) -> Result<Vec<Condition>, Problem> {
+    if wanted.len() > QUERY_CONDITIONS_MAX {
+        let count = wanted.len();
+        return Err(misuse(
+            operation,
+            format!("the query has {count} conditions; {QUERY_CONDITIONS_MAX} are allowed"),
+        ));
+    }
+    let checked = |condition: objects::Condition| {
+        let operator = match condition.operator {
+            Operator::Equal => ConditionOperator::Equal,
+            Operator::NotEqual => ConditionOperator::NotEqual,
+            Operator::Less => ConditionOperator::Less,
+            Operator::AtMost => ConditionOperator::AtMost,
+            Operator::Greater => ConditionOperator::Greater,
+            Operator::AtLeast => ConditionOperator::AtLeast,
+            Operator::Prefix => ConditionOperator::Prefix,
+            Operator::Has => ConditionOperator::Has,
+        };
+        Condition::from_json(&condition.field, operator, &condition.value)
+            .map_err(|problem| misuse(operation, problem.detail))
+    };
+    wanted.into_iter().map(checked).collect()
 }
 
 fn found_object(found: QueryMatch) -> objects::FoundObject {

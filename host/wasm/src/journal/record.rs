@@ -91,7 +91,7 @@ pub(super) struct AnswerRecord {
     /// The hash of the question. A run that asks something else is not the same turn.
     #[prost(bytes = "bytes", tag = "2")]
     pub(super) question: Bytes,
-    #[prost(oneof = "Answer", tags = "3, 4, 5, 6, 7")]
+    #[prost(oneof = "Answer", tags = "3, 4, 5, 6, 7, 8")]
     pub(super) answer: Option<Answer>,
 }
 
@@ -129,6 +129,9 @@ pub enum Answer {
     /// The result of a query for objects.
     #[prost(message, tag = "7")]
     Matches(QueryPage),
+    /// The number of objects that a query finds.
+    #[prost(uint64, tag = "8")]
+    Count(u64),
 }
 
 impl Answer {

@@ -312,7 +312,7 @@ impl Guest for Prober {
 
     fn search(
         class: String,
-        conditions: Vec<String>,
+        conditions: Vec<Condition>,
         order: String,
         field: String,
         limit: u32,
@@ -339,6 +339,10 @@ impl Guest for Prober {
                 return all;
             }
         }
+    }
+
+    fn census(class: String, conditions: Vec<Condition>) -> u64 {
+        objects::count(&class, &conditions)
     }
 
     fn peek_twice(

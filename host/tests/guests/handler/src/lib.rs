@@ -41,7 +41,11 @@ impl Guest for Handler {
             "call-and-find" => {
                 call("ok", "put", &[])?;
                 let query = objects::Query {
-                    conditions: vec![String::from_utf8_lossy(&payload).into()],
+                    conditions: vec![objects::Condition {
+                        field: "value".into(),
+                        operator: objects::Operator::Equal,
+                        value: String::from_utf8_lossy(&payload).into(),
+                    }],
                     order: String::new(),
                     fields: Vec::new(),
                     after: None,

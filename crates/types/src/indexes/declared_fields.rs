@@ -1,0 +1,279 @@
+//! Checks queries and indexes against the state that a class declares. A misspelt field, or a value
+//! of another type, would otherwise find nothing without an error.
+//!
+//! A class that declares no fields is not checked.
+
+use serde_json::Value;
+
+use super::definition::IndexField;
+use crate::catalog::{Class, Index, STATE_VERSION_FIELD, StateSchema, StateShape, StoredTypes};
+use crate::error::{Code, Problem};
+use crate::scalar::Scalar;
+use crate::wire::{Condition, ConditionOperator};
+
+/// The JSON types that have an order.
+const ORDERED: [&str; 4] = ["boolean", "integer", "number", "string"];
+/// The declared fields that an error lists.
+const SHOWN_FIELDS_MAX: usize = 32;
+
+/// Checks that the state of a class has all fields of its indexes.
+///
+/// # Errors
+/// `invalid` with the index and the field.
+pub fn check_indexed_fields(indexes: &[Index], state: Option<&StateShape>) -> Result<(), Problem> {
+    let state = DeclaredState::new(state);
+    for index in indexes {
+        for field in index.parsed_fields() {
+            state.types_at(field.path).map_err(|mut problem| {
+                problem.detail = format!("index {}: {}", index.name, problem.detail);
+                problem
+            })?;
+        }
+    }
+    Ok(())
+}
+
+/// Checks that a query fits the state of the class, or that of its canary.
+///
+/// # Errors
+/// `invalid` with the field.
+pub(super) fn check_queried_fields(
+    class: &Class,
+    conditions: &[Condition],
+    order: &[IndexField<'_>],
+    returned: &[String],
+) -> Result<(), Problem> {
+    let check = |version: &Class| -> Result<(), Problem> {
+        let state = DeclaredState::new(version.state.as_ref());
+        for condition in conditions {
+            state.check_condition(condition)?;
+        }
+        for field in order {
+            if conditions
+                .iter()
+                .all(|condition| condition.field != field.path)
+            {
+                state.check_order(field.path)?;
+            }
+        }
+        returned
+            .iter()
+            .try_for_each(|key| state.types_of(key).map(drop))
+    };
+    check(class).or_else(|problem| match &class.canary {
+        Some(canary) if check(&canary.class).is_ok() => Ok(()),
+        _ => Err(problem),
+    })
+}
+
+/// The schema of a class's state.
+struct DeclaredState(Value);
+
+impl DeclaredState {
+    fn new(state: Option<&StateShape>) -> Self {
+        Self(state.map(StateShape::document).unwrap_or_default())
+    }
+
+    fn check_condition(&self, condition: &Condition) -> Result<(), Problem> {
+        let Condition { field, value, .. } = condition;
+        let types = self.types_at(field)?;
+        let mismatch = |what: &str| {
+            invalid(format!(
+                "{field} has the type {}, which {what}",
+                types.text()
+            ))
+        };
+        let is_has = condition.operator() == ConditionOperator::Has;
+        let is_list = types.allows(&["array"]);
+        if is_has && !is_list {
+            return Err(mismatch("is not a list").hint("compare it without `has`"));
+        }
+
+        let (noun, kinds): (_, &[&str]) = match condition.scalar() {
+            Scalar::Bool(_) => ("boolean", &["boolean"]),
+            Scalar::Number(_) => ("number", &["integer", "number"]),
+            Scalar::Text(_) => ("text", &["string"]),
+            // Any field can be missing.
+            _ => return Ok(()),
+        };
+        let elements = is_has.then(|| types.elements());
+        if elements.as_ref().unwrap_or(&types).allows(kinds) {
+            Ok(())
+        } else if is_list && !is_has {
+            Err(condition.compares_list(field))
+        } else {
+            Err(mismatch(&format!("never has the {noun} {value}"))
+                .hint("pass a value of the declared type: 5 is a number, and \"5\" is a text"))
+        }
+    }
+
+    fn check_order(&self, path: &str) -> Result<(), Problem> {
+        let types = self.types_at(path)?;
+        if types.allows(&ORDERED) {
+            return Ok(());
+        }
+        Err(invalid(format!(
+            "{path} has the type {}, which has no order",
+            types.text()
+        ))
+        .hint(
+            "order by a number, text or boolean, or select one element of a list with `has` (@=)",
+        ))
+    }
+
+    /// The types at a path in the form of [`IndexField::path`].
+    fn types_at(&self, path: &str) -> Result<StoredTypes<'_>, Problem> {
+        let (key, pointer) = path.split_once('#').unwrap_or((path, ""));
+        let mut types = self.types_of(key)?;
+        for name in pointer.split('/').skip(1) {
+            let name = name.replace("~1", "/").replace("~0", "~");
+            types = types.member(&name).ok_or_else(|| {
+                invalid(format!(
+                    "{path}: the type {} has no member {name:?}",
+                    types.text()
+                ))
+            })?;
+        }
+        Ok(types)
+    }
+
+    /// The types of the field with this key, which can be an entry of a collection.
+    fn types_of(&self, key: &str) -> Result<StoredTypes<'_>, Problem> {
+        let fields = || StateSchema::root(&self.0).properties();
+        if key == STATE_VERSION_FIELD || fields().next().is_none() {
+            return Ok(StoredTypes::any());
+        }
+        if let Some((_, schema)) = fields().find(|(name, _)| *name == key) {
+            return Ok(StoredTypes::of([schema]));
+        }
+
+        for (name, schema) in fields() {
+            let collection = name.strip_suffix("/*").or_else(|| name.strip_suffix("/#"));
+            match collection.and_then(|collection| key.strip_prefix(collection)) {
+                Some("") => {
+                    let detail = format!(
+                        "{key} is a FieldMap or FieldList, whose entries are separate fields"
+                    );
+                    return Err(invalid(detail)
+                        .hint("keep the values to search for in a plain list or set"));
+                }
+                Some("/bounds") if name.ends_with('#') => return Ok(StoredTypes::any()),
+                Some(entry) if entry.starts_with('/') => return Ok(StoredTypes::of([schema])),
+                _ => {}
+            }
+        }
+
+        let names: Vec<_> = fields()
+            .map(|(name, _)| name)
+            .take(SHOWN_FIELDS_MAX)
+            .collect();
+        Err(invalid(format!("the class declares no field {key:?}"))
+            .hint(format!("use one of {}", names.join(", "))))
+    }
+}
+
+fn invalid(detail: String) -> Problem {
+    Problem::new(Code::Invalid, detail)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::catalog::Canary;
+    use crate::indexes::parse_condition;
+
+    fn class(fields: &Value) -> Class {
+        let schema = json!({ "properties": fields }).to_string();
+        Class {
+            state: Some(StateShape::new(1, schema).unwrap()),
+            ..Class::default()
+        }
+    }
+
+    fn board() -> Class {
+        let text = json!({ "type": "string" });
+        class(&json!({
+            "title": text,
+            "members": { "type": "array", "items": text },
+            "owner": { "type": ["object", "null"], "properties": { "name": text } },
+            "labels": { "type": "object", "additionalProperties": text },
+            "votes/*": { "type": "integer" },
+            "extra": {},
+        }))
+    }
+
+    fn check(class: &Class, condition: &str) -> Result<(), String> {
+        let conditions = [parse_condition(condition).unwrap()];
+        check_queried_fields(class, &conditions, &[], &[]).map_err(|problem| problem.detail)
+    }
+
+    #[test]
+    fn condition_that_can_match_is_accepted() {
+        for condition in [
+            "title^=5",
+            "members@=ann",
+            "members=null",
+            "members#/0=ann",
+            "owner!=null",
+            "owner#/name=ann",
+            "labels#/any=red",
+            "votes/ann>1.5",
+            "extra#/a/b@=1",
+            "$state-version=2",
+        ] {
+            assert_eq!(check(&board(), condition), Ok(()), "{condition}");
+        }
+        assert_eq!(check(&Class::default(), "any=1"), Ok(()));
+    }
+
+    #[test]
+    fn condition_that_cannot_match_is_refused() {
+        for (condition, expected) in [
+            ("titel=a", "no field \"titel\""),
+            ("title=5", "never has the number 5"),
+            ("title@=a", "is not a list"),
+            ("members=ann", "members is a list"),
+            ("members!=ann", "members is a list"),
+            ("members@=5", "never has the number 5"),
+            ("owner#/nam=ann", "no member \"nam\""),
+            ("votes@=ann", "separate fields"),
+        ] {
+            let detail = check(&board(), condition).unwrap_err();
+            assert!(detail.contains(expected), "{condition}: {detail}");
+        }
+    }
+
+    #[test]
+    fn order_returned_fields_and_indexes_are_checked() {
+        let board = board();
+        let order = |field| check_queried_fields(&board, &[], &[IndexField::parse(field)], &[]);
+        assert!(order("-title").is_ok());
+        assert!(order("titel").is_err());
+        assert!(order("members").is_err());
+        assert!(check_queried_fields(&board, &[], &[], &["titel".to_owned()]).is_err());
+
+        let index = Index {
+            name: "by-member".into(),
+            fields: vec!["members".into(), "-titel".into()],
+            ..Index::default()
+        };
+        let problem = check_indexed_fields(&[index], board.state.as_ref()).unwrap_err();
+        assert_eq!(
+            problem.detail,
+            "index by-member: the class declares no field \"titel\""
+        );
+    }
+
+    #[test]
+    fn field_of_a_canary_is_known() {
+        let mut board = board();
+        board.canary = Some(Box::new(Canary {
+            percent: 1,
+            class: class(&json!({ "added": {} })),
+        }));
+        assert_eq!(check(&board, "added=1"), Ok(()));
+        assert!(check(&board, "other=1").is_err());
+    }
+}

@@ -94,6 +94,10 @@ export const own = <T>(object: Record<string, T> | undefined, name: string): T |
 export const isThenable = (value: unknown): boolean =>
   typeof (value as Members | undefined)?.then === "function";
 
+/** Whether a key of a map can be the name of a member. Integers would not keep their order. */
+export const isMemberName = (key: unknown): boolean =>
+  typeof key === "string" && !/^\d+$/.test(key);
+
 const isExactly = <T>(value: unknown, Class: { prototype: T }): value is T =>
   typeof value === "object" && value !== null && Object.getPrototypeOf(value) === Class.prototype;
 
@@ -145,7 +149,7 @@ export class Codec {
     if (depth > DEPTH_MAX) {
       throw new ValueError("the value contains itself, or is nested too deeply");
     }
-    schema = this.#resolve(schema);
+    schema = this.resolve(schema);
     if (schema.anyOf) return this.#encodeUnion(schema, value, depth);
     if (!schema.type) return this.#encodeAny(value, depth);
     if (!this.#fits(schema, value)) {
@@ -174,13 +178,8 @@ export class Codec {
           inner(schema.additionalProperties, item),
         ];
         const entries = mapItems([...(value as Map<unknown, unknown>)], entry);
-        // The members of an object keep their order only if their names are no integers. Two dates
-        // can have the same name.
-        const names = new Set(
-          entries
-            .map(([key]) => key)
-            .filter((key) => typeof key === "string" && !/^\d+$/.test(key)),
-        );
+        // Two dates can have the same name.
+        const names = new Set(entries.map(([key]) => key).filter(isMemberName));
         return names.size === entries.length ? Object.fromEntries(entries) : entries;
       }
       case "object": {
@@ -209,7 +208,7 @@ export class Codec {
    * `ValueError` if it does not have the type.
    */
   decode(schema: Schema, json: Json, initial?: unknown): unknown {
-    schema = this.#resolve(schema);
+    schema = this.resolve(schema);
     if (schema.anyOf) return this.#decodeUnion(schema, json, initial);
     if (!schema.type) return this.#decodeAny(json);
     if (!this.#accepts(schema, json)) {
@@ -286,7 +285,7 @@ export class Codec {
     );
     // The constructor does not run again: its arguments are not known.
     return schema.class
-      ? Object.setPrototypeOf(members, this.#constructorOf(schema.class).prototype)
+      ? Object.setPrototypeOf(members, this.constructorOf(schema.class).prototype)
       : members;
   }
 
@@ -422,7 +421,7 @@ export class Codec {
       case "object":
         return (
           (schema.class
-            ? isExactly(value, this.#constructorOf(schema.class))
+            ? isExactly(value, this.constructorOf(schema.class))
             : isPlainObject(value)) && hasConstants(schema, value as Members)
         );
       default:
@@ -463,12 +462,12 @@ export class Codec {
     }
   }
 
-  #resolve(schema: Schema): Schema {
+  resolve(schema: Schema): Schema {
     return resolved(schema, this.#definitions);
   }
 
   /** A caller lacks the class if it imports only types from its module. */
-  #constructorOf(name: string) {
+  constructorOf(name: string) {
     if (Object.hasOwn(this.#classes, name)) return this.#classes[name];
     throw new ValueError(
       `the class ${name} is not loaded; import its module, or in a test call server.useClasses({ ${name} })`,
@@ -476,7 +475,7 @@ export class Codec {
   }
 
   #branches(union: Schema): Schema[] {
-    return union.anyOf!.map((branch) => this.#resolve(branch));
+    return union.anyOf!.map((branch) => this.resolve(branch));
   }
 
   #text(schema: Schema): string {

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { parse, stringify } from "../src/json.js";
+import { textCodec } from "../src/text_codec.js";
 import { Codec, type Schema } from "../src/values.js";
 
 const seed = Number(BigInt(process.env.OPRC_TEST_SEED ?? 1) % (2n ** 31n - 2n));
@@ -69,6 +70,12 @@ const SCALARS: Generated[] = [
   [{ type: "string", format: "bytes" }, () => Uint8Array.from(some(() => below(256)))],
 ];
 
+const variant = (kind: string, a: Schema): Schema => ({
+  type: "object",
+  properties: { kind: { type: "string", const: kind }, a },
+  required: ["kind", "a"],
+});
+
 function type(depth: number, isDeclared = true): Generated {
   if (depth === 0) return pick(SCALARS);
   const [[first, one], [second, other]] = [
@@ -108,6 +115,15 @@ function type(depth: number, isDeclared = true): Generated {
     ...untyped,
     union,
     union,
+    [{ ...members, required: ["a"] }, () => ({ a: one() })],
+    [
+      { anyOf: [variant("x", first), variant("y", second)] },
+      () =>
+        pick([
+          { kind: "x", a: one() },
+          { kind: "y", a: other() },
+        ]),
+    ],
     [{ ...members, class: "Money" }, instance],
     [{}, type(depth - 1, false)[1]],
   ]);
@@ -120,6 +136,7 @@ test(`generated values come back as they were (OPRC_TEST_SEED=${seed})`, () => {
   for (let round = 0; round < ROUNDS; round++) {
     const [schema, make] = type(below(4));
     const value = make();
+    const compiled = textCodec(codec, schema);
     let stored: string;
     try {
       stored = stringify(codec.encode(schema, value));
@@ -129,14 +146,56 @@ test(`generated values come back as they were (OPRC_TEST_SEED=${seed})`, () => {
         /it would come back as another type of the union/,
         JSON.stringify(schema),
       );
+      assert.throws(() => compiled.stringify(value), error as Error);
       rejected++;
       continue;
     }
     const context = `${stored} as ${JSON.stringify(schema)}`;
     assert.doesNotThrow(() => codec.decode(schema, parse(stored)), context);
     assert.deepEqual(codec.decode(schema, parse(stored)), value, context);
+    assert.equal(compiled.stringify(value), stored, context);
+    assert.deepEqual(compiled.parse(stored), value, context);
   }
   assert.ok(rejected < ROUNDS / 100, `${rejected} values were rejected`);
+});
+
+test(`a compiled schema treats values of other types as the codec does (OPRC_TEST_SEED=${seed})`, () => {
+  const codec = new Codec({}, { Money });
+  const outcome = (convert: () => unknown) => {
+    try {
+      return { value: convert() };
+    } catch (error) {
+      return { error: String(error) };
+    }
+  };
+  for (let round = 0; round < 10_000; round++) {
+    const depth = below(3);
+    const [schema] = type(depth);
+    const [other, make] = type(depth);
+    const value = make();
+    const compiled = textCodec(codec, schema);
+    const stored = String(outcome(() => stringify(codec.encode(other, value))).value);
+    const context = `${stored} as ${JSON.stringify(schema)}`;
+    assert.deepEqual(
+      outcome(() => compiled.stringify(value)),
+      outcome(() => stringify(codec.encode(schema, value))),
+      context,
+    );
+    assert.deepEqual(
+      outcome(() => compiled.parse(stored)),
+      outcome(() => codec.decode(schema, parse(stored))),
+      context,
+    );
+  }
+});
+
+test("plain data does not reach the general codec", () => {
+  const codec = new Codec();
+  codec.encode = codec.decode = () => assert.fail("the data is plain");
+  const anyOf = [variant("x", { type: "number" }), variant("y", {}), { type: "null" as const }];
+  const compiled = textCodec(codec, { type: "array", items: { anyOf } });
+  const rows = [{ kind: "x", a: 0.5 }, { kind: "y", a: { b: [true] } }, null];
+  assert.deepEqual(compiled.parse(compiled.stringify(rows)), rows);
 });
 
 test("values that cannot come back are rejected", () => {
@@ -153,7 +212,10 @@ test("values that cannot come back are rejected", () => {
     new Float64Array(1),
     cycle,
   ]) {
-    assert.throws(() => new Codec().encode({}, { part: value }), /^ValueError: \.part/);
+    assert.throws(
+      () => textCodec(new Codec(), {}).stringify({ part: value }),
+      /^ValueError: \.part/,
+    );
   }
 });
 

@@ -45,6 +45,8 @@ mod server;
 mod spans;
 mod state;
 #[cfg(test)]
+mod test_types;
+#[cfg(test)]
 mod testing;
 mod tls;
 mod web_socket;

@@ -15,10 +15,10 @@ use crate::events::EventCursor;
 use crate::manifest::Manifest;
 use crate::printable::printable;
 use crate::schedules::Timetable;
+use crate::schema::Schema;
 use crate::wire::{
     Answer, Deploy, Header, Invoke, Invoked, Op, Reply, Request, Trace, TurnAge, VERSION,
 };
-use crate::wit_types::WitType;
 
 /// Lines of a manifest. Most of them are valid alone, and few together.
 fn manifest() -> impl Strategy<Value = String> {
@@ -268,9 +268,12 @@ proptest! {
     }
 
     #[test]
-    fn wit_type_has_one_form(text in "(list|option|tuple|result|record|enum)?[a-z0-9<>{}(),:_ -]{0,40}") {
-        if let Ok(ty) = WitType::parse(&text) {
-            prop_assert_eq!(ty.to_string(), text);
+    fn schema_is_rejected_or_survives_round_trip(
+        text in r#"\{("(type|const|default|minimum|items|anyOf)":(null|-?[0-9]|"array"|\{\}|\[\{\}\]),){0,3}"title":""\}"#,
+    ) {
+        if let Ok(schema) = serde_json::from_str::<Schema>(&text) {
+            let written = serde_json::to_string(&schema).unwrap();
+            prop_assert_eq!(serde_json::from_str::<Schema>(&written).unwrap(), schema);
         }
     }
 

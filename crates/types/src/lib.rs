@@ -36,6 +36,7 @@ pub mod printable;
 pub mod rate_limits;
 pub mod scalar;
 pub mod schedules;
+pub mod schema;
 pub mod text;
 pub mod triggers;
 mod web_socket_methods;

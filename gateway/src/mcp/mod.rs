@@ -11,3 +11,4 @@ pub(crate) mod server;
 mod tasks;
 mod tool_call;
 mod tool_list;
+mod tool_schema;

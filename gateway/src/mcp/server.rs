@@ -151,9 +151,7 @@ impl ServerHandler for ClassServer {
         let listed = spawn_blocking(move || tools(&class, &mcp, is_outside_caller)).await;
         drop(permit);
         let listed = listed.map_err(|error| ErrorData::internal_error(error.to_string(), None))?;
-        listed
-            .map(ListToolsResult::with_all_items)
-            .map_err(protocol_error)
+        Ok(ListToolsResult::with_all_items(listed))
     }
 
     async fn call_tool(

@@ -1,16 +1,14 @@
 //! The document of a class. Each method has two paths: one for calls on an object, and one for
-//! calls as a function. Their operations are those of the gateway's document, with schemas that are
-//! derived from the WIT types of the component. A workflow has only the first path, and a task has
-//! none.
+//! calls as a function. Their operations are those of the gateway's document, with the schema of
+//! the method. A workflow has only the first path, and a task has none.
 
 use oprc_types::catalog::{Class, Method, MethodKind};
 use oprc_types::error::Code;
-use oprc_types::wit_types::{WitType, abbreviate_json};
+use oprc_types::schema::{MethodSchema, Schema};
 use serde_json::{Map, Value, json};
 
+use super::examples::example_arguments;
 use super::gateway_document::problem_response;
-use super::wit_examples::example_arguments;
-use super::wit_schemas::{SchemaCollector, SchemaDirection, requires_body, shared_schemas};
 use crate::http::{JSON, OCTETS};
 
 const METHOD_ROUTE: &str = "/api/v1/classes/{class}/objects/{id}/invoke/{method}";
@@ -20,7 +18,7 @@ const CALL_SCHEMAS: [&str; 3] = ["Problem", "Invocation", "Octets"];
 
 /// Generates the document of a class from that of the `gateway`.
 pub(super) fn class_document(gateway: &Value, class: &Class) -> Value {
-    let mut schemas = shared_schemas();
+    let mut schemas = Map::new();
     for name in CALL_SCHEMAS {
         schemas.insert(
             name.to_owned(),
@@ -29,11 +27,7 @@ pub(super) fn class_document(gateway: &Value, class: &Class) -> Value {
     }
     let mut paths = json!({});
     // Adds the operation `id` of a route, in which the class and the method are filled in.
-    let mut add = |route: &str,
-                   verb: &str,
-                   id: &str,
-                   method: Option<&Method>,
-                   types: Option<&MethodTypes>| {
+    let mut add = |route: &str, verb: &str, id: &str, types: Option<&MethodTypes<'_>>| {
         let mut operation = gateway["paths"][route][verb].clone();
         let mut path = route.replace("{class}", &class.name);
         operation["operationId"] = id.into();
@@ -42,26 +36,19 @@ pub(super) fn class_document(gateway: &Value, class: &Class) -> Value {
         } else {
             "functions"
         }]);
-        if let Some(method) = method {
-            path = path
-                .replace("{method}", &method.name)
-                .replace("{function}", &method.name);
-            operation["operationId"] = format!("{id}.{}", method.name).into();
-            operation["summary"] = format!(
-                "{}: {}",
-                method.name,
-                operation["summary"].as_str().unwrap_or_default()
-            )
-            .into();
-        }
-        if let Some((method, types)) = method.zip(types) {
-            types.add_to(&mut operation, method);
-            if class.settings.kind_of(&method.name) == MethodKind::Workflow {
+        if let Some(types) = types {
+            let name = &types.schema.name;
+            path = path.replace("{method}", name).replace("{function}", name);
+            operation["operationId"] = format!("{id}.{name}").into();
+            let summary = operation["summary"].as_str().unwrap_or_default();
+            operation["summary"] = format!("{name}: {summary}").into();
+            if verb == "post" {
+                types.add_to(&mut operation);
+            }
+            if class.settings.kind_of(&types.method.name) == MethodKind::Workflow {
                 make_asynchronous(&mut operation);
             }
-        }
-        if let Some(method) = method {
-            add_doc(&mut operation, &method.doc);
+            add_doc(&mut operation, &types.method.doc);
         }
         if let Some(parameters) = operation["parameters"].as_array_mut() {
             let is_open =
@@ -71,8 +58,8 @@ pub(super) fn class_document(gateway: &Value, class: &Class) -> Value {
         paths[path][verb] = operation;
     };
     if class.generic {
-        add(METHOD_ROUTE, "post", "invoke", None, None);
-        add(FUNCTION_ROUTE, "post", "call", None, None);
+        add(METHOD_ROUTE, "post", "invoke", None);
+        add(FUNCTION_ROUTE, "post", "call", None);
     }
     for method in &class.methods {
         let kind = class.settings.kind_of(&method.name);
@@ -80,18 +67,17 @@ pub(super) fn class_document(gateway: &Value, class: &Class) -> Value {
             continue;
         }
         let types = MethodTypes::new(method, &mut schemas);
-        add(METHOD_ROUTE, "post", "invoke", Some(method), Some(&types));
+        add(METHOD_ROUTE, "post", "invoke", Some(&types));
         if kind == MethodKind::Plain {
-            add(FUNCTION_ROUTE, "post", "call", Some(method), Some(&types));
+            add(FUNCTION_ROUTE, "post", "call", Some(&types));
         }
         if method.readonly {
-            add(METHOD_ROUTE, "get", "read", Some(method), None);
+            add(METHOD_ROUTE, "get", "read", Some(&types));
         }
     }
 
     let description = format!(
-        "The methods of class {}. Write integers without fraction and exponent. The page `Writing a guest` of the guide describes \
-         how JSON is converted to WIT values and back.",
+        "The methods of class {}. Write integers without fraction and exponent.",
         class.name
     );
     let mut document = gateway.clone();
@@ -124,7 +110,9 @@ fn add_doc(item: &mut Value, doc: &str) {
 }
 
 /// The types of a method, as parts of an operation.
-struct MethodTypes {
+struct MethodTypes<'a> {
+    method: &'a Method,
+    schema: MethodSchema,
     /// The content of the request.
     arguments: Value,
     /// The content of a successful response; `None` without a result.
@@ -133,47 +121,48 @@ struct MethodTypes {
     error: Option<Value>,
 }
 
-impl MethodTypes {
-    /// Adds the schemas of `method` to `schemas`. If the result type is a WIT `result`, its `err`
-    /// case becomes an error response.
-    fn new(method: &Method, schemas: &mut Map<String, Value>) -> Self {
-        let name = format!("{}.arguments", method.name);
-        let schema = SchemaCollector::new(name.clone(), SchemaDirection::In, schemas)
-            .arguments(&method.params);
+impl<'a> MethodTypes<'a> {
+    /// Adds the schemas of `method` to `components`.
+    fn new(method: &'a Method, components: &mut Map<String, Value>) -> Self {
+        let schema = method.parsed_schema();
+        let prefix = add_definitions(&schema, components);
+        let mut define = |part: &str, ty: &Schema| {
+            let name = format!("{}.{part}", schema.name);
+            components.insert(name.clone(), as_component(ty, &prefix));
+            reference(&name)
+        };
+
+        let body = Schema::union(vec![
+            schema.arguments_by_name(),
+            schema.arguments_by_position(),
+        ]);
         let accepts_bytes =
-            matches!(method.params.as_slice(), [only] if only.ty == WitType::Bytes.to_string());
-        let mut arguments = content(&reference(&name), accepts_bytes);
-        schemas.insert(name, schema);
-        if let Some(example) = example_arguments(&method.params) {
+            matches!(&schema.params[..], [only] if only.required && only.schema.is_bytes());
+        let mut arguments = content(&define("arguments", &body), accepts_bytes);
+        if let Some(example) = example_arguments(&schema) {
             arguments[JSON]["example"] = example;
         }
 
-        let mut define = |part: &str, ty: &WitType| {
-            let name = format!("{}.{part}", method.name);
-            let schema =
-                SchemaCollector::new(name.clone(), SchemaDirection::Out, schemas).schema(ty);
-            schemas.insert(name.clone(), schema);
-            reference(&name)
-        };
-        let (ok, error) = match WitType::parse(&method.result) {
-            Ok(WitType::Result(ok, None)) => (ok.map(|ty| *ty), Some(json!({ "type": "null" }))),
-            Ok(WitType::Result(ok, Some(err))) => (ok.map(|ty| *ty), Some(define("error", &err))),
-            ty => (ty.ok(), None),
-        };
-        let result = ok.map(|ty| content(&define("result", &ty), ty == WitType::Bytes));
+        let result = schema
+            .result
+            .as_ref()
+            .map(|ty| content(&define("result", ty), ty.is_bytes()));
+        let error = schema.error.as_ref().map(|ty| define("error", ty));
         Self {
+            method,
+            schema,
             arguments,
             result,
             error,
         }
     }
 
-    fn add_to(&self, operation: &mut Value, method: &Method) {
-        operation["description"] = format!("`{}`", abbreviate_json(&method.signature())).into();
-        operation["requestBody"] =
-            json!({ "required": requires_body(method), "content": self.arguments });
+    fn add_to(&self, operation: &mut Value) {
+        let requires_body = self.schema.params.iter().any(|param| param.required);
+        operation["description"] = format!("`{}`", self.schema).into();
+        operation["requestBody"] = json!({ "required": requires_body, "content": self.arguments });
         for parameter in operation["parameters"].as_array_mut().into_iter().flatten() {
-            if parameter["name"] == "consistency" && !method.readonly {
+            if parameter["name"] == "consistency" && !self.method.readonly {
                 parameter["schema"]["enum"] = json!(["lease", "linearizable"]);
             }
         }
@@ -192,6 +181,38 @@ impl MethodTypes {
             responses.remove(if self.result.is_some() { "204" } else { "200" });
         }
     }
+}
+
+/// Adds the named types of a method to `components`, and returns the prefix of their names there.
+/// Methods share their types, unless a name has several meanings.
+fn add_definitions(method: &MethodSchema, components: &mut Map<String, Value>) -> String {
+    let is_taken = |(name, ty): (&String, &Schema)| {
+        components
+            .get(name)
+            .is_some_and(|other| *other != as_component(ty, ""))
+    };
+    let prefix = if method.definitions.iter().any(is_taken) {
+        format!("{}.types.", method.name)
+    } else {
+        String::new()
+    };
+    for (name, ty) in &method.definitions {
+        components.insert(format!("{prefix}{name}"), as_component(ty, &prefix));
+    }
+    prefix
+}
+
+/// `schema` with references to the components whose names have `prefix`.
+fn as_component(schema: &Schema, prefix: &str) -> Value {
+    let mut schema = schema.clone();
+    let mut open = vec![&mut schema];
+    while let Some(part) = open.pop() {
+        part.reference = part
+            .referenced_name()
+            .map(|name| format!("#/components/schemas/{prefix}{name}"));
+        open.extend(part.parts_mut());
+    }
+    json!(schema)
 }
 
 fn reference(name: &str) -> Value {

@@ -3,13 +3,11 @@
 //! its methods ([`class_document`]).
 
 mod class_document;
+mod examples;
 mod gateway_document;
 pub(crate) mod handlers;
 mod parameters;
 #[cfg(test)]
 mod tests;
-mod wit_examples;
-mod wit_schemas;
 
 pub(crate) use self::gateway_document::{Document, base};
-pub(crate) use self::wit_schemas::{SchemaCollector, SchemaDirection};

@@ -5,13 +5,15 @@
 use std::collections::BTreeSet;
 
 use boon::{Compiler, Draft, SchemaIndex, Schemas};
-use oprc_types::catalog::{Class, Method, Param};
+use oprc_types::catalog::{Class, Method};
 use oprc_types::id::{ClassName, FieldKey, MethodName, ObjectId};
+use oprc_types::schema::MethodSchema;
+use oprc_types::wit_types::WitType;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use super::wit_schemas::{SchemaCollector, SchemaDirection, shared_schemas};
 use crate::routes::gateway_document;
+use crate::test_types::{list, named, names, option, record, result, variant};
 
 fn class_document(class: &Class) -> Value {
     super::class_document::class_document(&gateway_document(), class)
@@ -36,10 +38,8 @@ impl Validator {
         Self { schemas, index }
     }
 
-    /// For a schema that may reference the shared components.
     fn of_schema(schema: &Value) -> Self {
-        let document = json!({ "components": { "schemas": shared_schemas() }, "schema": schema });
-        Self::new(&document, "/schema")
+        Self::new(schema, "")
     }
 
     fn accepts(&self, value: &Value) -> bool {
@@ -55,24 +55,12 @@ impl Validator {
 }
 
 /// A class with one method for each type, which is the type of a parameter and of the result.
-pub(super) fn class_with(types: &[&str]) -> Class {
-    let method = |(index, ty): (usize, &&str)| {
-        let params = vec![
-            Param {
-                name: "value".into(),
-                ty: (*ty).into(),
-            },
-            Param {
-                name: "more".into(),
-                ty: "option<u8>".into(),
-            },
-        ];
+fn class_with(types: &[WitType]) -> Class {
+    let method = |(index, ty): (usize, &WitType)| {
+        let params = named([("value", ty.clone()), ("more", option(WitType::U8))]);
         Method {
-            name: format!("m{index}"),
-            params,
-            result: (*ty).into(),
             readonly: index % 2 == 0,
-            doc: String::new(),
+            ..Method::from_wit(&format!("m{index}"), &params, Some(ty))
         }
     };
     Class {
@@ -83,35 +71,36 @@ pub(super) fn class_with(types: &[&str]) -> Class {
     }
 }
 
-const TYPES: &[&str] = &[
-    "bool",
-    "u8",
-    "s8",
-    "u16",
-    "s16",
-    "u32",
-    "s32",
-    "u64",
-    "s64",
-    "f32",
-    "f64",
-    "char",
-    "string",
-    "list<u8>",
-    "list<u64>",
-    "option<string>",
-    "option<option<u32>>",
-    "tuple<u8, string>",
-    "record { x: s32, first-name: option<u64> }",
-    "variant { nothing, circle(f64) }",
-    "enum { red, dark-green }",
-    "flags { read, write }",
-    "result<list<u8>, string>",
-    "result",
-    "result<_, record { x: s32 }>",
-    "result<u64>",
-    "",
-];
+fn types() -> Vec<WitType> {
+    vec![
+        WitType::Bool,
+        WitType::U8,
+        WitType::S8,
+        WitType::U16,
+        WitType::S16,
+        WitType::U32,
+        WitType::S32,
+        WitType::U64,
+        WitType::S64,
+        WitType::F32,
+        WitType::F64,
+        WitType::Char,
+        WitType::String,
+        WitType::Bytes,
+        list(WitType::U64),
+        option(WitType::String),
+        option(option(WitType::U32)),
+        WitType::Tuple(vec![WitType::U8, WitType::String]),
+        record([("x", WitType::S32), ("first-name", option(WitType::U64))]),
+        variant([("nothing", None), ("circle", Some(WitType::F64))]),
+        WitType::Enum(names(["red", "dark-green"])),
+        WitType::Flags(names(["read", "write"])),
+        result(Some(WitType::Bytes), Some(WitType::String)),
+        result(None, None),
+        result(None, Some(record([("x", WitType::S32)]))),
+        result(Some(WitType::U64), None),
+    ]
+}
 
 fn documents() -> [Value; 3] {
     let generic = Class {
@@ -121,7 +110,7 @@ fn documents() -> [Value; 3] {
     };
     [
         gateway_document(),
-        class_document(&class_with(TYPES)),
+        class_document(&class_with(&types())),
         class_document(&generic),
     ]
 }
@@ -206,15 +195,16 @@ fn operation_ids_are_unique() {
 #[test]
 fn document_of_the_deepest_type_can_be_parsed() {
     let levels = oprc_types::wit_types::DEPTH_MAX - 1;
-    for (open, close) in [
-        ("option<", ">"),
-        ("list<", ">"),
-        ("variant { a(", ") }"),
-        ("record { a: ", " }"),
-        ("result<", ">"),
-    ] {
-        let ty = format!("{}bool{}", open.repeat(levels), close.repeat(levels));
-        let text = class_document(&class_with(&[&ty])).to_string();
+    let wrappers: [fn(WitType) -> WitType; 5] = [
+        option,
+        list,
+        |ty| variant([("a", Some(ty))]),
+        |ty| record([("a", ty)]),
+        |ty| result(Some(ty), None),
+    ];
+    for wrap in wrappers {
+        let ty = (0..levels).fold(WitType::Bool, |ty, _| wrap(ty));
+        let text = class_document(&class_with(&[ty])).to_string();
         let document: Value = serde_json::from_str(&text).unwrap();
         let validator = Validator::new(&document, "/components/schemas/m0.arguments");
         let example = document.pointer("/paths/~1api~1v1~1classes~1Types~1functions~1m0/post/requestBody/content/application~1json/example");
@@ -223,98 +213,18 @@ fn document_of_the_deepest_type_can_be_parsed() {
     }
 }
 
-fn validator_of_type(ty: &str, direction: SchemaDirection) -> Validator {
-    let mut components = serde_json::Map::new();
-    let schema = SchemaCollector::new("t".into(), direction, &mut components).schema_of_text(ty);
-    Validator::of_schema(&schema)
-}
-
-#[test]
-fn schemas_accept_the_arguments_and_results_of_a_type() {
-    // type, value, valid as an argument, valid as a result
-    let cases: &[(&str, Value, bool, bool)] = &[
-        ("u64", json!(u64::MAX), true, true),
-        ("u64", json!("18446744073709551615"), true, false),
-        ("u64", json!("18446744073709551616"), false, false),
-        ("u64", json!("20000000000000000000"), false, false),
-        ("u64", json!("01"), false, false),
-        ("u64", json!("0"), true, false),
-        ("u64", json!(-1), false, false),
-        ("s64", json!("-9223372036854775808"), true, false),
-        ("s64", json!("-9223372036854775809"), false, false),
-        ("s64", json!("9223372036854775808"), false, false),
-        ("s64", json!("9223372036854775807"), true, false),
-        ("s64", json!(i64::MIN), true, true),
-        ("u8", json!(256), false, false),
-        ("u8", json!("1"), false, false),
-        ("s32", json!(-2_147_483_648_i64), true, true),
-        ("f32", json!(3.5e38), false, false),
-        ("f32", json!(f32::MAX), true, true),
-        (
-            "f32",
-            serde_json::from_str(&f32::MAX.to_string()).unwrap(),
-            true,
-            true,
-        ),
-        (
-            "f32",
-            serde_json::from_str("-3.4028235e38").unwrap(),
-            true,
-            true,
-        ),
-        ("char", json!("🦀"), true, true),
-        ("char", json!("ab"), false, false),
-        ("list<u8>", json!("AA=="), true, true),
-        ("list<u8>", json!("AB=="), false, false),
-        ("list<u8>", json!("AA"), false, false),
-        ("list<u8>", json!([0]), false, false),
-        ("option<u8>", json!(null), true, true),
-        ("option<option<u8>>", json!({ "some": null }), true, true),
-        ("option<option<u8>>", json!(1), false, false),
-        (
-            "record { x: u8, y: option<u8> }",
-            json!({ "x": 1 }),
-            true,
-            false,
-        ),
-        (
-            "record { x: u8, y: option<u8> }",
-            json!({ "x": 1, "y": null }),
-            true,
-            true,
-        ),
-        (
-            "record { x: u8, y: option<u8> }",
-            json!({ "x": 1, "z": null }),
-            false,
-            false,
-        ),
-        ("variant { a, b(u8) }", json!("a"), true, true),
-        ("variant { a, b(u8) }", json!({ "a": null }), true, false),
-        ("variant { a, b(u8) }", json!({ "b": 1 }), true, true),
-        ("variant { a, b(u8) }", json!("b"), false, false),
-        ("tuple<u8, bool>", json!([1, true]), true, true),
-        ("tuple<u8, bool>", json!([1]), false, false),
-        ("tuple<u8, bool>", json!([1, true, 1]), false, false),
-        ("flags { r, w }", json!(["r", "r"]), true, false),
-        ("flags { r, w }", json!(["x"]), false, false),
-        ("tuple<result<u8>>", json!([{ "err": null }]), true, true),
-        (
-            "tuple<result<u8>>",
-            json!([{ "ok": 1, "err": null }]),
-            false,
-            false,
-        ),
-    ];
+/// Each case has a type, a value, and whether that is valid as an argument and as a result.
+fn check_values(cases: &[(WitType, Value, bool, bool)]) {
     for (ty, value, is_argument, is_result) in cases {
-        let accepts = |direction| validator_of_type(ty, direction).accepts(value);
+        let method = MethodSchema::from_wit("m", &named([("a", ty.clone())]), Some(ty));
+        let accepts = |schema| Validator::of_schema(&schema).accepts(value);
         assert_eq!(
-            accepts(SchemaDirection::In),
+            accepts(json!(method.params[0].schema)),
             *is_argument,
             "{ty} as an argument: {value}"
         );
         assert_eq!(
-            accepts(SchemaDirection::Out),
+            accepts(json!(method.result)),
             *is_result,
             "{ty} as a result: {value}"
         );
@@ -322,20 +232,157 @@ fn schemas_accept_the_arguments_and_results_of_a_type() {
 }
 
 #[test]
+fn schemas_accept_the_values_of_scalar_types() {
+    check_values(&[
+        (WitType::U64, json!(u64::MAX), true, true),
+        (WitType::U64, json!("18446744073709551615"), true, false),
+        (WitType::U64, json!("18446744073709551616"), false, false),
+        (WitType::U64, json!("20000000000000000000"), false, false),
+        (WitType::U64, json!("01"), false, false),
+        (WitType::U64, json!("0"), true, false),
+        (WitType::U64, json!(-1), false, false),
+        (WitType::S64, json!("-9223372036854775808"), true, false),
+        (WitType::S64, json!("-9223372036854775809"), false, false),
+        (WitType::S64, json!("9223372036854775808"), false, false),
+        (WitType::S64, json!("9223372036854775807"), true, false),
+        (WitType::S64, json!(i64::MIN), true, true),
+        (WitType::U8, json!(256), false, false),
+        (WitType::U8, json!("1"), false, false),
+        (WitType::S32, json!(-2_147_483_648_i64), true, true),
+        (WitType::F32, json!(3.5e38), false, false),
+        (WitType::F32, json!(f32::MAX), true, true),
+        (
+            WitType::F32,
+            serde_json::from_str(&f32::MAX.to_string()).unwrap(),
+            true,
+            true,
+        ),
+        (
+            WitType::F32,
+            serde_json::from_str("-3.4028235e38").unwrap(),
+            true,
+            true,
+        ),
+        (WitType::Char, json!("🦀"), true, true),
+        (WitType::Char, json!("ab"), false, false),
+        (WitType::Bytes, json!("AA=="), true, true),
+        (WitType::Bytes, json!("AB=="), false, false),
+        (WitType::Bytes, json!("AA"), false, false),
+        (WitType::Bytes, json!([0]), false, false),
+    ]);
+}
+
+#[test]
+fn schemas_accept_the_values_of_composite_types() {
+    check_values(&[
+        (option(WitType::U8), json!(null), true, true),
+        (
+            option(option(WitType::U8)),
+            json!({ "some": null }),
+            true,
+            true,
+        ),
+        (option(option(WitType::U8)), json!(1), false, false),
+        (
+            record([("x", WitType::U8), ("y", option(WitType::U8))]),
+            json!({ "x": 1 }),
+            true,
+            false,
+        ),
+        (
+            record([("x", WitType::U8), ("y", option(WitType::U8))]),
+            json!({ "x": 1, "y": null }),
+            true,
+            true,
+        ),
+        (
+            record([("x", WitType::U8), ("y", option(WitType::U8))]),
+            json!({ "x": 1, "z": null }),
+            false,
+            false,
+        ),
+        (
+            variant([("a", None), ("b", Some(WitType::U8))]),
+            json!("a"),
+            true,
+            true,
+        ),
+        (
+            variant([("a", None), ("b", Some(WitType::U8))]),
+            json!({ "a": null }),
+            false,
+            false,
+        ),
+        (
+            variant([("a", None), ("b", Some(WitType::U8))]),
+            json!({ "b": 1 }),
+            true,
+            true,
+        ),
+        (
+            variant([("a", None), ("b", Some(WitType::U8))]),
+            json!("b"),
+            false,
+            false,
+        ),
+        (
+            WitType::Tuple(vec![WitType::U8, WitType::Bool]),
+            json!([1, true]),
+            true,
+            true,
+        ),
+        (
+            WitType::Tuple(vec![WitType::U8, WitType::Bool]),
+            json!([1]),
+            false,
+            false,
+        ),
+        (
+            WitType::Tuple(vec![WitType::U8, WitType::Bool]),
+            json!([1, true, 1]),
+            false,
+            false,
+        ),
+        (
+            WitType::Flags(names(["r", "w"])),
+            json!(["r", "r"]),
+            true,
+            false,
+        ),
+        (
+            WitType::Flags(names(["r", "w"])),
+            json!(["x"]),
+            false,
+            false,
+        ),
+        (
+            WitType::Tuple(vec![result(Some(WitType::U8), None)]),
+            json!([{ "err": null }]),
+            true,
+            true,
+        ),
+        (
+            WitType::Tuple(vec![result(Some(WitType::U8), None)]),
+            json!([{ "ok": 1, "err": null }]),
+            false,
+            false,
+        ),
+    ]);
+}
+
+#[test]
 fn arguments_are_an_object_or_an_array() {
-    let param = |name: &str, ty: &str| Param {
-        name: name.into(),
-        ty: ty.into(),
-    };
-    let params = [
-        param("a", "option<u8>"),
-        param("b", "u8"),
-        param("c", "option<u8>"),
-    ];
-    let validator = |params: &[Param]| {
-        let mut components = serde_json::Map::new();
-        let mut collector = SchemaCollector::new("t".into(), SchemaDirection::In, &mut components);
-        Validator::of_schema(&collector.arguments(params))
+    let params = named([
+        ("a", option(WitType::U8)),
+        ("b", WitType::U8),
+        ("c", option(WitType::U8)),
+    ]);
+    let validator = |params: &[(String, WitType)]| {
+        let class = Class {
+            methods: vec![Method::from_wit("m", params, None)],
+            ..Class::default()
+        };
+        Validator::new(&class_document(&class), "/components/schemas/m.arguments")
     };
     let with_params = validator(&params);
     for valid in [

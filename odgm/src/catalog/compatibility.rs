@@ -14,7 +14,7 @@ const LISTED_MAX: usize = 100;
 ///
 /// A method is broken if
 /// - it no longer exists,
-/// - its parameters change, including their names, which callers use, or its result changes,
+/// - it refuses arguments that it took, or gives answers that its callers do not expect,
 /// - it is no longer read-only: stale reads and other read-only methods could not call it.
 ///
 /// New methods break no callers. The generic handler accepts any method name, so its removal breaks
@@ -117,14 +117,15 @@ fn version_of(state: Option<&StateShape>) -> u32 {
 
 /// Describes what breaks callers of a method, if anything does.
 fn breaking_change(before: &Method, after: &[Method]) -> Option<String> {
-    let signature = before.signature();
+    let schema = before.parsed_schema();
     let Some(now) = after.iter().find(|method| method.name == before.name) else {
-        return Some(format!("{signature} is removed"));
+        return Some(format!("{schema} is removed"));
     };
-    if now.params != before.params || now.result != before.result {
-        return Some(format!("{signature} becomes {}", now.signature()));
+    let changes = schema.breaking_changes(&now.parsed_schema());
+    if !changes.is_empty() {
+        return Some(format!("in {}, {}", schema.name, changes.join(", and ")));
     }
-    (before.readonly && !now.readonly).then(|| format!("{} is no longer read-only", before.name))
+    (before.readonly && !now.readonly).then(|| format!("{} is no longer read-only", schema.name))
 }
 
 fn list(broken: &[String]) -> String {
@@ -138,31 +139,23 @@ fn list(broken: &[String]) -> String {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use oprc_types::catalog::Param;
+    use oprc_types::wit_types::WitType::{self, U32, U64};
 
-    fn method(name: &str, params: &[(&str, &str)], result: &str) -> Method {
-        let param = |(name, ty): &(&str, &str)| Param {
-            name: (*name).into(),
-            ty: (*ty).into(),
-        };
-        let params = params.iter().map(param).collect();
-        Method {
-            name: name.into(),
-            params,
-            result: result.into(),
-            readonly: false,
-            doc: String::new(),
-        }
+    fn method(name: &str, params: &[(&str, WitType)], result: Option<&WitType>) -> Method {
+        let params = params
+            .iter()
+            .map(|(name, ty)| ((*name).to_owned(), ty.clone()));
+        Method::from_wit(name, &params.collect::<Vec<_>>(), result)
     }
 
     fn add() -> Method {
-        method("add", &[("by", "u64")], "u64")
+        method("add", &[("by", U64)], Some(&U64))
     }
 
     fn value() -> Method {
         Method {
             readonly: true,
-            ..method("value", &[], "u64")
+            ..method("value", &[], Some(&U64))
         }
     }
 
@@ -186,7 +179,7 @@ mod tests {
     #[test]
     fn compatible_changes_are_accepted() {
         assert_eq!(error(vec![add(), value()]), None);
-        assert_eq!(error(vec![add(), method("more", &[], ""), value()]), None);
+        assert_eq!(error(vec![add(), method("more", &[], None), value()]), None);
         assert_eq!(
             error(vec![
                 Method {
@@ -204,28 +197,23 @@ mod tests {
         let detail = error(vec![]).unwrap();
         assert!(detail.contains("version 3 of class C"), "{detail}");
         assert!(
-            detail.ends_with(
-                ": add: func(by: u64) -> u64 is removed; value: func() -> u64 is removed"
-            ),
+            detail.ends_with(": add(by: uint64): uint64 is removed; value(): uint64 is removed"),
             "{detail}"
         );
-        for (changed, becomes) in [
+        for (changed, change) in [
             (
-                method("add", &[("by", "u32")], "u64"),
-                "add: func(by: u32) -> u64",
+                method("add", &[("by", U32)], Some(&U64)),
+                "by: uint64 becomes uint32",
             ),
             (
-                method("add", &[("n", "u64")], "u64"),
-                "add: func(n: u64) -> u64",
+                method("add", &[("n", U64)], Some(&U64)),
+                "by is replaced by n",
             ),
-            (method("add", &[], "u64"), "add: func() -> u64"),
-            (method("add", &[("by", "u64")], ""), "add: func(by: u64)"),
+            (method("add", &[], Some(&U64)), "by is removed"),
+            (method("add", &[("by", U64)], None), "the result is removed"),
         ] {
             let detail = error(vec![changed, value()]).unwrap();
-            assert!(
-                detail.ends_with(&format!(": add: func(by: u64) -> u64 becomes {becomes}")),
-                "{detail}"
-            );
+            assert!(detail.ends_with(&format!(": in add, {change}")), "{detail}");
         }
         let detail = error(vec![
             add(),
@@ -295,7 +283,7 @@ mod tests {
     #[test]
     fn long_lists_are_cut() {
         let methods = (0..=LISTED_MAX)
-            .map(|n| method(&format!("m{n}"), &[], ""))
+            .map(|n| method(&format!("m{n}"), &[], None))
             .collect();
         let before = Class {
             methods,

@@ -3,6 +3,8 @@
 use super::settings::{ClassSettings, Colocation};
 use super::state_shape::StateShape;
 use crate::id::{ClassId, ClassName, ObjectId, prefix_slot, slot};
+use crate::schema::MethodSchema;
+use crate::wit_types::WitType;
 
 /// One revision of a deployed class.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -88,6 +90,9 @@ pub struct Method {
     /// Its documentation; empty if the component declares none.
     #[prost(string, tag = "5")]
     pub doc: String,
+    /// Its types for callers, as the JSON of a [`MethodSchema`]. The WIT types are for guests.
+    #[prost(string, tag = "6")]
+    pub schema: String,
 }
 
 /// A parameter.
@@ -142,6 +147,30 @@ impl Class {
 }
 
 impl Method {
+    /// A method with these WIT types, and the schema that follows from them.
+    pub fn from_wit(name: &str, params: &[(String, WitType)], result: Option<&WitType>) -> Self {
+        let param = |(name, ty): &(String, WitType)| Param {
+            name: name.clone(),
+            ty: ty.to_string(),
+        };
+        Self {
+            name: name.to_owned(),
+            params: params.iter().map(param).collect(),
+            result: result.map(ToString::to_string).unwrap_or_default(),
+            schema: MethodSchema::from_wit(name, params, result).to_json(),
+            ..Self::default()
+        }
+    }
+
+    /// Its types for callers. An empty [`Self::schema`] takes and gives nothing.
+    pub fn parsed_schema(&self) -> MethodSchema {
+        // any other text is one that a host has written
+        serde_json::from_str(&self.schema).unwrap_or_else(|_| MethodSchema {
+            name: self.name.clone(),
+            ..MethodSchema::default()
+        })
+    }
+
     /// The signature in WIT: `increment: func(by: u64) -> u64`.
     pub fn signature(&self) -> String {
         let params: Vec<_> = self

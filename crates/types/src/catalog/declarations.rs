@@ -1,6 +1,6 @@
 //! The custom section `oprc:classes`, in which a component declares what WIT cannot say: which
 //! class has which interface, which methods are read-only, atomic, tasks or workflows, and their
-//! documentation. `docs/reference/declarations.md` has the format.
+//! schemas and documentation. `docs/reference/declarations.md` has the format.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,8 @@ use super::method_names::position_like;
 use super::settings::ClassSettings;
 use crate::error::{Code, Problem};
 use crate::id::{ClassName, MethodName};
-use crate::limits::{KIB, LISTED_METHODS_MAX};
+use crate::limits::{KIB, LISTED_METHODS_MAX, MIB};
+use crate::schema::MethodSchema;
 use crate::text::truncated;
 
 /// Classes in one section.
@@ -42,13 +43,14 @@ struct MethodDeclaration {
     atomic: bool,
     task: bool,
     workflow: bool,
+    schema: Option<MethodSchema>,
 }
 
 impl Declarations {
     /// The name of the section.
     pub const SECTION: &str = "oprc:classes";
-    /// The size of the section. The catalog stores the documentation in it.
-    pub const BYTES_MAX: usize = 256 * KIB;
+    /// The size of the section. The catalog stores the schemas and the documentation in it.
+    pub const BYTES_MAX: usize = MIB;
     /// What applies to a component without the section: it is one class with all exports.
     pub const IMPLICIT: &[u8] = br#"{"Any": {}}"#;
 
@@ -106,6 +108,12 @@ impl Declarations {
 }
 
 impl ClassDeclaration {
+    /// The declared schemas, with the names of their methods.
+    pub fn schemas(&self) -> impl Iterator<Item = (&str, &MethodSchema)> {
+        let methods = self.methods.iter();
+        methods.filter_map(|(name, method)| Some((name.as_str(), method.schema.as_ref()?)))
+    }
+
     /// Adds the marks to the `settings` of a manifest, and gives all methods in them their exported
     /// names. Then completes the sorted `methods`. The deployment checks afterwards that the
     /// methods in the settings exist.
@@ -252,7 +260,7 @@ mod tests {
     fn error_says_what_is_wrong_with_a_section() {
         for (section, expected) in [
             ("{}", "1 to 100 classes"),
-            (&" ".repeat(Declarations::BYTES_MAX + 1), "262144 bytes"),
+            (&" ".repeat(Declarations::BYTES_MAX + 1), "1048576 bytes"),
             (r#"{"A": {"methods": {"m": {"pure": true}}}}"#, "`pure`"),
             (r#"{"A": {"methods": {"a b": {}}}}"#, "method name"),
             (r#"{"B": {}, "C": {}}"#, "has no class A"),

@@ -121,8 +121,7 @@ fn signature_is_wit() {
         name: "increment".into(),
         params: vec![by],
         result: "u64".into(),
-        readonly: false,
-        doc: String::new(),
+        ..Method::default()
     };
     assert_eq!(method.signature(), "increment: func(by: u64) -> u64");
     method.result.clear();

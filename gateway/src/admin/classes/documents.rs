@@ -10,6 +10,7 @@ use oprc_types::catalog::{
 use oprc_types::clock::now_ms;
 use oprc_types::limits::LIMIT_SETTINGS;
 use oprc_types::schedules::Timetable;
+use oprc_types::schema::MethodSchema;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 use utoipa::openapi::{ObjectBuilder, Type};
@@ -299,7 +300,7 @@ impl From<&Schedule> for ScheduleDocument {
     }
 }
 
-/// A method with its WIT types.
+/// A method with its types.
 #[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = Method)]
 #[allow(clippy::struct_excessive_bools, reason = "the members of the JSON")]
@@ -308,7 +309,11 @@ pub struct MethodDocument {
     /// The documentation in the source; absent if the component declares none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub doc: Option<String>,
-    /// The whole signature in WIT.
+    /// What callers send and get: `name`, `params`, `result`, `error` and `$defs`, with the names of
+    /// the source and a JSON Schema for each type.
+    #[schema(value_type = Object)]
+    pub schema: MethodSchema,
+    /// The whole signature in WIT, which carries the values to and from the component.
     pub signature: String,
     pub params: Vec<ParamDocument>,
     /// The WIT type of the result; null if there is none.
@@ -340,6 +345,7 @@ pub(crate) fn methods(class: &Class) -> Vec<MethodDocument> {
     let document = |method: &Method| MethodDocument {
         name: method.name.clone(),
         doc: non_empty(method.doc.clone()),
+        schema: method.parsed_schema(),
         signature: method.signature(),
         params: method.params.iter().cloned().map(param).collect(),
         result: non_empty(method.result.clone()),

@@ -65,13 +65,14 @@ fn settings(class: &Class) -> Settings {
     let settings = &class.settings;
     let mut texts = BTreeMap::from([("component".to_owned(), hex(&class.digest))]);
     for method in &class.methods {
-        let mut text = method.signature();
+        let schema = method.parsed_schema();
+        let mut text = schema.to_string();
         text.extend(method.readonly.then_some(", read-only"));
         text.extend(settings.is_atomic(&method.name).then_some(", atomic"));
         let kind = settings.kind_of(&method.name);
         text.extend((kind == MethodKind::Task).then_some(", task"));
         text.extend((kind == MethodKind::Workflow).then_some(", workflow"));
-        texts.insert(format!("method {}", method.name), text);
+        texts.insert(format!("method {}", schema.name), text);
     }
     if let Some(state) = &class.state {
         texts.insert("state version".to_owned(), state.version.to_string());

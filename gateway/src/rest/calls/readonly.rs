@@ -7,12 +7,14 @@ use axum::http::header::ETAG;
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use axum::response::Response;
 use bytes::Bytes;
-use oprc_types::catalog::{CallTarget, Param};
+use oprc_types::catalog::{self, CallTarget};
 use oprc_types::id::{ClassName, Digest, MethodName, ObjectId};
 use oprc_types::json::write_string;
+use oprc_types::schema::{Definitions, JsonType, MethodSchema, ParamSchema, Schema};
 use oprc_types::wire::{Invoked, PayloadForm, Tag};
 use oprc_types::wit_types::NamedItems;
 use serde::de::IgnoredAny;
+use serde_json::Value;
 
 use super::guest_headers::guest_headers;
 use super::invoke::{GuestHeaders, respond};
@@ -52,7 +54,8 @@ pub(crate) async fn call(
     let (_, deployed) = context.find_class(&class).await?;
     let serving = deployed.serving(CallTarget::Object(&object));
     let described = serving.method_like(method.as_str());
-    let payload = arguments(described.map_or(&[], |method| &method.params), &uri)?;
+    let schema = described.map(catalog::Method::parsed_schema);
+    let payload = arguments(&schema.unwrap_or_default(), &uri)?;
     let name = described.map_or(method.as_str(), |method| &method.name);
     if !serving.settings.readonly.iter().any(|it| it == name) {
         let error = ApiError::method_not_allowed(&Method::GET, "POST".to_owned());
@@ -106,7 +109,9 @@ fn content_tag(payload: &[u8]) -> Tag {
 ///
 /// # Errors
 /// `invalid` for an unknown parameter, and if one occurs several times and is not a list.
-fn arguments(params: &[Param], uri: &Uri) -> Result<Bytes> {
+fn arguments(method: &MethodSchema, uri: &Uri) -> Result<Bytes> {
+    let params = &method.params;
+    let definitions = &method.definitions;
     let mut pairs = query::pairs(uri)?;
     let known = |name: &str, is_list| QueryParameter {
         name: name.to_owned(),
@@ -115,7 +120,7 @@ fn arguments(params: &[Param], uri: &Uri) -> Result<Bytes> {
     };
     let of_method = params
         .iter()
-        .map(|param| known(&param.name, list_item(param).is_some()));
+        .map(|param| known(&param.name, list_item(param, definitions).is_some()));
     let known: Vec<_> = of_method.chain([known("consistency", false)]).collect();
     if query::check(&pairs, &known).is_err() {
         // The names may have another spelling.
@@ -135,7 +140,7 @@ fn arguments(params: &[Param], uri: &Uri) -> Result<Bytes> {
     let mut out = vec![b'{'];
     for param in params {
         let items = values.remove(param.name.as_str()).unwrap_or_default();
-        if items.is_empty() && (param.ty.starts_with("option<") || list_item(param).is_none()) {
+        if items.is_empty() && (!param.required || list_item(param, definitions).is_none()) {
             continue;
         }
         if out.len() > 1 {
@@ -143,58 +148,55 @@ fn arguments(params: &[Param], uri: &Uri) -> Result<Bytes> {
         }
         write_string(&mut out, &param.name);
         out.push(b':');
-        match list_item(param) {
-            Some(item_type) => write_list(&mut out, item_type, &items),
-            None => write_value(&mut out, required_type(param), items[0]),
+        match list_item(param, definitions) {
+            Some(item) => write_list(&mut out, &item.branches(definitions), &items),
+            None => write_value(&mut out, &param.schema.branches(definitions), items[0]),
         }
     }
     out.push(b'}');
     Ok(out.into())
 }
 
-/// The text of a parameter's type without `option<`. Only its beginning matters, and parsing a
-/// large type would take milliseconds.
-fn required_type(param: &Param) -> &str {
-    param.ty.strip_prefix("option<").unwrap_or(&param.ty)
-}
-
-/// The type of the items, if the parameter is repeated in the query.
-fn list_item(param: &Param) -> Option<&str> {
-    let ty = required_type(param);
-    match keyword(ty) {
-        "list" => ty.strip_prefix("list<"),
-        "flags" => Some(ty),
+/// The type of the items, if the parameter is a list, which is repeated in the query.
+fn list_item<'a>(param: &'a ParamSchema, definitions: &'a Definitions) -> Option<&'a Schema> {
+    let mut branches = param.schema.branches(definitions);
+    branches.retain(|branch| branch.ty != Some(JsonType::Null));
+    match branches[..] {
+        [list] if list.ty == Some(JsonType::Array) && list.prefix_items.is_empty() => {
+            Some(list.item(0))
+        }
         _ => None,
     }
 }
 
-/// The word that the text of a WIT type begins with; `bytes` for `list<u8>`.
-fn keyword(ty: &str) -> &str {
-    if ty.starts_with("list<u8>") {
-        return "bytes";
-    }
-    ty.split(['<', '>', ' ']).next().unwrap_or(ty)
-}
-
-fn write_list(out: &mut Vec<u8>, item_type: &str, items: &[&str]) {
+fn write_list(out: &mut Vec<u8>, branches: &[&Schema], items: &[&str]) {
     out.push(b'[');
     for (index, text) in items.iter().enumerate() {
         if index > 0 {
             out.push(b',');
         }
-        write_value(out, item_type, text);
+        write_value(out, branches, text);
     }
     out.push(b']');
 }
 
-/// Writes the value that a text stands for: the text itself, or the JSON in it, as the type
-/// requires.
-fn write_value(out: &mut Vec<u8>, ty: &str, text: &str) {
-    let can_be_json = match keyword(ty) {
-        "string" | "char" | "bytes" | "enum" | "flags" => false,
-        // a case without a value is a text
-        "variant" => text.starts_with('{'),
-        _ => true,
+/// Writes the value that a text stands for: the JSON in it, or the text itself if the type has
+/// strings and no other branch for that JSON.
+fn write_value(out: &mut Vec<u8>, branches: &[&Schema], text: &str) {
+    let has = |ty, is_constant: fn(&Value) -> bool| {
+        let has_type =
+            |branch: &&Schema| branch.ty == Some(ty) || branch.constants().iter().any(is_constant);
+        branches.iter().any(has_type)
+    };
+    let can_be_json = match text.as_bytes().first() {
+        _ if !has(JsonType::String, Value::is_string) => true,
+        Some(b'{') => has(JsonType::Object, Value::is_object),
+        Some(b'[') => has(JsonType::Array, Value::is_array),
+        Some(b't' | b'f') => has(JsonType::Boolean, Value::is_boolean),
+        Some(b'-' | b'0'..=b'9') => {
+            has(JsonType::Integer, Value::is_number) || has(JsonType::Number, Value::is_number)
+        }
+        _ => false,
     };
     if can_be_json && serde_json::from_str::<IgnoredAny>(text).is_ok() {
         out.extend_from_slice(text.as_bytes());
@@ -206,7 +208,14 @@ fn write_value(out: &mut Vec<u8>, ty: &str, text: &str) {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use oprc_types::wit_types::WitType;
+
     use super::*;
+    use crate::test_types::{list, named, names, option, record, variant};
+
+    fn taking<const N: usize>(params: [(&str, WitType); N]) -> MethodSchema {
+        MethodSchema::from_wit("m", &named(params), None)
+    }
 
     fn uri(query: &str) -> Uri {
         format!("/?{query}").parse().unwrap()
@@ -216,45 +225,51 @@ mod tests {
     fn types_decide_which_json_a_text_stands_for() {
         for (ty, query, expected) in [
             (
-                "u64",
+                WitType::U64,
                 "v=18446744073709551615",
                 r#"{"v":18446744073709551615}"#,
             ),
-            ("u64", "v=x", r#"{"v":"x"}"#),
-            ("u8", "V_=1", r#"{"v":1}"#),
-            ("bool", "v=true", r#"{"v":true}"#),
-            ("string", "v=true", r#"{"v":"true"}"#),
-            ("string", "v=a+%22b%22", r#"{"v":"a \"b\""}"#),
-            ("option<string>", "", "{}"),
-            ("option<u8>", "v=5", r#"{"v":5}"#),
-            ("list<u8>", "v=AP8%3D", r#"{"v":"AP8="}"#),
-            ("list<u16>", "v=1&v=2", r#"{"v":[1,2]}"#),
-            ("list<string>", "", r#"{"v":[]}"#),
-            ("option<list<string>>", "", "{}"),
-            ("option<list<string>>", "v=1", r#"{"v":["1"]}"#),
-            ("list<list<u8>>", "v=1234", r#"{"v":["1234"]}"#),
-            ("flags { r, w }", "v=r", r#"{"v":["r"]}"#),
-            ("enum { a, null }", "v=null", r#"{"v":"null"}"#),
-            ("variant { a, b(u8) }", "v=a", r#"{"v":"a"}"#),
+            (WitType::U64, "v=x", r#"{"v":"x"}"#),
+            (WitType::U8, "V_=1", r#"{"v":1}"#),
+            (WitType::Bool, "v=true", r#"{"v":true}"#),
+            (WitType::String, "v=true", r#"{"v":"true"}"#),
+            (WitType::String, "v=a+%22b%22", r#"{"v":"a \"b\""}"#),
+            (option(WitType::String), "", "{}"),
+            (option(WitType::U8), "v=5", r#"{"v":5}"#),
+            (WitType::Bytes, "v=AP8%3D", r#"{"v":"AP8="}"#),
+            (list(WitType::U16), "v=1&v=2", r#"{"v":[1,2]}"#),
+            (list(WitType::String), "", r#"{"v":[]}"#),
+            (option(list(WitType::String)), "", "{}"),
+            (option(list(WitType::String)), "v=1", r#"{"v":["1"]}"#),
+            (list(WitType::Bytes), "v=1234", r#"{"v":["1234"]}"#),
+            (WitType::Flags(names(["r", "w"])), "v=r", r#"{"v":["r"]}"#),
             (
-                "variant { a, b(u8) }",
+                WitType::Enum(names(["a", "null"])),
+                "v=null",
+                r#"{"v":"null"}"#,
+            ),
+            (
+                variant([("a", None), ("b", Some(WitType::U8))]),
+                "v=a",
+                r#"{"v":"a"}"#,
+            ),
+            (
+                variant([("a", None), ("b", Some(WitType::U8))]),
                 "v=%7B%22b%22:1%7D",
                 r#"{"v":{"b":1}}"#,
             ),
-            ("record { x: u8 }", "v=%7B%22x%22:1%7D", r#"{"v":{"x":1}}"#),
-            ("u8", "", "{}"),
+            (
+                record([("x", WitType::U8)]),
+                "v=%7B%22x%22:1%7D",
+                r#"{"v":{"x":1}}"#,
+            ),
+            (WitType::U8, "", "{}"),
         ] {
-            let params = [Param {
-                name: "v".into(),
-                ty: ty.into(),
-            }];
+            let params = taking([("v", ty.clone())]);
             let query = uri(query);
             assert_eq!(arguments(&params, &query).unwrap(), expected, "{ty}");
         }
-        let params = ["a", "b"].map(|name| Param {
-            name: name.into(),
-            ty: "u8".into(),
-        });
+        let params = taking([("a", WitType::U8), ("b", WitType::U8)]);
         assert_eq!(
             arguments(&params, &uri("b=2&a=1")).unwrap(),
             r#"{"a":1,"b":2}"#
@@ -277,18 +292,18 @@ mod tests {
 
         use super::*;
 
-        fn wit_type() -> impl Strategy<Value = &'static str> {
+        fn wit_type() -> impl Strategy<Value = WitType> {
             let types = [
-                "u8",
-                "string",
-                "option<string>",
-                "list<u8>",
-                "list<u16>",
-                "option<list<string>>",
-                "flags { r, w }",
-                "variant { a, b(u8) }",
-                "record { x: u8 }",
-                "unknown<",
+                WitType::U8,
+                WitType::String,
+                option(WitType::String),
+                WitType::Bytes,
+                list(WitType::U16),
+                option(list(WitType::String)),
+                WitType::Flags(names(["r", "w"])),
+                variant([("a", None), ("b", Some(WitType::U8))]),
+                record([("x", WitType::U8)]),
+                WitType::Json,
             ];
             prop::sample::select(types.to_vec())
         }
@@ -309,12 +324,12 @@ mod tests {
                 ty in wit_type(),
                 values in prop::collection::vec(value(), 1..3),
             ) {
-                let params = [Param { name: "a".into(), ty: ty.into() }, Param { name: "b".into(), ty: "u8".into() }];
+                let params = taking([("a", ty.clone()), ("b", WitType::U8)]);
                 let query = values.iter().map(|value| format!("a={}", utf8_percent_encode(value, NON_ALPHANUMERIC))).collect::<Vec<_>>().join("&");
                 if let Ok(json) = arguments(&params, &uri(&query)) {
                     let members: BTreeMap<String, &RawValue> = serde_json::from_slice(&json).unwrap();
                     prop_assert_eq!(members.keys().collect::<Vec<_>>(), ["a"]);
-                    if ty == "list<u16>" {
+                    if ty == list(WitType::U16) {
                         let items: Vec<&RawValue> = serde_json::from_str(members["a"].get()).unwrap();
                         prop_assert_eq!(items.len(), values.len());
                     }

@@ -1,15 +1,14 @@
 //! The classes of the fake host: deployments, canaries, rollbacks and configuration.
 
 use bytes::Bytes;
-use oprc_types::catalog::{
-    Canary, Class, ConfigEntry, ConfigValue, EncryptedSecret, Method, Param,
-};
+use oprc_types::catalog::{Canary, Class, ConfigEntry, ConfigValue, EncryptedSecret, Method};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, Digest};
 use oprc_types::wire::{
     CallInterval, ClassStatistics, ConfigRead, DeployCanary, Deployed, DurationCount, LogLine,
     LogPage, LogStream, MethodStatistics, PreviewDeployment, Revision, Rollback,
 };
+use oprc_types::wit_types::WitType;
 
 use super::host::FakeHost;
 
@@ -148,10 +147,6 @@ impl FakeHost {
             };
         }
         view.revision += 1;
-        let by = Param {
-            name: "by".into(),
-            ty: "u64".into(),
-        };
         let class = Class {
             id: ClassId(1),
             name: name.into(),
@@ -161,20 +156,12 @@ impl FakeHost {
             digest: Bytes::copy_from_slice(digest.as_bytes()),
             settings,
             methods: vec![
-                Method {
-                    name: "increment".into(),
-                    params: vec![by],
-                    result: "u64".into(),
-                    readonly: false,
-                    doc: String::new(),
-                },
-                Method {
-                    name: "reset".into(),
-                    params: Vec::new(),
-                    result: String::new(),
-                    readonly: false,
-                    doc: String::new(),
-                },
+                Method::from_wit(
+                    "increment",
+                    &[("by".into(), WitType::U64)],
+                    Some(&WitType::U64),
+                ),
+                Method::from_wit("reset", &[], None),
             ],
             generic: false,
             serves_http: false,

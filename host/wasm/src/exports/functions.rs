@@ -6,20 +6,24 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use oprc_types::catalog::ClassDeclaration;
 use oprc_types::error::Problem;
 use oprc_types::id::MethodName;
+use oprc_types::loose_names;
 use wasmtime::component::types::{ComponentFunc, ComponentItem, Type};
 use wasmtime::component::{Component, ComponentExportIndex};
 
 use crate::error::{export_is_a_type, invalid};
 use crate::value::{
-    NAMES_BYTES_MAX, Signature, TypeBudget, UnsupportedType, WitType, convert_type,
+    DeclaredTypes, NAMES_BYTES_MAX, Signature, TypeBudget, UnsupportedType, WitType, convert_type,
 };
 
 /// Methods of one class.
 const METHODS_MAX: usize = 500;
 /// Text of all signatures of one component. The catalog stores them.
 const SIGNATURES_BYTES_MAX: usize = 256 * 1024;
+/// The schemas of one class, which the catalog stores too.
+const SCHEMAS_BYTES_MAX: usize = 1024 * 1024;
 const _: () = assert!(
     NAMES_BYTES_MAX >= SIGNATURES_BYTES_MAX,
     "no signature is rejected that could be stored"
@@ -152,6 +156,39 @@ pub(super) fn collect_methods(
     Ok(methods)
 }
 
+/// Gives `methods` the schemas that their class declares, and checks the size of all schemas.
+pub(super) fn declare_schemas(
+    methods: &mut BTreeMap<String, ExportedFunction>,
+    class: &ClassDeclaration,
+) -> Result<(), Problem> {
+    for (name, schema) in class.schemas() {
+        let unfit =
+            |reason: &str| invalid(format!("the schema of `{name}` is invalid: {reason:.1000}"));
+        let mut schema = schema.clone();
+        // Callers use the published name, so it must lead to this method.
+        let meant = loose_names::find(methods.keys(), |name| name.as_str(), &schema.name);
+        if meant.is_none_or(|meant| meant != name) || MethodName::parse(&schema.name).is_err() {
+            name.clone_into(&mut schema.name);
+        }
+
+        let export = methods
+            .get_mut(name)
+            .ok_or_else(|| unfit("no function has exactly this name"))?;
+        let signature = &mut export.signature;
+        let declared = DeclaredTypes::new(schema, &signature.params, signature.result.as_ref());
+        signature.declared = Some(declared.map_err(|reason| unfit(&reason))?);
+    }
+
+    let sizes = methods
+        .iter()
+        .map(|(name, export)| export.signature.describe(name).schema.len());
+    if sizes.sum::<usize>() > SCHEMAS_BYTES_MAX {
+        let detail = format!("the schemas of a class take more than {SCHEMAS_BYTES_MAX} bytes");
+        return Err(invalid(detail).hint("use smaller types, or split the class into several"));
+    }
+    Ok(())
+}
+
 /// Returns the signature of the method of a resource, and its constructor among `functions`.
 fn resource_method(
     name: &str,
@@ -223,9 +260,6 @@ fn add_constructor_error(
         return Err(invalid(detail).hint("use one type for both; a call returns either error"));
     }
     let result = WitType::Result(signature.result.take().map(Box::new), error);
-    // gateways parse this text, and the type has one more level now
-    WitType::parse(&result.to_string())
-        .map_err(|_| unsupported_type(name, &UnsupportedType::TooDeep))?;
     signature.result = Some(result);
     Ok(true)
 }
@@ -249,7 +283,11 @@ fn convert_types<'p>(
     let params = params.map(|(name, ty)| Ok((name.to_owned(), wit(&ty)?)));
     let params = params.collect::<Result<_, Problem>>()?;
     let result = result.map(|ty| wit(&ty)).transpose()?;
-    Ok(Signature { params, result })
+    Ok(Signature {
+        params,
+        result,
+        declared: None,
+    })
 }
 
 fn unsupported_type(name: &str, error: &UnsupportedType) -> Problem {

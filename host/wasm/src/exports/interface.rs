@@ -3,9 +3,9 @@
 //! A component that could never run a call is rejected here, at deployment, with a message that
 //! says what to change.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use oprc_types::catalog::{Declarations, Method};
+use oprc_types::catalog::{ClassDeclaration, Declarations, Method};
 use oprc_types::error::Problem;
 use oprc_types::id::ClassName;
 use oprc_types::wit_types::NamedItems;
@@ -13,7 +13,9 @@ use wasmtime::Engine;
 use wasmtime::component::types::{ComponentFunc, ComponentInstance, ComponentItem, Type};
 use wasmtime::component::{Component, ComponentExportIndex};
 
-use super::functions::{ExportedFunction, FunctionExport, collect_methods, convert_signature};
+use super::functions::{
+    ExportedFunction, FunctionExport, collect_methods, convert_signature, declare_schemas,
+};
 use super::stored_state::{STATE_INTERFACE, StateExport};
 use crate::error::invalid;
 use crate::imports::is_spin_interface;
@@ -143,12 +145,11 @@ impl ComponentExports {
                 }
             }
         }
-        let declared: BTreeSet<_> = declarations.classes().map(|it| &it.interface).collect();
         let mut interfaces = BTreeMap::new();
         let mut signature_bytes = 0;
-        for name in declared {
+        for (name, class) in by_interface(&declarations)? {
             let mut own: Vec<_> = functions.iter().collect();
-            if let Some(name) = name {
+            if let Some(name) = &name {
                 let missing = || {
                     invalid(format!(
                         "the declared interface `{name:.200}` is not exported"
@@ -159,9 +160,10 @@ impl ComponentExports {
                     .ok_or_else(missing)?;
                 own.retain(|function| function.interface == Some(name));
             }
-            let methods = collect_methods(&own, &mut signature_bytes)?;
+            let mut methods = collect_methods(&own, &mut signature_bytes)?;
+            declare_schemas(&mut methods, class)?;
             let interface = ComponentInterface::select(methods, handler, http_handler.is_some())?;
-            interfaces.insert(name.clone(), interface);
+            interfaces.insert(name, interface);
         }
         Ok(Self {
             declarations,
@@ -208,6 +210,23 @@ impl ComponentInterface {
         let described = methods.iter().map(|(name, it)| it.signature.describe(name));
         described.collect()
     }
+}
+
+/// One class for each declared interface. Classes that share an interface share its methods.
+fn by_interface(
+    declarations: &Declarations,
+) -> Result<BTreeMap<Option<String>, &ClassDeclaration>, Problem> {
+    let mut classes = BTreeMap::new();
+    for class in declarations.classes() {
+        let other = classes.insert(class.interface.clone(), class);
+        if other.is_some_and(|other| other.schemas().ne(class.schemas())) {
+            return Err(
+                invalid("two classes declare different schemas for the same functions")
+                    .hint("export an interface for each class"),
+            );
+        }
+    }
+    Ok(classes)
 }
 
 /// Lists the names of methods for an error message.

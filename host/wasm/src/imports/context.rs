@@ -5,8 +5,9 @@ use tokio::time::Instant;
 
 use super::bindings::oprc::odgm::types::ObjectRef;
 use super::bindings::oprc::odgm::{context, triggers, types};
-use crate::instance::StoreData;
+use crate::instance::{StoreData, payload_bytes_max};
 use crate::journal::Clock;
+use crate::value::handler_error;
 
 /// The length of the message of `context.abort` and `context.fail`. The rest is dropped.
 const ABORT_CHARS_MAX: usize = 1_000;
@@ -48,6 +49,10 @@ impl context::Host for StoreData {
 
     fn reject(&mut self, message: String) -> wasmtime::Result<()> {
         Err(Problem::new(Code::Invalid, message).into())
+    }
+
+    fn propagate(&mut self, error: String) -> wasmtime::Result<()> {
+        Err(handler_error(error, payload_bytes_max(&self.call)).into())
     }
 
     fn caller(&mut self) -> wasmtime::Result<Option<String>> {

@@ -84,12 +84,12 @@ async fn method_that_no_call_can_run_is_rejected() {
 }
 
 #[tokio::test]
-async fn error_of_the_constructor_counts_as_a_level_of_the_result() {
+async fn deepest_result_can_have_the_error_of_the_constructor() {
     let exports = |lists: usize| {
         let result = format!("{}u32{}", "(list ".repeat(lists), ")".repeat(lists));
         format!("{FALLIBLE} {}", method(&result))
     };
-    let deepest = component(&exports(DEPTH_MAX - 2));
+    let deepest = component(&exports(DEPTH_MAX - 1));
     let loaded = Fixture::new().load_text(&deepest).await.unwrap();
     let methods = super::methods(&loaded, &[]);
     let signatures: Vec<_> = methods.iter().map(Method::signature).collect();
@@ -98,7 +98,7 @@ async fn error_of_the_constructor_counts_as_a_level_of_the_result() {
         "{signatures:?}"
     );
     assert_eq!(
-        rejection_of(&exports(DEPTH_MAX - 1)).await,
+        rejection_of(&exports(DEPTH_MAX)).await,
         "the function `r.get` takes or returns a type nested deeper than 32 levels"
     );
 }

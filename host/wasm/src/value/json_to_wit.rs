@@ -130,41 +130,40 @@ pub(super) fn decode(
 }
 
 /// Converts an object with the given fields, in any order, and returns the values in the order of
-/// `fields`. The arguments of a call have no `parent`.
-pub(super) fn decode_members(
+/// `fields`.
+fn decode_members(
     json: &str,
     fields: &NamedItems<(String, WitType)>,
-    parent: Option<&ValuePath<'_>>,
+    parent: &ValuePath<'_>,
     memory: &mut ArgumentMemory,
 ) -> Result<Vec<Val>, ValueError> {
-    let kind = parent.map_or("parameter", |_| "field");
     // absent options take memory too
     memory.reserve(fields.len() * VALUE_BYTES)?;
     let mut values: Vec<Option<Val>> = fields.iter().map(|_| None).collect();
     for_each_child(json, |name, member| {
         let Some(index) = fields.position_like(name) else {
-            let path = ValuePath::member(parent, &excerpt(name)).to_string();
+            let path = parent.name(&excerpt(name)).to_string();
             let known = list_fields(fields);
-            let known = if known.is_empty() { "none" } else { &known };
             return Err(ValueError(format!(
-                "{path}: unknown {kind}, expected {known}"
+                "{path}: unknown field, expected {known}"
             )));
         };
-        let path = ValuePath::member(parent, &fields[index].0);
+        let path = parent.name(&fields[index].0);
         if values[index].is_some() {
-            return Err(ValueError(format!("{path}: duplicate {kind}")));
+            return Err(ValueError(format!("{path}: duplicate field")));
         }
         values[index] = Some(decode(member, &fields[index].1, &path, memory)?);
         Ok(())
     })?;
-    let complete = fields.iter().zip(values).map(|((name, ty), value)| {
-        value.map_or_else(|| absent(ty, &ValuePath::member(parent, name)), Ok)
-    });
+    let complete = fields
+        .iter()
+        .zip(values)
+        .map(|((name, ty), value)| value.map_or_else(|| absent(ty, &parent.name(name)), Ok));
     complete.collect()
 }
 
-/// The value of a field or an argument that the text does not have. Only options may be absent.
-pub(super) fn absent(ty: &WitType, path: &ValuePath<'_>) -> Result<Val, ValueError> {
+/// The value of a field that the text does not have. Only options may be absent.
+fn absent(ty: &WitType, path: &ValuePath<'_>) -> Result<Val, ValueError> {
     match ty {
         WitType::Option(_) => Ok(Val::Option(None)),
         _ => Err(ValueError(format!("{path}: missing, expected {ty}"))),
@@ -307,7 +306,7 @@ impl<'a> Input<'a> {
         fields: &NamedItems<(String, WitType)>,
         memory: &mut ArgumentMemory,
     ) -> Result<Val, ValueError> {
-        let values = decode_members(self.json, fields, Some(self.path), memory)?;
+        let values = decode_members(self.json, fields, self.path, memory)?;
         let mut record = Vec::with_capacity(values.len());
         for ((name, _), value) in fields.iter().zip(values) {
             record.push((owned(name.into(), memory)?, value));

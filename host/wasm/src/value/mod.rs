@@ -3,7 +3,8 @@
 //!
 //! [`convert_type`] converts the types of a component when it is loaded. [`Signature`] decodes
 //! arguments and encodes results by them. Values are never coerced or rounded: an error has the
-//! path, the expected type and the value that was found.
+//! path, the expected type and the value that was found. If the component declares a schema for a
+//! method, [`DeclaredTypes`] checks the values by that.
 //!
 //! | WIT | JSON |
 //! | --- | --- |
@@ -20,15 +21,20 @@
 //! | `enum`, `flags` | string, array of strings |
 //! | `result<T, E>` | `{"ok": ...}` or `{"err": ...}`, `null` without a payload; as the result of a call: T, or the problem `function-error` with E |
 
+mod declared;
+mod json_number;
 mod json_text;
 mod json_to_wit;
 mod path;
 mod signature;
+mod string_formats;
 #[cfg(test)]
 mod tests;
+mod validation;
 mod wit_to_json;
 mod wit_types;
 
+pub(crate) use declared::DeclaredTypes;
 pub use json_text::is_json;
 pub(crate) use json_to_wit::ArgumentMemory;
 pub use signature::NOTHING_WRITTEN;

@@ -18,7 +18,7 @@ enum PathSegment<'a> {
 
 impl<'a> ValuePath<'a> {
     /// The path to a member of `parent`, or without one to a parameter.
-    pub(super) fn member(parent: Option<&'a Self>, name: &'a str) -> Self {
+    fn member(parent: Option<&'a Self>, name: &'a str) -> Self {
         let segment = PathSegment::Name(name);
         Self { parent, segment }
     }

@@ -1,20 +1,22 @@
 //! The signature of a method: decodes the body of a call to arguments, and encodes the method's
 //! result.
 
+use std::borrow::Cow;
+use std::fmt::Display;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use oprc_types::catalog::{Method, Param};
+use oprc_types::catalog::Method;
 use oprc_types::error::{Code, Problem};
 use oprc_types::json::without_byte_order_mark;
 use oprc_types::wire::PayloadForm;
 use oprc_types::wit_types::{NamedItems, abbreviate_json};
 use wasmtime::component::Val;
 
-use super::json_text::{ValueError, describe, for_each_child, is_json};
-use super::json_to_wit::{
-    ArgumentMemory, absent, bytes_value, decode, decode_members, list_fields,
-};
+use super::declared::DeclaredTypes;
+use super::json_text::{ValueError, describe, excerpt, for_each_child, is_json};
+use super::json_to_wit::{ArgumentMemory, bytes_value, decode, list_fields};
 use super::path::ValuePath;
 use super::wit_to_json::{encode, list_bytes};
 use super::wit_types::WitType;
@@ -37,32 +39,24 @@ impl CallOutput {
 }
 
 /// The parameter and result types of a method.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub(crate) struct Signature {
     /// Name and type of each parameter, in order.
     pub(crate) params: NamedItems<(String, WitType)>,
     /// The type of the result. `None` if the method has no result.
     pub result: Option<WitType>,
+    /// `None` if the WIT types say all.
+    pub(crate) declared: Option<DeclaredTypes>,
 }
 
 impl Signature {
     /// Returns the method's entry in the catalog.
     pub(crate) fn describe(&self, name: &str) -> Method {
-        let params = self.params.iter().map(|(name, ty)| Param {
-            name: name.clone(),
-            ty: ty.to_string(),
-        });
-        let result = self
-            .result
-            .as_ref()
-            .map(ToString::to_string)
-            .unwrap_or_default();
-        Method {
-            name: name.to_owned(),
-            params: params.collect(),
-            result,
-            ..Method::default()
+        let mut method = Method::from_wit(name, &self.params, self.result.as_ref());
+        if let Some(declared) = &self.declared {
+            method.schema = declared.schema.to_json();
         }
+        method
     }
 
     /// Returns whether the only parameter is a `list<u8>`, so that the body of a call may be the
@@ -97,7 +91,7 @@ impl Signature {
                 let hint = "send less at once, or raise memory_mib in the manifest and the memory of the host";
                 return Problem::new(Code::PayloadTooLarge, detail).hint(hint);
             }
-            let hint = format!("the parameters are ({})", list_fields(&self.params));
+            let hint = format!("the parameters are ({})", self.list_params());
             Problem::new(Code::Invalid, abbreviate_json(&detail)).hint(abbreviate_json(&hint))
         })
     }
@@ -113,35 +107,101 @@ impl Signature {
             let position = error.valid_up_to();
             ValueError(format!("the body is not UTF-8 at byte {position}"))
         })?;
-        let mut arguments = Vec::new();
-        match json.trim_ascii().as_bytes().first() {
-            None => {}
-            Some(b'{') => return decode_members(json, &self.params, None, memory),
-            Some(b'[') => for_each_child(json, |_, argument| {
-                let param = self.params.get(arguments.len());
-                let (name, ty) = param.ok_or_else(|| too_many_arguments(self.params.len()))?;
-                arguments.push(decode(argument, ty, &ValuePath::root(name), memory)?);
+        let body = json.trim_ascii();
+        let mut arguments = vec![None; self.params.len()];
+        if body.starts_with(['{', '[']) {
+            let mut positions = 0..self.params.len();
+            for_each_child(json, |name, argument| {
+                let index = if body.starts_with('{') {
+                    self.position_of(name)?
+                } else {
+                    positions
+                        .next()
+                        .ok_or_else(|| too_many_arguments(self.params.len()))?
+                };
+                if arguments[index].is_some() {
+                    let (name, _) = self.param(index);
+                    return Err(ValueError(format!("{name}: duplicate parameter")));
+                }
+                arguments[index] = Some(self.decode_argument(index, argument, memory)?);
                 Ok(())
-            })?,
-            Some(_) => {
-                let found = describe(json.trim_ascii());
-                let expected = "the body must be a JSON object with the parameters by name, or an array in their order";
-                return Err(ValueError(format!("{expected}, found {found}")));
-            }
+            })?;
+        } else if !body.is_empty() {
+            let found = describe(body);
+            let expected = "the body must be a JSON object with the parameters by name, or an array in their order";
+            return Err(ValueError(format!("{expected}, found {found}")));
         }
-        for (name, ty) in &self.params[arguments.len()..] {
-            arguments.push(absent(ty, &ValuePath::root(name))?);
+
+        let complete = arguments
+            .into_iter()
+            .enumerate()
+            .map(|(index, argument)| match argument {
+                Some(argument) => Ok(argument),
+                None if self.params[index].1.is_option() => Ok(Val::Option(None)),
+                None => {
+                    let (name, ty) = self.param(index);
+                    Err(ValueError(format!("{name}: missing, expected {ty}")))
+                }
+            });
+        complete.collect()
+    }
+
+    fn decode_argument(
+        &self,
+        index: usize,
+        json: &str,
+        memory: &mut ArgumentMemory,
+    ) -> Result<Val, ValueError> {
+        let (name, ty) = &self.params[index];
+        match &self.declared {
+            Some(declared) => declared.decode_argument(index, json, ty, memory),
+            None => decode(json, ty, &ValuePath::root(name), memory),
         }
-        Ok(arguments)
+    }
+
+    /// Finds a parameter by its name in the source or in WIT.
+    fn position_of(&self, name: &str) -> Result<usize, ValueError> {
+        let declared = self
+            .declared
+            .as_ref()
+            .and_then(|declared| declared.param_names.position_of(name));
+        declared
+            .or_else(|| self.params.position_like(name))
+            .ok_or_else(|| {
+                let known = self.list_params();
+                let known = if known.is_empty() { "none" } else { &known };
+                ValueError(format!(
+                    "{}: unknown parameter, expected {known}",
+                    excerpt(name)
+                ))
+            })
+    }
+
+    /// The name and the type of a parameter, as its author has written them.
+    fn param(&self, index: usize) -> (&str, &dyn Display) {
+        if let Some(declared) = &self.declared {
+            let param = &declared.schema.params[index];
+            return (&param.name, &param.schema);
+        }
+        let (name, ty) = &self.params[index];
+        (name, ty)
+    }
+
+    fn list_params(&self) -> String {
+        let Some(declared) = &self.declared else {
+            return list_fields(&self.params);
+        };
+        let params = declared.schema.params.iter().map(ToString::to_string);
+        params.collect::<Vec<_>>().join(", ")
     }
 
     /// Encodes the value that the method returned. If its type is a `result`, the output is its
     /// `ok` value.
     ///
     /// # Errors
-    /// `function-error` with the method's own error, `trap` if the value has no JSON form,
-    /// `payload-too-large` if its JSON exceeds `bytes_max`. The caller checks the size of a
-    /// `list<u8>`.
+    /// `function-error` with the method's own error, `trap` if the value has no JSON form or not
+    /// its declared type, `payload-too-large` if its JSON exceeds `bytes_max`. The caller checks
+    /// the size of a `list<u8>`.
     pub(crate) fn encode_result(
         &self,
         value: Option<&Val>,
@@ -154,7 +214,7 @@ impl Signature {
             }
             Some((Val::Result(Err(value)), WitType::Result(_, ty))) => {
                 let json = match value.as_deref().zip(ty.as_deref()) {
-                    Some((value, ty)) => to_json(value, ty, "error", bytes_max)?,
+                    Some((value, ty)) => self.encode_part(value, ty, Part::Error, bytes_max)?,
                     None => b"null".to_vec(),
                 };
                 return Err(function_error(String::from_utf8_lossy(&json).into_owned()));
@@ -166,12 +226,46 @@ impl Signature {
         {
             return Ok(bytes_output(bytes, accept));
         }
-        let json = output.map(|(value, ty)| to_json(value, ty, "result", bytes_max));
+        let json = output.map(|(value, ty)| self.encode_part(value, ty, Part::Result, bytes_max));
         Ok(CallOutput {
             payload: json.transpose()?.map(Bytes::from),
             form: PayloadForm::Json,
         })
     }
+
+    fn encode_part(
+        &self,
+        value: &Val,
+        ty: &WitType,
+        part: Part,
+        bytes_max: usize,
+    ) -> Result<Vec<u8>, Problem> {
+        let declared = self.declared.as_ref();
+        let (root, schema) = match part {
+            Part::Result => ("result", declared.and_then(|it| it.schema.result.as_ref())),
+            Part::Error => ("error", declared.and_then(|it| it.schema.error.as_ref())),
+        };
+        let json = to_json(value, ty, root, bytes_max)?;
+        let Some((declared, schema)) = declared.zip(schema) else {
+            return Ok(json);
+        };
+
+        let text = String::from_utf8_lossy(&json);
+        match declared.conform(&text, schema, &ValuePath::root(root)) {
+            Ok(Cow::Borrowed(_)) => Ok(json),
+            Ok(Cow::Owned(stripped)) => Ok(stripped.into_bytes()),
+            Err(ValueError(detail)) => Err(Problem::new(Code::Trap, detail).hint(format!(
+                "the method's {root} must have its declared type; correct one of them"
+            ))),
+        }
+    }
+}
+
+/// What a method has ended with.
+#[derive(Clone, Copy)]
+enum Part {
+    Result,
+    Error,
 }
 
 /// Encodes a `list<u8>` result: the bytes themselves if the caller accepts them, otherwise base64
@@ -220,8 +314,8 @@ fn function_error(error: String) -> Problem {
     problem
 }
 
-/// The problem for a generic handler's own error, whose JSON can have up to `bytes_max`. Other text
-/// becomes a JSON string.
+/// The problem for an own error that a guest gives as text, whose JSON can have up to `bytes_max`.
+/// Other text becomes a JSON string.
 pub(crate) fn handler_error(text: String, bytes_max: usize) -> Problem {
     let is_encoded = is_json(&text);
     // escapes can make it six times as large, so the check comes first

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod calls;
+mod declared;
 mod properties;
 mod scalars;
 
@@ -335,7 +336,12 @@ fn invalid_json_of_a_guest_is_an_error() {
 
 #[test]
 fn member_has_any_spelling_that_is_not_ambiguous() {
-    let ty = WitType::parse("record { z-z: u8, a-b: u8, ab: u8 }").unwrap();
+    let ty = WitType::Record(
+        ["z-z", "a-b", "ab"]
+            .into_iter()
+            .map(|name| (name.to_owned(), WitType::U8))
+            .collect(),
+    );
     let value = from_json(&ty, r#"{"zZ":1,"ab":3,"a-b":2}"#).unwrap();
     assert_eq!(to_json(&ty, &value), r#"{"z-z":1,"a-b":2,"ab":3}"#);
     assert_rejected(&ty, r#"{"zZ":1,"z_z":1}"#, "v.z-z: duplicate field");

@@ -51,10 +51,9 @@ proptest! {
             prop_assert_eq!(signatures, ["join: func(text: string, maybe: option<u64>) -> u32"]);
         }
         for method in methods {
-            let params = method.params.iter().map(|param| &param.ty);
-            for ty in params.chain([&method.result]).filter(|ty| !ty.is_empty()) {
-                prop_assert!(WitType::parse(ty).is_ok(), "{}", ty);
-            }
+            let schema = method.parsed_schema();
+            prop_assert_eq!(schema.params.len(), method.params.len());
+            prop_assert_eq!(schema.check(), Ok(()));
         }
     }
 }

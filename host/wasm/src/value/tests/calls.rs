@@ -16,6 +16,7 @@ fn signature(params: &[(&str, WitType)], result: Option<WitType>) -> Signature {
             .map(|(name, ty)| ((*name).to_owned(), ty.clone()))
             .collect(),
         result,
+        declared: None,
     }
 }
 

@@ -1,0 +1,191 @@
+//! The schema that a component declares for a method. The WIT types of that method only carry the
+//! values, as scalars or as JSON text.
+
+use std::borrow::Cow;
+
+use oprc_types::limits::KIB;
+use oprc_types::schema::{JsonType, MethodSchema, Schema};
+use oprc_types::wit_types::NamedItems;
+use regex::RegexBuilder;
+use serde_json::Value;
+use wasmtime::component::Val;
+
+use super::json_number::JsonNumber;
+use super::json_text::ValueError;
+use super::json_to_wit::{ArgumentMemory, decode};
+use super::path::ValuePath;
+use super::validation::{Patterns, Validation};
+use super::wit_types::WitType;
+
+/// The memory of a compiled `pattern`.
+const PATTERN_BYTES_MAX: usize = 256 * KIB;
+/// The different patterns of one method.
+const PATTERNS_MAX: usize = 32;
+
+/// A declared schema, ready to check values.
+#[derive(Debug, Clone)]
+pub(crate) struct DeclaredTypes {
+    pub(super) schema: MethodSchema,
+    pub(super) param_names: NamedItems<String>,
+    patterns: Patterns,
+}
+
+impl DeclaredTypes {
+    /// Prepares the schema of a function with these WIT types.
+    ///
+    /// # Errors
+    /// The reason why the schema is invalid, or the function cannot carry its values.
+    pub(crate) fn new(
+        mut schema: MethodSchema,
+        params: &[(String, WitType)],
+        result: Option<&WitType>,
+    ) -> Result<Self, String> {
+        schema.check()?;
+        check_params(&schema, params)?;
+
+        let (ok, err) = match result {
+            Some(WitType::Result(ok, err)) => (ok.as_deref(), err.as_deref()),
+            other => (other, None),
+        };
+        if err.is_some() {
+            schema.error.get_or_insert_default();
+        }
+        for (part, declared, ty) in [
+            ("result", &schema.result, ok),
+            ("error", &schema.error, err),
+        ] {
+            match (declared, ty) {
+                (Some(declared), Some(ty)) => check_carrier(&schema, part, declared, ty)?,
+                (None, None) => {}
+                _ => return Err(format!("only one of schema and function has the {part}")),
+            }
+        }
+
+        Ok(Self {
+            param_names: schema
+                .params
+                .iter()
+                .map(|param| param.name.clone())
+                .collect(),
+            patterns: compile_patterns(&schema)?,
+            schema,
+        })
+    }
+
+    /// Checks the argument at `index`, and converts it to `ty`. An option is none only if the
+    /// argument is absent, so `null` stays a value.
+    pub(super) fn decode_argument(
+        &self,
+        index: usize,
+        json: &str,
+        ty: &WitType,
+        memory: &mut ArgumentMemory,
+    ) -> Result<Val, ValueError> {
+        if let WitType::Option(some) = ty {
+            let value = self.decode_argument(index, json, some, memory)?;
+            return Ok(Val::Option(Some(Box::new(value))));
+        }
+        let param = &self.schema.params[index];
+        let path = ValuePath::root(&param.name);
+        self.validation(json).check(json, &param.schema, &path)?;
+
+        // For JSON Schema, `1.0` is an integer too.
+        if *ty == WitType::S64
+            && let Some(integer) = JsonNumber::parse(json).and_then(|number| number.to_integer())
+        {
+            return decode(&integer.to_string(), ty, &path, memory);
+        }
+        decode(json, ty, &path, memory)
+    }
+
+    /// Returns a result or an error without its undeclared members.
+    ///
+    /// # Errors
+    /// If the rest does not have the type.
+    pub(super) fn conform<'j>(
+        &self,
+        json: &'j str,
+        schema: &Schema,
+        path: &ValuePath<'_>,
+    ) -> Result<Cow<'j, str>, ValueError> {
+        if self.validation(json).check(json, schema, path).is_ok() {
+            return Ok(json.into());
+        }
+        let stripped = self.validation(json).strip(json, schema, path)?;
+        self.validation(json).check(&stripped, schema, path)?;
+        Ok(stripped.into())
+    }
+
+    fn validation(&self, json: &str) -> Validation<'_> {
+        Validation::new(&self.schema.definitions, &self.patterns, json.len())
+    }
+}
+
+fn check_params(method: &MethodSchema, params: &[(String, WitType)]) -> Result<(), String> {
+    if method.params.len() != params.len() {
+        return Err(format!("the function has {} parameters", params.len()));
+    }
+    for (param, (_, ty)) in method.params.iter().zip(params) {
+        let carrier = match ty {
+            WitType::Option(some) if !param.required => some,
+            _ if !param.required => {
+                return Err(format!("{} is optional, so it needs an option", param.name));
+            }
+            _ => ty,
+        };
+        check_carrier(method, &param.name, &param.schema, carrier)?;
+    }
+    Ok(())
+}
+
+fn check_carrier(
+    method: &MethodSchema,
+    name: &str,
+    schema: &Schema,
+    ty: &WitType,
+) -> Result<(), String> {
+    let branches = schema.branches(&method.definitions);
+    if branches.into_iter().all(|branch| carries(ty, branch)) {
+        return Ok(());
+    }
+    Err(format!("{name} is {schema}, which {ty} cannot carry"))
+}
+
+fn carries(ty: &WitType, branch: &Schema) -> bool {
+    let is = |kind, has_kind: fn(&Value) -> bool| match branch.constants() {
+        [] => branch.ty == Some(kind),
+        constants => constants.iter().all(has_kind),
+    };
+    match ty {
+        WitType::Json => true,
+        WitType::Bool => is(JsonType::Boolean, Value::is_boolean),
+        WitType::S64 => is(JsonType::Integer, Value::is_i64),
+        WitType::F64 => is(JsonType::Number, Value::is_number),
+        WitType::String => is(JsonType::String, Value::is_string),
+        WitType::Bytes => branch.is_bytes(),
+        _ => false,
+    }
+}
+
+fn compile_patterns(method: &MethodSchema) -> Result<Patterns, String> {
+    let mut patterns = Patterns::new();
+    for pattern in method
+        .schemas()
+        .filter_map(|schema| schema.pattern.as_ref())
+    {
+        if patterns.contains_key(pattern) {
+            continue;
+        }
+        if patterns.len() == PATTERNS_MAX {
+            return Err(format!("it has more than {PATTERNS_MAX} patterns"));
+        }
+        let compiled = RegexBuilder::new(pattern)
+            .size_limit(PATTERN_BYTES_MAX)
+            .build();
+        patterns.insert(
+            pattern.clone(),
+            compiled.map_err(|error| error.to_string())?,
+        );
+    }
+    Ok(patterns)
+}

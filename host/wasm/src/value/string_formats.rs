@@ -1,0 +1,40 @@
+//! The formats of strings that the host enforces. Other formats are annotations.
+
+use std::sync::LazyLock;
+
+use jiff::civil::Date;
+use regex::Regex;
+use uuid::fmt::Hyphenated;
+
+/// `full-time` of RFC 3339, without leap seconds, which the types of guests lack.
+#[expect(clippy::expect_used, reason = "the pattern is constant")]
+static TIME: LazyLock<Regex> = LazyLock::new(|| {
+    let hour_and_minute = "([01][0-9]|2[0-3]):[0-5][0-9]";
+    let pattern = format!(r"^{hour_and_minute}:[0-5][0-9](\.[0-9]+)?([Zz]|[+-]{hour_and_minute})$");
+    Regex::new(&pattern).expect("the pattern is valid")
+});
+
+/// Checks that `text` has a format. The error is an example of one that has.
+pub(super) fn check_format(format: &str, text: &str) -> Result<(), &'static str> {
+    let (is_valid, example) = match format {
+        "date-time" => (is_date_time(text), "2026-12-24T18:00:00Z"),
+        "date" => (is_date(text), "2026-12-24"),
+        "time" => (TIME.is_match(text), "18:00:00Z"),
+        "uuid" => (
+            text.parse::<Hyphenated>().is_ok(),
+            "0193f0a2-6f00-7000-8000-000000000000",
+        ),
+        _ => return Ok(()),
+    };
+    is_valid.then_some(()).ok_or(example)
+}
+
+fn is_date_time(text: &str) -> bool {
+    text.split_once(['T', 't'])
+        .is_some_and(|(date, time)| is_date(date) && TIME.is_match(time))
+}
+
+/// The parser also reads other forms of ISO 8601, which have other lengths.
+fn is_date(text: &str) -> bool {
+    text.len() == "2026-12-24".len() && text.parse::<Date>().is_ok()
+}

@@ -1,0 +1,359 @@
+//! Checks JSON text against a schema, and removes the members that the schema does not declare.
+//!
+//! Validator libraries do not remove members, and work on trees whose numbers have only 64 bits.
+//! The tests compare this code with one of them.
+
+use std::borrow::Cow;
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, BTreeSet};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use oprc_types::float::parse_float;
+use oprc_types::limits::MIB;
+use oprc_types::schema::{Definitions, JsonType, Schema};
+use regex::Regex;
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use super::json_number::JsonNumber;
+use super::json_text::{JsonString, ValueError, describe, excerpt, for_each_child};
+use super::path::ValuePath;
+use super::string_formats::check_format;
+
+/// The nesting of a value with a recursive type. It limits the stack.
+const DEPTH_MAX: usize = 128;
+/// The bytes that any validation may scan. A recursive union whose branches look alike would
+/// otherwise take exponential time.
+const WORK_BASE: usize = 16 * MIB;
+/// What each byte of the value adds to that.
+const WORK_PER_BYTE: usize = 128;
+/// What each array and object counts for, besides its bytes.
+const WORK_PER_LEVEL: usize = 64;
+
+type Checked<T = ()> = Result<T, ValueError>;
+
+/// The compiled form of each `pattern` in a schema.
+pub(super) type Patterns = BTreeMap<String, Regex>;
+
+/// The validation of one value. Each `json` is one valid JSON value without white space around it.
+pub(super) struct Validation<'a> {
+    definitions: &'a Definitions,
+    patterns: &'a Patterns,
+    depth: usize,
+    work_left: usize,
+}
+
+impl<'a> Validation<'a> {
+    pub(super) fn new(definitions: &'a Definitions, patterns: &'a Patterns, bytes: usize) -> Self {
+        Self {
+            definitions,
+            patterns,
+            depth: 0,
+            work_left: WORK_BASE + WORK_PER_BYTE * bytes,
+        }
+    }
+
+    /// Checks that `json` has the type. The error has the path of the part that does not.
+    pub(super) fn check(
+        &mut self,
+        json: &str,
+        schema: &'a Schema,
+        path: &ValuePath<'_>,
+    ) -> Checked {
+        if schema.reference.is_some() || !schema.any_of.is_empty() {
+            return self.check_union(json, schema, path);
+        }
+        if !has_kind(json, schema) {
+            return Err(mismatch(json, schema, path, ""));
+        }
+        let explained = |note: String| mismatch(json, schema, path, &format!(" ({note})"));
+        match schema.ty {
+            Some(JsonType::Integer | JsonType::Number) => {
+                check_number(json, schema).map_err(explained)
+            }
+            Some(JsonType::String) => self.check_string(json, schema).map_err(explained),
+            Some(JsonType::Array) => self.check_array(json, schema, path),
+            Some(JsonType::Object) => self.check_object(json, schema, path),
+            Some(JsonType::Null | JsonType::Boolean) | None => Ok(()),
+        }
+    }
+
+    /// Returns `json` without undeclared members, at any depth. Other faults remain for
+    /// [`Self::check`]. Of the fitting branches of a union, the one that keeps the most applies.
+    pub(super) fn strip(
+        &mut self,
+        json: &str,
+        schema: &'a Schema,
+        path: &ValuePath<'_>,
+    ) -> Checked<String> {
+        let candidates = self.candidates(json, schema);
+        if let [only] = candidates[..] {
+            return self.strip_children(json, only, path);
+        }
+        let mut best = None;
+        for branch in candidates {
+            let stripped = self.strip_children(json, branch, path)?;
+            let fits = self.check(&stripped, branch, path).is_ok();
+            best = best.max(Some((fits, stripped.len(), stripped)));
+        }
+        Ok(best.map_or_else(|| json.to_owned(), |(.., stripped)| stripped))
+    }
+
+    fn strip_children(
+        &mut self,
+        json: &str,
+        schema: &'a Schema,
+        path: &ValuePath<'_>,
+    ) -> Checked<String> {
+        if !matches!(schema.ty, Some(JsonType::Array | JsonType::Object)) {
+            return Ok(json.to_owned());
+        }
+        let mut kept = Vec::new();
+        self.children(json, path, |this, name, child| {
+            if schema.ty == Some(JsonType::Array) {
+                let index = kept.len();
+                kept.push(this.strip(child, schema.item(index), &path.index(index))?);
+            } else if let Some(member) = schema.member(name) {
+                let stripped = this.strip(child, member, &path.name(name))?;
+                kept.push(format!("{}:{stripped}", Value::from(name)));
+            }
+            Ok(())
+        })?;
+        Ok(enclosed(json, &kept))
+    }
+
+    fn check_union(&mut self, json: &str, schema: &'a Schema, path: &ValuePath<'_>) -> Checked {
+        let mut first_error = None;
+        for branch in self.candidates(json, schema) {
+            match self.check(json, branch, path) {
+                Ok(()) => return Ok(()),
+                Err(error) => first_error = first_error.or(Some(error)),
+            }
+        }
+        // the name of a type would not say what is allowed
+        let definition = schema
+            .referenced_name()
+            .and_then(|name| self.definitions.get(name));
+        Err(first_error.unwrap_or_else(|| mismatch(json, definition.unwrap_or(schema), path, "")))
+    }
+
+    /// The branches that `json` can be meant as, by its kind and its tags. Those for which it lacks
+    /// the fewest members come first, so that an error is about the likeliest one.
+    fn candidates(&self, json: &str, schema: &'a Schema) -> Vec<&'a Schema> {
+        let mut branches = schema.branches(self.definitions);
+        branches.retain(|branch| has_kind(json, branch));
+        if branches.len() < 2 || !json.starts_with('{') {
+            return branches;
+        }
+
+        let members: BTreeMap<String, &RawValue> = serde_json::from_str(json).unwrap_or_default();
+        branches.retain(|branch| {
+            let mut tags = branch
+                .properties
+                .iter()
+                .filter(|(_, part)| part.constants().len() == 1);
+            tags.all(|(name, tag)| {
+                members
+                    .get(name)
+                    .is_none_or(|value| has_kind(value.get(), tag))
+            })
+        });
+        branches.sort_by_cached_key(|branch| {
+            branch
+                .required
+                .iter()
+                .filter(|name| !members.contains_key(*name))
+                .count()
+        });
+        branches
+    }
+
+    /// The error says what the string lacks.
+    fn check_string(&self, json: &str, schema: &Schema) -> Result<(), String> {
+        let has_length = schema.min_length.is_some() || schema.max_length.is_some();
+        if !has_length && !schema.is_bytes() && schema.format.is_none() && schema.pattern.is_none()
+        {
+            return Ok(());
+        }
+
+        let text = string(json).ok_or("without lone surrogates")?;
+        check_count(
+            text.chars().count(),
+            schema.min_length,
+            schema.max_length,
+            "characters",
+        )?;
+        if schema.is_bytes() && STANDARD.decode(&*text).is_err() {
+            return Err("as base64 text".to_owned());
+        }
+        if let Some(format) = &schema.format {
+            check_format(format, &text).map_err(|example| format!("such as {example}"))?;
+        }
+        match &schema.pattern {
+            Some(pattern) if !self.patterns[pattern].is_match(&text) => {
+                Err(format!("matching {pattern}"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn check_array(&mut self, json: &str, schema: &'a Schema, path: &ValuePath<'_>) -> Checked {
+        let mut count = 0;
+        let mut distinct = BTreeSet::new();
+        self.children(json, path, |this, _, item| {
+            let path = path.index(count);
+            this.check(item, schema.item(count), &path)?;
+            if schema.unique_items && !distinct.insert(this.canonical(item, &path)?) {
+                return Err(ValueError(format!("{path}: duplicate item")));
+            }
+            count += 1;
+            Ok(())
+        })?;
+        check_count(count, schema.min_items, schema.max_items, "items")
+            .map_err(|expected| ValueError(format!("{path}: expected {expected}, found {count}")))
+    }
+
+    fn check_object(&mut self, json: &str, schema: &'a Schema, path: &ValuePath<'_>) -> Checked {
+        let mut names = BTreeSet::new();
+        self.children(json, path, |this, name, value| {
+            let Some(member) = schema.member(name) else {
+                let name = excerpt(name);
+                return Err(ValueError(format!(
+                    "{path}.{name}: unknown member of {schema}"
+                )));
+            };
+            let path = path.name(name);
+            if !names.insert(name.to_owned()) {
+                return Err(ValueError(format!("{path}: duplicate member")));
+            }
+            if let Some(key) = &schema.property_names {
+                this.check(&Value::from(name).to_string(), key, &path)?;
+            }
+            this.check(value, member, &path)
+        })?;
+
+        let Some(missing) = schema.required.iter().find(|name| !names.contains(*name)) else {
+            return Ok(());
+        };
+        let expected = schema.member(missing).unwrap_or(Schema::any());
+        Err(ValueError(format!(
+            "{path}.{missing}: missing, expected {expected}"
+        )))
+    }
+
+    /// A text that equal values have in common.
+    fn canonical(&mut self, json: &str, path: &ValuePath<'_>) -> Checked<String> {
+        if !json.starts_with(['[', '{']) {
+            let number = JsonNumber::parse(json).map(|number| number.to_string());
+            let scalar = number.or_else(|| string(json).map(|text| format!("{text:?}")));
+            return Ok(scalar.unwrap_or_else(|| json.to_owned()));
+        }
+        let mut parts = Vec::new();
+        self.children(json, path, |this, name, child| {
+            parts.push(format!("{name:?}:{}", this.canonical(child, path)?));
+            Ok(())
+        })?;
+        if json.starts_with('{') {
+            parts.sort();
+        }
+        Ok(enclosed(json, &parts))
+    }
+
+    /// As [`for_each_child`], within the limits of depth and work.
+    fn children(
+        &mut self,
+        json: &str,
+        path: &ValuePath<'_>,
+        mut visit: impl FnMut(&mut Self, &str, &str) -> Checked,
+    ) -> Checked {
+        self.work_left = self.work_left.saturating_sub(json.len() + WORK_PER_LEVEL);
+        if self.depth == DEPTH_MAX || self.work_left == 0 {
+            return Err(ValueError(format!("{path}: nested too deeply")));
+        }
+        self.depth += 1;
+        let visited = for_each_child(json, |name, child| visit(self, name, child));
+        self.depth -= 1;
+        visited
+    }
+}
+
+/// Whether `json` has the `type` of a schema, and is one of its constants if it has any.
+fn has_kind(json: &str, schema: &Schema) -> bool {
+    let has_type = match schema.ty {
+        None => true,
+        Some(JsonType::Null) => json == "null",
+        Some(JsonType::Boolean) => json == "true" || json == "false",
+        Some(JsonType::Integer) => {
+            JsonNumber::parse(json).is_some_and(|number| number.is_integer())
+        }
+        Some(JsonType::Number) => {
+            json.starts_with(|first: char| first == '-' || first.is_ascii_digit())
+        }
+        Some(JsonType::String) => json.starts_with('"'),
+        Some(JsonType::Array) => json.starts_with('['),
+        Some(JsonType::Object) => json.starts_with('{'),
+    };
+    has_type && (schema.constants().is_empty() || is_one_of(json, schema.constants()))
+}
+
+fn is_one_of(json: &str, constants: &[Value]) -> bool {
+    let text = string(json);
+    let number = JsonNumber::parse(json);
+    constants.iter().any(|constant| match constant {
+        Value::String(constant) => text.as_deref() == Some(constant.as_str()),
+        Value::Number(constant) => {
+            number.as_ref().and_then(|number| number.compare(constant)) == Some(Ordering::Equal)
+        }
+        Value::Bool(constant) => json.parse() == Ok(*constant),
+        _ => json == "null",
+    })
+}
+
+/// The error names the bound that the number exceeds.
+fn check_number(json: &str, schema: &Schema) -> Result<(), String> {
+    // An integer can have any number of digits, but an exponent must not stand for millions.
+    let is_double = schema.ty == Some(JsonType::Number) || json.contains(['e', 'E']);
+    if is_double && !parse_float(json).is_some_and(f64::is_finite) {
+        return Err("within the range of a double".to_owned());
+    }
+    let compare = |bound| JsonNumber::parse(json)?.compare(bound);
+    match (&schema.minimum, &schema.maximum) {
+        (Some(minimum), _) if compare(minimum).is_none_or(Ordering::is_lt) => {
+            Err(format!("at least {minimum}"))
+        }
+        (_, Some(maximum)) if compare(maximum).is_none_or(Ordering::is_gt) => {
+            Err(format!("at most {maximum}"))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn check_count(
+    count: usize,
+    minimum: Option<usize>,
+    maximum: Option<usize>,
+    unit: &str,
+) -> Result<(), String> {
+    match (minimum, maximum) {
+        (Some(minimum), _) if count < minimum => Err(format!("at least {minimum} {unit}")),
+        (_, Some(maximum)) if count > maximum => Err(format!("at most {maximum} {unit}")),
+        _ => Ok(()),
+    }
+}
+
+fn string(json: &str) -> Option<Cow<'_, str>> {
+    let parsed = json.starts_with('"').then(|| serde_json::from_str(json))?;
+    parsed.ok().map(|JsonString(text)| text)
+}
+
+/// Lists `parts` between the brackets or braces that `json` has.
+fn enclosed(json: &str, parts: &[String]) -> String {
+    [&json[..1], &parts.join(","), &json[json.len() - 1..]].concat()
+}
+
+/// An error such as `patch.name: expected string, found null`. `note` follows the type.
+fn mismatch(json: &str, schema: &Schema, path: &ValuePath<'_>, note: &str) -> ValueError {
+    let found = describe(json);
+    ValueError(format!("{path}: expected {schema}{note}, found {found}"))
+}

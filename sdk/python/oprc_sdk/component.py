@@ -262,7 +262,9 @@ def _prepare_snapshot() -> None:
     """
     gc.collect()
     method = Method(StateModel(_Sample), "add", Signature("add: func(by: s64) -> s64"), int, Any)
-    stored = SimpleNamespace(get=None, list=None, get_many=lambda _: [b"1"], set=lambda *_: None)
+    stored = SimpleNamespace(
+        get=lambda _: b"1", list=None, missing=None, initialize=None, set=lambda *_: None
+    )
     for _ in range(_WARM_UP_CALLS):
         method.run(stored, (1,))
     gc.freeze()

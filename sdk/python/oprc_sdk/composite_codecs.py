@@ -11,6 +11,7 @@ from typing import Any
 
 from . import json_text
 from .codec import Codec, Schema, each, is_passing, more_general
+from .defaults import default_of
 from .errors import ValueMismatch, shown
 from .hints import type_hints
 from .names import letters
@@ -266,12 +267,6 @@ def constructed(cls: Any, values: dict[str, Any]) -> Any:
     for name in computed & values.keys():
         object.__setattr__(instance, name, values[name])
     return instance
-
-
-def default_of(field: dataclasses.Field[Any]) -> Any:
-    return (
-        field.default if field.default_factory is dataclasses.MISSING else field.default_factory()
-    )
 
 
 def is_cache(cls: type, name: str) -> bool:

@@ -5,7 +5,7 @@ import json
 from collections.abc import Iterator, MutableMapping
 from typing import Any, Generic, NamedTuple, TypeVar, cast
 
-from . import json_text
+from . import defaults, json_text
 from .codec import Codec
 from .errors import ValueMismatch
 from .host import FieldStore
@@ -36,6 +36,28 @@ def value_of(field: str, codec: Codec, text: bytes) -> Any:
         mismatch = error if isinstance(error, ValueMismatch) else ValueMismatch("it is not JSON")
         mismatch.reason += f"; it has {text[:_SHOWN_MAX].decode(errors='replace')}"
         raise mismatch.within(f"cannot read the field {field}") from None
+
+
+def read_field(
+    fields: FieldStore | None, field: str, codec: Codec, text: bytes
+) -> tuple[Any, bytes]:
+    """Like `value_of`, but stores the computed defaults of new members, so that each read gets the
+    same ones. Also returns the text that the field has afterwards.
+    """
+    computed_before = defaults.computed_count
+    value = value_of(field, codec, text)
+    if fields and defaults.computed_count != computed_before:
+        text = text_of(field, codec, value)
+        fields.initialize(field, text)
+    return value, text
+
+
+def is_same_value(field: str, codec: Codec, text: bytes, stored: bytes) -> bool:
+    """Whether `text` is what `codec` writes for the value of `stored`.
+
+    Another writer may have spelled that value differently, and reading alone must write nothing.
+    """
+    return text == stored or text == text_of(field, codec, value_of(field, codec, stored))
 
 
 class _Entry(NamedTuple):
@@ -72,11 +94,8 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
         text = self._text(key)
         if text is None:
             raise KeyError(key)
-        value: V = value_of(self._field(key), self._codec, text)
-        # Compared with its own text, so that reading alone writes nothing, whatever the stored text
-        # looks like.
-        if not isinstance(value, _IMMUTABLE):
-            text = text_of(self._field(key), self._codec, value)
+        value: V
+        value, text = read_field(self._fields, self._field(key), self._codec, text)
         self._keep(key, value, text)
         return value
 
@@ -159,8 +178,11 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
     def _flush(self) -> None:
         """Stores the changes inside the values that were handed out."""
         for key, entry in list(self._known.items()):
-            if text_of(self._field(key), self._codec, entry.value) != entry.text:
-                self[key] = entry.value
+            field = self._field(key)
+            text = text_of(field, self._codec, entry.value)
+            if self._fields and not is_same_value(field, self._codec, text, entry.text):
+                self._fields.set(field, text)
+            self._keep(key, entry.value, text)
 
     def _read_json(self, key: str) -> Any:
         """Reads an entry that does not have the type of the others."""

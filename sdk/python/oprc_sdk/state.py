@@ -4,14 +4,15 @@ import collections
 import dataclasses
 import json
 import typing
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, TypeVar
 
 from .codec import Codec
 from .composite_codecs import is_cache
+from .defaults import computed_attributes
 from .errors import ValueMismatch
 from .field_list import FieldList
-from .field_map import FieldMap, text_of, value_of
+from .field_map import FieldMap, is_same_value, read_field, text_of, value_of
 from .hints import type_hints
 from .host import Fields
 from .values import ANY, codec_of, plain
@@ -23,6 +24,11 @@ _VERSION_FIELD = "$state-version"
 # The entries of each map and list that are read after an upgrade. All of them could exceed the
 # limits of a turn.
 _CHECKED_ENTRIES = 100
+
+# What an instance holds for an attribute until it is loaded.
+_UNLOADED = object()
+# Reads an attribute without loading it.
+_raw = object.__getattribute__
 
 # The state of the running method.
 _running: "ObjectState | None" = None
@@ -83,7 +89,11 @@ class StateModel:
             except ValueMismatch as error:
                 raise error.within(f"{self.cls.__name__}.{field.name}") from None
         self._check_class(hints)
-        self._notice_assignments()
+        #: the attributes whose defaults can differ between calls
+        self.computed = computed_attributes(cls)
+        #: the state of the latest call
+        self.current: ObjectState | None = None
+        self._intercept_attributes()
 
     def _add(self, field: dataclasses.Field[Any], hint: Any) -> None:
         kind = typing.get_origin(hint) or hint
@@ -131,21 +141,34 @@ class StateModel:
                         "if it is a constant, declare a ClassVar"
                     )
 
-    def _notice_assignments(self) -> None:
-        """An assignment is a write, also one of the default."""
+    def _intercept_attributes(self) -> None:
+        """Makes the class load an attribute at its first use.
+
+        Descriptors would miss `vars` and `copy`, and replace the defaults and slots of the class.
+        """
+        read = self.cls.__getattribute__
         assign = self.cls.__setattr__
 
-        def noticing(instance: Any, name: str, value: Any) -> None:
-            if (
-                _running
-                and instance is _running.instance
-                and name in self.values
-                and name not in _running.stored
-            ):
-                note_write()
+        def reading(instance: Any, name: str) -> Any:
+            state = self.current
+            if state and instance is state.instance:
+                if name in state.unused:
+                    state.load(name)
+                elif name in ("__dict__", "__reduce_ex__"):
+                    state.load_all()
+            return read(instance, name)
+
+        def assigning(instance: Any, name: str, value: Any) -> None:
+            state = self.current
+            if state and instance is state.instance:
+                if name in state.unused:
+                    state.load(name)
+                # An assignment to an attribute without a field is a write, also one of the default.
+                state.is_written |= name in state.unstored
             assign(instance, name, value)
 
-        self.cls.__setattr__ = noticing
+        self.cls.__getattribute__ = reading
+        self.cls.__setattr__ = assigning
 
     def without_object(self) -> Any:
         """Returns the instance on which a function runs.
@@ -194,6 +217,7 @@ class StateModel:
             stored._flush()
             self._check_upgraded(fields)
         state = ObjectState(self, fields)
+        state.load_all()
         state.is_written = True
         state.save()
 
@@ -240,6 +264,8 @@ class _NotingFields:
         self._state = state
         self.get = fields.get
         self.list = fields.list
+        self.missing = fields.missing
+        self.initialize = fields.initialize
 
     def set(self, key: str, value: bytes) -> None:
         self._fields.set(key, value)
@@ -255,10 +281,17 @@ def _entries_of(collection: FieldMap[Any] | FieldList[Any]) -> FieldMap[Any]:
     return collection._entries if isinstance(collection, FieldList) else collection
 
 
+def _summary(value: object) -> object:
+    """Returns what is cheap to compare: a scalar itself, or the size of a collection."""
+    if isinstance(value, (int, float, str)):
+        return value
+    return len(value) if isinstance(value, (list, dict, set)) else None
+
+
 class ObjectState:
     """An instance of a class with the stored values of an object.
 
-    An attribute without a stored value keeps its default.
+    An attribute is loaded at its first use. Without a stored value, it keeps its default.
     """
 
     def __init__(self, model: StateModel, fields: Fields) -> None:
@@ -267,10 +300,12 @@ class ObjectState:
         self.instance = model.cls()
         self.is_written = False
         self.is_workflow = False
-        #: the attributes whose fields have their whole value
-        self.stored: set[str] = set()
-        #: the JSON of each attribute when it was loaded or saved last
-        self._texts: dict[str, bytes] = {}
+        #: the attributes that have not been loaded, with their defaults
+        self.unused = {name: _raw(self.instance, name) for name in model.values}
+        #: the loaded attributes whose fields lack their defaults, or those of new members
+        self.unstored: set[str] = set()
+        #: the JSON and the summary of each attribute when it was loaded or saved last
+        self._loaded: dict[str, tuple[bytes, object]] = {}
         self._attached = {name: getattr(self.instance, name) for name in model.collections}
         for name, (kind, codec) in model.collections.items():
             if not isinstance(self._attached[name], kind) or self._attached[name]:
@@ -278,14 +313,27 @@ class ObjectState:
                     f"it must begin as an empty {kind.__name__}; add its entries in a method"
                 ).within(name)
             _entries_of(self._attached[name])._attach(self._fields, f"{name}/", codec)
-        names = list(model.values)
-        for name, text in zip(names, fields.get_many(names) if names else [], strict=True):
-            if text is not None:
-                object.__setattr__(self.instance, name, value_of(name, model.values[name], text))
-            self._texts[name] = self._text(name)
-            # A longer text has the defaults of new members.
-            if text is not None and len(self._texts[name]) <= len(text):
-                self.stored.add(name)
+        for name in self.unused:
+            object.__setattr__(self.instance, name, _UNLOADED)
+        model.current = self
+
+    def load(self, name: str) -> None:
+        """Gives an unused attribute the value of its field."""
+        text = self._fields.get(name)
+        if text is not None:
+            value, text = read_field(self._fields, name, self._model.values[name], text)
+            self._begin_use(name, value, text)
+        elif name in self._model.computed:
+            # They are stored together, because one can be derived from another.
+            for computed in self._missing(self._model.computed):
+                self._fields.initialize(computed, self._load_default(computed))
+        else:
+            self._load_default(name)
+
+    def load_all(self) -> None:
+        """Raises `ValueMismatch` if the class cannot read the field of an attribute."""
+        while self.unused:
+            self.load(next(iter(self.unused)))
 
     def save(self) -> None:
         """Stores what has changed.
@@ -295,22 +343,60 @@ class ObjectState:
         """
         self._reject_undeclared()
         self._save_collections()
-        texts = {name: self._text(name) for name in self._texts}
-        if not self.is_written and texts == self._texts:
-            return
+        for name in list(self.unused):
+            if name in self.unused and _raw(self.instance, name) is not _UNLOADED:
+                self.load(name)
         # Changes come before defaults, because the host names the first write that it refuses.
-        for name, text in sorted(texts.items(), key=lambda item: item[1] == self._texts[item[0]]):
-            if name not in self.stored or text != self._texts[name]:
-                self._fields.set(name, text)
-        self._texts = texts
-        self.stored = set(texts)
+        for name in self._model.values:
+            if name in self._loaded:
+                self._save_change(name)
+        if not self.is_written:
+            return
 
-    def _text(self, name: str) -> bytes:
-        return text_of(name, self._model.values[name], getattr(self.instance, name))
+        for name in self._missing(self.unused):
+            self._load_default(name)
+        for name in sorted(self.unstored):
+            self._fields.set(name, self._loaded[name][0])
+        self.unstored.clear()
+
+    def _missing(self, names: Iterable[str]) -> Sequence[str]:
+        """Returns the unused attributes that have no field. The others are not transferred."""
+        unused = [name for name in names if name in self.unused]
+        return unused and self._fields.missing(unused)
+
+    def _load_default(self, name: str) -> bytes:
+        text = text_of(name, self._model.values[name], self.unused[name])
+        self._begin_use(name, self.unused[name], text)
+        self.unstored.add(name)
+        return text
+
+    def _begin_use(self, name: str, value: object, text: bytes) -> None:
+        # An assignment with `object.__setattr__` is not intercepted, and must not be lost.
+        if _raw(self.instance, name) is _UNLOADED:
+            object.__setattr__(self.instance, name, value)
+        del self.unused[name]
+        self._loaded[name] = text, _summary(value)
+
+    def _save_change(self, name: str) -> None:
+        codec = self._model.values[name]
+        value = _raw(self.instance, name)
+        text = text_of(name, codec, value)
+        text_before, summary_before = self._loaded[name]
+        if text == text_before:
+            return
+
+        summary = _summary(value)
+        if summary != summary_before or not is_same_value(name, codec, text, text_before):
+            self._fields.set(name, text)
+            self.unstored.discard(name)
+        elif len(text) > len(text_before):
+            # A longer text has the defaults of new members.
+            self.unstored.add(name)
+        self._loaded[name] = text, summary
 
     def _reject_undeclared(self) -> None:
         model = self._model
-        for name in getattr(self.instance, "__dict__", ()):
+        for name in _raw(self.instance, "__dict__") if model.cls.__dictoffset__ else ():
             if (
                 name not in model.values
                 and name not in model.collections

@@ -13,8 +13,12 @@ class MemoryFields:
     def texts(self) -> dict[str, str]:
         return {key: value.decode() for key, value in sorted(self._stored.items())}
 
-    def get_many(self, keys: list[str]) -> list[bytes | None]:
-        return [self.get(key) for key in keys]
+    def missing(self, keys: list[str]) -> list[str]:
+        return [key for key in keys if key not in self._stored]
+
+    def initialize(self, key: str, value: bytes) -> None:
+        if self._stored:
+            self._stored[key] = value
 
     def set(self, key: str, value: bytes) -> None:
         self.written.append(key)

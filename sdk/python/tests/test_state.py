@@ -6,6 +6,7 @@ from datetime import datetime
 from decimal import Decimal
 from typing import Any
 from unittest.mock import patch
+from uuid import UUID, uuid4
 
 from oprc_sdk import FieldList, FieldMap, remote
 from oprc_sdk.state import ObjectState, StateModel, running_on
@@ -63,6 +64,53 @@ class StateTest(unittest.TestCase):
         self.assertEqual(self.fields.written, ["lines"])
         self.assertEqual(self.fields.texts()["lines"], '[{"unit_price":6,"note":"ä"}]')
 
+    def test_only_the_fields_that_a_method_uses_are_read(self) -> None:
+        self.change(lines=[Line(1)])
+        with patch.object(self.fields, "get", wraps=self.fields.get) as get:
+            self.call(lambda cart: setattr(cart, "owner", cart.owner + "ann"))
+        get.assert_called_once_with("owner")
+
+    def test_access_beside_the_attributes_sees_and_changes_the_stored_values(self) -> None:
+        self.change(owner="ann")
+        self.assertEqual(self.call(lambda cart: vars(cart)["owner"]), "ann")
+        self.assertEqual(self.call(copy.copy).owner, "ann")
+        self.call(lambda cart: object.__setattr__(cart, "owner", ""))
+        self.assertEqual(self.fields.texts(), INITIAL)
+
+    def test_reading_what_another_writer_has_spelled_differently_writes_nothing(self) -> None:
+        self.fields.set("lines", b'[ {"unit_price": 5} ]')
+        self.fields.set("stock/apple", b'{"note": null, "unit_price": 5}')
+        self.fields.written.clear()
+        self.assertTrue(self.call(lambda cart: cart.lines == [cart.stock["apple"]]))
+        self.assertEqual(self.fields.written, [])
+
+    def test_computed_defaults_are_the_same_in_each_read(self) -> None:
+        @dataclass
+        class Seat:
+            id: UUID = field(default_factory=uuid4)
+
+        @dataclass(slots=True)
+        class Ticket:
+            code: str = field(default_factory=lambda: uuid4().hex)
+            seats: list[Seat] = field(default_factory=list)
+            spare: FieldMap[Seat] = field(default_factory=FieldMap)
+            tags: list[str] = field(default_factory=lambda: ["new"])
+
+        def read() -> object:
+            state = ObjectState(model, self.fields)
+            ticket = state.instance
+            values = ticket.code, ticket.seats, ticket.spare["a"], ticket.tags
+            state.save()
+            return values
+
+        model = StateModel(Ticket)
+        self.fields.set("seats", b"[{}]")
+        self.fields.set("spare/a", b"{}")
+        self.fields.written.clear()
+        self.assertEqual(read(), read())
+        self.assertEqual(self.fields.written, [])
+        self.assertNotIn("tags", self.fields.texts())
+
     def test_changes_are_stored_before_a_call_and_again_after_it(self) -> None:
         def lend(cart: Cart) -> None:
             cart.owner = "bob"
@@ -90,7 +138,7 @@ class StateTest(unittest.TestCase):
         with self.assertRaisesRegex(
             TypeError, r'cannot read the field lines\[0\].unit_price: .*it has \[{"price":5}\]'
         ):
-            self.call(lambda cart: None)
+            self.call(lambda cart: cart.lines)
 
     def test_undeclared_attribute_is_rejected(self) -> None:
         for name in ("ownr", "_cache"):

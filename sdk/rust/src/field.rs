@@ -26,11 +26,14 @@ impl<T: Serialize + DeserializeOwned> Field<T> {
     }
 
     /// Returns the value, or the default if the field does not exist.
+    ///
+    /// A default that could be a random value or a time is stored, so that each read of the object
+    /// gets the same one. Zeros, empty values and constant texts without digits are not stored.
     pub fn get(&self) -> T
     where
         T: Default,
     {
-        self.find().unwrap_or_default()
+        self.find().unwrap_or_else(|| storage::initial(self.key))
     }
 
     /// Returns the value, or none if the field does not exist.
@@ -58,6 +61,8 @@ impl<T: Serialize + DeserializeOwned> Field<T> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::SystemTime;
+
     use super::*;
 
     const COUNT: Field<u64> = Field::new("count");
@@ -70,6 +75,34 @@ mod tests {
         assert!(COUNT.delete());
         assert!(!COUNT.delete());
         assert_eq!(COUNT.find(), None);
+    }
+
+    #[test]
+    fn computed_default_is_the_same_in_each_read() {
+        #[derive(Debug, PartialEq)]
+        struct Created(SystemTime);
+
+        impl Default for Created {
+            fn default() -> Self {
+                Self(SystemTime::now())
+            }
+        }
+
+        impl Serialize for Created {
+            fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                self.0.serialize(serializer)
+            }
+        }
+
+        impl<'de> serde::Deserialize<'de> for Created {
+            fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+                SystemTime::deserialize(deserializer).map(Self)
+            }
+        }
+
+        let created = Field::<Created>::new("created");
+        let first = created.get();
+        assert_eq!(created.find(), Some(first));
     }
 
     #[test]

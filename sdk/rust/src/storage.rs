@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 use crate::{abort, json};
 
 #[cfg(target_family = "wasm")]
-pub(crate) use crate::bindings::oprc::odgm::fields::{delete, expire, get, list, set};
+pub(crate) use crate::bindings::oprc::odgm::fields::{delete, expire, get, initialize, list, set};
 #[cfg(not(target_family = "wasm"))]
-pub(crate) use memory::{delete, expire, get, list, set};
+pub(crate) use memory::{delete, expire, get, list, set, set as initialize};
 
 /// The bytes of a stored value that an error shows.
 const SHOWN_BYTES_MAX: usize = 200;
@@ -36,11 +37,40 @@ pub(crate) fn to_json(name: &str, value: &impl Serialize) -> Vec<u8> {
 /// Sets a field. A value that could not be read again ends the call: it is nested too deeply, or
 /// its `Serialize` and `Deserialize` do not agree.
 pub(crate) fn store<T: Serialize + DeserializeOwned>(key: &str, value: &T) {
-    let readable = |json: Vec<u8>| serde_json::from_slice::<T>(&json).map(|_| json);
-    match json::exact(value).and_then(readable) {
+    match readable_json(value) {
         Ok(json) => set(key, &json),
         Err(error) => abort(&format!("the field {key} cannot be stored: {error}")),
     }
+}
+
+/// Returns the default for a missing field, and stores it if the next call could get another one.
+///
+/// The type does not tell that. But a random value differs from a second default, and a time has
+/// digits, which no derived default has.
+pub(crate) fn initial<T: Default + Serialize + DeserializeOwned>(key: &str) -> T {
+    let value = T::default();
+    let tree = |value: &T| serde_json::to_value(value).ok();
+    let first = tree(&value);
+    let may_vary = first.as_ref().is_none_or(has_digits) || first != tree(&T::default());
+    // A default such as an infinite minimum cannot be stored, but can be read.
+    if may_vary && let Ok(json) = readable_json(&value) {
+        initialize(key, &json);
+    }
+    value
+}
+
+/// Whether a number or a text in the value has a digit other than 0.
+fn has_digits(value: &Value) -> bool {
+    match value {
+        Value::Array(items) => items.iter().any(has_digits),
+        Value::Object(members) => members.values().any(has_digits),
+        scalar => scalar.to_string().contains(|c| matches!(c, '1'..='9')),
+    }
+}
+
+fn readable_json<T: Serialize + DeserializeOwned>(value: &T) -> serde_json::Result<Vec<u8>> {
+    let json = json::exact(value)?;
+    serde_json::from_slice::<T>(&json).map(|_| json)
 }
 
 pub(crate) fn milliseconds(time: Duration) -> u64 {

@@ -6,6 +6,7 @@ import type TS from "typescript6";
 import type { StateSchema } from "../src/state.js";
 import type { Definitions, Schema } from "../src/values.js";
 import { ts } from "./compiler.js";
+import { isComputed } from "./initial_values.js";
 
 /** A class of the project whose instances are stored or passed. */
 export interface ValueClass {
@@ -101,6 +102,7 @@ export class Deriver {
    */
   state(type: TS.Type, onTransient: (name: string) => void): StateSchema {
     const properties: [string, Schema][] = [];
+    const computed: string[] = [];
     for (const property of this.#dataMembers(type, "", (member) =>
       this.#isTransient(member, onTransient),
     )) {
@@ -113,9 +115,15 @@ export class Deriver {
       } else if (declared.getCallSignatures().length === 0) {
         // not a method that is written as an arrow function
         properties.push([name, this.#derive(declared, name, 0)]);
+        if (isComputed(this.#checker, type, property)) computed.push(name);
       }
     }
-    return { type: "object", properties: Object.fromEntries(properties), $defs: this.definitions };
+    return {
+      type: "object",
+      properties: Object.fromEntries(properties),
+      computed,
+      $defs: this.definitions,
+    };
   }
 
   /**

@@ -1,10 +1,11 @@
-import { named, ValueError } from "./errors.js";
+import { ValueError } from "./errors.js";
+import { isSameValue, textOf, valueOf } from "./field_text.js";
 import type { FieldStore } from "./imports.js";
-import { parse, stringify, toBytes, toText, type Json } from "./json.js";
-import type { Converter } from "./values.js";
+import { toText, type Json } from "./json.js";
+import type { TextCodec } from "./text_codec.js";
 
 /** The fields of an object, with the number of `writes` so far. */
-export interface CountedFields extends Omit<FieldStore, "getMany"> {
+export interface CountedFields extends FieldStore {
   writes: number;
 }
 
@@ -12,7 +13,7 @@ export interface CountedFields extends Omit<FieldStore, "getMany"> {
 interface Place {
   fields: CountedFields;
   prefix: string;
-  type: Converter;
+  type: TextCodec;
 }
 
 /**
@@ -22,25 +23,6 @@ interface Place {
 type Entry<V> = { value: V; text?: string } | { text: string };
 
 const PAGE = 100;
-/** The characters of a stored value that an error shows. */
-const SHOWN_MAX = 200;
-
-/** The JSON text of a field's value. */
-export const textOf = (field: string, type: Converter, value: unknown): string =>
-  stringify(named(`cannot store the field ${field}`, () => type.encode(value)));
-
-/** The value of a field's JSON text. */
-export function valueOf(field: string, type: Converter, text: string, initial?: unknown): unknown {
-  try {
-    return type.decode(parse(text), initial);
-  } catch (error) {
-    const { message } = error as Error;
-    const path = message.match(/^[.[]/) ? message : `: ${message}`;
-    throw new ValueError(
-      `cannot read the field ${field}${path}; it has ${text.slice(0, SHOWN_MAX)}`,
-    );
-  }
-}
 
 /**
  * A map with one field for each entry, for state that is too large to read in every call. Keys are
@@ -61,20 +43,20 @@ export class FieldMap<V> implements Iterable<[string, V]> {
    */
   #place: Place | undefined;
   /** Reads the texts of entries in memory, which are from an earlier place. */
-  #earlierType: Converter | undefined;
+  #earlierType: TextCodec | undefined;
 
   /**
    * Moves the entries to the fields whose keys begin with `prefix`, and uses these fields from now
    * on.
    * @internal
    */
-  static attach<V>(map: FieldMap<V>, fields: CountedFields, prefix: string, type: Converter): void {
+  static attach<V>(map: FieldMap<V>, fields: CountedFields, prefix: string, type: TextCodec): void {
     const entries = map.#known;
     map.#known = new Map();
     map.#place = { fields, prefix, type };
     for (const [key, entry] of entries) {
       if ("value" in entry) map.set(key, entry.value);
-      else fields.set(prefix + key, toBytes(entry.text));
+      else fields.setText(prefix + key, entry.text);
     }
   }
 
@@ -100,7 +82,8 @@ export class FieldMap<V> implements Iterable<[string, V]> {
     const { fields, prefix, type } = map.#place!;
     for (const [key, entry] of map.#known) {
       const text = textOf(prefix + key, type, (entry as { value: V }).value);
-      if (text !== entry.text) fields.set(prefix + key, toBytes((entry.text = text)));
+      if (!isSameValue(type, text, entry.text!)) fields.setText(prefix + key, text);
+      entry.text = text;
     }
   }
 
@@ -119,7 +102,7 @@ export class FieldMap<V> implements Iterable<[string, V]> {
    */
   static writeJson<V>(map: FieldMap<V>, key: string, json: Json): void {
     const text = JSON.stringify(json);
-    if (map.#place) map.#place.fields.set(map.#field(key), toBytes(text));
+    if (map.#place) map.#place.fields.setText(map.#field(key), text);
     else map.#known.set(key, { text });
   }
 
@@ -138,14 +121,16 @@ export class FieldMap<V> implements Iterable<[string, V]> {
       return this;
     }
     const text = textOf(this.#field(key), this.#place.type, value);
-    this.#place.fields.set(this.#field(key), toBytes(text));
+    this.#place.fields.setText(this.#field(key), text);
     this.#keep(key, value, text);
     return this;
   }
 
   has(key: string): boolean {
     key = String(key);
-    return this.#place ? this.#place.fields.get(this.#field(key)) != null : this.#known.has(key);
+    return this.#place
+      ? this.#place.fields.missing([this.#field(key)]).length === 0
+      : this.#known.has(key);
   }
 
   /** Returns whether the entry existed. */
@@ -189,20 +174,13 @@ export class FieldMap<V> implements Iterable<[string, V]> {
 
   #text(key: string): string | undefined {
     if (!this.#place) return this.#known.get(key)?.text;
-    const bytes = this.#place.fields.get(this.#field(key));
-    return bytes ? toText(bytes) : undefined;
+    return this.#place.fields.getText(this.#field(key)) ?? undefined;
   }
 
   #read(key: string, text: string): V {
     const type = this.#place?.type ?? this.#earlierType!;
     const value = valueOf(this.#field(key), type, text) as V;
-    // Compared with its own text, so that reading alone writes nothing, whatever the stored text
-    // looks like.
-    this.#keep(
-      key,
-      value,
-      typeof value === "object" ? textOf(this.#field(key), type, value) : text,
-    );
+    this.#keep(key, value, text);
     return value;
   }
 
@@ -230,8 +208,8 @@ export class FieldMap<V> implements Iterable<[string, V]> {
       page = fields.list(start + prefix, after, PAGE);
       const writes = fields.writes;
       for (const { key, value } of page.items) {
-        const bytes = fields.writes === writes ? value : fields.get(key);
-        if (bytes) yield [key.slice(start.length), toText(bytes)];
+        const text = fields.writes === writes ? toText(value) : fields.getText(key);
+        if (text != null) yield [key.slice(start.length), text];
       }
       after = page.items.at(-1)?.key ?? after;
     } while (page.more);

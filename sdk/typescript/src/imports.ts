@@ -55,9 +55,10 @@ export interface FieldPage {
 
 /** The part of the interface `fields` that reads and writes values. */
 export interface FieldStore {
-  get(key: string): Option<Uint8Array>;
-  getMany(keys: string[]): Option<Uint8Array>[];
-  set(key: string, value: Uint8Array): void;
+  getText(key: string): Option<string>;
+  missing(keys: string[]): string[];
+  setText(key: string, value: string): void;
+  initialize(key: string, value: Uint8Array): void;
   delete(key: string): boolean;
   list(prefix: string, after: string, limit: number): FieldPage;
 }

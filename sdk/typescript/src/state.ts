@@ -1,25 +1,13 @@
 // The properties of a class as the fields of its objects.
 import { ValueError } from "./errors.js";
 import { FieldList } from "./field_list.js";
-import { FieldMap, textOf, valueOf, type CountedFields } from "./field_map.js";
+import { FieldMap, type CountedFields } from "./field_map.js";
+import { valueOf } from "./field_text.js";
 import type { FieldStore } from "./imports.js";
-import {
-  plain,
-  stringify,
-  toBytes,
-  toText,
-  type Json,
-  type JsonObject,
-  type Members,
-} from "./json.js";
-import {
-  ANY,
-  Codec,
-  isThenable,
-  type Converter,
-  type Schema,
-  type ValueClasses,
-} from "./values.js";
+import { parse, plain, stringify, toText, type JsonObject, type Members } from "./json.js";
+import { Property } from "./property.js";
+import { textCodec, type TextCodec } from "./text_codec.js";
+import { ANY, Codec, isThenable, type Schema, type ValueClasses } from "./values.js";
 
 /**
  * The fields of an object as they are stored, for `static upgradeState`. A key is the name of a
@@ -37,23 +25,18 @@ export interface GuestClass {
 }
 
 /** The name of a `FieldMap` in `properties` ends in `/*`, and that of a `FieldList` in `/#`. */
-export type StateSchema = Schema & { properties: Record<string, Schema> };
-
-/** A property with one field. */
-interface ValueSlot {
-  name: string;
-  type: Converter;
-  /** The JSON of the value when it was loaded or saved last. */
-  text?: string;
-  isStored?: boolean;
-}
+export type StateSchema = Schema & {
+  properties: Record<string, Schema>;
+  /** The properties whose initial values can differ between calls. */
+  computed?: string[];
+};
 
 type Collection = FieldMap<unknown> | FieldList<unknown>;
 
 /** A property with one field for each entry. */
 interface CollectionSlot {
   name: string;
-  type: Converter;
+  type: TextCodec;
   attached: Collection;
 }
 
@@ -83,25 +66,8 @@ export const saveBeforeEffect = (): void => running?.save();
 /** The method does something that makes its object exist, such as setting a timer. */
 export const noteWrite = (): void => running?.noteWrite();
 
-/** Whether a value has a scalar type, and so is its own JSON. */
-const IS_SCALAR: Partial<Record<string, (value: unknown) => boolean>> = {
-  number: Number.isFinite,
-  string: (value) => typeof value === "string",
-  boolean: (value) => typeof value === "boolean",
-};
-
-/**
- * Returns `encode` and `decode` for a type. Most properties are scalars, which need the codec only
- * to report a wrong value.
- */
-function converter(codec: Codec, schema: Schema): Converter {
-  const isScalar =
-    Object.keys(schema).length === 1 && schema.type ? IS_SCALAR[schema.type] : undefined;
-  return {
-    encode: (value) => (isScalar?.(value) ? (value as Json) : codec.encode(schema, value)),
-    decode: (json, initial) => (isScalar?.(json) ? json : codec.decode(schema, json, initial)),
-  };
-}
+/** The values of the upgrade hook. */
+const PLAIN_JSON: TextCodec = { stringify: (value) => stringify(plain(value)), parse };
 
 /** A class with the schema of its state. */
 export class StateModel {
@@ -111,7 +77,7 @@ export class StateModel {
   readonly codec: Codec;
   /** The properties that have one field each. */
   readonly valueNames: string[];
-  #types: Map<string, Converter>;
+  #types: Map<string, TextCodec>;
 
   constructor(Class: GuestClass, schema: StateSchema, classes?: ValueClasses) {
     this.Class = Class;
@@ -120,7 +86,7 @@ export class StateModel {
     this.codec = new Codec(schema.$defs, classes);
     // Computed here, during the build, because a fresh instance would do it for each call.
     this.#types = new Map(
-      Object.entries(schema.properties).map(([name, type]) => [name, converter(this.codec, type)]),
+      Object.entries(schema.properties).map(([name, type]) => [name, textCodec(this.codec, type)]),
     );
     this.valueNames = Object.keys(schema.properties).filter((name) => !name.includes("/"));
     if (!Number.isInteger(this.version) || this.version < 1) {
@@ -134,8 +100,8 @@ export class StateModel {
   }
 
   /** Converts the values of the entry of the schema with this name. */
-  typeOf(name: string): Converter {
-    return this.#types.get(name) ?? converter(this.codec, ANY);
+  typeOf(name: string): TextCodec {
+    return this.#types.get(name) ?? textCodec(this.codec, ANY);
   }
 
   /**
@@ -164,7 +130,8 @@ export class StateModel {
     const instance = orUndefined(() => new this.Class() as Members);
     const tagged = this.codec.withTags(this.schema) as { properties: Record<string, JsonObject> };
     const properties = Object.entries(tagged.properties).map(([name, schema]) => {
-      const initial = instance && orUndefined(() => this.typeOf(name).encode(instance[name]));
+      const initial =
+        instance && orUndefined(() => parse(this.typeOf(name).stringify(instance[name])));
       return [
         name,
         typeof initial === "object" && initial !== null ? { ...schema, default: initial } : schema,
@@ -183,7 +150,7 @@ export class StateModel {
   upgrade(from: number, fields: FieldStore): void {
     if (from < this.version) {
       const stored = new UpgradedFields();
-      FieldMap.attach(stored, counting(fields), "", { encode: plain, decode: (json) => json });
+      FieldMap.attach(stored, counting(fields), "", PLAIN_JSON);
       if (isThenable(this.Class.upgradeState!(from, stored))) {
         throw new ValueError("upgradeState cannot be async");
       }
@@ -191,6 +158,7 @@ export class StateModel {
       this.#checkUpgraded(fields);
     }
     const state = new ObjectState(this, fields);
+    state.loadAll();
     state.noteWrite();
     state.save();
   }
@@ -244,10 +212,12 @@ function orUndefined<T>(compute: () => T): T | undefined {
 function counting(fields: FieldStore): CountedFields {
   const counted: CountedFields = {
     writes: 0,
-    get: fields.get,
+    getText: fields.getText,
+    missing: fields.missing,
+    initialize: fields.initialize,
     list: fields.list,
-    set(key, value) {
-      fields.set(key, value);
+    setText(key, value) {
+      fields.setText(key, value);
       counted.writes++;
     },
     delete(key) {
@@ -266,7 +236,8 @@ const entriesOf = (collection: Collection) =>
 export class ObjectState {
   readonly instance: Members;
   #fields: CountedFields;
-  #values: ValueSlot[] = [];
+  #computed: string[];
+  #properties: Property[] = [];
   #collections: CollectionSlot[] = [];
   #isWritten = false;
 
@@ -274,6 +245,7 @@ export class ObjectState {
     const instance = new model.Class() as Members;
     this.instance = instance;
     this.#fields = counting(fields);
+    this.#computed = model.schema.computed ?? [];
     const { valueNames } = model;
     for (const name of valueNames.concat(
       Object.keys(instance).filter((key) => !valueNames.includes(key)),
@@ -284,15 +256,15 @@ export class ObjectState {
       else if (typeof value === "function") {
         // A method that is written as an arrow function. Another one would not be stored.
         Object.defineProperty(instance, name, { writable: false });
-      } else this.#values.push({ name, type: model.typeOf(name) });
+      } else this.#addProperty(new Property(name, model.typeOf(name), this.#fields, value));
     }
-    const stored =
-      this.#values.length > 0 ? fields.getMany(this.#values.map(({ name }) => name)) : [];
-    this.#values.forEach((slot, index) =>
-      stored[index] ? this.#load(slot, toText(stored[index])) : this.#watch(slot),
-    );
     // a misspelled property would not be stored
     Object.preventExtensions(instance);
+  }
+
+  /** Throws if the class cannot read the field of a property. */
+  loadAll(): void {
+    for (const property of this.#properties) this.#use(property);
   }
 
   noteWrite(): void {
@@ -305,52 +277,58 @@ export class ObjectState {
    */
   save(): void {
     if (this.#collections.length > 0) this.#saveCollections();
-    const texts = this.#values.map((slot) => this.#text(slot));
-    this.#isWritten ||=
-      this.#fields.writes > 0 || this.#values.some((slot, index) => texts[index] !== slot.text);
-    if (!this.#isWritten) return;
-    const write = (slot: ValueSlot, text: string | undefined) => {
-      if (text === undefined) return;
-      this.#fields.set(slot.name, toBytes(text));
-      slot.text = text;
-      slot.isStored = true;
-    };
     // Changes come before initial values, because the host names the first write that it refuses.
-    this.#values.forEach((slot, index) => texts[index] !== slot.text && write(slot, texts[index]));
-    this.#values.forEach((slot, index) => !slot.isStored && write(slot, texts[index]));
+    for (const property of this.#properties) {
+      // after `delete this.name`
+      if (!Object.hasOwn(this.instance, property.name)) this.#use(property).value = undefined;
+      property.saveChange();
+    }
+    if (!this.#isWritten && this.#fields.writes === 0) return;
+
+    this.#loadMissing(this.#properties);
+    for (const property of this.#properties) property.saveInitial();
   }
 
-  #load(slot: ValueSlot, text: string): void {
-    const value = valueOf(slot.name, slot.type, text, this.instance[slot.name]);
-    this.instance[slot.name] = value;
-    slot.text = textOf(slot.name, slot.type, value);
-    // A longer text has the initial values of new members.
-    slot.isStored = slot.text.length <= text.length;
-  }
-
-  /** Notices an assignment to a property without a field, also one of its initial value. */
-  #watch(slot: ValueSlot): void {
-    let value = this.instance[slot.name];
-    const set = (assigned: unknown) => {
-      value = assigned;
-      this.noteWrite();
-    };
-    Object.defineProperty(this.instance, slot.name, {
-      get: () => value,
-      set,
+  #addProperty(property: Property): void {
+    this.#properties.push(property);
+    Object.defineProperty(this.instance, property.name, {
+      get: () => (property.state === "unused" ? this.#use(property) : property).value,
+      set: (value: unknown) => {
+        this.#use(property).value = value;
+        // An assignment to a property without a field is a write, also one of its initial value.
+        if (property.state === "missing") this.noteWrite();
+      },
       enumerable: true,
       configurable: true,
     });
-    slot.text = this.#text(slot);
   }
 
-  /** Undefined for a property that has never had a value. */
-  #text({ name, type, text }: ValueSlot): string | undefined {
-    const value = this.instance[name];
-    return value === undefined && text === undefined ? undefined : textOf(name, type, value);
+  #use(property: Property): Property {
+    if (property.state === "unused") {
+      property.load();
+      if (this.#computed.includes(property.name)) this.#keepComputed(property);
+    }
+    return property;
   }
 
-  #addCollection(name: string, type: Converter): void {
+  /** Computed initial values are stored together, because one can be derived from another. */
+  #keepComputed(used: Property): void {
+    if (!used.hasUnstoredInitial()) return;
+    const computed = this.#properties.filter(({ name }) => this.#computed.includes(name));
+    for (const property of [used, ...this.#loadMissing(computed)]) property.keepInitial();
+  }
+
+  /** Loads and returns the unused properties that have no field. The others are not transferred. */
+  #loadMissing(properties: Property[]): Property[] {
+    const unused = properties.filter(({ state }) => state === "unused");
+    if (unused.length === 0) return unused;
+    const names = this.#fields.missing(unused.map(({ name }) => name));
+    const missing = unused.filter(({ name }) => names.includes(name));
+    for (const property of missing) property.load();
+    return missing;
+  }
+
+  #addCollection(name: string, type: TextCodec): void {
     const attached = this.instance[name] as Collection;
     if (!entriesOf(attached).keys().next().done) {
       throw new ValueError(`${name} must begin empty; add its entries in a method`);

@@ -1,7 +1,9 @@
 import type { FieldStore } from "../src/imports.js";
-import { toText } from "../src/json.js";
+import { toBytes, toText } from "../src/json.js";
 
 export interface MemoryFields extends FieldStore {
+  /** The key of each read. */
+  read: string[];
   /** The key of each write. */
   written: string[];
   /** Returns all fields. */
@@ -10,20 +12,25 @@ export interface MemoryFields extends FieldStore {
 
 /** The interface `fields` in memory. */
 export function memoryFields(): MemoryFields {
-  const stored = new Map<string, Uint8Array>();
+  const stored = new Map<string, string>();
+  const read: string[] = [];
   const written: string[] = [];
   const sorted = () => [...stored.keys()].sort();
   return {
+    read,
     written,
-    texts: () => Object.fromEntries(sorted().map((key) => [key, toText(stored.get(key)!)])),
-    get: (key) => stored.get(key),
-    getMany: (keys) => keys.map((key) => stored.get(key)),
-    set: (key, value) => void (written.push(key), stored.set(key, value)),
+    texts: () => Object.fromEntries(sorted().map((key) => [key, stored.get(key)!])),
+    getText: (key) => (read.push(key), stored.get(key)),
+    missing: (keys) => keys.filter((key) => !stored.has(key)),
+    setText: (key, value) => void (written.push(key), stored.set(key, value)),
+    initialize(key, value) {
+      if (stored.size > 0) stored.set(key, toText(value));
+    },
     delete: (key) => stored.delete(key),
     list(prefix, after, limit) {
       const keys = sorted().filter((key) => key.startsWith(prefix) && key > after);
       return {
-        items: keys.slice(0, limit).map((key) => ({ key, value: stored.get(key)! })),
+        items: keys.slice(0, limit).map((key) => ({ key, value: toBytes(stored.get(key)!) })),
         more: keys.length > limit,
       };
     },

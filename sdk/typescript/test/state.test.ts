@@ -4,10 +4,9 @@ import { beforeEach, test } from "node:test";
 import { setHost } from "../src/host.js";
 import type { ObjectRef } from "../src/imports.js";
 import { FieldList, FieldMap, MethodError, remote } from "../src/index.js";
-import { toBytes } from "../src/json.js";
 import { run } from "../src/run.js";
 import { complete } from "../src/runtime/without_promises.js";
-import { StateModel, type StateSchema, type StoredState } from "../src/state.js";
+import { ObjectState, StateModel, type StateSchema, type StoredState } from "../src/state.js";
 import type { Schema } from "../src/values.js";
 import { memoryFields, type MemoryFields } from "./memory_fields.js";
 import type { Untyped } from "./untyped.js";
@@ -90,6 +89,58 @@ test("later only changed properties are written", () => {
   assert.deepEqual([fields.written, fields.texts().options], [["options"], '{"volume":6}']);
 });
 
+test("only the fields that a method uses are read", () => {
+  call((cart) => (cart.owner = "ann"));
+  fields.read.length = 0;
+  call((cart) => (cart.owner += cart.owner));
+  assert.deepEqual(fields.read, ["owner"]);
+  assert.equal(
+    call((cart) => ({ ...cart }).owner),
+    "annann",
+  );
+});
+
+test("reading what another writer has spelled differently writes nothing", () => {
+  fields.setText("options", '{"volume":1e3}');
+  fields.setText("stock/apple", '{ "count": 1.0 }');
+  fields.written.length = 0;
+  assert.equal(
+    call((cart) => cart.options.volume + cart.stock.get("apple")!.count),
+    1001,
+  );
+  assert.deepEqual(fields.written, []);
+});
+
+test("a deleted property is stored as undefined", () => {
+  call((cart) => (cart.voucher = "SALE"));
+  call((cart) => delete (cart as Partial<Cart>).voucher);
+  assert.equal(fields.texts().voucher, "null");
+});
+
+test("computed initial values are the same in each read", () => {
+  class Ticket {
+    id = crypto.randomUUID();
+    link = `/${this.id}`;
+    draw = { seed: Math.random() };
+    status = "open";
+  }
+  const model = new StateModel(Ticket, {
+    properties: { id: TEXT, link: TEXT, draw: record({ seed: NUMBER }), status: TEXT },
+    computed: ["id", "link", "draw"],
+  });
+  const read = (name: string) => {
+    const state = new ObjectState(model, fields);
+    const value = state.instance[name];
+    state.save();
+    return value;
+  };
+  fields.setText("draw", "{}");
+  assert.equal(`/${read("id")}`, read("link"));
+  assert.deepEqual(read("draw"), read("draw"));
+  assert.deepEqual([read("status"), fields.texts().status], ["open", undefined]);
+  assert.deepEqual(fields.written, ["draw"]);
+});
+
 test("changed properties are stored before a call, and again after it", () => {
   call((cart) => (cart.owner = ""));
   fields.written.length = 0;
@@ -110,7 +161,7 @@ test("undefined does not bring the initial value back", () => {
 });
 
 test("a member that a stored value lacks has its initial value", () => {
-  fields.set("options", toBytes("{}"));
+  fields.setText("options", "{}");
   assert.equal(
     call((cart) => cart.options.volume),
     5,
@@ -138,9 +189,9 @@ test("a value of another type is rejected with its path", () => {
   }
   assert.throws(() => call((cart) => Object.assign(cart, { ownr: "ann" })), /ownr/);
   assert.deepEqual(fields.written, []);
-  fields.set("options", toBytes('{"volume":"loud"}'));
+  fields.setText("options", '{"volume":"loud"}');
   assert.throws(
-    () => call(() => {}),
+    () => call((cart) => cart.options),
     /cannot read the field options.volume: .*it has {"volume":"loud"}/,
   );
 });
@@ -159,7 +210,7 @@ test("a promise in a component without jobs fails the call", () => {
 
 test("a function runs without fields", () => {
   self = undefined;
-  fields.getMany = () => assert.fail("a function has no fields");
+  fields.getText = () => assert.fail("a function has no fields");
   assert.equal(
     call(() => "result"),
     "result",
@@ -216,8 +267,8 @@ test("a map lists its entries over several pages", () => {
 });
 
 test("a map has only the fields with its name", () => {
-  fields.set("stock2", toBytes("1"));
-  fields.set("stocks/apple", toBytes("1"));
+  fields.setText("stock2", "1");
+  fields.setText("stocks/apple", "1");
   call((cart) => cart.stock.set("pear", { count: 1 }));
   assert.deepEqual(
     call((cart) => [...cart.stock.keys()]),
@@ -239,7 +290,7 @@ test("an upgrade fails if its hook has forgotten something", () => {
     ["total", /does not declare the field total/],
     ["stock/pear", /cannot read the field stock.pear/],
   ] as const) {
-    fields.set(key, toBytes("9"));
+    fields.setText(key, "9");
     assert.throws(upgrade, error);
     fields.delete(key);
   }

@@ -1,38 +1,55 @@
-// Inputs for values of WIT types. Each is `{element, read}`: `read` returns the value in the JSON
-// form of the API.
+// Inputs for the values of a JSON Schema. Each is `{element, read}`, and `read` returns the value.
+// They give a value its shape. Patterns, lengths and formats are left to the host, which names the
+// member that does not fit.
+//
+// A `scope` has the named types (`defs`), and the names of those that contain the input (`within`).
 
 import { parse } from "./api.js";
 import { h } from "./dom.js";
-import { INTEGERS } from "./types.js";
+import { alternatives, constants, referred, referredName, typeName } from "./schema.js";
 
-/** Creates the inputs for a value of `type`. */
-export function input(type, label) {
-  const create = INPUTS[type?.kind] ?? (type?.kind in INTEGERS ? integer : unknown);
-  return create(type, label);
+const INPUTS = { boolean, integer, number, string, array, object };
+
+/** How strings of some formats are written. */
+const EXAMPLES = new Map([
+  ["date-time", "2026-12-24T18:00:00Z"],
+  ["date", "2026-12-24"],
+  ["time", "18:00:00Z"],
+]);
+
+/** Creates the inputs for the parameters in a method's schema. `read` returns them by name. */
+export const parameterInputs = ({ params, $defs: defs }) => members(params, { defs, within: [] });
+
+function input(schema, label, scope) {
+  if (schema.$ref) return named(schema, label, scope);
+  if (schema.anyOf) return union(schema, label, scope);
+  if (constants(schema)) return choice(schema, label);
+  return (INPUTS[schema.type] ?? anyJson)(schema, label, scope);
 }
 
-const INPUTS = {
-  bool,
-  char,
-  string,
-  f32: float,
-  f64: float,
-  list,
-  option,
-  record,
-  tuple,
-  variant,
-  result,
-  enum: choice,
-  flags,
-};
+/** Where a type contains itself, it is entered as JSON: its form would have no end. */
+function named(schema, label, { defs, within }) {
+  const name = referredName(schema);
+  if (within.includes(name)) return anyJson(schema, label);
+  return input({ title: name, ...referred(schema, defs) }, label, {
+    defs,
+    within: [...within, name],
+  });
+}
+
+/** The name of an input, with its type and description. */
+const caption = (label, hint, description) => [
+  h("span", {}, label, " ", h("small", {}, hint)),
+  description && h("small", { class: "doc" }, description),
+];
+
+const captionOf = (schema, label) => caption(label, typeName(schema), schema.description);
 
 /**
  * A labelled control. `check` returns its value, or throws an error with the reason why it is
  * invalid.
  */
-function field(label, hint, control, check) {
-  const element = h("label", {}, h("span", {}, label, " ", h("small", {}, hint)), control);
+function field(heading, control, check) {
   const read = () => {
     control.setCustomValidity("");
     try {
@@ -44,119 +61,183 @@ function field(label, hint, control, check) {
     }
   };
   control.addEventListener("input", () => control.setCustomValidity(""));
-  return { element, read };
+  return { element: h("label", {}, heading, control), read };
 }
 
 /** The browser has shown the user which input is invalid. */
 export class InvalidInput extends Error {}
 
+function group(schema, label, ...content) {
+  const [name, description] = captionOf(schema, label);
+  return h("fieldset", {}, h("legend", {}, name), description, content);
+}
+
+const elements = (inputs) => inputs.map(({ element }) => element);
+const values = (inputs) => inputs.map(({ read }) => read());
+
 const line = (attributes) =>
   h("input", { autocomplete: "off", spellcheck: "false", ...attributes });
 
-function integer({ kind }, label) {
-  const { min, max } = INTEGERS[kind];
-  return field(label, kind, line({ inputmode: "numeric" }), (text) => {
-    const isValid = /^-?\d+$/.test(text.trim()) && BigInt(text) >= min && BigInt(text) <= max;
-    if (!isValid) throw new Error(`Enter a whole number from ${min} to ${max}.`);
-    return JSON.rawJSON(String(BigInt(text)));
-  });
+function select(texts, attributes = {}) {
+  const options = texts.map((text) => h("option", {}, text));
+  return h("select", attributes, options);
 }
 
-function float({ kind }, label) {
-  return field(label, kind, line({ inputmode: "decimal" }), (text) => {
-    if (!text.trim() || !Number.isFinite(Number(text))) throw new Error("Enter a number.");
-    return Number(text);
-  });
-}
-
-function char({ kind }, label) {
-  return field(label, kind, line({ size: 2 }), (text) => {
-    if ([...text].length !== 1) throw new Error("Enter one character.");
-    return text;
-  });
-}
-
-function string({ kind }, label) {
-  return field(label, kind, line(), (text) => text);
-}
-
-function bool(_, label) {
+function checkbox(...heading) {
   const box = h("input", { type: "checkbox" });
-  return { element: h("label", { class: "check" }, box, label), read: () => box.checked };
+  return { element: h("label", { class: "check" }, box, heading), read: () => box.checked };
 }
 
-function choice({ members }, label) {
-  const options = members.map(({ name }) => h("option", {}, name));
-  return field(label, "enum", h("select", {}, options), (name) => name);
+function boolean({ description }, label) {
+  return checkbox(caption(label, "", description));
 }
 
-function flags({ members }, label) {
-  const boxes = members.map(({ name }) => ({ name, ...bool(null, name) }));
-  const read = () => boxes.filter((box) => box.read()).map(({ name }) => name);
+function integer(schema, label) {
+  // A bound that is no exact `number` is raw JSON.
+  const [min, max] = [schema.minimum, schema.maximum].map((bound) => JSON.stringify(bound));
+  return field(captionOf(schema, label), line({ inputmode: "numeric" }), (text) => {
+    if (!/^-?\d+$/.test(text.trim())) throw new Error("Enter a whole number.");
+    const value = BigInt(text);
+    if (min && value < BigInt(min)) throw new Error(`Enter at least ${min}.`);
+    if (max && value > BigInt(max)) throw new Error(`Enter at most ${max}.`);
+    return JSON.rawJSON(String(value));
+  });
+}
+
+/** The number is sent with the digits that were entered, which matter for a decimal. */
+function number(schema, label) {
+  return field(captionOf(schema, label), line({ inputmode: "decimal" }), (text) => {
+    const isValid = /^-?(0|[1-9]\d*)(\.\d+)?(e[+-]?\d+)?$/i.test(text.trim());
+    if (!isValid) throw new Error("Enter a number, such as 0.5.");
+    return JSON.rawJSON(text.trim());
+  });
+}
+
+function string(schema, label) {
+  if (schema.contentEncoding) return bytes(schema, label);
+  const control = line({ placeholder: EXAMPLES.get(schema.format) });
+  return field(captionOf(schema, label), control, (text) => text);
+}
+
+/** Bytes are base64 in JSON. */
+function bytes({ description }, label) {
+  return field(caption(label, "bytes, entered as text", description), line(), (text) => {
+    const encoded = new TextEncoder().encode(text);
+    return btoa(Array.from(encoded, (byte) => String.fromCharCode(byte)).join(""));
+  });
+}
+
+const constantText = (value) => (typeof value === "string" ? value : JSON.stringify(value));
+
+/** One of some constants. A single one needs no control. */
+function choice(schema, label) {
+  const all = constants(schema);
+  if (all.length === 1) return { element: [], read: () => all[0] };
+  const control = select(all.map(constantText));
+  return field(
+    caption(label, schema.title, schema.description),
+    control,
+    () => all[control.selectedIndex],
+  );
+}
+
+function union(schema, label, scope) {
+  const { anyOf: _, ...own } = schema;
+  const cases = alternatives(schema);
+  if (cases.length === 1) return input({ ...cases[0], ...own }, label, scope);
+  if (cases.every(constants)) return choice({ ...own, enum: cases.flatMap(constants) }, label);
+
+  const control = select(cases.map(typeName), { "aria-label": `Case of ${label}` });
+  const content = h("div");
+  let chosen;
+  const show = () => {
+    chosen = input(cases[control.selectedIndex], label, scope);
+    content.replaceChildren(...[chosen.element].flat());
+  };
+  control.addEventListener("change", show);
+  show();
+  return { element: group(schema, label, control, content), read: () => chosen.read() };
+}
+
+function array(schema, label, scope) {
+  const { prefixItems = [], items = {}, maxItems, uniqueItems } = schema;
+  if (uniqueItems && items.enum) return flags(schema, label);
+
+  const fixed = prefixItems.map((item, index) => input(item, `${index + 1}`, scope));
+  const canGrow = items !== false && maxItems !== fixed.length;
+  const rest = repeated("Add item", () => input(items, "item", scope));
   return {
-    element: group(
-      label,
-      "flags",
-      boxes.map(({ element }) => element),
-    ),
-    read,
+    element: group(schema, label, elements(fixed), canGrow && rest.element),
+    read: () => [...values(fixed), ...rest.read()],
   };
 }
 
-const group = (label, hint, ...content) =>
-  h("fieldset", {}, h("legend", {}, label, " ", h("small", {}, hint)), content);
-
-function record({ members }, label) {
-  const inputs = members.map(({ name, type }) => ({ name, ...input(type, name) }));
-  const read = () => Object.fromEntries(inputs.map((member) => [member.name, member.read()]));
+/** A set of constants. */
+function flags(schema, label) {
+  const all = schema.items.enum;
+  const boxes = all.map((value) => checkbox(constantText(value)));
   return {
-    element: group(
-      label,
-      "record",
-      inputs.map(({ element }) => element),
-    ),
-    read,
+    element: group(schema, label, elements(boxes)),
+    read: () => all.filter((_, index) => boxes[index].read()),
   };
 }
 
-function tuple({ types }, label) {
-  const inputs = types.map((type, index) => input(type, `${index + 1}`));
+function object(schema, label, scope) {
+  const { properties = {}, required = [], additionalProperties: others = {} } = schema;
+  const described = ([name, member]) => ({
+    name,
+    required: required.includes(name),
+    schema: member,
+  });
+  const declared = members(Object.entries(properties).map(described), scope);
+  const entries = repeated("Add entry", () => {
+    const pair = [string({ type: "string" }, "key"), input(others, "value", scope)];
+    return { element: elements(pair), read: () => values(pair) };
+  });
   return {
-    element: group(
-      label,
-      "tuple",
-      inputs.map(({ element }) => element),
-    ),
-    read: () => inputs.map(({ read }) => read()),
+    element: group(schema, label, declared.element, others && entries.element),
+    read: () => ({ ...Object.fromEntries(entries.read()), ...declared.read() }),
   };
 }
 
-function option({ types: [some] }, label) {
-  const given = h("input", { type: "checkbox" });
-  const value = input(some, label);
-  const content = h("div", { hidden: true }, value.element);
-  given.addEventListener("change", () => (content.hidden = !given.checked));
-  const read = () => {
-    if (!given.checked) return null;
-    return some.kind === "option" ? { some: value.read() } : value.read();
-  };
+/** Parameters, or the members of an object: each is `{name, required, schema}`. */
+function members(all, scope) {
+  const inputs = all.map(({ name, required, schema }) =>
+    (required ? input : optional)(schema, name, scope),
+  );
+  const read = () => Object.fromEntries(all.map(({ name }, index) => [name, inputs[index].read()]));
+  return { element: elements(inputs), read };
+}
+
+/** A value that can be absent. It is `undefined` then, which JSON leaves out, unlike null. */
+function optional(schema, label, scope) {
+  const hint = schema.default != null && `otherwise ${JSON.stringify(schema.default)}`;
+  const given = checkbox(caption(`Set ${label}`, hint, schema.description));
+  const content = h("div");
+  let value;
+  given.element.addEventListener("change", () => {
+    value ??= input({ ...withoutDefaultNull(schema), description: undefined }, label, scope);
+    // A hidden control that is invalid would keep the browser from submitting the form.
+    content.replaceChildren(...(given.read() ? [value.element].flat() : []));
+  });
   return {
-    element: h(
-      "div",
-      { class: "option" },
-      h("label", { class: "check" }, given, `Set ${label}`),
-      content,
-    ),
-    read,
+    element: h("div", { class: "option" }, given.element, content),
+    read: () => (given.read() ? value.read() : undefined),
   };
 }
 
-function list({ types: [item] }, label) {
-  if (item.kind === "u8") return bytes(label);
+/** Where null is the default, it is given by leaving the value out, and needs no case. */
+function withoutDefaultNull(schema) {
+  if (!schema.anyOf || schema.default !== null) return schema;
+  return { ...schema, anyOf: schema.anyOf.filter(({ type }) => type !== "null") };
+}
+
+/** Any number of the inputs that `create` returns. */
+function repeated(action, create) {
   const inputs = new Set();
-  const items = h("div");
+  const rows = h("div");
   const add = () => {
-    const entry = input(item, "item");
+    const entry = create();
     const remove = () => {
       inputs.delete(entry);
       row.remove();
@@ -168,68 +249,21 @@ function list({ types: [item] }, label) {
       h("button", { type: "button", onclick: remove }, "Remove"),
     );
     inputs.add(entry);
-    items.append(row);
+    rows.append(row);
   };
-  const element = group(
-    label,
-    "list",
-    items,
-    h("button", { type: "button", onclick: add }, "Add item"),
-  );
-  return { element, read: () => [...inputs].map(({ read }) => read()) };
-}
-
-/** `list<u8>`, which is base64 in JSON. */
-function bytes(label) {
-  return field(label, "bytes, entered as text", line(), (text) => {
-    const encoded = new TextEncoder().encode(text);
-    return btoa(Array.from(encoded, (byte) => String.fromCharCode(byte)).join(""));
-  });
-}
-
-/** A case without a value is its name, and one with a value `{name: value}`. */
-function variant({ members }, label) {
-  return cases("variant", members, label, (name, payload) =>
-    payload ? { [name]: payload.read() } : name,
-  );
-}
-
-/** `{ok: value}` or `{err: value}`, with null without a value. */
-function result({ types: [ok = null, err = null] }, label) {
-  const members = [
-    { name: "ok", type: ok },
-    { name: "err", type: err },
-  ];
-  return cases("result", members, label, (name, payload) => ({
-    [name]: payload ? payload.read() : null,
-  }));
-}
-
-function cases(hint, members, label, value) {
-  const content = h("div");
-  let payload;
-  const select = h(
-    "select",
-    { "aria-label": `Case of ${label}` },
-    members.map(({ name }) => h("option", {}, name)),
-  );
-  const show = () => {
-    const { name, type } = members[select.selectedIndex];
-    payload = type && input(type, name);
-    content.replaceChildren(...(payload ? [payload.element] : []));
+  return {
+    element: [rows, h("button", { type: "button", onclick: add }, action)],
+    read: () => values([...inputs]),
   };
-  select.addEventListener("change", show);
-  show();
-  return { element: group(label, hint, select, content), read: () => value(select.value, payload) };
 }
 
-/** `json`, or a type that this version does not know. */
-function unknown(type, label) {
-  return jsonInput(label, type?.kind ?? "JSON");
+const textArea = (text) => h("textarea", { rows: 3, spellcheck: "false" }, text);
+
+function anyJson(schema, label) {
+  const hint = schema.$ref ? `${referredName(schema)}, as JSON` : "JSON";
+  return field(caption(label, hint, schema.description), textArea(""), parse);
 }
 
 /** A JSON text. */
-export function jsonInput(label, hint, text = "") {
-  const control = h("textarea", { rows: 3, spellcheck: "false" }, text);
-  return field(label, hint, control, (entered) => parse(entered));
-}
+export const jsonInput = (label, hint, text = "") =>
+  field(caption(label, hint), textArea(text), parse);

@@ -2,8 +2,8 @@
 
 import { ApiError, get, parse, path, send } from "./api.js";
 import { badge, block, button, exclusively, failure, h, json, link } from "./dom.js";
-import { InvalidInput, input, jsonInput } from "./form.js";
-import { abbreviateJson, parseType } from "./types.js";
+import { InvalidInput, jsonInput, parameterInputs } from "./form.js";
+import { typeName } from "./schema.js";
 
 /**
  * A form for each method of a class document. `object` returns the id of the object to call, or an
@@ -17,31 +17,21 @@ export function methodForms(document, object, called) {
       method.task && badge("task"),
       method.workflow && badge("workflow"),
     ];
-    const summary = h("summary", {}, h("code", {}, signature(method)), " ", badges);
-    const inputs = method.params.map(({ name, type }) => ({
-      name,
-      ...input(parseType(type), name),
-    }));
+    const summary = h("summary", {}, h("code", {}, signature(method.schema)), " ", badges);
+    const inputs = parameterInputs(method.schema);
     const read = () => ({
       method: method.name,
-      body: inputs.length
-        ? Object.fromEntries(inputs.map((param) => [param.name, param.read()]))
-        : undefined,
+      body: method.schema.params.length ? inputs.read() : undefined,
     });
     const form = method.task
       ? h("p", { class: "doc empty" }, "Only a method of this class can start a task.")
-      : callForm(
-          document.class,
-          object,
-          called,
-          inputs.map(({ element }) => element),
-          read,
-        );
+      : callForm(document.class, object, called, inputs.element, read);
     return h(
       "details",
       { name: "method", class: "method" },
       summary,
       method.doc && h("p", { class: "doc" }, method.doc),
+      outcomes(method.schema),
       form,
     );
   });
@@ -53,11 +43,27 @@ export function methodForms(document, object, called) {
   );
 }
 
-/** The signature, with `…` for the members of types. */
+/** The signature of a method's schema, with the names that it has in the source. */
 function signature({ name, params, result: returned }) {
-  const short = (type) => abbreviateJson(type).replace(/\{.*\}/s, "{…}");
-  const parameters = params.map((param) => `${param.name}: ${short(param.type)}`).join(", ");
-  return [h("strong", {}, name), `(${parameters})${returned ? ` → ${short(returned)}` : ""}`];
+  const parameter = (param) =>
+    `${param.name}${param.required ? "" : "?"}: ${typeName(param.schema)}`;
+  return [
+    h("strong", {}, name),
+    `(${params.map(parameter).join(", ")})`,
+    returned && ` → ${typeName(returned)}`,
+  ];
+}
+
+/** What the signature does not say about the result and the error. */
+function outcomes({ result: returned, error }) {
+  const note = (verb, schema) => {
+    const description = schema.description && `: ${schema.description}`;
+    return h("p", { class: "doc" }, verb, " ", h("code", {}, typeName(schema)), description);
+  };
+  return [
+    returned?.description && note("Returns", returned),
+    error && note("Can fail with", error),
+  ];
 }
 
 /** A component with a generic handler accepts every method name, with any JSON. */

@@ -73,9 +73,9 @@ static FILES: &[ConsoleFile] = &[
     console_file!("object.js", SCRIPT),
     console_file!("objects.js", SCRIPT),
     console_file!("overview.js", SCRIPT),
+    console_file!("schema.js", SCRIPT),
     console_file!("search.js", SCRIPT),
     console_file!("statistics.js", SCRIPT),
-    console_file!("types.js", SCRIPT),
 ];
 
 /// Serves a file of the console.

@@ -1,7 +1,7 @@
 //! The web console in a real browser, used as a person does.
 
 use oprc_tests::{Class, Kind, Server, WebPage, eventually, guests, review_page, run, unique};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::access::authorization::closed;
 
@@ -46,6 +46,85 @@ fn form_calls_a_method_and_the_page_shows_the_change() {
         page.click("button", "Call").await;
         page.see(".fields li", "42").await;
         assert_eq!(class.object("alice").fields().await, json!({ "count": 42 }));
+    });
+}
+
+/// The schema of a method as an SDK declares it.
+fn add_card_schema() -> Value {
+    let nullable = json!({ "anyOf": [{ "type": "string" }, { "type": "null" }] });
+    let card = json!({ "$ref": "#/$defs/Card" });
+    json!({
+        "name": "addCard",
+        "params": [
+            { "name": "newCard", "required": true, "schema": card },
+            { "name": "position", "required": false, "schema": { "type": "number", "default": 1 } },
+        ],
+        "result": { "type": "array", "items": card },
+        "error": { "enum": ["full", "closed"] },
+        "$defs": { "Card": {
+            "type": "object",
+            "properties": {
+                "kind": { "const": "card" },
+                "serialNumber": { "type": "integer", "maximum": u64::MAX },
+                "unitPrice": { "type": "number", "description": "In euros." },
+                "avatar": nullable,
+                "note": nullable,
+                "parent": { "anyOf": [card, { "type": "null" }] },
+                "votes": { "type": "object", "additionalProperties": { "type": "boolean" } },
+            },
+            "required": ["kind", "serialNumber", "unitPrice", "parent", "votes"],
+            "additionalProperties": false,
+        } },
+    })
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn form_follows_the_schema_and_sends_exactly_what_was_entered() {
+    run(async {
+        let server = Server::start(Kind::Embedded).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let mut page = WebPage::open(&format!("http://{}/console", server.http().address())).await;
+        page.see("h1", "Overview").await;
+        // This class has nothing but a schema, and each call of it answers with its own body.
+        let class = json!({
+            "class": "Board", "version": 1,
+            "methods": [{ "name": "add-card", "schema": add_card_schema() }],
+        });
+        page.evaluate(&format!(
+            "window.fetch = async (request) => new Response(await request.text() || {}); null",
+            json!(class.to_string())
+        ));
+        page.visit("#/classes/Board").await;
+
+        page.click(
+            "summary",
+            "addCard(newCard: Card, position?: number) → Card[]",
+        )
+        .await;
+        page.see(".doc", r#"Can fail with "full" | "closed""#).await;
+        page.fill("serialNumber", &u64::MAX.to_string()).await;
+        page.fill("In euros.", "9.00").await;
+        page.fill("Card, as JSON", "null").await;
+        page.click("button", "Add entry").await;
+        page.fill("key string", "ann").await;
+        page.click("label.check", "Set avatar").await;
+        page.evaluate(
+            "const cases = document.querySelector('[aria-label=\"Case of avatar\"]');
+            cases.value = 'null';
+            cases.dispatchEvent(new Event('change'))",
+        );
+        page.click("button", "Call").await;
+        page.see(".answer.good pre", r#""unitPrice":9.00"#).await;
+        let sent = page.evaluate("document.querySelector('.answer pre').textContent");
+        assert_eq!(
+            sent.as_str().unwrap().parse::<Value>().unwrap(),
+            json!({ "newCard": {
+                "kind": "card", "serialNumber": u64::MAX, "unitPrice": 9.0, "avatar": null,
+                "parent": null, "votes": { "ann": false },
+            } })
+        );
+        review_page(&mut page, "method-form").await;
     });
 }
 

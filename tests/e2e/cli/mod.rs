@@ -3,6 +3,7 @@
 mod bench;
 mod dev;
 mod doctor;
+mod export;
 mod generated_clients;
 mod new_project;
 mod objects;

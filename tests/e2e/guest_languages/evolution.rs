@@ -230,3 +230,36 @@ fn many_objects_are_upgraded_under_load_and_across_a_kill() {
         );
     });
 }
+
+#[test]
+#[ignore = "slow"]
+fn imported_object_is_upgraded_only_when_it_is_whole() {
+    let components = Language::Rust.components();
+    run(async {
+        let server = Server::start(Kind::Embedded).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let class = Class::deploy(&server, "Order", components.order_2.clone(), &manifest()).await;
+        let order = class.object("old");
+        let first_part = json!({ "$state-version": 1, "$unfinished-import": true, "count": "1" });
+        order.put(&first_part).send().await.expect(201);
+        for (method, arguments) in [("summary", json!([])), ("add", json!([1]))] {
+            order
+                .invoke(method, arguments)
+                .await
+                .problem(Code::Suspended);
+        }
+
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let line = r#"{"id":"old","state_version":1,"fields":{"count":"1","total":900}}"#;
+        std::fs::write(&file, line).unwrap();
+        let import = ["class", "import", &class.name, "-"];
+        server.cli_with(&import, &[], Some(file.path())).await.ok();
+        order.invoke("add", json!([1])).await.expect(204);
+
+        let fields = json!({ "amount": 901, "count": 2, "currency": "EUR" });
+        assert_eq!(
+            server.cli(&["class", "export", &class.name]).await.json(),
+            json!({ "id": "old", "state_version": 2, "fields": fields })
+        );
+    });
+}

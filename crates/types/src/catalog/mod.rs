@@ -39,7 +39,9 @@ pub use settings::{
     TriggerEvent,
 };
 pub(crate) use state_schema::{Schema as StateSchema, Types as StoredTypes};
-pub use state_shape::{STATE_VERSION_FIELD, StateShape, UPGRADE_METHOD, stored_state_version};
+pub use state_shape::{
+    IMPORT_FIELD, STATE_VERSION_FIELD, StateShape, UPGRADE_METHOD, stored_state_version,
+};
 pub use suspension::HTTP_HANDLER_METHOD;
 pub use view::{
     CATALOG_GROUP, CATALOG_PARTITION, CLUSTER_VERSION, CatalogView, Founding, Grid, HostStart,

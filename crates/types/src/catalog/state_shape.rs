@@ -11,6 +11,8 @@ use crate::limits::KIB;
 /// The field with the state version of an object, as a decimal number. An object without it has
 /// version 1.
 pub const STATE_VERSION_FIELD: &str = "$state-version";
+/// An object has this field from the first to the last commit of its import, if it needs several.
+pub const IMPORT_FIELD: &str = "$unfinished-import";
 /// The method that only upgrades the state of its object. Each class that declares its state has
 /// it.
 pub const UPGRADE_METHOD: &str = "oprc.upgrade";

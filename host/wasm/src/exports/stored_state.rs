@@ -2,7 +2,7 @@
 //! in the turn of its next method.
 
 use bytes::Bytes;
-use oprc_types::catalog::{STATE_VERSION_FIELD, StateShape, stored_state_version};
+use oprc_types::catalog::{IMPORT_FIELD, STATE_VERSION_FIELD, StateShape, stored_state_version};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::FieldKey;
 use wasmtime::Store;
@@ -62,7 +62,8 @@ impl StateExport {
     /// runs if the object has it.
     ///
     /// # Errors
-    /// `conflict` if the object has a higher version, and the failures of the guest.
+    /// `conflict` if the object has a higher version, `suspended` if its import has not ended, and
+    /// the failures of the guest.
     pub(crate) async fn upgrade(
         &self,
         store: &mut Store<StoreData>,
@@ -73,6 +74,7 @@ impl StateExport {
         if !data.access.exists() {
             return Ok(());
         }
+        check_whole(data)?;
         let stored = stored_version(data)?;
         let current = data.call.state_version;
         if stored > current {
@@ -101,6 +103,16 @@ pub(crate) fn record_version(data: &mut StoreData) -> Result<(), Problem> {
             .set(version_key()?, Bytes::from(current.to_string()))?;
     }
     Ok(())
+}
+
+/// Refuses an object that is imported only in part. A method would take initial values for the
+/// missing fields, and a repeated import would discard its writes.
+fn check_whole(data: &mut StoreData) -> Result<(), Problem> {
+    if data.access.get(&FieldKey::parse(IMPORT_FIELD)?)?.is_none() {
+        return Ok(());
+    }
+    let problem = Problem::not_run(Code::Suspended, "the object is imported only in part");
+    Err(problem.hint("wait for `oprc class import`, or repeat it if it was interrupted"))
 }
 
 fn stored_version(data: &mut StoreData) -> Result<u32, Problem> {

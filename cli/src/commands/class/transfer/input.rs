@@ -3,11 +3,12 @@
 
 use std::io::{self, BufRead, Read as _};
 
+use oprc_types::catalog::IMPORT_FIELD;
 use oprc_types::id::ObjectId;
 use oprc_types::json::without_byte_order_mark;
 use oprc_types::limits::MIB;
 
-use super::line::{Line, ObjectLines, UNFINISHED_FIELD};
+use super::line::{Line, ObjectLines};
 use crate::failure::{Result, cannot_read};
 
 /// The size of a line. It bounds the memory also for a file that has no line breaks.
@@ -120,8 +121,8 @@ fn check(text: &[u8]) -> Result<(ObjectId, Line), String> {
     }
     let line = Line::parse(without_byte_order_mark(text))?;
     let id = ObjectId::parse(&line.id).map_err(|error| error.to_string())?;
-    if line.fields.contains_key(UNFINISHED_FIELD) {
-        return Err(format!("the field {UNFINISHED_FIELD} is reserved"));
+    if line.fields.contains_key(IMPORT_FIELD) {
+        return Err(format!("the field {IMPORT_FIELD} is reserved"));
     }
     line.stored_fields()?;
     Ok((id, line))

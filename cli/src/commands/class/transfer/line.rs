@@ -8,7 +8,7 @@ use std::io::{self, BufRead as _, BufReader, Seek as _, Write};
 use std::ops::Not;
 
 use oprc_gateway::documents::FieldDocument;
-use oprc_types::catalog::{STATE_VERSION_FIELD, stored_state_version};
+use oprc_types::catalog::{IMPORT_FIELD, STATE_VERSION_FIELD, stored_state_version};
 use oprc_types::error::excerpt;
 use oprc_types::id::{FieldKey, ObjectId};
 use oprc_types::limits::{FIELD_VALUE_BYTES_MAX, KIB};
@@ -19,8 +19,6 @@ use tempfile::SpooledTempFile;
 use crate::commands::objects::set::value_bytes;
 use crate::failure::{Failure, Result};
 
-/// An object has this field from the first to the last write of its import, if it needs several.
-pub(super) const UNFINISHED_FIELD: &str = "$unfinished-import";
 /// The lines of an object move from memory to a temporary file at this size.
 const MEMORY_BYTES_MAX: usize = 256 * KIB;
 
@@ -150,7 +148,7 @@ pub(super) struct ObjectLines {
     pub(super) id: ObjectId,
     pub(super) state_version: Option<u32>,
     pub(super) expires_at_ms: Option<u64>,
-    /// The object has the [`UNFINISHED_FIELD`].
+    /// The object has the [`IMPORT_FIELD`].
     pub(super) is_unfinished: bool,
     /// The number of lines.
     pub(super) count: u64,
@@ -180,7 +178,7 @@ impl ObjectLines {
 
         self.state_version = line.state_version.or(self.state_version);
         self.expires_at_ms = line.object_expires_at_ms.or(self.expires_at_ms);
-        self.is_unfinished |= line.fields.contains_key(UNFINISHED_FIELD);
+        self.is_unfinished |= line.fields.contains_key(IMPORT_FIELD);
         self.count += 1;
         self.bytes += text.len();
         Ok(())

@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | no such object | creates it |
 //! | an equal one | leaves it |
-//! | one with the [`UNFINISHED_FIELD`] | replaces it |
+//! | one with the [`IMPORT_FIELD`] | replaces it |
 //! | another one | refuses, or replaces it with `--overwrite` |
 //!
 //! An object that fits the write limits of its class is one commit. Of several commits, the first
@@ -14,12 +14,12 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::mem;
 
 use oprc_gateway::documents::ClassDocument;
-use oprc_types::catalog::STATE_VERSION_FIELD;
+use oprc_types::catalog::{IMPORT_FIELD, STATE_VERSION_FIELD};
 use oprc_types::clock::now_ms;
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::limits::{KIB, MIB};
 
-use super::line::{ObjectLines, StoredField, UNFINISHED_FIELD};
+use super::line::{ObjectLines, StoredField};
 use super::reader::{read_object, send_retried};
 use crate::arguments::address::class_path;
 use crate::client::Client;
@@ -28,7 +28,7 @@ use crate::failure::{Failure, Result};
 
 /// The size of a write. Its body stays within the gateway's limit even if it consists of escapes.
 const WRITE_BYTES_MAX: usize = 4 * MIB;
-/// What a write has before its first field: room for the state version and [`UNFINISHED_FIELD`].
+/// What a write has before its first field: room for the state version and [`IMPORT_FIELD`].
 const RESERVED: WriteSize = WriteSize {
     keys: 2,
     bytes: 128,
@@ -210,7 +210,7 @@ impl<'a> Writer<'a> {
         for fields in object.fields()? {
             for field in fields? {
                 if size.with(&id, &field).exceeds(self.size_max) {
-                    part.set(UNFINISHED_FIELD, b"true", None);
+                    part.set(IMPORT_FIELD, b"true", None);
                     let etag = self
                         .send(&id, mem::take(&mut part), version, effect)
                         .await?;
@@ -223,7 +223,7 @@ impl<'a> Writer<'a> {
         }
 
         if matches!(effect, PartEffect::Extend(_)) {
-            part.delete(UNFINISHED_FIELD);
+            part.delete(IMPORT_FIELD);
         }
         // Only now, because each write would renew the time.
         part.object_expires_at_ms = object.expires_at_ms;

@@ -29,7 +29,7 @@ pub(crate) async fn change_catalog<O: Operation>(
 /// `payload-too-large` if a record has no space for the description.
 pub(crate) fn audited<O: Operation>(context: &Context, operation: O) -> Result<Audited<O>> {
     Ok(Audited {
-        description: description(context, &operation)?,
+        descriptions: descriptions(context, &operation)?,
         operation,
     })
 }
@@ -40,7 +40,7 @@ pub(crate) fn audited<O: Operation>(context: &Context, operation: O) -> Result<A
 /// # Errors
 /// `unavailable` or `no-quorum`, always with execution `not-run`.
 pub(crate) async fn record(context: &Context, op: &impl Operation) -> Result<()> {
-    let Some(description) = description(context, op)? else {
+    let Some(description) = descriptions(context, op)?.pop() else {
         return Ok(());
     };
     let request = |_| description.clone();
@@ -54,11 +54,11 @@ pub(crate) async fn record(context: &Context, op: &impl Operation) -> Result<()>
     }
 }
 
-/// Describes an operation; `None` if the audit log does not record it.
-fn description(context: &Context, op: &impl Operation) -> Result<Option<AuditedOperation>> {
-    let description = describe(&op.clone().into_op(), initiator(context));
-    description.as_ref().map(check_size).transpose()?;
-    Ok(description)
+/// Describes an operation; empty if the audit log does not record it.
+fn descriptions(context: &Context, op: &impl Operation) -> Result<Vec<AuditedOperation>> {
+    let descriptions = describe(&op.clone().into_op(), &initiator(context));
+    descriptions.iter().try_for_each(check_size)?;
+    Ok(descriptions)
 }
 
 fn initiator(context: &Context) -> Initiator {

@@ -34,8 +34,8 @@ pub use crate::admin::cluster::status::{
 pub use crate::admin::cluster::verify::{
     BegunVerification, BegunVerificationsDocument, VerificationDocument,
 };
-pub use crate::admin::deploy::preview::{DeploymentPreview, SettingChange};
-pub use crate::admin::deploy::result::DeployResult;
+pub use crate::admin::deploy::preview::{DeploymentPreview, ProjectPlan, SettingChange};
+pub use crate::admin::deploy::result::{DeployResult, ProjectResult};
 pub use crate::admin::deploy::status::DeploymentDocument;
 pub use crate::http::page::Listing;
 pub use crate::logs::line::LogLineDocument;

@@ -50,7 +50,7 @@ mod storage;
 #[cfg(test)]
 mod testing;
 
-pub use catalog::new_revision::NewRevision;
+pub use catalog::new_revision::{ClassChange, NewRevision};
 pub use catalog_client::Catalog;
 pub use clock::{Sleeper, advance_clock};
 pub use config::{JoinConfig, OdgmConfig};

@@ -66,11 +66,11 @@ impl Class {
         reply.is_ok_and(|reply| reply.status == 200)
     }
 
-    /// Deploys again, even if that breaks callers, and returns the response.
+    /// Deploys again, even if that breaks callers or loses state, and returns the response.
     #[must_use]
     pub async fn redeploy(&self, component: Bytes, manifest: &str) -> Reply {
         self.put(
-            &format!("{}?force=true", self.path()),
+            &format!("{}?force=true&lose_state={}.*", self.path(), self.name),
             component,
             Some(&self.manifest(manifest)),
         )
@@ -100,7 +100,11 @@ impl Class {
     /// returns the response.
     #[must_use]
     pub async fn canary(&self, component: Bytes, manifest: &str, share: u32) -> Reply {
-        let path = format!("{}?canary={share}&force=true", self.path());
+        let path = format!(
+            "{}?canary={share}&force=true&lose_state={}.*",
+            self.path(),
+            self.name
+        );
         self.put(&path, component, Some(&self.manifest(manifest)))
             .send()
             .await

@@ -19,12 +19,14 @@ pub(crate) struct Upload {
 }
 
 impl Upload {
-    /// A component alone, or with its manifest as `multipart/form-data` (RFC 7578).
-    pub(crate) fn new(component: Bytes, manifest: Option<String>, progress: ProgressBar) -> Self {
-        let (content_type, parts) = match manifest {
-            None => ("application/wasm".to_owned(), VecDeque::from([component])),
-            Some(manifest) => multipart(component, &manifest),
-        };
+    /// The manifest and the components, each with its file name, as `multipart/form-data`
+    /// (RFC 7578).
+    pub(crate) fn new(
+        manifest: &str,
+        components: Vec<(String, Bytes)>,
+        progress: ProgressBar,
+    ) -> Self {
+        let (content_type, parts) = multipart(manifest, components);
         let upload = Self {
             content_type,
             parts,
@@ -67,25 +69,25 @@ fn next_chunk(parts: &mut VecDeque<Bytes>) -> Option<Bytes> {
     }
 }
 
-fn multipart(component: Bytes, manifest: &str) -> (String, VecDeque<Bytes>) {
-    // random, so that it occurs in neither part
+fn multipart(manifest: &str, components: Vec<(String, Bytes)>) -> (String, VecDeque<Bytes>) {
+    // random, so that it occurs in no part
     let boundary = format!("oprc-{:032x}", rand::random::<u128>());
-    let head = |name: &str, media_type: &str| {
+    let head = |names: &str, media_type: &str| {
         format!(
-            "--{boundary}\r\nContent-Disposition: form-data; name=\"{name}\"\r\nContent-Type: {media_type}\r\n\r\n"
+            "--{boundary}\r\nContent-Disposition: form-data; {names}\r\nContent-Type: {media_type}\r\n\r\n"
         )
     };
-    let first = format!(
-        "{}{manifest}\r\n{}",
-        head("manifest", "application/toml"),
-        head("component", "application/wasm")
-    );
-    let last = format!("\r\n--{boundary}--\r\n");
-    let content_type = format!("multipart/form-data; boundary={boundary}");
-    (
-        content_type,
-        VecDeque::from([first.into(), component, last.into()]),
-    )
+
+    let first = head("name=\"manifest\"", "application/toml") + manifest;
+    let mut parts = VecDeque::from([Bytes::from(first)]);
+    for (file, component) in components {
+        let file = file.replace('"', "\\\"");
+        let names = format!("name=\"component\"; filename=\"{file}\"");
+        parts.push_back(format!("\r\n{}", head(&names, "application/wasm")).into());
+        parts.push_back(component);
+    }
+    parts.push_back(format!("\r\n--{boundary}--\r\n").into());
+    (format!("multipart/form-data; boundary={boundary}"), parts)
 }
 
 #[cfg(test)]
@@ -101,19 +103,20 @@ mod tests {
 
     #[test]
     fn multipart_body_has_both_parts() {
-        let (content_type, parts) = multipart(Bytes::from_static(b"WASM"), "[class]");
+        let (content_type, parts) = multipart("[class]", vec![("a.wasm".into(), "WASM".into())]);
         let boundary = content_type.trim_start_matches("multipart/form-data; boundary=");
         let expected = "--oprc-part\r\nContent-Disposition: form-data; name=\"manifest\"\r\nContent-Type: \
                         application/toml\r\n\r\n[class]\r\n--oprc-part\r\nContent-Disposition: form-data; \
-                        name=\"component\"\r\nContent-Type: application/wasm\r\n\r\nWASM\r\n--oprc-part--\r\n";
+                        name=\"component\"; filename=\"a.wasm\"\r\n\
+                        Content-Type: application/wasm\r\n\r\nWASM\r\n--oprc-part--\r\n";
         assert_eq!(text(&parts), expected.replace("oprc-part", boundary));
     }
 
     #[test]
     fn boundary_does_not_occur_in_a_part() {
-        let (first, _) = multipart(Bytes::new(), "");
+        let (first, _) = multipart("", Vec::new());
         let hostile = first.clone() + &"-".repeat(100);
-        let (second, _) = multipart(hostile.into(), "");
+        let (second, _) = multipart(&hostile, Vec::new());
         assert!(second != first && second.len() == first.len(), "{second}");
     }
 

@@ -12,25 +12,39 @@ use crate::id::NodeId;
 use crate::limits::AUDIT_DETAILS_BYTES_MAX;
 use crate::wire::{
     AuditedOperation, BackupRequest, BackupStep, ChangeConfig, ChangeDeadLetters, ChangeObjectLock,
-    ChangeSuspension, Deploy, Initiator, ObjectLockAction, Op, RemoveClass, SetHost,
-    TrustedReplica,
+    ChangeSuspension, ClassDeployment, Deploy, Initiator, ObjectLockAction, Op, RemoveClass,
+    SetHost, TrustedReplica,
 };
 
-/// Describes an operation. Returns `None` if the audit log does not record it, because it reads, or
-/// calls or writes objects.
-pub fn describe(op: &Op, initiator: Initiator) -> Option<AuditedOperation> {
-    let operation = match op {
-        Op::Deploy(deploy) => of_class("deploy", &deploy.class, deployment(deploy, None)),
-        Op::DeployCanary(request) => {
-            let details = deployment(&request.deploy, Some(request.percent));
-            of_class("deploy-canary", &request.deploy.class, details)
+/// Describes an operation, once for each class if it has several. Returns nothing if the audit log
+/// does not record it, because it reads, or calls or writes objects.
+pub fn describe(op: &Op, initiator: &Initiator) -> Vec<AuditedOperation> {
+    let of_classes = |name: &str, classes: &[String], details: Value| {
+        let one = |class: &String| of_class(name, class, details.clone());
+        classes.iter().map(one).collect()
+    };
+    let mut operations: Vec<AuditedOperation> = match op {
+        Op::Deploy(deploy) => {
+            let name = deploy.canary_percent.map_or("deploy", |_| "deploy-canary");
+            let one = |it: &ClassDeployment| of_class(name, &it.class, deployment(deploy, it));
+            deploy.classes.iter().map(one).collect()
         }
-        Op::Promote(address) => of_class("promote-canary", &address.class, Value::Null),
-        Op::RollBack(request) => of_class(
+        Op::Promote(request) => of_classes("promote-canary", &request.classes, Value::Null),
+        Op::RollBack(request) => of_classes(
             "roll-back",
-            &request.class,
+            &request.classes,
             json!({ "to": request.version }),
         ),
+        op => of_one_subject(op).into_iter().collect(),
+    };
+    for operation in &mut operations {
+        operation.initiator.clone_from(initiator);
+    }
+    operations
+}
+
+fn of_one_subject(op: &Op) -> Option<AuditedOperation> {
+    Some(match op {
         Op::RemoveClass(RemoveClass {
             class,
             purge,
@@ -101,10 +115,6 @@ pub fn describe(op: &Op, initiator: Initiator) -> Option<AuditedOperation> {
             ..
         }) => new("create-backup", Value::Null),
         _ => return None,
-    };
-    Some(AuditedOperation {
-        initiator,
-        ..operation
     })
 }
 
@@ -143,8 +153,8 @@ fn of_class(name: &str, class: &str, details: Value) -> AuditedOperation {
 
 /// The settings that decide what a class can reach and what can reach it, the names in its
 /// configuration, and how it was deployed.
-fn deployment(deploy: &Deploy, percent: Option<u32>) -> Value {
-    let settings = &deploy.settings;
+fn deployment(deploy: &Deploy, class: &ClassDeployment) -> Value {
+    let settings = &class.settings;
     let access = settings.access.clone().unwrap_or_default();
     let config: Vec<&str> = settings
         .config
@@ -157,8 +167,9 @@ fn deployment(deploy: &Deploy, percent: Option<u32>) -> Value {
         triggers.map(|trigger| trigger.class.as_str()).collect()
     };
     json!({
-        "percent": percent,
+        "percent": deploy.canary_percent,
         "force": deploy.force,
+        "lose_state": class.lose_state,
         "http": settings.http_origins,
         "http_networks": settings.http_networks,
         "classes": allowed(access.classes.map(|list| list.patterns)),

@@ -7,14 +7,14 @@ use crate::access::{ApiKey, RotateKey, Token};
 use crate::catalog::{ConfigEntry, ConfigValue};
 use crate::id::GroupId;
 use crate::limits::{CONFIG_NAME_BYTES_MAX, CONFIG_VALUES_MAX};
-use crate::wire::{BeginVerification, DeployCanary, PauseCommits, Promotion, ReadStatus, Rollback};
+use crate::wire::{BeginVerification, PauseCommits, Promotion, ReadStatus, Rollback};
 
 fn described(op: &Op) -> AuditedOperation {
     let initiator = Initiator {
         caller: "key:ci".into(),
         ..Initiator::default()
     };
-    let operation = describe(op, initiator).unwrap();
+    let operation = describe(op, &initiator).remove(0);
     assert_eq!(operation.initiator.caller, "key:ci");
     operation
 }
@@ -24,16 +24,17 @@ type Case = (Op, &'static str, &'static str, &'static str);
 
 fn class_changes() -> Vec<Case> {
     let deploy = Deploy {
-        class: "A".into(),
+        classes: vec![ClassDeployment {
+            class: "A".into(),
+            ..ClassDeployment::default()
+        }],
         force: true,
         ..Deploy::default()
     };
-    let canary = DeployCanary {
-        deploy: Deploy {
-            force: false,
-            ..deploy.clone()
-        },
-        percent: 10,
+    let canary = Deploy {
+        force: false,
+        canary_percent: Some(10),
+        ..deploy.clone()
     };
     let suspension = |method: Option<&str>, suspended| {
         let method = method.map(str::to_owned);
@@ -59,14 +60,14 @@ fn class_changes() -> Vec<Case> {
             r#"{"force":true}"#,
         ),
         (
-            Op::DeployCanary(Box::new(canary)),
+            Op::Deploy(Box::new(canary)),
             "deploy-canary",
             "A",
             r#"{"percent":10}"#,
         ),
         (
             Op::Promote(Promotion {
-                class: "A".into(),
+                classes: vec!["A".into()],
                 scopes: Vec::new(),
             }),
             "promote-canary",
@@ -75,7 +76,7 @@ fn class_changes() -> Vec<Case> {
         ),
         (
             Op::RollBack(Rollback {
-                class: "A".into(),
+                classes: vec!["A".into()],
                 version: Some(3),
                 ..Rollback::default()
             }),
@@ -186,7 +187,7 @@ fn operation_names_its_subject_and_details() {
         );
         assert_eq!(operation.details, details, "{name}");
     }
-    assert!(describe(&Op::ReadStatus(ReadStatus {}), Initiator::default()).is_none());
+    assert!(describe(&Op::ReadStatus(ReadStatus {}), &Initiator::default()).is_empty());
 }
 
 #[test]
@@ -286,7 +287,10 @@ fn deployment_names_its_security_settings() {
     let settings = crate::manifest::Manifest::parse(manifest).unwrap().settings;
     let origins = settings.http_origins.clone();
     let operation = described(&Op::Deploy(Box::new(Deploy {
-        settings,
+        classes: vec![ClassDeployment {
+            settings,
+            ..ClassDeployment::default()
+        }],
         ..Deploy::default()
     })));
     assert_eq!(

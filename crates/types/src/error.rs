@@ -213,6 +213,22 @@ impl Problem {
         self
     }
 
+    /// Combines the reasons for which one request is refused, so that its sender learns all of them
+    /// at once. Each distinct detail and hint gets a line. The code is that of the first problem.
+    pub fn combine(problems: &[Self]) -> Option<Self> {
+        let join = |separator: &str, text: fn(&Self) -> &str| {
+            let mut seen = std::collections::BTreeSet::from([""]);
+            let texts = problems.iter().map(text).filter(|text| seen.insert(*text));
+            bounded(texts.collect::<Vec<_>>().join(separator))
+        };
+        Some(Self {
+            subject: join(", ", |problem| &problem.subject),
+            detail: join("\n", |problem| &problem.detail),
+            hint: join("\n", |problem| &problem.hint),
+            ..problems.first()?.clone()
+        })
+    }
+
     /// Sets the advice for the client.
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Self {

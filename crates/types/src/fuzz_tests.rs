@@ -17,7 +17,8 @@ use crate::printable::printable;
 use crate::schedules::Timetable;
 use crate::schema::Schema;
 use crate::wire::{
-    Answer, Deploy, Header, Invoke, Invoked, Op, Reply, Request, Trace, TurnAge, VERSION,
+    Answer, ClassDeployment, Deploy, Header, Invoke, Invoked, Op, Reply, Request, Trace, TurnAge,
+    VERSION,
 };
 
 /// Lines of a manifest. Most of them are valid alone, and few together.
@@ -120,8 +121,11 @@ fn requests() -> Vec<Vec<u8>> {
     };
     let settings = Manifest::default().settings;
     let deploy = Deploy {
-        class: "Counter".into(),
-        settings,
+        classes: vec![ClassDeployment {
+            class: "Counter".into(),
+            settings,
+            ..ClassDeployment::default()
+        }],
         ..Deploy::default()
     };
     let request = |op| Request {

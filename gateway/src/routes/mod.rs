@@ -17,7 +17,7 @@ use self::table::{AppState, Table};
 use crate::admin::backlog::{calls, dead_letters, jobs, object_locks};
 use crate::admin::classes::{catalog, config, statistics, suspension};
 use crate::admin::cluster::{archive, backup, hosts, resize, status, verify};
-use crate::admin::deploy::{self, versions};
+use crate::admin::deploy::{self, project, versions};
 use crate::admin::{api_keys, audit_log};
 use crate::events::{self, Hubs};
 use crate::http::operation::Scope::{self, Admin, AnyInClass, Authenticated, Metrics, Public};
@@ -146,6 +146,11 @@ fn classes(table: Table) -> Table {
         .route("read deployment", DEPLOY, routes!(deploy::status::read))
         .route("roll back", DEPLOY, routes!(versions::roll_back))
         .route("promote", DEPLOY, routes!(versions::promote))
+        // these three check the scope `deploy` for each class in the body
+        .route("deploy", Authenticated, routes!(project::deploy))
+        .with_body(None)
+        .route("roll back", Authenticated, routes!(project::roll_back))
+        .route("promote", Authenticated, routes!(project::promote))
         .route("remove class", DEPLOY, routes!(catalog::remove))
         .route("list configuration", DEPLOY, routes!(config::values))
         .route("change configuration", DEPLOY, routes!(config::set_values))

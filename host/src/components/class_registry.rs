@@ -258,7 +258,7 @@ impl ClassRegistry {
     /// # Errors
     /// `not-found` if the cluster has no other host, `unavailable` if no host provides it,
     /// `invalid-component` if it cannot run.
-    pub(super) async fn load_component(
+    pub(crate) async fn load_component(
         &self,
         digest: &Digest,
         class: &ClassName,
@@ -426,7 +426,7 @@ pub(crate) fn egress_policy(settings: &ClassSettings) -> Result<EgressPolicy, Pr
 
 /// Maps `not-found` for the component of a deployed class to `internal`, because the caller named
 /// an existing class.
-pub(super) fn component_missing(problem: Problem) -> Problem {
+pub(crate) fn component_missing(problem: Problem) -> Problem {
     if problem.kind() != Code::NotFound {
         return problem;
     }

@@ -16,8 +16,7 @@ use tokio::time::Instant;
 
 use crate::atomic::grid_drain::drain_grid;
 use crate::components::class_registry::find_class;
-use crate::components::deploy;
-use crate::components::deploy::DeployContext;
+use crate::deploy::{self, DeployContext};
 use crate::executor::TurnExecutor;
 
 /// How long a purge waits for the partitions of a grid.
@@ -25,7 +24,7 @@ const DRAIN_MAX: Duration = Duration::from_secs(10);
 /// Time before the deadline for the response that the grid is not drained.
 const RESPONSE_MARGIN: Duration = Duration::from_millis(250);
 
-/// Runs an operation that changes the catalog. `description` is for the audit log.
+/// Runs an operation that changes the catalog. `descriptions` are for the audit log.
 ///
 /// # Errors
 /// Those of the operation; `invalid` for an operation that does not change the catalog.
@@ -33,24 +32,21 @@ pub(crate) async fn change_catalog(
     host: &DeployContext,
     turns: &TurnExecutor,
     op: Op,
-    description: &AuditedOperation,
+    descriptions: Vec<AuditedOperation>,
     deadline: Instant,
 ) -> Result<Answer, Problem> {
+    // Only an operation on several classes has further ones.
+    let description = descriptions.first().ok_or_else(unknown_change)?;
     let catalog = host.odgm.catalog();
     Ok(match op {
         Op::Deploy(request) => {
-            answer_to(&request)(deploy::deploy(host, *request, None, description, deadline).await?)
-        }
-        Op::DeployCanary(canary) => {
-            let answer = answer_to(&canary);
-            let percent = Some(canary.percent);
-            answer(deploy::deploy(host, canary.deploy, percent, description, deadline).await?)
+            answer_to(&request)(deploy::deploy(host, *request, descriptions, deadline).await?)
         }
         Op::RollBack(request) => {
-            answer_to(&request)(deploy::roll_back(host, request, description, deadline).await?)
+            answer_to(&request)(deploy::roll_back(host, request, &descriptions, deadline).await?)
         }
         Op::Promote(request) => {
-            answer_to(&request)(deploy::promote(host, request, description, deadline).await?)
+            answer_to(&request)(deploy::promote(host, request, &descriptions, deadline).await?)
         }
         Op::RemoveClass(request) => {
             answer_to(&request)(remove_class(host, turns, request, description, deadline).await?)

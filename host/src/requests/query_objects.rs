@@ -5,6 +5,7 @@
 //! all objects have the state version of that code, and first upgrades those that do not.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use oprc_odgm::{OdgmError, Partition, QueryReader};
@@ -24,6 +25,10 @@ use crate::problems::is_unfinished;
 
 /// When a caller repeats a query that has waited for upgrades in vain.
 const UPGRADE_RETRY_MS: u64 = 1_000;
+/// How long a query waits for its index. The indexes of a new class cannot be built before the
+/// class exists, but take only a few log entries after that.
+const INDEX_WAIT: Duration = Duration::from_secs(2);
+const INDEX_PAUSE: Duration = Duration::from_millis(10);
 
 /// What a query has read from one log.
 struct LogRead<T> {
@@ -48,7 +53,7 @@ pub(crate) async fn query_objects(
     };
     let page =
         move |reader: &QueryReader, class, query: &QueryObjects| reader.query(class, query, limit);
-    let read = read_group(turns, query, deadline, page).await?;
+    let read = read_when_built(turns, query, deadline, page).await?;
     let is_built = read.found.is_some();
     let (items, more) = read.found.unwrap_or_default();
     Ok(QueryPage {
@@ -69,7 +74,7 @@ pub(crate) async fn count_objects(
     query: QueryObjects,
     deadline: Instant,
 ) -> Result<QueryCount, Problem> {
-    let read = read_group(turns, query, deadline, QueryReader::count).await?;
+    let read = read_when_built(turns, query, deadline, QueryReader::count).await?;
     let is_built = read.found.is_some();
     let (count, last) = read.found.unwrap_or_default();
     Ok(QueryCount {
@@ -79,6 +84,27 @@ pub(crate) async fn count_objects(
         is_built,
         skipped: read.skipped,
     })
+}
+
+/// Repeats [`read_group`] for up to [`INDEX_WAIT`] while the index is not built.
+async fn read_when_built<T: Send + 'static>(
+    turns: &TurnExecutor,
+    query: QueryObjects,
+    deadline: Instant,
+    read: impl Fn(&QueryReader, ClassId, &QueryObjects) -> Result<Option<T>, OdgmError>
+    + Copy
+    + Send
+    + 'static,
+) -> Result<LogRead<T>, Problem> {
+    let until = call_deadline(deadline).min(Instant::now() + INDEX_WAIT);
+    let may_wait = !query.is_scan && query.limit > 0;
+    loop {
+        let result = read_group(turns, query.clone(), deadline, read).await?;
+        if result.found.is_some() || !may_wait || Instant::now() >= until {
+            return Ok(result);
+        }
+        sleep(INDEX_PAUSE).await;
+    }
 }
 
 /// Calls `read` with a snapshot of the query's first partition, and of the others that share its
@@ -122,7 +148,12 @@ async fn read_group<T: Send + 'static>(
     let found = if query.is_scan {
         scan(turns, &name, deadline, move || read(&reader, class, &query)).await?
     } else {
-        read(&reader, class, &query)?
+        let found = read(&reader, class, &query)?;
+        if found.is_none() && query.limit == 0 {
+            // The build does not advance without space, so a deployment must not wait for it.
+            partition.check_class_space(class)?;
+        }
+        found
     };
     Ok(LogRead {
         found,

@@ -23,10 +23,9 @@ use super::metrics_exporter::HostMetrics;
 use super::operation_dispatch::Server;
 use crate::atomic::recovery::watch_branches;
 use crate::components::class_registry::ClassRegistry;
-use crate::components::deploy::DeployContext;
-use crate::components::deployments::Deployments;
 use crate::components::fetch::ComponentFetcher;
 use crate::components::{maintenance, preload};
+use crate::deploy::{DeployContext, Deployments};
 use crate::events::publish;
 use crate::executor::TurnExecutor;
 use crate::executor::idle_upgrades::upgrade_in_background;
@@ -132,6 +131,7 @@ impl Host {
                 odgm: odgm.clone(),
                 peers,
                 classes,
+                objects: turns.guests.objects.clone(),
                 deployments: Deployments::new(tasks.clone(), stop.clone()),
             },
             drained: CancellationToken::new(),

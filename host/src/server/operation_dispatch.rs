@@ -9,7 +9,7 @@ use oprc_odgm::Odgm;
 use oprc_types::access::{ChangeKey, KeyChange};
 use oprc_types::audit::describe;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassName, Digest, NodeId};
+use oprc_types::id::{ClassName, NodeId};
 use oprc_types::wire::{
     Answer, BeginUpload, CancelJob, CatalogRead, ClassStatistics, ClassVersions, CountObjects,
     Empty, Initiator, Invoke, ListCalls, LogPage, NodeStatus, Op, Operation as _, ReadCatalog,
@@ -19,8 +19,7 @@ use oprc_types::wire::{
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::components::deploy;
-use crate::components::deploy::DeployContext;
+use crate::deploy::{self, DeployContext};
 use crate::events::read_events;
 use crate::executor::TurnExecutor;
 use crate::executor::participant::run_step;
@@ -115,19 +114,17 @@ impl Server {
             }
             Op::ReadStatistics(read) => answer_to(&read)(self.read_statistics(&read)),
             Op::PreviewDeployment(request) => {
-                answer_to(&request)(deploy::preview(deployer, *request, deadline).await?)
+                answer_to(&request)(deploy::preview(deployer, &request.deploy, deadline).await?)
             }
             Op::PutChunk(chunk) => answer_to(&chunk)(deploy::upload(deployer, chunk).await?),
             Op::ReadChunk(read) => answer_to(&read)(fetcher.read_chunk(read).await?),
             Op::ReadDeployment(read) => answer_to(&read)(deploy::status(deployer, &read)?),
             Op::FetchComponent(fetch) => {
-                let digest = Digest::from_bytes(&fetch.digest)?;
-                fetcher.fetch(digest, Some(NodeId(fetch.from))).await?;
-                answer_to(&fetch)(Empty {})
+                answer_to(&fetch)(deploy::receive(deployer, &fetch).await?)
             }
             Op::Audited(request) => {
                 let op = request.op.ok_or_else(unknown_change)?;
-                change_catalog(deployer, turns, op, &request.description, deadline).await?
+                change_catalog(deployer, turns, op, request.descriptions, deadline).await?
             }
             Op::RecordOperation(operation) => {
                 odgm.catalog().record_operation(&operation).await?;
@@ -213,8 +210,8 @@ impl Server {
             }
             // A change of the catalog without a description for the audit log.
             op => {
-                let description = describe(&op, Initiator::default()).unwrap_or_default();
-                change_catalog(deployer, turns, op, &description, deadline).await?
+                let descriptions = describe(&op, &Initiator::default());
+                change_catalog(deployer, turns, op, descriptions, deadline).await?
             }
         })
     }
@@ -311,11 +308,10 @@ fn subject_of(op: &Op) -> (&'static str, String) {
         Op::ReadChunk(_) | Op::FetchComponent(_) => ("fetch", "a component".to_owned()),
         Op::ReadDeployment(read) => ("read deployment", read.class.clone()),
         Op::ReadStatistics(read) => ("read the statistics of", read.class.clone()),
-        Op::Deploy(deploy) => ("deploy", deploy.class.clone()),
-        Op::PreviewDeployment(request) => ("deploy", request.deploy.class.clone()),
-        Op::DeployCanary(request) => ("deploy", request.deploy.class.clone()),
-        Op::RollBack(request) => ("roll back", request.class.clone()),
-        Op::Promote(request) => ("promote", request.class.clone()),
+        Op::Deploy(deploy) => ("deploy", deploy.subject()),
+        Op::PreviewDeployment(request) => ("deploy", request.deploy.subject()),
+        Op::RollBack(request) => ("roll back", request.classes.join(", ")),
+        Op::Promote(request) => ("promote", request.classes.join(", ")),
         Op::RemoveClass(remove) => ("remove", remove.class.clone()),
         Op::ListVersions(read) => ("list versions of", read.class.clone()),
         Op::ChangeConfig(change) => ("configure", change.class.clone()),

@@ -11,7 +11,6 @@ use oprc_odgm::{NewRevision, Odgm, OdgmConfig};
 use oprc_types::access::ClassPatterns;
 use oprc_types::id::{ClassName, Digest};
 use oprc_types::manifest::Manifest;
-use oprc_types::wire::AuditedOperation;
 use oprc_wasm::configuration::SecretKeys;
 use oprc_wasm::{Runtime, RuntimeConfig};
 use tempfile::TempDir;
@@ -156,8 +155,8 @@ pub(super) fn new_revision(
         serves_http: false,
         doc: String::new(),
         state: None,
-        deployed_at_ms: 0,
         force: false,
+        lose_state: Vec::new(),
         canary: None,
         start: None,
     }
@@ -166,9 +165,9 @@ pub(super) fn new_revision(
 /// Deploys `revision`, and returns its number.
 pub(super) async fn deploy_revision(odgm: &Odgm, revision: NewRevision) -> u64 {
     odgm.catalog()
-        .deploy(revision, &AuditedOperation::default())
+        .change_classes(vec![revision.into()], 0, &[])
         .await
-        .unwrap()
+        .unwrap()[0]
         .class
         .revision
 }

@@ -1,5 +1,9 @@
 //! Decides what a command does to the catalog.
 
+use std::borrow::Cow;
+
+use oprc_types::error::{Code, Problem};
+
 use super::caller_reach::check_reach;
 use super::change_set::{CommandResult, unchanged};
 use super::class_quota::make_space;
@@ -7,7 +11,7 @@ use super::stale_deployments::{check_key, keep_order};
 use super::state::CatalogState;
 use super::{
     api_keys, canary, class_config, class_suspension, classes, lost_hosts, nodes, partitions,
-    rollback,
+    rollback, standby_indexes,
 };
 use crate::catalog::records::{CatalogChange, CatalogCommand};
 
@@ -48,10 +52,41 @@ pub(super) fn apply_command(
         CatalogCommand::Rollback(rollback) => rollback::roll_back(state, rollback, index),
         CatalogCommand::Canary(canary) => canary::deploy(state, canary, index),
         CatalogCommand::Promote(promote) => canary::promote(state, promote, index),
+        CatalogCommand::Together(all) => apply_together(state, &all.parts, index),
+        CatalogCommand::PrepareIndexes(record) => standby_indexes::prepare(state, record, index),
         CatalogCommand::Remove(remove) => classes::remove(state, remove, index),
         CatalogCommand::ChangeKey(change) => api_keys::change(state, change, index),
         CatalogCommand::ChangeConfig(change) => class_config::change(state, change, index),
         CatalogCommand::ChangeSuspension(change) => class_suspension::change(state, change, index),
         CatalogCommand::RecordOperation(_) => unchanged(state),
     }
+}
+
+/// Accepts all `parts`, or rejects them with the reasons of each one that fails.
+///
+/// A part sees the writes of those before it, because they share counters and quotas. That takes a
+/// copy of the state, which a single part does not need.
+fn apply_together(state: &CatalogState, parts: &[CatalogChange], index: u64) -> CommandResult {
+    let mut all = unchanged(state)?;
+    let mut refusals = Vec::new();
+    let mut state = Cow::Borrowed(state);
+    let mut applied = 0;
+    for part in parts {
+        for write in &all.writes[applied..] {
+            state.to_mut().apply(write.clone());
+        }
+        applied = all.writes.len();
+
+        let unknown = || Problem::new(Code::Invalid, "this is no known catalog command");
+        let command = part.command.as_ref().ok_or_else(unknown)?;
+        match apply_change(&state, part, command, index) {
+            Ok(accepted) => {
+                all.writes.extend(accepted.writes);
+                all.reply.deployed.extend(accepted.reply.deployed);
+                all.reply.revision = accepted.reply.revision;
+            }
+            Err(problem) => refusals.push(problem),
+        }
+    }
+    Problem::combine(&refusals).map_or(Ok(all), Err)
 }

@@ -1,19 +1,35 @@
 //! What a command adds to the audit log.
 
 use bytes::Bytes;
+use oprc_types::wire::Deployed;
 
 use super::change_set::Accepted;
 use crate::catalog::records::{CatalogChange, CatalogCommand, StoredAuditRecord};
 
-/// The record of an accepted command. `None` if the command has changed nothing, or if the cluster
-/// itself has issued it.
-pub(super) fn record_of(change: &CatalogChange, accepted: &Accepted) -> Option<StoredAuditRecord> {
+/// The records of an accepted command: one, or one for each class that it has changed. There is
+/// none if the command has changed nothing, or if the cluster itself has issued it.
+pub(super) fn records_of(change: &CatalogChange, accepted: &Accepted) -> Vec<StoredAuditRecord> {
+    let deployed = &accepted.reply.deployed;
+    if let Some(CatalogCommand::Together(all)) = &change.command {
+        let changed = all
+            .parts
+            .iter()
+            .zip(deployed)
+            .filter(|(_, it)| !it.unchanged);
+        return changed
+            .filter_map(|(part, it)| record(part, Some(it)))
+            .collect();
+    }
     let only_records = matches!(change.command, Some(CatalogCommand::RecordOperation(_)));
-    let entry = change
-        .audit
-        .clone()
-        .filter(|_| only_records || !accepted.writes.is_empty())?;
-    let (version, digest) = match &accepted.reply.deployed {
+    if accepted.writes.is_empty() && !only_records {
+        return Vec::new();
+    }
+    record(change, deployed.first()).into_iter().collect()
+}
+
+fn record(change: &CatalogChange, deployed: Option<&Deployed>) -> Option<StoredAuditRecord> {
+    let entry = change.audit.clone()?;
+    let (version, digest) = match deployed {
         Some(deployed) => (deployed.class.version, deployed.class.digest.clone()),
         None => (0, Bytes::new()),
     };
@@ -42,9 +58,9 @@ mod tests {
         };
         let change = CatalogChange::requested(command.clone(), &operation);
         let accepted = apply_command(&catalog.state, command, catalog.index + 1).unwrap();
-        let record = record_of(&change, &accepted);
+        let record = records_of(&change, &accepted).pop();
         assert_eq!(
-            record_of(&command.clone().into(), &accepted),
+            records_of(&command.clone().into(), &accepted).pop(),
             None,
             "the cluster itself has issued it"
         );

@@ -37,22 +37,27 @@ impl AuditLog<'_> {
         self.0.db.newest().get(&self.0.space().audit_record(number))
     }
 
-    /// Adds a record to the batch of its log entry. If the log is full, the batch also deletes the
+    /// Adds records to the batch of their log entry. If the log is full, the batch also deletes the
     /// oldest records.
     pub(crate) fn append(
         self,
         batch: &mut WriteBatch,
-        mut record: StoredAuditRecord,
+        records: Vec<StoredAuditRecord>,
     ) -> Result<(), OdgmError> {
+        if records.is_empty() {
+            return Ok(());
+        }
         let space = self.0.space();
         let mut bounds = self.bounds()?;
-        // Readers search by time, so times must not decrease, even if the clock of an earlier
-        // leader was ahead.
-        bounds.last_ms = bounds.last_ms.max(record.entry.at_ms);
-        record.entry.at_ms = bounds.last_ms;
-        bounds.last += 1;
-        bounds.bytes += record.encoded_len() as u64;
-        batch.put(space.audit_record(bounds.last), record.encode_to_vec());
+        for mut record in records {
+            // Readers search by time, so times must not decrease, even if the clock of an earlier
+            // leader was ahead.
+            bounds.last_ms = bounds.last_ms.max(record.entry.at_ms);
+            record.entry.at_ms = bounds.last_ms;
+            bounds.last += 1;
+            bounds.bytes += record.encoded_len() as u64;
+            batch.put(space.audit_record(bounds.last), record.encode_to_vec());
+        }
         while is_too_large(bounds.last - bounds.deleted, bounds.bytes)
             && let Some(oldest) = self.record(bounds.deleted + 1)?
         {

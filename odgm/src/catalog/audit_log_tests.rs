@@ -36,7 +36,9 @@ impl TestLog {
             entry,
             ..StoredAuditRecord::default()
         };
-        AuditLog(&self.state).append(&mut batch, record).unwrap();
+        AuditLog(&self.state)
+            .append(&mut batch, vec![record])
+            .unwrap();
         self.state
             .write(
                 batch,

@@ -30,6 +30,9 @@ pub(crate) fn deploy(state: &CatalogState, record: &CanaryRecord, index: u64) ->
     let replaced = stable.canary.as_deref().filter(|_| same_canary.is_none());
     let reply = |class| Deployed {
         canary_percent: *share,
+        lost_state: compatibility::lost_state(stable, deploy)
+            .into_keys()
+            .collect(),
         ..deployment(class, replaced)
     };
     let class = match same_canary {
@@ -41,8 +44,11 @@ pub(crate) fn deploy(state: &CatalogState, record: &CanaryRecord, index: u64) ->
             ..canary.class.clone()
         },
         None => {
-            if deploy.keep_methods {
-                compatibility::check(stable, deploy)?;
+            let mut refusals = Vec::new();
+            refusals.extend(compatibility::check_state(stable, deploy).err());
+            refusals.extend(compatibility::check_callers(stable, deploy).err());
+            if let Some(refusal) = Problem::combine(&refusals) {
+                return Err(refusal);
             }
             let record = ClassRecord {
                 version: entry.record.version + 1,

@@ -31,7 +31,7 @@ impl Accepted {
     pub(crate) fn new(writes: Vec<CatalogWrite>, revision: u64) -> Self {
         let reply = CatalogReply {
             revision,
-            deployed: None,
+            deployed: Vec::new(),
         };
         Self { writes, reply }
     }
@@ -41,7 +41,7 @@ impl Accepted {
     pub(crate) fn with(mut self, mut deployed: Deployed) -> Self {
         deployed.revision = self.reply.revision;
         deployed.unchanged = self.writes.is_empty();
-        self.reply.deployed = Some(Box::new(deployed));
+        self.reply.deployed.push(deployed);
         self
     }
 }

@@ -49,10 +49,11 @@ pub(super) fn make_space(
 
 /// The class that a command deploys or configures.
 fn changed_class<'c>(change: &'c CatalogChange, reply: &'c CatalogReply) -> Option<&'c str> {
-    match (&change.command, &reply.deployed) {
+    match (&change.command, reply.deployed.first()) {
         (Some(CatalogCommand::ChangeConfig(change)), _) => Some(&change.class),
+        // Each part has made its own space.
+        (Some(CatalogCommand::Together(_)), _) | (_, None) => None,
         (_, Some(deployed)) => Some(&deployed.class.name),
-        _ => None,
     }
 }
 

@@ -4,12 +4,13 @@ use oprc_types::catalog::{Canary, Class, ClassSettings, OwnGrid};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassId;
 use oprc_types::limits::GRID_PARTITIONS_MAX;
+use oprc_types::wire::Deployed;
 
 use super::change_set::{ChangeSet, CommandResult, deployment, unchanged};
-use super::compatibility;
 use super::record_keys::CatalogKey;
 use super::schedule_starts::schedule_starts;
 use super::state::{CatalogState, ClassEntry, DEFAULT_GRID, no_class};
+use super::{compatibility, standby_indexes};
 use crate::catalog::records::{
     CatalogChange, CatalogCommand, CatalogItem, ClassRecord, DeployRecord, RemoveRecord,
 };
@@ -21,32 +22,40 @@ pub(super) const VERSIONS_MAX: usize = 256;
 /// nothing.
 pub(crate) fn deploy(state: &CatalogState, deploy: &DeployRecord, index: u64) -> CommandResult {
     let current = state.current(&deploy.class);
-    if let Some(class) = current {
-        if let Some(canary) = &class.canary {
-            return Err(has_canary(canary));
-        }
-        if is_same(class, deploy) {
-            return Ok(unchanged(state)?.with(deployment(class.clone(), None)));
-        }
-        if deploy.keep_methods {
-            compatibility::check(class, deploy)?;
-        }
-    } else if let Some(removed) = state
+    if let Some(class) = current
+        && class.canary.is_none()
+        && is_same(class, deploy)
+    {
+        return Ok(unchanged(state)?.with(deployment(class.clone(), None)));
+    }
+
+    let mut refusals = Vec::new();
+    let mut lost_state = Vec::new();
+    // A removed class has no callers, but its objects have remained.
+    if let Some(before) = state
         .classes
         .get(&deploy.class)
         .and_then(ClassEntry::newest)
-        && deploy.keep_methods
     {
-        // It has no callers, but its objects have remained.
-        compatibility::check_state(removed, deploy)?;
+        refusals.extend(before.canary.as_deref().map(has_canary));
+        refusals.extend(keep_grid(before, &deploy.settings).err());
+        refusals.extend(compatibility::check_state(before, deploy).err());
+        lost_state.extend(compatibility::lost_state(before, deploy).into_keys());
     }
-    deploy_version(state, deploy, index)
+    if let Some(class) = current {
+        refusals.extend(compatibility::check_callers(class, deploy).err());
+    }
+    match Problem::combine(&refusals) {
+        Some(refusal) => Err(refusal),
+        None => deploy_version(state, deploy, lost_state, index),
+    }
 }
 
 /// Deploys a new version of a class without further checks. A canary ends.
 pub(super) fn deploy_version(
     state: &CatalogState,
     deploy: &DeployRecord,
+    lost_state: Vec<String>,
     index: u64,
 ) -> CommandResult {
     let entry = state.classes.get(&deploy.class);
@@ -76,7 +85,10 @@ pub(super) fn deploy_version(
     };
     changes.put(CatalogItem::Class(record));
     let ended = replace_current(&mut changes, entry, class.clone());
-    changes.deployed(deployment(class, ended))
+    changes.deployed(Deployed {
+        lost_state,
+        ..deployment(class, ended)
+    })
 }
 
 /// Makes `class` the current version. The previous one loses its canary, which is returned, and the
@@ -84,8 +96,11 @@ pub(super) fn deploy_version(
 pub(super) fn replace_current<'s>(
     changes: &mut ChangeSet,
     entry: Option<&'s ClassEntry>,
-    class: Class,
+    mut class: Class,
 ) -> Option<&'s Canary> {
+    if let Some(before) = entry.and_then(ClassEntry::current) {
+        standby_indexes::inherit(&mut class, before);
+    }
     if let Some(entry) = entry.filter(|entry| entry.versions.len() >= VERSIONS_MAX) {
         changes.delete(CatalogKey::Version {
             class: class.id,
@@ -128,6 +143,7 @@ pub(super) fn new_version(
         deployed_at_ms: deploy.deployed_at_ms,
         canary: None,
         schedule_starts_ms: Vec::new(),
+        standby_indexes: Vec::new(),
     }
 }
 

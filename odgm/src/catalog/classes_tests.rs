@@ -62,7 +62,7 @@ fn repeated_set_node_changes_nothing() {
         again,
         Ok(CatalogReply {
             revision: 2,
-            deployed: None
+            deployed: Vec::new()
         })
     );
     assert_eq!(catalog.state, before);

@@ -1,16 +1,18 @@
 //! Checks that a new version of a class does not break the callers or the stored state of the
 //! previous one.
 
-use oprc_types::catalog::{Class, Method, StateShape};
+use std::collections::BTreeMap;
+
+use oprc_types::catalog::{Class, Method, STATE_VERSION_FIELD, StateShape};
 use oprc_types::error::{Code, Problem};
+use oprc_types::wire::ClassDeployment;
 
 use crate::catalog::records::DeployRecord;
 
 /// Broken methods that an error message lists.
 const LISTED_MAX: usize = 100;
 
-/// Rejects a deployment that would break callers of `before`, or fails [`check_state`]. The error
-/// has both reasons, because `force` overrides both.
+/// Rejects a deployment that would break callers of `before`, unless it is forced.
 ///
 /// A method is broken if
 /// - it no longer exists,
@@ -20,7 +22,10 @@ const LISTED_MAX: usize = 100;
 /// New methods break no callers. The generic handler accepts any method name, so its removal breaks
 /// all callers; what it does with a name is unknown, so a class may replace typed methods by it
 /// only with `force`. The removal of the class's own HTTP handler breaks callers, too.
-pub(crate) fn check(before: &Class, deploy: &DeployRecord) -> Result<(), Problem> {
+pub(super) fn check_callers(before: &Class, deploy: &DeployRecord) -> Result<(), Problem> {
+    if !deploy.keep_methods {
+        return Ok(());
+    }
     let mut broken: Vec<String> = before
         .methods
         .iter()
@@ -32,9 +37,8 @@ pub(crate) fn check(before: &Class, deploy: &DeployRecord) -> Result<(), Problem
     if before.serves_http && !deploy.serves_http {
         broken.push("it no longer serves requests over HTTP".to_owned());
     }
-    let state = check_state(before, deploy);
     if broken.is_empty() {
-        return state;
+        return Ok(());
     }
     let detail = format!(
         "callers of version {} of class {} would break: {}",
@@ -42,40 +46,62 @@ pub(crate) fn check(before: &Class, deploy: &DeployRecord) -> Result<(), Problem
         before.name,
         list(&broken)
     );
-    if let Err(mut problem) = state {
-        problem.detail = format!("{}. And {detail}", problem.detail);
-        return Err(problem);
-    }
     Err(Problem::new(Code::Conflict, detail).hint(
         "keep these methods and add new ones, or deploy with ?force=true (oprc deploy --force) if they are no longer called",
     ))
 }
 
-/// Rejects a deployment that would lose or misread what the objects of `before` store. A higher
-/// state version can change anything, because its code upgrades each object.
-pub(super) fn check_state(before: &Class, deploy: &DeployRecord) -> Result<(), Problem> {
+/// The fields whose stored values a deployment would lose or misread, each with the reason. A
+/// higher state version can change anything, because its code upgrades each object.
+pub(super) fn lost_state(before: &Class, deploy: &DeployRecord) -> BTreeMap<String, String> {
     let stored = version_of(before.state.as_ref());
     let next = version_of(deploy.state.as_ref());
-    let changes = match (&before.state, &deploy.state) {
-        _ if next < stored => vec![format!("the state version {stored} becomes {next}")],
-        (Some(before), Some(after)) if next == stored => before.breaking_changes(after),
-        _ => Vec::new(),
+    let mut lost = match (&before.state, &deploy.state) {
+        (Some(before), Some(after)) if next <= stored => before.breaking_changes(after),
+        _ => BTreeMap::new(),
     };
-    if changes.is_empty() {
+    if next < stored {
+        let reason = format!("the state version {stored} becomes {next}");
+        lost.insert(STATE_VERSION_FIELD.to_owned(), reason);
+    }
+    lost
+}
+
+/// Rejects a deployment unless it has the consent for each field of [`lost_state`].
+pub(super) fn check_state(before: &Class, deploy: &DeployRecord) -> Result<(), Problem> {
+    let mut lost = lost_state(before, deploy);
+    for consent in &deploy.lose_state {
+        lost.retain(|field, _| consent != field && consent != ClassDeployment::ANY_FIELD);
+    }
+    if lost.is_empty() {
         return Ok(());
     }
+
+    let Class { name, version, .. } = before;
+    let flags: Vec<_> = lost.keys().map(|field| consent_flag(name, field)).collect();
+    let reasons: Vec<_> = lost.into_values().collect();
     let detail = format!(
-        "what version {} of class {} has stored would be lost or misread: {}",
-        before.version,
-        before.name,
-        list(&changes)
+        "what version {version} of class {name} has stored would be lost or misread: {}",
+        list(&reasons)
     );
     let hint = format!(
-        "declare the state version {} and convert the fields in its upgrade hook, or deploy with ?force=true \
-         (oprc deploy --force) if no object needs these values",
-        stored.saturating_add(1)
+        "to keep the values of {name}, declare the state version {} and convert the fields in its \
+         upgrade hook; to give them up, deploy with {} (?lose_state=CLASS.FIELD)",
+        version_of(before.state.as_ref()).saturating_add(1),
+        flags.join(" ")
     );
     Err(Problem::new(Code::Conflict, detail).hint(hint))
+}
+
+/// The flag that gives up a field, as it is typed into a shell.
+fn consent_flag(class: &str, field: &str) -> String {
+    if field
+        .chars()
+        .all(|c| c.is_alphanumeric() || "_-".contains(c))
+    {
+        return format!("--lose-state {class}.{field}");
+    }
+    format!("--lose-state '{class}.{}'", field.replace('\'', r"'\''"))
 }
 
 /// Rejects a rollback to a lower state version. Its code could not run on the objects that were
@@ -148,6 +174,13 @@ mod tests {
         Method::from_wit(name, &params.collect::<Vec<_>>(), result)
     }
 
+    fn unforced() -> DeployRecord {
+        DeployRecord {
+            keep_methods: true,
+            ..DeployRecord::default()
+        }
+    }
+
     fn add() -> Method {
         method("add", &[("by", U64)], Some(&U64))
     }
@@ -169,9 +202,9 @@ mod tests {
         };
         let deploy = DeployRecord {
             methods: after,
-            ..DeployRecord::default()
+            ..unforced()
         };
-        let problem = check(&before, &deploy).err()?;
+        let problem = check_callers(&before, &deploy).err()?;
         assert_eq!(problem.kind(), Code::Conflict);
         Some(problem.detail)
     }
@@ -239,19 +272,19 @@ mod tests {
         };
         let typed = DeployRecord {
             methods: vec![add()],
-            ..DeployRecord::default()
+            ..unforced()
         };
         assert!(
-            check(&before, &typed)
+            check_callers(&before, &typed)
                 .unwrap_err()
                 .detail
                 .contains("any method")
         );
         let generic = DeployRecord {
             generic: true,
-            ..DeployRecord::default()
+            ..unforced()
         };
-        assert!(check(&before, &generic).is_ok());
+        assert!(check_callers(&before, &generic).is_ok());
     }
 
     #[test]
@@ -263,17 +296,17 @@ mod tests {
             ..Class::default()
         };
         assert!(
-            check(&before, &DeployRecord::default())
+            check_callers(&before, &unforced())
                 .unwrap_err()
                 .detail
                 .contains("over HTTP")
         );
         assert!(
-            check(
+            check_callers(
                 &before,
                 &DeployRecord {
                     serves_http: true,
-                    ..DeployRecord::default()
+                    ..unforced()
                 }
             )
             .is_ok()
@@ -289,7 +322,7 @@ mod tests {
             methods,
             ..Class::default()
         };
-        let problem = check(&before, &DeployRecord::default()).unwrap_err();
+        let problem = check_callers(&before, &unforced()).unwrap_err();
         assert!(
             problem
                 .detail

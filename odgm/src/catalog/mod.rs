@@ -40,6 +40,7 @@ mod shared_logs_tests;
 pub(crate) mod stale_deployments;
 #[cfg(test)]
 mod stale_deployments_tests;
+pub(crate) mod standby_indexes;
 mod state;
 mod stored;
 #[cfg(test)]
@@ -51,10 +52,9 @@ pub(crate) use self::data_rollback::{check_start, is_rolled_back, rollback_error
 #[cfg(test)]
 pub(crate) use self::records::DeployRecord;
 pub(crate) use self::records::{
-    CatalogChange, CatalogCommand, NodeStateChange, PromoteRecord, RemoveRecord, RollbackRecord,
-    SplitGroupCommand,
+    CatalogChange, CatalogCommand, NodeStateChange, PrepareIndexes, RemoveRecord, SplitGroupCommand,
 };
-pub(crate) use self::rollback::target;
+pub(crate) use self::rollback::targets;
 pub(crate) use self::shared_catalog::{CatalogContent, SharedCatalog};
 pub(crate) use self::state::CatalogState;
 pub(crate) use self::stored::put_catalog;

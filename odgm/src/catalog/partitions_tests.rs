@@ -188,7 +188,7 @@ fn start_from_a_rolled_back_directory_is_rejected() {
             run(started(number, id)).unwrap(),
             CatalogReply {
                 revision,
-                deployed: None
+                deployed: Vec::new()
             }
         );
     }

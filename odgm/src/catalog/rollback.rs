@@ -6,7 +6,7 @@ use std::sync::Arc;
 use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Problem};
 
-use super::change_set::CommandResult;
+use super::change_set::{CommandResult, deployment, unchanged};
 use super::state::{CatalogState, ClassEntry};
 use super::{canary, classes, compatibility};
 use crate::catalog::records::{DeployRecord, RollbackRecord};
@@ -30,15 +30,48 @@ pub(super) fn roll_back(
         deployed_at_ms: rollback.at_ms,
         // A rollback may remove methods that were added since.
         keep_methods: false,
+        lose_state: Vec::new(),
         start: None,
     };
     let (_, current) = state.deployed(&rollback.class)?;
     compatibility::check_rollback(current, target)?;
+    // Also another version than the current one can have its content.
+    if !classes::is_same(current, &deploy) {
+        return classes::deploy_version(state, &deploy, Vec::new(), index);
+    }
     match current.canary {
-        // Also if another version with the same content was requested.
-        Some(_) if classes::is_same(current, &deploy) => canary::end(state, current, index),
-        Some(_) => classes::deploy_version(state, &deploy, index),
-        None => classes::deploy(state, &deploy, index),
+        Some(_) => canary::end(state, current, index),
+        None => Ok(unchanged(state)?.with(deployment(current.clone(), None))),
+    }
+}
+
+/// The versions that a rollback of `classes` restores, without their methods. It undoes the last
+/// change of any of them. Classes that this change has left alone or has created stay as they are.
+///
+/// # Errors
+/// Those of [`target`], if no class can be rolled back.
+pub(crate) fn targets(
+    state: &CatalogState,
+    classes: &[String],
+    to: u64,
+) -> Result<Vec<Class>, Problem> {
+    let changed_at = |class: &String| {
+        let last = state.deployed(class).ok()?.0.record.last_changes?;
+        Some(last.deployment_revision.max(last.other_revision))
+    };
+    let last = classes.iter().filter_map(changed_at).max();
+
+    let mut changed = Vec::new();
+    let mut refusals = Vec::new();
+    for class in classes.iter().filter(|class| changed_at(class) == last) {
+        match target(state, class, to) {
+            Ok(version) => changed.push(version.without_methods()),
+            Err(problem) => refusals.push(problem),
+        }
+    }
+    match Problem::combine(&refusals) {
+        Some(refusal) if changed.is_empty() => Err(refusal),
+        _ => Ok(changed),
     }
 }
 
@@ -48,11 +81,7 @@ pub(super) fn roll_back(
 /// # Errors
 /// `not-found` if there is no such class or version; `conflict` if the version is the canary, or
 /// there is no previous one.
-pub(crate) fn target<'s>(
-    state: &'s CatalogState,
-    class: &str,
-    to: u64,
-) -> Result<&'s Class, Problem> {
+fn target<'s>(state: &'s CatalogState, class: &str, to: u64) -> Result<&'s Class, Problem> {
     let (ClassEntry { versions, .. }, current) = state.deployed(class)?;
     if to == 0 {
         if current.canary.is_some() {

@@ -11,7 +11,7 @@ use parking_lot::RwLock;
 use tokio::sync::watch;
 
 use super::apply_command::apply_change;
-use super::audit::record_of;
+use super::audit::records_of;
 use super::change_set::CatalogReply;
 use super::record_keys::CatalogWrite;
 use super::state::CatalogState;
@@ -36,8 +36,8 @@ pub(crate) struct CatalogOutcome {
     /// The writes to store, and then to [apply](SharedCatalog::apply). Empty if the command is
     /// rejected.
     pub(crate) writes: Vec<CatalogWrite>,
-    /// The record for the audit log, to store with the writes.
-    pub(crate) audit_record: Option<StoredAuditRecord>,
+    /// The records for the audit log, to store with the writes.
+    pub(crate) audit_records: Vec<StoredAuditRecord>,
     /// The reply, or why the command is rejected. Every replica reaches the same result.
     pub(crate) reply: Result<CatalogReply, Problem>,
 }
@@ -82,13 +82,13 @@ impl SharedCatalog {
         let state = self.state.read();
         Ok(match apply_change(&state, change, command, index) {
             Ok(accepted) => CatalogOutcome {
-                audit_record: record_of(change, &accepted),
+                audit_records: records_of(change, &accepted),
                 writes: accepted.writes,
                 reply: Ok(accepted.reply),
             },
             Err(problem) => CatalogOutcome {
                 writes: Vec::new(),
-                audit_record: None,
+                audit_records: Vec::new(),
                 reply: Err(problem),
             },
         })

@@ -117,7 +117,7 @@ impl TestCatalog {
 
     /// Applies a command that deploys a class.
     pub(super) fn run_deployment(&mut self, command: &CatalogCommand) -> Result<Deployed, Problem> {
-        Ok(*self.run(command)?.deployed.unwrap())
+        Ok(self.run(command)?.deployed.remove(0))
     }
 
     /// Deploys a component. Its digest is any text.

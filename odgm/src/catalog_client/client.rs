@@ -6,23 +6,23 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use oprc_types::access::ChangeKey;
-use oprc_types::catalog::{CatalogView, Class, ConfigEntry, Founding, Node, NodeState};
-use oprc_types::error::{Code, Problem};
+use oprc_types::catalog::{CatalogView, Class, ConfigEntry, Founding, Index, Node, NodeState};
+use oprc_types::error::Problem;
 use oprc_types::id::{ClassId, ClassName, Digest, NodeId, PartitionId};
 use oprc_types::wire::{
     AuditPage, AuditedOperation, ChangeConfig, ChangeSuspension, Deployed, DeploymentStart, Empty,
-    Promotion, ReadAuditLog, SplitGroup,
+    ReadAuditLog, SplitGroup,
 };
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::catalog::audit_log::AuditLog;
-use crate::catalog::new_revision::NewRevision;
+use crate::catalog::new_revision::{ClassChange, log_entry};
+use crate::catalog::standby_indexes::PREPARED_MS;
 use crate::catalog::{
-    CatalogChange, CatalogCommand, CatalogReply, CatalogState, NodeStateChange, PromoteRecord,
-    RemoveRecord, RollbackRecord, SharedCatalog, SplitGroupCommand, stale_deployments,
-    version_summary,
+    CatalogChange, CatalogCommand, CatalogReply, CatalogState, NodeStateChange, PrepareIndexes,
+    RemoveRecord, SharedCatalog, SplitGroupCommand, stale_deployments, version_summary,
 };
 use crate::partition::problems::proposal_failed;
 use crate::peers::PeerClient;
@@ -131,99 +131,84 @@ impl Catalog {
         self.group.staleness_ms()
     }
 
-    /// The start of a deployment of `class` that begins at `at_ms`, for [`NewRevision::start`].
+    /// The start of a deployment of `class` that begins at `at_ms`, for
+    /// [`crate::NewRevision::start`].
     pub fn deployment_start(&self, class: &ClassName, at_ms: u64) -> DeploymentStart {
         self.shared
             .with(|state| stale_deployments::start(state, class.as_str(), at_ms))
     }
 
-    /// Deploys a class or a canary. If component, settings and methods are the same as before,
-    /// nothing changes.
+    /// Gives classes other versions by one log entry: all of them, or none. `at_ms` is this host's
+    /// clock, and `operations` has a description for each class.
     ///
     /// # Errors
-    /// - `conflict` if the class would change its grid, would break its callers, or has a canary,
-    ///   or if there is no space for it in the catalog, or if the class has a later change;
+    /// One problem with the reasons of all classes:
+    /// - `conflict` if a class would change its grid, break its callers or lose state, if it has a
+    ///   canary or a later change, or if there is no space for it in the catalog;
     /// - `unauthenticated` if the API key of the operation is no longer valid;
+    /// - `denied` for the promotion of a canary that can reach more than the caller;
     /// - `invalid` for a grid or percentage that is not possible;
-    /// - `not-found` for a canary without a class;
+    /// - `not-found` for a class or version that must exist;
     /// - `not-leader`, `no-quorum` or `unavailable`, each with whether the change may have taken
     ///   effect.
-    pub async fn deploy(
+    pub async fn change_classes(
         &self,
-        revision: NewRevision,
-        operation: &AuditedOperation,
-    ) -> Result<Deployed, Problem> {
-        let class = revision.class.clone();
-        let reply = self.request(revision.into_command(), operation).await;
-        deployed(reply.map_err(|problem| problem.on("deploy", &class))?)
-    }
-
-    /// What [`Self::deploy`] would return if the local copy of the catalog is up to date. Changes
-    /// nothing.
-    ///
-    /// # Errors
-    /// Those of [`Self::deploy`] that depend on the revision.
-    pub fn preview(&self, revision: NewRevision) -> Result<Deployed, Problem> {
-        let class = revision.class.clone();
-        let change = CatalogChange::from(revision.into_command());
-        let reply = self.shared.decide(&change, self.view().revision + 1)?.reply;
-        deployed(reply.map_err(|problem| problem.on("deploy", &class))?)
-    }
-
-    /// Makes a class's canary its current version.
-    ///
-    /// # Errors
-    /// `not-found`; `conflict` if the class has no canary; `denied` if the canary can reach more
-    /// than the caller; `not-leader`, `no-quorum` or `unavailable`, each with whether the change
-    /// may have taken effect.
-    pub async fn promote(
-        &self,
-        Promotion { class, scopes }: Promotion,
+        changes: Vec<ClassChange>,
         at_ms: u64,
-        operation: &AuditedOperation,
-    ) -> Result<Deployed, Problem> {
-        let command = CatalogCommand::Promote(PromoteRecord {
-            class: class.clone(),
-            at_ms,
-            scopes,
-        });
-        let reply = self.request(command, operation).await;
-        deployed(reply.map_err(|problem| problem.on("promote", class))?)
+        operations: &[AuditedOperation],
+    ) -> Result<Vec<Deployed>, Problem> {
+        let entry = log_entry(changes, at_ms, operations);
+        Ok(self.submit(entry).await?.deployed)
     }
 
-    /// The version that a rollback would restore, by the local copy: `to`, or by default the one
-    /// before the current one. For a class with a canary, the default is the current one.
+    /// What [`Self::change_classes`] would return if the local copy of the catalog is up to date.
+    /// Changes nothing.
+    ///
+    /// # Errors
+    /// Those of [`Self::change_classes`] that depend on the changes.
+    pub fn preview(&self, changes: Vec<ClassChange>, at_ms: u64) -> Result<Vec<Deployed>, Problem> {
+        let entry = log_entry(changes, at_ms, &[]);
+        let outcome = self.shared.decide(&entry, self.view().revision + 1)?;
+        Ok(outcome.reply?.deployed)
+    }
+
+    /// Lets partitions build `indexes` for the next version of the class `current`. They drop them
+    /// after some minutes, so call it repeatedly: it writes only if half of that time has passed.
+    ///
+    /// # Errors
+    /// `conflict` if the class was purged; `not-leader`, `no-quorum` or `unavailable`.
+    pub async fn prepare_indexes(
+        &self,
+        current: &Class,
+        indexes: &[Index],
+        at_ms: u64,
+    ) -> Result<(), Problem> {
+        let lasting: Vec<_> = current.indexes_at(at_ms + PREPARED_MS / 2).collect();
+        if indexes.iter().all(|index| lasting.contains(&index)) {
+            return Ok(());
+        }
+        let record = PrepareIndexes {
+            class: current.id,
+            indexes: indexes.to_vec(),
+            at_ms,
+        };
+        self.run(CatalogCommand::PrepareIndexes(record)).await
+    }
+
+    /// The versions that a rollback restores, by the local copy and without their methods. It
+    /// concerns those of `classes` that were changed last. Each gets the version `to`, or by
+    /// default the one before its current one; with a canary, the default is the current one.
     ///
     /// # Errors
     /// `not-found` if there is no such class or version; `conflict` if there is no previous
     /// version.
-    pub fn rollback_target(&self, class: &ClassName, to: Option<u64>) -> Result<Class, Problem> {
-        let to = to.unwrap_or(0);
-        self.shared
-            .with(|state| crate::catalog::target(state, class.as_str(), to).cloned())
-    }
-
-    /// Deploys an earlier version of a class again, as a new version. The leader of the catalog
-    /// chooses the default, like [`Self::rollback_target`].
-    ///
-    /// # Errors
-    /// Those of [`Self::rollback_target`]; `conflict` if there is no space for the version in the
-    /// catalog; `not-leader`, `no-quorum` or `unavailable`, each with whether the change may have
-    /// taken effect.
-    pub async fn rollback(
+    pub fn rollback_targets(
         &self,
-        class: &ClassName,
+        classes: &[String],
         to: Option<u64>,
-        at_ms: u64,
-        operation: &AuditedOperation,
-    ) -> Result<Deployed, Problem> {
-        let command = CatalogCommand::Rollback(RollbackRecord {
-            class: class.as_str().to_owned(),
-            to: to.unwrap_or(0),
-            at_ms,
-        });
-        let reply = self.request(command, operation).await;
-        deployed(reply.map_err(|problem| problem.on("roll back", class))?)
+    ) -> Result<Vec<Class>, Problem> {
+        self.shared
+            .with(|state| crate::catalog::targets(state, classes, to.unwrap_or(0)))
     }
 
     /// Removes a class. Its objects remain, and a new deployment restores the class.
@@ -417,10 +402,4 @@ impl Catalog {
     pub(crate) async fn run(&self, command: CatalogCommand) -> Result<(), Problem> {
         self.submit(command.into()).await.map(drop)
     }
-}
-
-/// The result of a command that deploys a class.
-fn deployed(reply: CatalogReply) -> Result<Deployed, Problem> {
-    let missing = || Problem::new(Code::Internal, "the catalog has replied to another command");
-    Ok(*reply.deployed.ok_or_else(missing)?)
 }

@@ -110,9 +110,7 @@ impl Catalog {
         if self.group.has_lost_quorum() {
             return Err(no_quorum());
         }
-        if let Some(entry) = &mut change.audit {
-            entry.at_ms = self.group.now_ms();
-        }
+        change.set_time(self.group.now_ms());
         let change = Arc::new(change);
         let (sender, applied) = oneshot::channel();
         let proposed = self
@@ -188,6 +186,7 @@ fn is_repeatable(command: &CatalogCommand) -> bool {
         | CatalogCommand::SplitGroup(_)
         | CatalogCommand::KeepHost(_)
         | CatalogCommand::ChangeSuspension(_)
+        | CatalogCommand::PrepareIndexes(_)
         // Rather two records than none.
         | CatalogCommand::RecordOperation(_) => true,
         // The second attempt to revoke a key would fail with `not-found`.
@@ -195,6 +194,7 @@ fn is_repeatable(command: &CatalogCommand) -> bool {
         | CatalogCommand::Rollback(_)
         | CatalogCommand::Canary(_)
         | CatalogCommand::Promote(_)
+        | CatalogCommand::Together(_)
         | CatalogCommand::Remove(_)
         | CatalogCommand::ChangeKey(_)
         | CatalogCommand::ChangeConfig(_) => false,

@@ -29,7 +29,7 @@ use crate::storage::ReplicaState;
 const OBJECTS_PER_ENTRY: usize = 256;
 /// Size of the values that one entry reads. A single object may have more.
 const BYTES_PER_ENTRY: usize = 1024 * 1024;
-/// Pause after a failure.
+/// Pause after a failure, and while all classes wait.
 const RETRY: Duration = Duration::from_secs(1);
 
 /// What a class needs next.
@@ -41,6 +41,8 @@ enum Step {
     Define,
     /// Add objects to an index that is not built.
     Build,
+    /// Nothing before this time, at which a standby index ends.
+    Wait { until_ms: u64 },
     /// Nothing: its indexes are complete.
     Done,
 }
@@ -67,6 +69,11 @@ pub(crate) async fn maintain_indexes(partition: &Partition, catalog: &SharedCata
         // A class that fails, for example at its storage quota, must not delay the others.
         let mut has_advanced = false;
         for (class, step) in pending.values_mut() {
+            match *step {
+                Step::Wait { until_ms } if partition.now_ms() < until_ms => continue,
+                Step::Wait { .. } => *step = Step::Compare,
+                _ => {}
+            }
             match take_step(partition, class, step).await {
                 Ok(()) => has_advanced = true,
                 Err(problem) => {
@@ -88,12 +95,15 @@ pub(crate) async fn maintain_indexes(partition: &Partition, catalog: &SharedCata
 
 /// Proposes at most one entry for the indexes of a class.
 async fn take_step(partition: &Partition, class: &Class, step: &mut Step) -> Result<(), Problem> {
-    let mut indexes = class.settings.indexes.clone();
+    let now_ms = partition.now_ms();
+    let mut indexes: Vec<_> = class.indexes_at(now_ms).cloned().collect();
     indexes.extend(state_version_index(class));
 
     let stored = partition.state().indexes(class.id)?;
     let definitions = stored.items.iter().map(|index| &index.definition);
-    if *step == Step::Compare && definitions.ne(&indexes) {
+    // A standby index can end at any step.
+    let may_differ = *step == Step::Compare || !class.standby_indexes.is_empty();
+    if may_differ && definitions.ne(&indexes) {
         *step = Step::Define;
     }
     let operation = if *step == Step::Define {
@@ -105,7 +115,9 @@ async fn take_step(partition: &Partition, class: &Class, step: &mut Step) -> Res
         partition.check_class_space(class.id)?;
         IndexOperation::Build(next_objects(partition, class.id, index.clone()).await?)
     } else {
-        *step = Step::Done;
+        let ends = class.standby_indexes.iter().map(|index| index.until_ms);
+        let next_end = ends.filter(|end| *end > now_ms).min();
+        *step = next_end.map_or(Step::Done, |until_ms| Step::Wait { until_ms });
         return Ok(());
     };
     let change = IndexChange {

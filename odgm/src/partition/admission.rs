@@ -117,7 +117,7 @@ impl Partition {
     ///
     /// # Errors
     /// `disk-full`
-    pub(crate) fn check_class_space(&self, class: ClassId) -> Result<(), Problem> {
+    pub fn check_class_space(&self, class: ClassId) -> Result<(), Problem> {
         self.check_space()?;
         let storage = self.storage_of(class);
         if storage.bytes.is_reached() {

@@ -75,6 +75,7 @@ impl PeerClient {
         let fetch = FetchComponent {
             digest,
             from: self.identity.node().0,
+            compile_for: None,
         };
         self.peers.request(to, fetch, deadline).await.map(drop)
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::common::hosts::{TIMEOUT, leader, start, stop};
 use crate::common::messages::{outgoing, run_until, sending, with};
-use crate::common::{committed, fields, open, operation, revision, write};
+use crate::common::{DeployOne as _, committed, fields, open, operation, revision, write};
 use bytes::Bytes;
 use futures::future::{join_all, try_join_all};
 use oprc_mesh::testing::LocalNetwork;

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::common::{class, commit, committed, fields, open, operation, revision, tag, write};
+use crate::common::{
+    DeployOne as _, class, commit, committed, fields, open, operation, revision, tag, write,
+};
 use oprc_odgm::{Change, Commit, FieldRange, NewRevision, Odgm, Partition};
 use oprc_types::catalog::{ClassSettings, OwnGrid};
 use oprc_types::error::Code;

@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::common::hosts::TIMEOUT;
 use crate::common::messages::{outgoing, sending, with};
-use crate::common::{commit, open, operation, revision, write};
+use crate::common::{DeployOne as _, commit, open, operation, revision, write};
 
 /// The outbox for this partition is never delivered.
 const UNREACHABLE_PARTITION: PartitionId = PartitionId(9_999);

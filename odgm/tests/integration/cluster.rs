@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::common::hosts::{TIMEOUT, leader, set, start, stop};
-use crate::common::{fields, operation, revision};
+use crate::common::{DeployOne as _, fields, operation, revision};
 use futures::future::join_all;
 use oprc_mesh::testing::LocalNetwork;
 use oprc_odgm::{JoinConfig, Odgm, OdgmConfig, OdgmError};

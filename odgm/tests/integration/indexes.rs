@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::common::hosts::TIMEOUT;
-use crate::common::{commit, committed, open, operation, revision, tag, write};
+use crate::common::{DeployOne as _, commit, committed, open, operation, revision, tag, write};
 use futures::future::join_all;
 use oprc_odgm::{Change, Commit, NewRevision, ObjectWrite, Partition};
 use oprc_types::catalog::{Class, ClassSettings, Index};

@@ -6,7 +6,7 @@ use std::slice;
 
 use crate::common::hosts::TIMEOUT;
 use crate::common::messages::run_until;
-use crate::common::{open, operation, revision};
+use crate::common::{DeployOne as _, open, operation, revision};
 use oprc_odgm::{NewRevision, Odgm};
 use oprc_types::catalog::{ClassSettings, MissedRuns, Schedule};
 use tokio::time::timeout;

@@ -6,7 +6,7 @@ use std::path::Path;
 use bytes::Bytes;
 use oprc_types::id::{ClassName, Digest};
 use oprc_types::manifest::Manifest;
-use oprc_types::wire::{Deploy, PutChunk};
+use oprc_types::wire::{ClassDeployment, Deploy, PutChunk};
 use oprc_wasm::{CompilerConfig, CompilerProgram, Runtime, RuntimeConfig};
 
 const MANIFEST: &str = include_str!("../../guests/ledger/oprc.toml");
@@ -48,10 +48,14 @@ pub(crate) fn upload(dir: &Path) -> PutChunk {
 }
 
 pub(crate) fn deployment(upload: &PutChunk) -> Deploy {
-    Deploy {
+    let class = ClassDeployment {
         class: class().to_string(),
         digest: upload.digest.clone(),
         settings: Manifest::parse(MANIFEST).unwrap().settings,
+        lose_state: Vec::new(),
+    };
+    Deploy {
+        classes: vec![class],
         ..Deploy::default()
     }
 }

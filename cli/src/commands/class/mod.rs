@@ -17,7 +17,7 @@ use self::transfer::export::{self, ExportArgs};
 use self::transfer::import::{self, ImportArgs};
 use self::typed_client::ClientCodeArgs;
 use self::upgrade::ClassUpgradeArgs;
-use self::versions::RollbackArgs;
+use self::versions::{ClassOrProject, RollbackArgs};
 use crate::arguments::address::{OfClass, class_path};
 use crate::client::Client;
 use crate::failure::Result;
@@ -30,9 +30,9 @@ pub(crate) enum ClassCommand {
     Describe(OfClass),
     /// List the versions of a class
     Versions(OfClass),
-    /// Promote the canary of a class to all its objects
-    Promote(OfClass),
-    /// Restore an earlier version of a class, or end its canary
+    /// Promote the canary of a class, or those of a project, to all objects
+    Promote(ClassOrProject),
+    /// Restore an earlier version of a class or project, or end its canary
     Rollback(RollbackArgs),
     /// Set, list or remove values that the code of a class reads as its configuration
     Config(ConfigArgs),
@@ -109,7 +109,7 @@ pub(crate) async fn run(client: &Client, command: ClassCommand) -> Result<()> {
         ClassCommand::Ls => versions::list_classes(client).await,
         ClassCommand::Describe(of) => describe::run(client, &of.class).await,
         ClassCommand::Versions(of) => versions::list(client, &of.class).await,
-        ClassCommand::Promote(of) => versions::promote(client, &of.class).await,
+        ClassCommand::Promote(of) => versions::promote(client, &of).await,
         ClassCommand::Rollback(args) => versions::roll_back(client, args).await,
         ClassCommand::Config(args) => config::config(client, args).await,
         ClassCommand::Secret(args) => config::secret(client, args).await,

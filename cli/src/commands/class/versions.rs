@@ -1,33 +1,66 @@
 //! `oprc class ls`, `versions`, `promote` and `rollback`: which version of a class runs.
 
+use std::path::{Path, PathBuf};
+
 use clap::Args;
-use oprc_gateway::documents::{ClassSummary, DeployResult};
+use oprc_gateway::documents::{ClassSummary, DeployResult, ProjectResult};
 use oprc_types::id::ClassName;
-use reqwest::StatusCode;
 use serde_json::json;
 
 use super::method_table;
 use crate::arguments::address::class_path;
 use crate::client::Client;
-use crate::commands::deploy::DEPLOY_TIMEOUT;
-use crate::failure::Result;
+use crate::commands::deploy::{DEFAULT_MANIFEST, DEPLOY_TIMEOUT, read_manifest};
+use crate::failure::{Failure, Result};
 use crate::terminal::message;
 use crate::terminal::output::{self, short_digest};
 use crate::terminal::relative_time::age;
 
+/// The classes that change their versions together.
+#[derive(Debug, Args)]
+pub(crate) struct ClassOrProject {
+    /// The class [default: the classes of the manifest, all at once]
+    class: Option<ClassName>,
+    /// The manifest [default: oprc.toml in the current directory]
+    #[arg(long, value_name = "FILE", conflicts_with = "class")]
+    manifest: Option<PathBuf>,
+}
+
+impl ClassOrProject {
+    fn classes(&self) -> Result<Vec<String>> {
+        if let Some(class) = &self.class {
+            return Ok(vec![class.to_string()]);
+        }
+        let default = Some(Path::new(DEFAULT_MANIFEST)).filter(|file| file.is_file());
+        let unnamed = || Failure::usage("name a class, or run this in the directory of a project");
+        let (_, classes) =
+            read_manifest(self.manifest.as_deref().or(default).ok_or_else(unnamed)?)?;
+        let names = classes.into_iter().map(|it| Some(it.name?.to_string()));
+        names.collect::<Option<_>>().ok_or_else(unnamed)
+    }
+
+    /// Sends `rollback` or `promote` for the classes.
+    async fn change(&self, client: &Client, action: &str) -> Result<Vec<DeployResult>> {
+        let body = json!({ "classes": self.classes()? });
+        let request = client.post(&["deployments", action]).json(&body);
+        let result: ProjectResult = request.timeout(DEPLOY_TIMEOUT).read().await?;
+        Ok(result.classes)
+    }
+}
+
 /// `oprc class rollback`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  oprc class rollback Counter\n  oprc class rollback Counter --to 3"
+    after_help = "Examples:\n  oprc class rollback          # the last deployment of this project\n  oprc class rollback Counter\n  oprc class rollback Counter --to 3"
 )]
 pub(crate) struct RollbackArgs {
-    /// The class
-    pub(crate) class: ClassName,
+    #[command(flatten)]
+    pub(crate) of: ClassOrProject,
     /// Version to restore, as `oprc class versions` lists it
     ///
     /// The default is the version before the current one. While the class has a canary, the default
     /// is the current version, which ends the canary.
-    #[arg(long, value_name = "VERSION", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "VERSION", requires = "class", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) to: Option<u64>,
 }
 
@@ -61,27 +94,34 @@ pub(super) fn table(classes: &[ClassSummary]) -> String {
     output::table(["class", "version", "component", "age"], rows)
 }
 
-/// Makes the canary the current version.
-pub(super) async fn promote(client: &Client, class: &ClassName) -> Result<()> {
-    let request = client.post(&class_path(class, &["promote"]));
-    let text = |deployed: DeployResult| {
-        let version = deployed.version;
-        let methods = method_table::of_deployment(&deployed);
-        format!("promoted {class} version {version} to all objects\n\n{methods}")
-    };
-    request.timeout(DEPLOY_TIMEOUT).show(text).await
+/// Makes canaries the current versions.
+pub(super) async fn promote(client: &Client, of: &ClassOrProject) -> Result<()> {
+    let results = of.change(client, "promote").await?;
+    print_results(
+        client,
+        &results,
+        |DeployResult { class, version, .. }| {
+            format!("promoted {class} version {version} to all objects")
+        },
+    )
 }
 
-/// Deploys an earlier version again, as a new version.
+/// Deploys earlier versions again, as new versions.
 pub(super) async fn roll_back(client: &Client, args: RollbackArgs) -> Result<()> {
-    let RollbackArgs { class, to } = args;
-    let request = client.post(&class_path(&class, &["rollback"]));
-    let request = request.json(&json!({ "to": to })).timeout(DEPLOY_TIMEOUT);
-    let response = request.send().await?;
+    let RollbackArgs { of, to } = args;
+    let results = match (&of.class, to) {
+        (Some(class), Some(to)) => {
+            let request = client.post(&class_path(class, &["rollback"]));
+            let request = request.json(&json!({ "to": to })).timeout(DEPLOY_TIMEOUT);
+            vec![request.read().await?]
+        }
+        _ => of.change(client, "rollback").await?,
+    };
+
     let target = to.map_or("the previous version".into(), |to| format!("version {to}"));
-    client.show(&response, |deployed: DeployResult| {
-        let version = deployed.version;
-        let result = if response.status == StatusCode::OK {
+    print_results(client, &results, |deployed| {
+        let DeployResult { class, version, .. } = deployed;
+        if deployed.unchanged {
             format!("unchanged: {class} version {version} already has the code of {target}")
         } else if let Some(ended) = deployed.ended_canary {
             format!(
@@ -89,7 +129,22 @@ pub(super) async fn roll_back(client: &Client, args: RollbackArgs) -> Result<()>
             )
         } else {
             format!("rolled {class} back to {target}, as version {version}")
-        };
-        result + "\n\n" + &method_table::of_deployment(&deployed)
+        }
     })
+}
+
+/// Prints a title and the methods for each class.
+fn print_results(
+    client: &Client,
+    results: &[DeployResult],
+    title: impl Fn(&DeployResult) -> String,
+) -> Result<()> {
+    for (index, deployed) in results.iter().enumerate() {
+        if index > 0 {
+            client.report("")?;
+        }
+        let methods = method_table::of_deployment(deployed);
+        client.print(deployed, &format!("{}\n\n{methods}", title(deployed)))?;
+    }
+    Ok(())
 }

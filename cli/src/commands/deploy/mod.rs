@@ -1,25 +1,25 @@
-//! `oprc deploy`: uploads a component as a class, or deploys all classes of a manifest.
+//! `oprc deploy`: uploads a component as a class, or deploys all classes of a manifest as one.
 
 mod preview;
 mod progress;
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Args;
-use oprc_gateway::documents::DeployResult;
+use oprc_gateway::documents::{DeployResult, ProjectPlan};
 use oprc_types::catalog::CANARY_PERCENT_MAX;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
 use oprc_types::limits::{COMPONENT_BYTES_MAX, DEPLOY_MS_MAX, MANIFEST_BYTES_MAX};
 use oprc_types::manifest::Manifest;
-use reqwest::{Method, StatusCode};
+use oprc_types::wire::ClassDeployment;
 
 use super::class::method_table;
-use crate::arguments::address::class_path;
 use crate::arguments::input_file;
-use crate::client::{Client, Response, Upload};
+use crate::client::{Client, Response, Upload, parse_json};
 use crate::download::{self, DownloadArgs, Reference};
 use crate::failure::{Failure, Result};
 use crate::project::is_development_build;
@@ -56,12 +56,14 @@ pub(crate) struct DeployArgs {
     /// The manifest [default: oprc.toml in the current directory, if it exists]
     #[arg(long, value_name = "FILE")]
     pub(crate) manifest: Option<PathBuf>,
-    /// Deploy even if methods of the running version are missing or have other types, or stored
-    /// values would be lost
+    /// Deploy even if this breaks callers of the running version
     ///
     /// Also compiles a component again that the server refused before.
     #[arg(long)]
     pub(crate) force: bool,
+    /// Deploy even if the stored values of this field are lost or misread; can be repeated
+    #[arg(long, value_name = "CLASS.FIELD")]
+    pub(crate) lose_state: Vec<String>,
     /// Deploy as a canary for this percentage of the class's objects, 1 to 99; repeat with another
     /// number to change it
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(1..=i64::from(CANARY_PERCENT_MAX)))]
@@ -78,6 +80,8 @@ pub(crate) struct DeployArgs {
 struct Deployment {
     class: ClassName,
     component: ComponentSource,
+    /// What the manifest calls the component.
+    file_name: String,
     manifest: Option<String>,
 }
 
@@ -98,78 +102,140 @@ struct LoadedDeployment {
 
 pub(crate) async fn run(client: &Client, args: DeployArgs) -> Result<()> {
     let classes = load(&args).await?;
-    if !args.dry_run {
-        let is_slow = |class: &&LoadedDeployment| is_development_build(&class.component);
-        if let Some(LoadedDeployment { origin, .. }) = classes.iter().find(is_slow) {
-            return Err(Failure::Usage(format!(
-                "{origin} is a development build of `oprc dev`, whose calls are slow; run the build command of the project, and deploy again"
-            )));
-        }
-        // No class changes before all are checked. The deployment of the first one is its check.
-        for class in classes.iter().skip(1) {
-            class.submit(client, &args, true).await?;
-        }
+    if args.dry_run {
+        return show_plan(client, &classes, &args).await;
     }
-    let is_unchanged = publish(client, &classes, &args).await?;
+    let is_slow = |class: &&LoadedDeployment| is_development_build(&class.component);
+    if let Some(LoadedDeployment { origin, .. }) = classes.iter().find(is_slow) {
+        return Err(Failure::Usage(format!(
+            "{origin} is a development build of `oprc dev`, whose calls are slow; run the build command of the project, and deploy again"
+        )));
+    }
+
+    let results = deploy(client, &classes, &args).await?;
+    print_results(client, &classes, &results)?;
     let is_remote =
         |class: &LoadedDeployment| matches!(class.deployment.component, ComponentSource::Remote(_));
-    if is_unchanged && !args.dry_run && !classes.iter().any(is_remote) {
+    if results.iter().all(|result| result.unchanged) && !classes.iter().any(is_remote) {
         client
             .note("hint: after an edit, build the project before you deploy it, or use `oprc dev`");
     }
     Ok(())
 }
 
-/// Deploys or previews each class, and prints the results.
-/// Returns whether the server had all of these classes already.
-async fn publish(client: &Client, classes: &[LoadedDeployment], args: &DeployArgs) -> Result<bool> {
-    let mut is_unchanged = true;
-    for (index, class) in classes.iter().enumerate() {
-        let response = class.submit(client, args, args.dry_run).await?;
-        is_unchanged &= response.status == StatusCode::OK;
+/// Prints what would change in each class. Then fails if the deployment would be refused.
+async fn show_plan(client: &Client, classes: &[LoadedDeployment], args: &DeployArgs) -> Result<()> {
+    let plan: ProjectPlan = parse_json(&upload(client, classes, args).await?.body)?;
+    for (index, class) in plan.classes.iter().enumerate() {
         if index > 0 {
             client.report("")?;
         }
-        if args.dry_run {
-            client.show(&response, preview::text)?;
-        } else {
-            class.print(client, &response)?;
-        }
+        client.print(class, &preview::text(class))?;
     }
-    Ok(is_unchanged)
+    plan.refusal
+        .map_or(Ok(()), |refusal| Err(progress::failure(&refusal)))
+}
+
+/// Deploys the classes, and shows the progress. Returns a result for each.
+async fn deploy(
+    client: &Client,
+    classes: &[LoadedDeployment],
+    args: &DeployArgs,
+) -> Result<Vec<DeployResult>> {
+    let accepted = upload(client, classes, args).await?;
+    let first = &classes[0].deployment.class;
+    let result = Box::pin(progress::follow(client, first, &subject(classes), accepted)).await?;
+    Ok(result.classes)
+}
+
+/// Sends the manifest and each of its components in one request. `classes` must not be empty.
+async fn upload(
+    client: &Client,
+    classes: &[LoadedDeployment],
+    args: &DeployArgs,
+) -> Result<Response> {
+    let first = &classes[0].deployment;
+    let files: BTreeMap<_, _> = classes
+        .iter()
+        .map(|it| (it.deployment.file_name.clone(), it.component.clone()))
+        .collect();
+    let manifest = first.manifest.as_deref().unwrap_or_default();
+    let bar = output::byte_progress(&format!("uploading {}", subject(classes)));
+    let upload = Upload::new(manifest, files.into_iter().collect(), bar.clone());
+
+    let response = client
+        .post(&["deployments"])
+        .query("class", (classes.len() == 1).then_some(&first.class))
+        .switch("force", args.force)
+        .query("lose_state", &args.lose_state)
+        .switch("dry_run", args.dry_run)
+        .query("canary", args.canary)
+        .header("prefer", Some("respond-async"))
+        .timeout(UPLOAD_TIMEOUT)
+        .send_with(|request| upload.attach_to(request))
+        .await;
+    bar.finish_and_clear();
+    response
+}
+
+/// Names the classes in a line of progress.
+fn subject(classes: &[LoadedDeployment]) -> String {
+    match classes {
+        [only] => only.deployment.class.to_string(),
+        all => format!("{} classes", all.len()),
+    }
+}
+
+fn print_results(
+    client: &Client,
+    classes: &[LoadedDeployment],
+    results: &[DeployResult],
+) -> Result<()> {
+    for (index, (class, result)) in classes.iter().zip(results).enumerate() {
+        if index > 0 {
+            client.report("")?;
+        }
+        class.print(client, result)?;
+    }
+    Ok(())
 }
 
 /// For whom [`deploy_project`] works.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// Results are printed. Incompatible versions are deployed too, because methods come and go
-    /// while a class is developed.
+    /// Results are printed. Incompatible versions are deployed too, because methods and fields
+    /// come and go while a class is developed.
     Development,
     /// Nothing is printed on standard output.
     Tests,
 }
 
-/// Deploys the classes of the project in `dir`, and returns their names. Unlike [`run`], it does
-/// not check all classes first, which would take further uploads.
+/// Deploys the classes of the project in `dir`, and returns their names.
 pub(crate) async fn deploy_project(
     client: &Client,
     dir: &Path,
     purpose: Purpose,
 ) -> Result<Vec<ClassName>> {
-    let args = DeployArgs {
+    let mut args = DeployArgs {
         manifest: Some(dir.join(DEFAULT_MANIFEST)),
         force: purpose == Purpose::Development,
         ..DeployArgs::default()
     };
     let classes = load(&args).await?;
+    let names: Vec<_> = classes
+        .iter()
+        .map(|it| it.deployment.class.clone())
+        .collect();
     if purpose == Purpose::Development {
-        publish(client, &classes, &args).await?;
-    } else {
-        for class in &classes {
-            class.submit(client, &args, false).await?;
-        }
+        let any_field = |class| format!("{class}.{}", ClassDeployment::ANY_FIELD);
+        args.lose_state = names.iter().map(any_field).collect();
     }
-    Ok(classes.into_iter().map(|it| it.deployment.class).collect())
+
+    let results = deploy(client, &classes, &args).await?;
+    if purpose == Purpose::Development {
+        print_results(client, &classes, &results)?;
+    }
+    Ok(names)
 }
 
 /// Reads the manifest and the components. Classes with the same source get the same bytes, even if
@@ -227,43 +293,25 @@ fn resolve_all(args: &DeployArgs) -> Result<Vec<Deployment>> {
 }
 
 impl LoadedDeployment {
-    /// Uploads the component and waits until it is deployed or checked. Shows the progress of both.
-    async fn submit(&self, client: &Client, args: &DeployArgs, dry_run: bool) -> Result<Response> {
-        let class = &self.deployment.class;
-        let manifest = self.deployment.manifest.clone();
-        let bar = output::byte_progress(&format!("uploading {class}"));
-        let upload = Upload::new(self.component.clone(), manifest, bar.clone());
-        let response = client
-            .request(Method::PUT, &class_path(class, &[]))
-            .switch("force", args.force)
-            .switch("dry_run", dry_run)
-            .query("canary", args.canary)
-            .header("prefer", Some("respond-async"))
-            .timeout(UPLOAD_TIMEOUT)
-            .send_with(|request| upload.attach_to(request))
-            .await;
-        bar.finish_and_clear();
-        let response = response?;
-        // a dry run has no state
-        if response.status != StatusCode::ACCEPTED {
-            return Ok(response);
-        }
-        Box::pin(progress::follow(client, class, response)).await
-    }
-
-    fn print(&self, client: &Client, response: &Response) -> Result<()> {
+    fn print(&self, client: &Client, deployed: &DeployResult) -> Result<()> {
+        let DeployResult { class, version, .. } = deployed;
         let origin = &self.origin;
-        let result = match response.status {
-            StatusCode::OK => "unchanged:",
-            _ => "deployed",
+        let result = if deployed.unchanged {
+            "unchanged:"
+        } else {
+            "deployed"
         };
-        client.show(response, |deployed: DeployResult| {
-            let DeployResult { class, version, .. } = &deployed;
-            let share = |share| format!(" as a canary for {share}% of its objects");
-            let canary = deployed.canary.map(share).unwrap_or_default();
-            let methods = method_table::of_deployment(&deployed);
-            format!("{result} {class} version {version}{canary} from {origin}\n\n{methods}")
-        })?;
+        let share = |share| format!(" as a canary for {share}% of its objects");
+        let canary = deployed.canary.map(share).unwrap_or_default();
+        let methods = method_table::of_deployment(deployed);
+        let text = format!("{result} {class} version {version}{canary} from {origin}\n\n{methods}");
+        client.print(deployed, &text)?;
+
+        for field in &deployed.lost_state {
+            client.note(&format!(
+                "warning: this version gives up the stored values of {class}.{field}"
+            ));
+        }
         if matches!(&self.deployment.component, ComponentSource::Remote(at) if !at.is_pinned()) {
             client.note(&format!(
                 "hint: to deploy the same component again, name it with its digest: {origin}"
@@ -313,6 +361,7 @@ fn resolve(
     Ok(Deployment {
         class: class.map_or_else(|| component.class_name(), Ok)?,
         component,
+        file_name: manifest.component.unwrap_or_default().display().to_string(),
         manifest: text,
     })
 }

@@ -8,8 +8,8 @@ use crate::terminal::output::{self, cell, short_digest};
 const COMPONENT: &str = "component";
 
 /// A sentence and a table of the changes.
-pub(super) fn text(preview: DeploymentPreview) -> String {
-    let DeploymentPreview { class, version, .. } = &preview;
+pub(super) fn text(preview: &DeploymentPreview) -> String {
+    let DeploymentPreview { class, version, .. } = preview;
     let is_new = |change: &SettingChange| change.name == COMPONENT && change.before.is_none();
     if preview.changes.is_empty() {
         return format!("{class} would not change: it has this component and these settings");
@@ -19,12 +19,12 @@ pub(super) fn text(preview: DeploymentPreview) -> String {
     } else {
         format!("version {version} of {class} would differ from the current one:")
     };
-    let rows = preview.changes.into_iter().map(|change| {
-        let [before, after] = [change.before, change.after].map(|value| match value {
+    let rows = preview.changes.iter().map(|change| {
+        let [before, after] = [&change.before, &change.after].map(|value| match value.clone() {
             Some(digest) if change.name == COMPONENT => short_digest(&digest),
             value => cell(value),
         });
-        [change.name, before, after]
+        [change.name.clone(), before, after]
     });
     title + "\n\n" + &output::table(["name", "now", "then"], rows)
 }
@@ -37,7 +37,7 @@ mod tests {
 
     fn text(version: u64, changes: &Value) -> String {
         let preview = json!({ "class": "Counter", "version": version, "changes": changes });
-        super::text(from_value(preview).unwrap())
+        super::text(&from_value(preview).unwrap())
     }
 
     #[test]

@@ -1,11 +1,10 @@
 //! Follows a deployment that the server has accepted until it ends, and shows its state.
 
-use std::io;
 use std::time::Duration;
 
-use oprc_gateway::documents::DeploymentDocument;
+use oprc_gateway::documents::{DeploymentDocument, ProjectResult};
 use oprc_types::id::ClassName;
-use reqwest::StatusCode;
+use serde_json::value::RawValue;
 use tokio::time::sleep;
 
 use crate::arguments::address::class_path;
@@ -30,35 +29,29 @@ struct PlainLines {
     elapsed_ms: u64,
 }
 
-/// Waits for the end of the deployment that `response` describes. Returns the response that a
-/// request without `Prefer: respond-async` would have got.
+/// Waits for the end of the deployment that `response` describes. `class` is one of its
+/// classes, and `subject` names all of them.
 ///
 /// # Errors
 /// The problem of the deployment, or its state cannot be read for [`RETRY_TIME`].
 pub(super) async fn follow(
     client: &Client,
     class: &ClassName,
+    subject: &str,
     mut response: Response,
-) -> Result<Response> {
+) -> Result<ProjectResult> {
     // It is cleared when it is dropped.
     let status_line = output::status_line();
     let mut lines = PlainLines::default();
     loop {
         let deployment: DeploymentDocument = parse_json(&response.body)?;
         if let Some(problem) = &deployment.problem {
-            let absent = || Failure::unexpected("the deployment failed without a problem document");
-            let problem = Problem::parse(problem.get().as_bytes()).ok_or_else(absent)?;
-            return Err(Failure::Problem(Box::new(problem)));
+            return Err(failure(problem));
         }
-        if let Some(result) = &deployment.result {
-            response.body = serde_json::to_vec(result).map_err(io::Error::from)?.into();
-            response.status = match deployment.unchanged {
-                Some(true) => StatusCode::OK,
-                _ => StatusCode::CREATED,
-            };
-            return Ok(response);
+        if let Some(result) = deployment.result {
+            return Ok(result);
         }
-        let text = text(&deployment, class);
+        let text = text(&deployment, subject);
         if status_line.is_hidden() && lines.is_due(&deployment) {
             client.note(&text);
         }
@@ -70,13 +63,22 @@ pub(super) async fn follow(
     }
 }
 
-fn text(deployment: &DeploymentDocument, class: &ClassName) -> String {
+/// The failure for a problem document inside a successful response.
+pub(super) fn failure(problem: &RawValue) -> Failure {
+    match Problem::parse(problem.get().as_bytes()) {
+        Some(problem) => Failure::Problem(Box::new(problem)),
+        None => Failure::unexpected("the deployment failed without a problem document"),
+    }
+}
+
+fn text(deployment: &DeploymentDocument, subject: &str) -> String {
     let state = match deployment.state.as_str() {
         "waiting" => "waiting for the compiler",
+        "indexing" => "building indexes",
         state => state,
     };
     let seconds = deployment.elapsed_ms.unwrap_or(0) / 1_000;
-    format!("deploying {class}: {state} ({seconds} s)")
+    format!("deploying {subject}: {state} ({seconds} s)")
 }
 
 impl PlainLines {
@@ -99,7 +101,6 @@ mod tests {
 
     #[test]
     fn line_is_printed_for_a_new_state_and_after_a_long_time() {
-        let class = ClassName::parse("Cart").unwrap();
         let mut lines = PlainLines::default();
         let states = [
             ("waiting", 1_000),
@@ -114,7 +115,7 @@ mod tests {
         });
         let due = deployments.iter().filter(|state| lines.is_due(state));
         assert_eq!(
-            due.map(|state| text(state, &class)).collect::<Vec<_>>(),
+            due.map(|state| text(state, "Cart")).collect::<Vec<_>>(),
             [
                 "deploying Cart: waiting for the compiler (1 s)",
                 "deploying Cart: compiling (2 s)",

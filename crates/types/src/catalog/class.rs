@@ -1,6 +1,6 @@
 //! A deployed class and its methods.
 
-use super::settings::{ClassSettings, Colocation};
+use super::settings::{ClassSettings, Colocation, Index};
 use super::state_shape::StateShape;
 use crate::id::{ClassId, ClassName, ObjectId, prefix_slot, slot};
 use crate::schema::MethodSchema;
@@ -54,10 +54,26 @@ pub struct Class {
     /// Its documentation; empty if the component declares none.
     #[prost(string, tag = "14")]
     pub doc: String,
+    /// Indexes that partitions maintain besides those in the settings.
+    #[prost(message, repeated, tag = "20")]
+    pub standby_indexes: Vec<StandbyIndex>,
     /// The component exports `wasi:http/incoming-handler`, so the class serves HTTP requests
     /// itself.
     #[prost(bool, tag = "79")]
     pub serves_http: bool,
+}
+
+/// An index of the next version of a class, which is built before that version takes effect, or of
+/// the previous one, which queries in flight still read.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct StandbyIndex {
+    /// Its definition.
+    #[prost(message, required, tag = "1")]
+    pub index: Index,
+    /// When partitions drop it, in milliseconds since the Unix epoch. So an interrupted deployment
+    /// leaves nothing behind.
+    #[prost(uint64, tag = "2")]
+    pub until_ms: u64,
 }
 
 /// A version of a class that serves a percentage of its objects.
@@ -120,6 +136,7 @@ impl Class {
             digest: self.digest.clone(),
             settings: self.settings.clone(),
             schedule_starts_ms: self.schedule_starts_ms.clone(),
+            standby_indexes: self.standby_indexes.clone(),
             methods: Vec::new(),
             doc: String::new(),
             canary: None,
@@ -129,6 +146,18 @@ impl Class {
             }),
             ..*self
         }
+    }
+
+    /// The indexes that partitions maintain at a time, in milliseconds since the Unix epoch.
+    pub fn indexes_at(&self, at_ms: u64) -> impl Iterator<Item = &Index> {
+        let standby = self
+            .standby_indexes
+            .iter()
+            .filter(move |it| it.until_ms > at_ms);
+        self.settings
+            .indexes
+            .iter()
+            .chain(standby.map(|it| &it.index))
     }
 
     /// The state version. 0 if the class does not declare its state.

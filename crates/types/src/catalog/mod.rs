@@ -24,7 +24,7 @@ mod view;
 mod view_encoding;
 
 pub use canary::{CANARY_PERCENT_MAX, CallTarget};
-pub use class::{Canary, Class, Method, Param};
+pub use class::{Canary, Class, Method, Param, StandbyIndex};
 pub use class_access::{ClassAccess, ClassUse};
 pub use class_config::{
     ConfigEntry, ConfigValue, EncryptedSecret, check_new_values, check_total, merge_config,

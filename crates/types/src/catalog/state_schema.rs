@@ -5,7 +5,7 @@
 //! needs a new one that reads it. The keywords that count are those of `docs/reference/values.md`;
 //! others are ignored.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::ptr;
 
 use serde_json::Value;
@@ -349,10 +349,14 @@ pub(super) struct Comparison {
 impl Comparison {
     /// Returns a breaking change for each field that has one. A new field breaks nothing: it has
     /// its initial value, or none.
-    pub(super) fn of_fields(&mut self, stored: Schema<'_>, read: Schema<'_>) -> Vec<String> {
+    pub(super) fn of_fields(
+        &mut self,
+        stored: Schema<'_>,
+        read: Schema<'_>,
+    ) -> BTreeMap<String, String> {
         let changes = stored.properties().filter_map(|(name, field)| {
             let change = self.of_member(name, field, read, &Value::Null, 0)?;
-            Some(format!("{name}{change}"))
+            Some((name.to_owned(), format!("{name}{change}")))
         });
         changes.collect()
     }

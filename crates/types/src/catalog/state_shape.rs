@@ -60,8 +60,8 @@ impl StateShape {
     }
 
     /// Describes each change by which code with the shape `next` would lose or misread what code
-    /// with this shape has stored.
-    pub fn breaking_changes(&self, next: &Self) -> Vec<String> {
+    /// with this shape has stored, by the name of the field.
+    pub fn breaking_changes(&self, next: &Self) -> BTreeMap<String, String> {
         let stored = self.document();
         let read = next.document();
         Comparison::default().of_fields(Schema::root(&stored), Schema::root(&read))
@@ -104,7 +104,7 @@ mod tests {
 
     fn changes(before: &Value, after: &Value) -> String {
         let [before, after] = [before, after].map(|field| shape(&json!({ "f": field })));
-        before.breaking_changes(&after).join("; ")
+        before.breaking_changes(&after).into_values().collect()
     }
 
     #[test]
@@ -112,7 +112,10 @@ mod tests {
         let number = json!({ "type": "number" });
         let before = shape(&json!({ "total": number }));
         let after = shape(&json!({ "amount": number }));
-        assert_eq!(before.breaking_changes(&after), ["total is removed"]);
+        assert_eq!(
+            before.breaking_changes(&after),
+            [("total".to_owned(), "total is removed".to_owned())].into()
+        );
         assert!(shape(&json!({})).breaking_changes(&after).is_empty());
         assert_eq!(after.fields()["amount"], "number");
     }

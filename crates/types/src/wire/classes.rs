@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use crate::catalog::{Class, ClassSettings};
+use crate::error::Problem;
 
 /// Uploads a chunk of a component. Chunks are sent in order, and offset 0 starts again. The host
 /// checks the digest after the last one.
@@ -33,9 +34,35 @@ pub struct ChunkStored {
     pub complete: bool,
 }
 
-/// Deploys a component that the host has stored.
+/// Deploys classes whose components the host has stored: all of them, or none.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Deploy {
+    /// At least one class.
+    #[prost(message, repeated, tag = "1")]
+    pub classes: Vec<ClassDeployment>,
+    /// Deploy even if this breaks callers of the previous versions.
+    #[prost(bool, tag = "2")]
+    pub force: bool,
+    /// Deploy canaries for this percentage of the objects, 1 to
+    /// [`crate::catalog::CANARY_PERCENT_MAX`].
+    #[prost(uint32, optional, tag = "3")]
+    pub canary_percent: Option<u32>,
+    /// Answer with the state of the deployment instead of waiting for its end.
+    #[prost(bool, tag = "4")]
+    pub respond_async: bool,
+}
+
+impl Deploy {
+    /// The names of the classes, as the subject of an error.
+    pub fn subject(&self) -> String {
+        let names: Vec<_> = self.classes.iter().map(|it| it.class.as_str()).collect();
+        names.join(", ")
+    }
+}
+
+/// One class of a [`Deploy`].
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ClassDeployment {
     /// The name of the class.
     #[prost(string, tag = "1")]
     pub class: String,
@@ -45,53 +72,52 @@ pub struct Deploy {
     /// The settings of the manifest.
     #[prost(message, required, tag = "3")]
     pub settings: ClassSettings,
-    /// Deploy even if this breaks callers of the previous version.
-    #[prost(bool, tag = "4")]
-    pub force: bool,
-    /// Answer with the state of the deployment instead of waiting for its end.
-    #[prost(bool, tag = "6")]
-    pub respond_async: bool,
+    /// The fields whose stored values may be lost, or [`Self::ANY_FIELD`].
+    #[prost(string, repeated, tag = "4")]
+    pub lose_state: Vec<String>,
 }
 
-/// Deploys a stored component as the canary of an existing class.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct DeployCanary {
-    /// The class and its new component.
-    #[prost(message, required, tag = "1")]
-    pub deploy: Deploy,
-    /// 1 to [`crate::catalog::CANARY_PERCENT_MAX`].
-    #[prost(uint32, tag = "2")]
-    pub percent: u32,
+impl ClassDeployment {
+    /// Gives up all stored values of a class that is under development.
+    pub const ANY_FIELD: &str = "*";
 }
 
-/// Checks a deployment of a stored component without deploying it.
+/// Checks a deployment without deploying it.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct PreviewDeployment {
-    /// The class and its new component.
+    /// The classes and their new components.
     #[prost(message, required, tag = "1")]
     pub deploy: Deploy,
-    /// The percentage of the canary; absent for the class itself.
-    #[prost(uint32, optional, tag = "2")]
-    pub canary_percent: Option<u32>,
 }
 
-/// Makes the canary of a class its current version.
+/// What a deployment would do.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct DeploymentPlan {
+    /// The classes as they would be, without those that no consent would make acceptable.
+    #[prost(message, repeated, tag = "1")]
+    pub classes: Vec<Class>,
+    /// All reasons for which the deployment would be refused.
+    #[prost(message, optional, tag = "2")]
+    pub refusal: Option<Problem>,
+}
+
+/// Makes the canaries of classes their current versions, all at once.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Promotion {
-    /// The name of the class.
-    #[prost(string, tag = "1")]
-    pub class: String,
-    /// As [`Rollback::scopes`], for the canary.
+    /// The names of the classes. At least one must have a canary.
+    #[prost(string, repeated, tag = "1")]
+    pub classes: Vec<String>,
+    /// As [`Rollback::scopes`], for the canaries.
     #[prost(string, repeated, tag = "2")]
     pub scopes: Vec<String>,
 }
 
-/// Deploys an earlier version of a class again.
+/// Deploys earlier versions of classes again, all at once.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Rollback {
-    /// The name of the class.
-    #[prost(string, tag = "1")]
-    pub class: String,
+    /// The names of the classes. Only those that were changed last are rolled back.
+    #[prost(string, repeated, tag = "1")]
+    pub classes: Vec<String>,
     /// The version; absent for the one before the current one.
     #[prost(uint64, optional, tag = "2")]
     pub version: Option<u64>,
@@ -119,6 +145,24 @@ pub struct Deployed {
     /// The version of the canary that this deployment ended; 0 if there was none.
     #[prost(uint64, tag = "5")]
     pub ended_canary_version: u64,
+    /// The fields whose stored values this version loses or misreads, with the deployer's consent.
+    #[prost(string, repeated, tag = "6")]
+    pub lost_state: Vec<String>,
+}
+
+/// The classes that one entry of the catalog has deployed.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct DeployedClasses {
+    /// In the order of the request.
+    #[prost(message, repeated, tag = "1")]
+    pub items: Vec<Deployed>,
+}
+
+impl DeployedClasses {
+    /// The catalog revision that contains all of them.
+    pub fn revision(&self) -> u64 {
+        self.items.iter().map(|it| it.revision).max().unwrap_or(0)
+    }
 }
 
 /// Removes a class.
@@ -209,4 +253,7 @@ pub struct FetchComponent {
     /// A host that has stored it.
     #[prost(uint64, tag = "2")]
     pub from: u64,
+    /// Also compile it, because this class is about to use it.
+    #[prost(string, optional, tag = "3")]
+    pub compile_for: Option<String>,
 }

@@ -1,6 +1,6 @@
 //! The state of a deployment that runs without a request.
 
-use super::classes::Deployed;
+use super::classes::DeployedClasses;
 use crate::error::{Code, Execution, Problem};
 use crate::id::ClassId;
 
@@ -32,7 +32,7 @@ impl DeploymentStart {
 /// Reads the state of a deployment on the host that runs it.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ReadDeployment {
-    /// The class that the caller may deploy. A deployment of another class is not found.
+    /// A class that the caller may deploy. A deployment without this class is not found.
     #[prost(string, tag = "1")]
     pub class: String,
     /// See [`DeploymentStatus::number`].
@@ -43,8 +43,8 @@ pub struct ReadDeployment {
 /// The answer to a deployment.
 #[derive(Debug)]
 pub enum DeployAnswer {
-    /// The class is deployed.
-    Deployed(Box<Deployed>),
+    /// The classes are deployed.
+    Deployed(DeployedClasses),
     /// The state of a deployment whose request has set `respond_async`.
     Accepted(Box<DeploymentStatus>),
 }
@@ -63,10 +63,13 @@ pub struct DeploymentStatus {
     pub elapsed_ms: u64,
     /// The result in the state [`DeploymentState::Done`].
     #[prost(message, optional, tag = "4")]
-    pub deployed: Option<Deployed>,
+    pub deployed: Option<DeployedClasses>,
     /// The error in the state [`DeploymentState::Failed`].
     #[prost(message, optional, tag = "5")]
     pub problem: Option<Problem>,
+    /// The names of its classes; empty if it is lost.
+    #[prost(string, repeated, tag = "6")]
+    pub classes: Vec<String>,
 }
 
 /// How far a deployment is.
@@ -77,7 +80,7 @@ pub enum DeploymentState {
     Waiting = 0,
     /// The host compiles and checks the component.
     Compiling = 1,
-    /// Other hosts copy the component, and the catalog commits the version.
+    /// Other hosts copy and compile the components.
     Distributing = 2,
     /// It has taken effect.
     Done = 3,
@@ -85,6 +88,8 @@ pub enum DeploymentState {
     Failed = 4,
     /// Its host has restarted or was removed. It may have taken effect.
     Lost = 5,
+    /// The partitions build new indexes. Then the catalog commits the versions.
+    Indexing = 6,
 }
 
 impl DeploymentState {
@@ -94,6 +99,7 @@ impl DeploymentState {
             Self::Waiting => "waiting",
             Self::Compiling => "compiling",
             Self::Distributing => "distributing",
+            Self::Indexing => "indexing",
             Self::Done => "done",
             Self::Failed => "failed",
             Self::Lost => "lost",

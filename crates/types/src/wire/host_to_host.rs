@@ -142,9 +142,9 @@ pub struct Proposed {
     /// The first revision that contains it.
     #[prost(uint64, tag = "1")]
     pub revision: u64,
-    /// The result of a deployment.
-    #[prost(message, optional, boxed, tag = "2")]
-    pub deployed: Option<Box<Deployed>>,
+    /// The result of a deployment, for each class.
+    #[prost(message, repeated, tag = "2")]
+    pub deployed: Vec<Deployed>,
 }
 
 /// Messages from the outbox of one partition to another partition.

@@ -51,9 +51,9 @@ pub use calls::{
 pub use class_config::{ChangeConfig, ConfigRead, ReadConfig};
 pub use class_storage::{ClassStorage, Quota, StorageLimit};
 pub use classes::{
-    ChangeSuspension, ChunkRead, ChunkStored, ClassVersions, Deploy, DeployCanary, Deployed,
-    FetchComponent, ListVersions, PreviewDeployment, Promotion, PutChunk, ReadChunk, RemoveClass,
-    Revision, Rollback,
+    ChangeSuspension, ChunkRead, ChunkStored, ClassDeployment, ClassVersions, Deploy, Deployed,
+    DeployedClasses, DeploymentPlan, FetchComponent, ListVersions, PreviewDeployment, Promotion,
+    PutChunk, ReadChunk, RemoveClass, Revision, Rollback,
 };
 pub use consistency::Consistency;
 pub use dead_letters::{

@@ -7,9 +7,9 @@ use super::call_listings::{CallPage, InboxPurged, ListCalls, PurgeInbox};
 use super::calls::{AwaitObject, CancelCall, CancelledCall, Invoke, Invoked};
 use super::class_config::{ChangeConfig, ConfigRead, ReadConfig};
 use super::classes::{
-    ChangeSuspension, ChunkRead, ChunkStored, ClassVersions, Deploy, DeployCanary, Deployed,
-    FetchComponent, ListVersions, PreviewDeployment, Promotion, PutChunk, ReadChunk, RemoveClass,
-    Revision, Rollback,
+    ChangeSuspension, ChunkRead, ChunkStored, ClassVersions, Deploy, DeployedClasses,
+    DeploymentPlan, FetchComponent, ListVersions, PreviewDeployment, Promotion, PutChunk,
+    ReadChunk, RemoveClass, Revision, Rollback,
 };
 use super::dead_letters::{ChangeDeadLetters, DeadLetterPage, DeadLettersChanged, ListDeadLetters};
 use super::deployments::{DeploymentStatus, ReadDeployment};
@@ -61,7 +61,7 @@ pub enum Op {
     /// Upload a chunk of a component to the host.
     #[prost(message, tag = "16")]
     PutChunk(PutChunk),
-    /// Deploy a component that the host has stored.
+    /// Deploy classes whose components the host has stored.
     #[prost(message, tag = "17")]
     Deploy(Box<Deploy>),
     /// Remove a class.
@@ -109,13 +109,10 @@ pub enum Op {
     /// Read the state of an asynchronous call.
     #[prost(message, tag = "51")]
     ReadInvocation(ReadInvocation),
-    /// Deploy an earlier version of a class again; answered like [`Op::Deploy`].
+    /// Deploy earlier versions of classes again; answered like [`Op::Deploy`].
     #[prost(message, tag = "70")]
     RollBack(Rollback),
-    /// Deploy a component as the canary of a class; answered like [`Op::Deploy`].
-    #[prost(message, tag = "71")]
-    DeployCanary(Box<DeployCanary>),
-    /// Replace a class by its canary; answered like [`Op::Deploy`].
+    /// Replace classes by their canaries; answered like [`Op::Deploy`].
     #[prost(message, tag = "72")]
     Promote(Promotion),
     /// Forward an HTTP request to the handler of a class.
@@ -181,8 +178,7 @@ pub enum Op {
     /// Read the next piece of an HTTP handler's response.
     #[prost(message, tag = "100")]
     ReadResponse(ReadResponse),
-    /// Check a deployment without deploying anything; answered like [`Op::Deploy`], with the class
-    /// as it would be.
+    /// Check a deployment without deploying anything.
     #[prost(message, tag = "102")]
     PreviewDeployment(Box<PreviewDeployment>),
     /// Read what this host has measured of the calls of a class.
@@ -218,11 +214,11 @@ pub enum Op {
 /// An operation that changes the catalog, and its description for the audit log.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct AuditedRequest {
-    /// The description.
-    #[prost(message, required, tag = "1")]
-    pub description: AuditedOperation,
+    /// The description; for an operation on several classes, one for each.
+    #[prost(message, repeated, tag = "1")]
+    pub descriptions: Vec<AuditedOperation>,
     /// The operation; absent if the sender is newer than this build.
-    #[prost(oneof = "Op", tags = "17, 18, 23, 24, 70, 71, 72, 86, 96, 103")]
+    #[prost(oneof = "Op", tags = "17, 18, 23, 24, 70, 72, 86, 96, 103")]
     pub op: Option<Op>,
 }
 
@@ -243,7 +239,7 @@ impl Op {
     pub fn timeout_ms_max(&self) -> u64 {
         match self {
             Self::Deploy(_)
-            | Self::DeployCanary(_)
+            | Self::FetchComponent(_)
             | Self::PreviewDeployment(_)
             | Self::RollBack(_)
             | Self::Promote(_) => DEPLOY_MS_MAX,
@@ -282,7 +278,10 @@ pub enum Answer {
     ChunkStored(ChunkStored),
     /// Of [`Op::Deploy`].
     #[prost(message, tag = "17")]
-    Deployed(Box<Deployed>),
+    Deployed(DeployedClasses),
+    /// Of [`Op::PreviewDeployment`].
+    #[prost(message, tag = "102")]
+    DeploymentPlan(Box<DeploymentPlan>),
     /// Of [`Op::RemoveClass`].
     #[prost(message, tag = "18")]
     Removed(Revision),

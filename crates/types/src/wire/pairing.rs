@@ -14,17 +14,17 @@ use super::{
     CancelJob, CancelTimer, CancelledCall, CatalogRead, ChangeConfig, ChangeDeadLetters,
     ChangeObjectLock, ChangeSuspension, ChecksumRead, ChunkRead, ChunkStored, ClassStatistics,
     ClassVersions, ConfigRead, CountObjects, DeadLetterPage, DeadLettersChanged, Deliver,
-    Delivered, Deploy, DeployAnswer, DeployCanary, Deployed, DeploymentStatus, DrainPartition,
-    Empty, EntriesRead, EventPage, FetchComponent, FieldPage, FieldRead, FinishBranch, Greeting,
-    HandleHttp, HttpResponse, InboxPurged, Invocation, Invoke, Invoked, JobPage, KeepStates,
-    KeptStates, LeaveGroup, ListCalls, ListDeadLetters, ListFields, ListJobs, ListObjectLocks,
-    ListObjects, ListTimers, ListVersions, LogPage, NodeStatus, Object, ObjectAddress,
-    ObjectLockPage, ObjectLockStatus, ObjectPage, Op, PauseCommits, PauseForRestorePoint,
-    PeerOperation, PeerRequest, PeerResponse, PeerResult, PinEntries, PrepareBranch,
-    PreviewDeployment, Promotion, Propose, Proposed, PurgeInbox, PutChunk, QueryCount,
-    QueryObjects, QueryPage, ReadAuditLog, ReadCatalog, ReadChecksum, ReadChunk, ReadConfig,
-    ReadDecision, ReadDeployment, ReadEntries, ReadEvents, ReadField, ReadInvocation, ReadLogs,
-    ReadPiece, ReadResponse, ReadResponseHead, ReadStatistics, ReadStatus, ReadWorkflow,
+    Delivered, Deploy, DeployAnswer, DeployedClasses, DeploymentPlan, DeploymentStatus,
+    DrainPartition, Empty, EntriesRead, EventPage, FetchComponent, FieldPage, FieldRead,
+    FinishBranch, Greeting, HandleHttp, HttpResponse, InboxPurged, Invocation, Invoke, Invoked,
+    JobPage, KeepStates, KeptStates, LeaveGroup, ListCalls, ListDeadLetters, ListFields, ListJobs,
+    ListObjectLocks, ListObjects, ListTimers, ListVersions, LogPage, NodeStatus, Object,
+    ObjectAddress, ObjectLockPage, ObjectLockStatus, ObjectPage, Op, PauseCommits,
+    PauseForRestorePoint, PeerOperation, PeerRequest, PeerResponse, PeerResult, PinEntries,
+    PrepareBranch, PreviewDeployment, Promotion, Propose, Proposed, PurgeInbox, PutChunk,
+    QueryCount, QueryObjects, QueryPage, ReadAuditLog, ReadCatalog, ReadChecksum, ReadChunk,
+    ReadConfig, ReadDecision, ReadDeployment, ReadEntries, ReadEvents, ReadField, ReadInvocation,
+    ReadLogs, ReadPiece, ReadResponse, ReadResponseHead, ReadStatistics, ReadStatus, ReadWorkflow,
     RebuildPermits, RemoveClass, ReportStates, RequestRebuild, ResponsePiece, Revision, Rollback,
     SendState, SetHost, SplitGroup, StatePiece, Submit, Timeline, TimerPage, Transaction,
     TransactionRequest, TransactionResult, TransactionStep, TransactionStepResult, WriteObject,
@@ -137,8 +137,8 @@ protocol! {
     PurgeInbox(PurgeInbox) => InboxPurged(InboxPurged),
     Submit(Submit) => Submitted(Invocation),
     ReadInvocation(ReadInvocation) => Invocation(Invocation),
-    RollBack(Rollback) => Deployed(Box<Deployed>),
-    Promote(Promotion) => Deployed(Box<Deployed>),
+    RollBack(Rollback) => Deployed(DeployedClasses),
+    Promote(Promotion) => Deployed(DeployedClasses),
     HandleHttp(HandleHttp) => HttpHandled(HttpResponse),
     ReadLogs(ReadLogs) => Logs(LogPage),
     CancelCall(CancelCall) => CallCancelled(CancelledCall),
@@ -159,7 +159,7 @@ protocol! {
     CountObjects(CountObjects) => Counted(QueryCount),
     ReadResponse(ReadResponse) => ResponseRead(ResponsePiece),
     ReadResponse(ReadResponseHead) => HttpHandled(HttpResponse),
-    PreviewDeployment(Box<PreviewDeployment>) => Deployed(Box<Deployed>),
+    PreviewDeployment(Box<PreviewDeployment>) => DeploymentPlan(Box<DeploymentPlan>),
     ReadStatistics(ReadStatistics) => Statistics(ClassStatistics),
     ChangeSuspension(ChangeSuspension) => SuspensionChanged(Revision),
     ListCalls(ListCalls) => Calls(CallPage),
@@ -229,27 +229,11 @@ impl Operation for Box<Deploy> {
     }
 }
 
-impl Operation for Box<DeployCanary> {
-    type Answer = DeployAnswer;
-
-    fn into_op(self) -> Op {
-        Op::DeployCanary(self)
-    }
-
-    fn wrap_answer(answer: DeployAnswer) -> Answer {
-        Box::<Deploy>::wrap_answer(answer)
-    }
-
-    fn match_answer(answer: Answer) -> Option<DeployAnswer> {
-        Box::<Deploy>::match_answer(answer)
-    }
-}
-
 /// An operation with its description for the audit log. It is answered like the operation.
 #[derive(Debug, Clone)]
 pub struct Audited<O> {
-    /// The description; `None` if the audit log does not record the operation.
-    pub description: Option<AuditedOperation>,
+    /// See [`AuditedRequest::descriptions`]; empty if the audit log does not record the operation.
+    pub descriptions: Vec<AuditedOperation>,
     /// The operation.
     pub operation: O,
 }
@@ -259,13 +243,13 @@ impl<O: Operation> Operation for Audited<O> {
 
     fn into_op(self) -> Op {
         let op = self.operation.into_op();
-        match self.description {
-            Some(description) => Op::Audited(Box::new(AuditedRequest {
-                description,
-                op: Some(op),
-            })),
-            None => op,
+        if self.descriptions.is_empty() {
+            return op;
         }
+        Op::Audited(Box::new(AuditedRequest {
+            descriptions: self.descriptions,
+            op: Some(op),
+        }))
     }
 
     fn wrap_answer(answer: O::Answer) -> Answer {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures::{StreamExt as _, stream};
 use oprc_mesh::listings::{PARALLEL_QUERIES_MAX, partition_sets, read_partitions};
 use oprc_types::catalog::{CatalogView, Class, Grid, Index};
+use oprc_types::error::Code;
 use oprc_types::id::ClassName;
 use oprc_types::wire::QueryObjects;
 use serde::{Deserialize, Serialize};
@@ -91,6 +92,7 @@ async fn read_state(context: &Context, name: &ClassName, grid: &Grid, index: &In
         match answer {
             Ok(parts) if parts.iter().all(|part| part.answer.is_built) => {}
             Ok(_) => return IndexState::Building,
+            Err(error) if error.problem().kind() == Code::DiskFull => return IndexState::Building,
             Err(_) => state = IndexState::Unknown,
         }
     }

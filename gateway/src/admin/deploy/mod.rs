@@ -2,8 +2,10 @@
 
 mod component;
 pub(crate) mod preview;
+pub(crate) mod project;
 mod query;
 mod request;
 pub(crate) mod result;
 pub(crate) mod status;
+mod submit;
 pub(crate) mod versions;

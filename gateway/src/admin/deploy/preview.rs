@@ -1,4 +1,4 @@
-//! `PUT /classes/{class}?dry_run=true`: what a deployment would change.
+//! `?dry_run=true`: what a deployment would change.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,15 +9,28 @@ use oprc_types::catalog::{
 };
 use oprc_types::limits::LIMIT_SETTINGS;
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use crate::admin::text::{hex, non_empty};
+use crate::error::ProblemDocument;
 
 /// The component, methods and settings of a class as texts, by name. Settings that are not set are
 /// left out.
 type Settings = BTreeMap<String, String>;
 
-/// What a deployment would change.
+/// What a deployment would change in its classes, and why it would be refused.
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct ProjectPlan {
+    /// Without the classes that neither `force` nor `lose_state` would make acceptable.
+    pub classes: Vec<DeploymentPreview>,
+    /// The error that the deployment would get, with the reasons of all classes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<ProblemDocument>)]
+    pub refusal: Option<Box<RawValue>>,
+}
+
+/// What a deployment would change in one class.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct DeploymentPreview {
     /// The class's name.

@@ -5,8 +5,10 @@
 
 use axum::http::Uri;
 use oprc_types::catalog::CANARY_PERCENT_MAX;
+use oprc_types::error::excerpt;
 use oprc_types::limits::{LIMIT_SETTINGS, LimitSetting};
 use oprc_types::manifest::{DEFAULT_GRID, Manifest};
+use oprc_types::wire::ClassDeployment;
 use serde::Deserialize;
 use serde_json::json;
 use utoipa::IntoParams;
@@ -17,12 +19,14 @@ use crate::error::{ApiError, Result};
 use crate::http::query::pairs;
 
 /// Options of a deployment that are not part of the manifest.
-#[derive(Clone, Copy, Default, Deserialize, IntoParams)]
+#[derive(Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub(crate) struct DeployOptions {
     /// Allow changes that break existing callers.
     pub(super) force: bool,
+    /// A field whose stored values may be lost or misread, as `CLASS.FIELD`; can be repeated.
+    lose_state: Vec<String>,
     /// Deploy as a canary for this percentage of objects.
     #[param(minimum = 1, maximum = 99)]
     pub(super) canary: Option<u32>,
@@ -31,8 +35,24 @@ pub(crate) struct DeployOptions {
 }
 
 impl DeployOptions {
+    /// Passes each value of `lose_state` to its class. Fails with `invalid` if there is none.
+    pub(super) fn add_consents(&self, classes: &mut [ClassDeployment]) -> Result<()> {
+        for consent in &self.lose_state {
+            let (name, field) = consent.split_once('.').unwrap_or_default();
+            let Some(class) = classes.iter_mut().find(|it| it.class == name) else {
+                let detail = format!(
+                    "lose_state = {:?} names no class of this deployment",
+                    excerpt(consent)
+                );
+                return Err(ApiError::invalid(detail).hint("name a field as CLASS.FIELD"));
+            };
+            class.lose_state.push(field.to_owned());
+        }
+        Ok(())
+    }
+
     /// Fails with `invalid` unless the percentage of a canary is in its range.
-    pub(super) fn check(self) -> Result<()> {
+    pub(super) fn check(&self) -> Result<()> {
         let is_invalid = |percent: &u32| !(1..=CANARY_PERCENT_MAX).contains(percent);
         let Some(percent) = self.canary.filter(is_invalid) else {
             return Ok(());

@@ -1,6 +1,8 @@
-//! The body of a deployment: the component alone, or a multipart form with the component and the
-//! manifest.
+//! The body of a deployment: one component alone, or a multipart form with the manifest and the
+//! components.
 
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes, HttpBody as _};
@@ -9,12 +11,14 @@ use axum::extract::{FromRequest as _, Multipart, Request};
 use axum::http::StatusCode;
 use futures::{Stream, TryStreamExt as _};
 use http_body_util::Limited;
+use oprc_types::access::Action;
 use oprc_types::id::ClassName;
 use oprc_types::limits::{COMPONENT_BYTES_MAX, KIB, MANIFEST_BYTES_MAX};
 use oprc_types::manifest::Manifest;
 use utoipa::ToSchema;
 
 use super::component::Component;
+use crate::auth::Permission;
 use crate::context::Context;
 use crate::error::{ApiError, Result};
 use crate::http::{OCTETS, Octets, aborted, content_type, too_large};
@@ -22,28 +26,49 @@ use crate::http::{OCTETS, Octets, aborted, content_type, too_large};
 /// Maximum size of a multipart body, with an allowance for boundaries and the headers of parts.
 const FORM_BYTES_MAX: usize = COMPONENT_BYTES_MAX + MANIFEST_BYTES_MAX + 64 * KIB;
 
-const FORM_HINT: &str =
-    "send a part named component, and optionally one named manifest: curl -F component=@FILE.wasm";
+/// Maximum size of a multipart body with the components of several classes.
+const PROJECT_BYTES_MAX: usize = 4 * COMPONENT_BYTES_MAX;
 
-/// A component with its manifest.
+const FORM_HINT: &str = "send the manifest, if there is one, and then each component: \
+                         curl -F manifest=@oprc.toml -F component=@FILE.wasm";
+
+/// A manifest with its components.
 #[derive(ToSchema)]
 #[expect(dead_code, reason = "only the OpenAPI document uses this type")]
 pub(super) struct DeployForm {
-    component: Octets,
-    /// The text of `oprc.toml`.
+    /// The text of `oprc.toml`. Unless the URL names a class, it must be the first part.
     manifest: Option<String>,
+    /// If the classes have several components, there is a part for each. Its file name is the value
+    /// of `component` in the manifest, or the end of that path.
+    component: Octets,
 }
 
-/// Reads the body of a deployment of `class`. `in_query` is the manifest that the query has.
+/// What the body of a deployment contains.
+pub(super) struct Upload {
+    pub(super) components: Vec<Component>,
+    /// At least one.
+    pub(super) classes: Vec<UploadedClass>,
+}
+
+pub(super) struct UploadedClass {
+    pub(super) name: ClassName,
+    pub(super) manifest: Manifest,
+    /// SHA-256 of its component.
+    pub(super) digest: Bytes,
+}
+
+/// Reads the body of a deployment of `class`, or by default of all classes of the manifest.
+/// `in_query` is the manifest that the query has. No component is buffered before the caller's
+/// permission for all classes is checked.
 ///
 /// # Errors
-/// `invalid` for the form or the manifest; those of [`Component::receive`].
+/// `invalid` for the form or the manifest; `denied`; those of [`Component::receive`].
 pub(super) async fn read_body(
     context: &Context,
-    class: &ClassName,
+    class: Option<&ClassName>,
     in_query: Option<Manifest>,
     request: Request,
-) -> Result<(Component, Manifest)> {
+) -> Result<Upload> {
     match content_type(request.headers()).as_str() {
         "multipart/form-data" if in_query.is_some() => {
             let error = ApiError::invalid("a multipart body excludes settings in the query");
@@ -52,11 +77,11 @@ pub(super) async fn read_body(
         "multipart/form-data" => read_form(context, class, request).await,
         // the last type is curl's default; the host checks the content in any case
         "application/wasm" | OCTETS | "" | "application/x-www-form-urlencoded" => {
-            let manifest = Manifest::select(vec![in_query.unwrap_or_default()], class)?;
+            let classes = select(context, vec![in_query.unwrap_or_default()], class)?;
             check_declared_size(&request, COMPONENT_BYTES_MAX)?;
             let pieces = request.into_body().into_data_stream();
             let component = receive(context, pieces.map_err(|error| aborted(&error))).await?;
-            Ok((component, manifest))
+            assign(classes, vec![(PathBuf::new(), component)])
         }
         other => {
             let supported = "application/wasm, multipart/form-data";
@@ -65,35 +90,109 @@ pub(super) async fn read_body(
     }
 }
 
-/// Reads a body with the part `component` and optionally the part `manifest`, in any order.
 async fn read_form(
     context: &Context,
-    class: &ClassName,
+    class: Option<&ClassName>,
     request: Request,
-) -> Result<(Component, Manifest)> {
-    check_declared_size(&request, FORM_BYTES_MAX)?;
-    let request = request.map(|body| Body::new(Limited::new(body, FORM_BYTES_MAX)));
+) -> Result<Upload> {
+    let bytes_max = class.map_or(PROJECT_BYTES_MAX, |_| FORM_BYTES_MAX);
+    check_declared_size(&request, bytes_max)?;
+    let request = request.map(|body| Body::new(Limited::new(body, bytes_max)));
     let form = Multipart::from_request(request, &()).await;
     let mut form = form.map_err(|rejection| ApiError::invalid(rejection.body_text()))?;
-    let mut component = None;
-    let mut manifest = None;
+
+    let mut classes = select(context, vec![Manifest::default()], class);
+    let mut has_manifest = false;
+    let mut files = Vec::new();
     while let Some(part) = form.next_field().await? {
-        match part.name().unwrap_or_default() {
-            "component" if component.is_none() => {
-                component = Some(receive(context, part.err_into()).await?);
+        match (part.name().unwrap_or_default(), &classes) {
+            ("manifest", _) if !has_manifest => {
+                classes = Ok(select(context, read_manifest(part).await?, class)?);
+                has_manifest = true;
             }
-            "manifest" if manifest.is_none() => {
-                manifest = Some(Manifest::select(read_manifest(part).await?, class)?);
+            ("component", Err(_)) => break,
+            ("component", Ok(classes)) if files.len() < component_paths(classes).len() => {
+                let name = PathBuf::from(part.file_name().unwrap_or_default());
+                files.push((name, receive(context, part.err_into()).await?));
             }
-            name => {
+            (name, _) => {
                 let detail = format!("unknown or repeated part {name:?}");
                 return Err(ApiError::invalid(detail).hint(FORM_HINT));
             }
         }
     }
-    let missing = || ApiError::invalid("the multipart body has no part named component");
-    let component = component.ok_or_else(|| missing().hint(FORM_HINT))?;
-    Ok((component, manifest.unwrap_or_default()))
+    assign(classes?, files)
+}
+
+/// The classes to deploy: `class`, or all of `manifests`. The caller must be allowed to.
+fn select(
+    context: &Context,
+    manifests: Vec<Manifest>,
+    class: Option<&ClassName>,
+) -> Result<Vec<(ClassName, Manifest)>> {
+    let manifests = match class {
+        Some(class) => vec![Manifest::select(manifests, class)?],
+        None => manifests,
+    };
+    let mut classes = Vec::new();
+    for manifest in manifests {
+        let Some(name) = class.or(manifest.name.as_ref()).cloned() else {
+            let detail = "neither the URL nor a manifest before the component names a class";
+            return Err(ApiError::invalid(detail).hint(FORM_HINT));
+        };
+        context.check(Permission::InClass(Action::Deploy, &name))?;
+        classes.push((name, manifest));
+    }
+    Ok(classes)
+}
+
+fn component_path(manifest: &Manifest) -> &Path {
+    manifest.component.as_deref().unwrap_or(Path::new(""))
+}
+
+fn component_paths(classes: &[(ClassName, Manifest)]) -> BTreeSet<PathBuf> {
+    let paths = classes.iter().map(|(_, manifest)| component_path(manifest));
+    paths.map(Path::to_owned).collect()
+}
+
+/// Whether an uploaded file is the component at `path`, which is one of `all`. Browsers and curl
+/// send only the last part of a path, which counts unless it is ambiguous.
+fn is_component(file: &Path, path: &Path, all: &BTreeSet<PathBuf>) -> bool {
+    all.len() == 1
+        || file == path
+        || all
+            .iter()
+            .filter(|it| it.ends_with(file))
+            .map(PathBuf::as_path)
+            .eq([path])
+}
+
+/// Gives each class its component.
+fn assign(classes: Vec<(ClassName, Manifest)>, files: Vec<(PathBuf, Component)>) -> Result<Upload> {
+    let paths = component_paths(&classes);
+    let mut assigned = Vec::new();
+    for (name, manifest) in classes {
+        let path = component_path(&manifest);
+        let Some((_, component)) = files
+            .iter()
+            .find(|(file, _)| is_component(file, path, &paths))
+        else {
+            let detail = format!(
+                "the multipart body has no part named component with the file of class {name}"
+            );
+            return Err(ApiError::invalid(detail).hint(FORM_HINT));
+        };
+        let digest = component.digest.clone();
+        assigned.push(UploadedClass {
+            name,
+            manifest,
+            digest,
+        });
+    }
+    Ok(Upload {
+        components: files.into_iter().map(|(_, component)| component).collect(),
+        classes: assigned,
+    })
 }
 
 async fn read_manifest(mut part: Field<'_>) -> Result<Vec<Manifest>> {
@@ -120,7 +219,7 @@ async fn receive(
 /// Rejects a body with a too large `Content-Length` before reading it.
 fn check_declared_size(request: &Request, bytes_max: usize) -> Result<()> {
     if request.body().size_hint().lower() > bytes_max as u64 {
-        return Err(too_large(COMPONENT_BYTES_MAX));
+        return Err(too_large(bytes_max));
     }
     Ok(())
 }
@@ -130,6 +229,23 @@ impl From<MultipartError> for ApiError {
         match error.status() {
             StatusCode::PAYLOAD_TOO_LARGE => too_large(FORM_BYTES_MAX),
             _ => Self::invalid(format!("invalid multipart body: {}", error.body_text())),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn file_name_selects_a_component_unless_it_is_ambiguous() {
+        let all = ["a/app.wasm", "b/app.wasm", "c/mail.wasm"]
+            .map(PathBuf::from)
+            .into();
+        let fits = |file: &str, path: &str| is_component(Path::new(file), Path::new(path), &all);
+        assert!(fits("mail.wasm", "c/mail.wasm") && fits("a/app.wasm", "a/app.wasm"));
+        for file in ["app.wasm", "b/app.wasm", "mail.wasm", ""] {
+            assert!(!fits(file, "a/app.wasm"), "{file}");
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The document that describes what a deployment, a rollback or a promotion has deployed.
 
-use oprc_types::wire::Deployed;
+use axum::http::StatusCode;
+use oprc_types::wire::{Deployed, DeployedClasses};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -29,10 +30,38 @@ pub struct DeployResult {
     /// The version of the canary that this deployment ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ended_canary: Option<u64>,
+    /// The class had this component and these settings already.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unchanged: bool,
+    /// The fields whose stored values were given up with `lose_state`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lost_state: Vec<String>,
+}
+
+/// The versions that have taken effect together.
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct ProjectResult {
+    pub classes: Vec<DeployResult>,
+}
+
+impl ProjectResult {
+    pub(crate) fn new(deployed: &DeployedClasses) -> Self {
+        let classes = deployed.items.iter().map(DeployResult::new).collect();
+        Self { classes }
+    }
+
+    /// 201, or 200 if nothing has changed.
+    pub(super) fn status(&self) -> StatusCode {
+        if self.classes.iter().all(|class| class.unchanged) {
+            StatusCode::OK
+        } else {
+            StatusCode::CREATED
+        }
+    }
 }
 
 impl DeployResult {
-    pub(crate) fn new(deployed: &Deployed) -> Self {
+    fn new(deployed: &Deployed) -> Self {
         let class = &deployed.class;
         Self {
             class: class.name.clone(),
@@ -43,6 +72,8 @@ impl DeployResult {
             methods: methods(class),
             canary: Some(deployed.canary_percent).filter(|share| *share > 0),
             ended_canary: Some(deployed.ended_canary_version).filter(|version| *version > 0),
+            unchanged: deployed.unchanged,
+            lost_state: deployed.lost_state.clone(),
         }
     }
 }

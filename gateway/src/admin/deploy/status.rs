@@ -7,6 +7,7 @@ use std::fmt;
 
 use axum::response::{IntoResponse, Response};
 use oprc_mesh::cluster_client::Target;
+use oprc_types::access::Action;
 use oprc_types::catalog::NodeState;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, NodeId};
@@ -15,8 +16,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use super::result::DeployResult;
+use super::result::ProjectResult;
 use crate::admin::requests::send;
+use crate::auth::Permission;
 use crate::context::Context;
 use crate::error::{ApiError, ProblemDocument, Result, problem_document};
 use crate::http::{Json, Path, Segment};
@@ -51,11 +53,11 @@ impl fmt::Display for DeploymentId {
 #[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = Deployment)]
 pub struct DeploymentDocument {
-    /// The id for `GET /api/v1/classes/{class}/deployments/{deployment}`.
+    /// The id for `GET /api/v1/classes/{class}/deployments/{deployment}`, with any of its classes.
     pub id: String,
     /// `done`, `failed` and `lost` are final. A lost deployment may have taken effect: its host has
     /// restarted or was removed.
-    #[schema(pattern = "^(waiting|compiling|distributing|done|failed|lost)$")]
+    #[schema(pattern = "^(waiting|compiling|distributing|indexing|done|failed|lost)$")]
     pub state: String,
     /// The time from the end of the upload until now, or until the end of the deployment. Absent if
     /// it is lost.
@@ -63,10 +65,7 @@ pub struct DeploymentDocument {
     pub elapsed_ms: Option<u64>,
     /// What was deployed, in the state `done`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub result: Option<DeployResult>,
-    /// In the state `done`, whether the class had this component and manifest already.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub unchanged: Option<bool>,
+    pub result: Option<ProjectResult>,
     /// The error in the states `failed` and `lost`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<ProblemDocument>)]
@@ -101,6 +100,12 @@ pub(crate) async fn read(
             return Err(error.execution(Execution::Unknown).hint(hint));
         }
     };
+    for other in &status.classes {
+        context.check(Permission::InClass(
+            Action::Deploy,
+            &ClassName::parse(other)?,
+        ))?;
+    }
     Ok(respond(&context, &class, id, status).await)
 }
 
@@ -115,7 +120,7 @@ pub(super) async fn respond(
     if let Some(deployed) = &status.deployed {
         let cluster = &context.state.cluster;
         let deadline = context.deadline.at;
-        let is_known = cluster.wait_for_revision(deployed.revision, Some(id.host), deadline);
+        let is_known = cluster.wait_for_revision(deployed.revision(), Some(id.host), deadline);
         if !is_known.await {
             status.deployed = None;
             status.set_state(DeploymentState::Distributing);
@@ -127,13 +132,17 @@ pub(super) async fn respond(
         .take()
         .or_else(|| is_lost.then(|| lost(id.host)));
     let deployed = status.deployed.as_ref();
+    let subject = if is_lost {
+        class.to_string()
+    } else {
+        status.classes.join(", ")
+    };
     let document = DeploymentDocument {
         id: id.to_string(),
         state: status.state().as_str().to_owned(),
         elapsed_ms: (!is_lost).then_some(status.elapsed_ms),
-        result: deployed.map(DeployResult::new),
-        unchanged: deployed.map(|deployed| deployed.unchanged),
-        problem: problem.and_then(|problem| problem_document(&problem.on("deploy", class))),
+        result: deployed.map(ProjectResult::new),
+        problem: problem.and_then(|problem| problem_document(&problem.on("deploy", subject))),
     };
     Json(document).into_response()
 }

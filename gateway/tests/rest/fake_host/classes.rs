@@ -5,8 +5,8 @@ use oprc_types::catalog::{Canary, Class, ConfigEntry, ConfigValue, EncryptedSecr
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, Digest};
 use oprc_types::wire::{
-    CallInterval, ClassStatistics, ConfigRead, DeployCanary, Deployed, DurationCount, LogLine,
-    LogPage, LogStream, MethodStatistics, PreviewDeployment, Revision, Rollback,
+    CallInterval, ClassDeployment, ClassStatistics, ConfigRead, Deployed, DurationCount, LogLine,
+    LogPage, LogStream, MethodStatistics, Revision, Rollback,
 };
 use oprc_types::wit_types::WitType;
 
@@ -28,12 +28,15 @@ impl FakeHost {
         Ok(changed)
     }
 
-    pub(super) fn put_canary(&self, request: &DeployCanary) -> Result<Deployed, Problem> {
-        let share = request.percent;
-        let class = self.change(&request.deploy.class, |class| {
+    pub(super) fn put_canary(
+        &self,
+        deploy: &ClassDeployment,
+        share: u32,
+    ) -> Result<Deployed, Problem> {
+        let class = self.change(&deploy.class, |class| {
             let version = class.version + 1;
-            let digest = request.deploy.digest.clone();
-            let settings = request.deploy.settings.clone();
+            let digest = deploy.digest.clone();
+            let settings = deploy.settings.clone();
             let variant = Class {
                 version,
                 digest,
@@ -97,10 +100,10 @@ impl FakeHost {
                 .cloned(),
         };
         let earlier = earlier
-            .filter(|class| class.name == request.class)
+            .filter(|class| class.name == request.classes[0])
             .ok_or_else(not_found)?;
         let deployed = self.put_class(
-            &request.class,
+            &request.classes[0],
             Digest::from_bytes(&earlier.digest)?,
             earlier.settings,
         );
@@ -109,8 +112,7 @@ impl FakeHost {
     }
 
     /// The class as a deployment would make it, without the method `reset`.
-    pub(crate) fn preview(&self, request: &PreviewDeployment) -> Deployed {
-        let deploy = &request.deploy;
+    pub(crate) fn preview(&self, deploy: &ClassDeployment) -> Class {
         let mut class = self
             .view()
             .class(&deploy.class)
@@ -120,10 +122,7 @@ impl FakeHost {
         class.version += 1;
         class.settings = deploy.settings.clone();
         class.methods.retain(|method| method.name != "reset");
-        Deployed {
-            class,
-            ..Deployed::default()
-        }
+        class
     }
 
     pub(crate) fn put_class(
@@ -170,6 +169,7 @@ impl FakeHost {
             deployed_at_ms: 1_700_000_000_000,
             canary: None,
             schedule_starts_ms: Vec::new(),
+            standby_indexes: Vec::new(),
         };
         view.classes.put(class.clone().into());
         self.history.lock().unwrap().push(class.clone());

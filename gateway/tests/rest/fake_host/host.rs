@@ -15,10 +15,10 @@ use oprc_types::id::{Digest, GroupId, NodeId, PartitionId};
 use oprc_types::manifest::Manifest;
 use oprc_types::wire::{
     Answer, BeginVerification, BegunVerifications, CatalogRead, ChunkStored, ClassVersions,
-    Consistency, DeadLetterPage, DeadLettersChanged, Deploy, Emitted, Empty, Event, EventPage,
-    HandleHttp, HttpResponse, InboxPurged, Invocation, Invoke, Invoked, NodeStatus, ObjectLockPage,
-    Op, PayloadForm, PutChunk, QueryCount, QueryPage, ReadChecksum, ReadEvents, ReadLogs,
-    ReplicaStatus, Revision, Tag, TimerPage,
+    Consistency, DeadLetterPage, DeadLettersChanged, Deploy, DeployedClasses, DeploymentPlan,
+    Emitted, Empty, Event, EventPage, HandleHttp, HttpResponse, InboxPurged, Invocation, Invoke,
+    Invoked, NodeStatus, ObjectLockPage, Op, PayloadForm, PutChunk, QueryCount, QueryPage,
+    ReadChecksum, ReadEvents, ReadLogs, ReplicaStatus, Revision, Tag, TimerPage,
 };
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
@@ -266,10 +266,16 @@ impl FakeHost {
         if self.upload.lock().unwrap().1.starts_with(b"bad") {
             return Err(Problem::new(Code::InvalidComponent, "not a component"));
         }
-        let digest = Digest::from_bytes(&deploy.digest)?;
-        let deployed = self.put_class(&deploy.class, digest, deploy.settings);
+        let mut items = Vec::new();
+        for part in deploy.classes {
+            let digest = Digest::from_bytes(&part.digest)?;
+            items.push(match deploy.canary_percent {
+                Some(share) => self.put_canary(&part, share)?,
+                None => self.put_class(&part.class, digest, part.settings),
+            });
+        }
         self.announce();
-        Ok(Answer::Deployed(Box::new(deployed)))
+        Ok(Answer::Deployed(DeployedClasses { items }))
     }
 
     async fn read_logs(&self, read: &ReadLogs) -> Answer {
@@ -323,12 +329,18 @@ impl FakeHost {
             Op::ListObjects(list) => self.list_objects(&list),
             Op::PutChunk(chunk) => self.put_chunk(&chunk)?,
             Op::Deploy(deploy) => self.deploy(*deploy)?,
-            Op::PreviewDeployment(request) => Answer::Deployed(Box::new(self.preview(&request))),
+            Op::PreviewDeployment(request) => Answer::DeploymentPlan(Box::new(DeploymentPlan {
+                classes: vec![self.preview(&request.deploy.classes[0])],
+                refusal: None,
+            })),
             Op::ReadStatistics(_) => Answer::Statistics(statistics()),
-            Op::DeployCanary(deploy) => Answer::Deployed(Box::new(self.put_canary(&deploy)?)),
-            Op::Promote(promote) => Answer::Deployed(Box::new(self.promote(&promote.class)?)),
+            Op::Promote(promote) => Answer::Deployed(DeployedClasses {
+                items: vec![self.promote(&promote.classes[0])?],
+            }),
             Op::ReadLogs(read) => self.read_logs(&read).await,
-            Op::RollBack(rollback) => Answer::Deployed(Box::new(self.roll_back(&rollback)?)),
+            Op::RollBack(rollback) => Answer::Deployed(DeployedClasses {
+                items: vec![self.roll_back(&rollback)?],
+            }),
             Op::RemoveClass(remove) => Answer::Removed(self.remove_class(&remove.class)?),
             Op::ListVersions(_) => Answer::Versions(ClassVersions {
                 items: self.history.lock().unwrap().clone(),

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use oprc_types::access::ChangeKey;
-use oprc_types::catalog::{ClassSettings, Founding, Method, Node, NodeState, StateShape};
-use oprc_types::id::{GroupId, PartitionId};
+use oprc_types::catalog::{ClassSettings, Founding, Index, Method, Node, NodeState, StateShape};
+use oprc_types::id::{ClassId, GroupId, PartitionId};
 use oprc_types::wire::{AuditedOperation, ChangeConfig, ChangeSuspension, DeploymentStart, Empty};
 
 use super::audit::AuditEntry;
@@ -14,7 +14,7 @@ use super::audit::AuditEntry;
 pub(crate) struct CatalogChange {
     #[prost(
         oneof = "CatalogCommand",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 10, 11, 12, 13, 14, 15, 20, 21"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 10, 11, 12, 13, 14, 15, 16, 17, 20, 21"
     )]
     pub(crate) command: Option<CatalogCommand>,
     /// For the audit log, if an administrator or deployer has requested the command.
@@ -31,11 +31,24 @@ impl CatalogChange {
         }
     }
 
+    /// Sets the time of its audit records, in milliseconds since the Unix epoch.
+    pub(crate) fn set_time(&mut self, at_ms: u64) {
+        if let Some(entry) = &mut self.audit {
+            entry.at_ms = at_ms;
+        }
+        if let Some(CatalogCommand::Together(all)) = &mut self.command {
+            for part in &mut all.parts {
+                part.set_time(at_ms);
+            }
+        }
+    }
+
     /// Whether this build knows the command. An unknown command must stop the node, because newer
     /// hosts apply it.
     pub(crate) fn is_known(&self) -> bool {
         match &self.command {
             Some(CatalogCommand::ChangeKey(change)) => change.change.is_some(),
+            Some(CatalogCommand::Together(all)) => all.parts.iter().all(Self::is_known),
             command => command.is_some(),
         }
     }
@@ -97,12 +110,38 @@ pub(crate) enum CatalogCommand {
     /// Continue the cluster with one host, because the others are lost.
     #[prost(message, tag = "15")]
     KeepHost(KeepHost),
+    /// Give several classes other versions: all of them, or none.
+    #[prost(message, tag = "16")]
+    Together(TogetherRecord),
+    /// Let partitions build the indexes of a version before it is deployed.
+    #[prost(message, tag = "17")]
+    PrepareIndexes(PrepareIndexes),
     /// Change the configuration of a class. Secrets are encrypted.
     #[prost(message, tag = "20")]
     ChangeConfig(ChangeConfig),
     /// Make a class read-only or quarantine a method, or end that.
     #[prost(message, tag = "21")]
     ChangeSuspension(ChangeSuspension),
+}
+
+/// Changes of classes that take effect at the same revision.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct TogetherRecord {
+    /// A deployment, rollback or promotion for each class.
+    #[prost(message, repeated, tag = "1")]
+    pub(crate) parts: Vec<CatalogChange>,
+}
+
+/// Adds standby indexes to a class, or keeps them for longer.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct PrepareIndexes {
+    #[prost(message, required, tag = "1")]
+    pub(crate) class: ClassId,
+    #[prost(message, repeated, tag = "2")]
+    pub(crate) indexes: Vec<Index>,
+    /// The clock of the deploying host, in milliseconds since the Unix epoch.
+    #[prost(uint64, tag = "3")]
+    pub(crate) at_ms: u64,
 }
 
 /// Continues the cluster with one host.
@@ -221,6 +260,9 @@ pub(crate) struct DeployRecord {
     /// Reject the deployment if it breaks callers of the previous version.
     #[prost(bool, tag = "7")]
     pub(crate) keep_methods: bool,
+    /// See [`oprc_types::wire::ClassDeployment::lose_state`].
+    #[prost(string, repeated, tag = "8")]
+    pub(crate) lose_state: Vec<String>,
     /// When the deployment began; absent if it may overwrite any change.
     #[prost(message, optional, tag = "9")]
     pub(crate) start: Option<DeploymentStart>,

@@ -239,9 +239,7 @@ impl EntryApplier {
             ));
         };
         let outcome = catalog.decide(change, numbers(&at).position)?;
-        if let Some(record) = outcome.audit_record {
-            AuditLog(&self.state).append(&mut batch, record)?;
-        }
+        AuditLog(&self.state).append(&mut batch, outcome.audit_records)?;
         put_catalog(&self.state, &mut batch, &outcome.writes);
         self.write(batch, at)?;
         // Published only after it is stored, because readers of the catalog may act on it at once.

@@ -8,12 +8,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use oprc_odgm::{
-    Change, Commit, CommitReply, FieldRange, NewRevision, Odgm, OdgmConfig, Partition, Reader,
-    Rejection,
+    Catalog, Change, Commit, CommitReply, FieldRange, NewRevision, Odgm, OdgmConfig, Partition,
+    Reader, Rejection,
 };
 use oprc_types::catalog::ClassSettings;
+use oprc_types::error::Problem;
 use oprc_types::id::{ClassId, ClassName, Digest, ObjectId};
-use oprc_types::wire::{AuditedOperation, FieldWrite, Tag};
+use oprc_types::wire::{AuditedOperation, Deployed, FieldWrite, Tag};
 
 pub(crate) async fn open(dir: &Path) -> Arc<Odgm> {
     Odgm::open(OdgmConfig::new(dir)).await.unwrap()
@@ -37,10 +38,34 @@ pub(crate) fn revision(name: &str, component: &str) -> NewRevision {
         serves_http: false,
         doc: String::new(),
         state: None,
-        deployed_at_ms: 1,
         force: false,
+        lose_state: Vec::new(),
         canary: None,
         start: None,
+    }
+}
+
+/// Deploys a single class, one millisecond after the Unix epoch.
+pub(crate) trait DeployOne {
+    async fn deploy(
+        &self,
+        revision: NewRevision,
+        operation: &AuditedOperation,
+    ) -> Result<Deployed, Problem>;
+}
+
+impl DeployOne for Catalog {
+    async fn deploy(
+        &self,
+        revision: NewRevision,
+        operation: &AuditedOperation,
+    ) -> Result<Deployed, Problem> {
+        let operations = [AuditedOperation {
+            class: revision.class.to_string(),
+            ..operation.clone()
+        }];
+        let deployed = self.change_classes(vec![revision.into()], 1, &operations);
+        Ok(deployed.await?.remove(0))
     }
 }
 

@@ -5,7 +5,7 @@
 //! the deployment at once. All of this is in memory.
 //!
 //! ```text
-//! Compiling -> Distributing -> Ended      an error or a replacement ends it from either phase
+//! Compiling -> Distributing -> Indexing -> Ended     an error or a replacement ends any phase
 //! ```
 
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ use oprc_telemetry::trace::Span;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassId, ClassName, Digest};
 use oprc_types::wire::{
-    Deployed, DeploymentStart, DeploymentState, DeploymentStatus, ReadDeployment,
+    Deploy, DeployedClasses, DeploymentStart, DeploymentState, DeploymentStatus, ReadDeployment,
 };
 use oprc_wasm::limits::ClassPool;
 use parking_lot::Mutex;
@@ -63,10 +63,48 @@ struct Entry {
 
 /// What is deployed.
 pub(crate) struct NewDeployment {
-    pub(crate) class: ClassName,
-    pub(crate) digest: Digest,
+    /// The classes with their components. Not empty.
+    components: Vec<(ClassName, Digest)>,
     /// A client gets the number of the deployment, and can ask for its result.
-    pub(crate) keeps_result: bool,
+    keeps_result: bool,
+}
+
+impl NewDeployment {
+    /// Describes a request.
+    ///
+    /// # Errors
+    /// `invalid` for a name or digest, and without a class.
+    pub(crate) fn of(deploy: &Deploy) -> Result<Self, Problem> {
+        if deploy.classes.is_empty() {
+            return Err(Problem::new(Code::Invalid, "the deployment has no class"));
+        }
+        let mut components = Vec::new();
+        for part in &deploy.classes {
+            let class = ClassName::parse(&part.class)?;
+            components.push((class, Digest::from_bytes(&part.digest)?));
+        }
+        Ok(Self {
+            components,
+            keeps_result: deploy.respond_async,
+        })
+    }
+
+    pub(crate) fn classes(&self) -> impl Iterator<Item = &ClassName> {
+        self.components.iter().map(|(class, _)| class)
+    }
+
+    /// The class that stands for the deployment in quotas and logs.
+    pub(crate) fn first_class(&self) -> &ClassName {
+        &self.components[0].0
+    }
+
+    /// Whether the two have different components for a class.
+    fn contradicts(&self, other: &Self) -> bool {
+        self.components.iter().any(|(class, digest)| {
+            let mut others = other.components.iter();
+            others.any(|other| other.0 == *class && other.1 != *digest)
+        })
+    }
 }
 
 /// Connects the work of a deployment with its entry.
@@ -78,11 +116,10 @@ pub(crate) struct Progress {
 }
 
 enum Phase {
-    Compiling,
-    Distributing,
+    Running(DeploymentState),
     Ended {
         at: Instant,
-        result: Box<Result<Deployed, Problem>>,
+        result: Box<Result<DeployedClasses, Problem>>,
     },
 }
 
@@ -109,7 +146,7 @@ impl Deployments {
     }
 
     /// Starts `work`. If it succeeds, it replaces the earlier deployments of other components for
-    /// the class.
+    /// any of its classes.
     ///
     /// # Errors
     /// `overloaded` if the class has its quota of [`RUNNING_MAX`].
@@ -119,14 +156,17 @@ impl Deployments {
         work: impl FnOnce(Progress) -> F,
     ) -> Result<Waiter, Problem>
     where
-        F: Future<Output = Result<Deployed, Problem>> + Send + 'static,
+        F: Future<Output = Result<DeployedClasses, Problem>> + Send + 'static,
     {
-        let slot = self.slots.take(&deployment.class).map_err(|reached| {
-            reached
-                .problem("deployments")
-                .retry_after_ms(RETRY_AFTER_MS)
-        })?;
-        let (sender, phase) = watch::channel(Phase::Compiling);
+        let slot = self
+            .slots
+            .take(deployment.first_class())
+            .map_err(|reached| {
+                reached
+                    .problem("deployments")
+                    .retry_after_ms(RETRY_AFTER_MS)
+            })?;
+        let (sender, phase) = watch::channel(Phase::Running(DeploymentState::Compiling));
         let progress = Progress {
             phase: sender,
             replaced: CancellationToken::new(),
@@ -155,7 +195,7 @@ impl Deployments {
     /// class has taken effect.
     pub(crate) fn replace(&self, class: &ClassName) {
         for entry in self.table.lock().entries.values() {
-            if entry.deployment.class == *class {
+            if entry.deployment.classes().any(|own| own == class) {
                 entry.progress.replaced.cancel();
             }
         }
@@ -171,8 +211,8 @@ impl Deployments {
     pub(crate) fn status(
         &self,
         read: &ReadDeployment,
-        is_queued: impl FnOnce(&Digest) -> bool,
-        is_purged: impl FnOnce(ClassId) -> bool,
+        is_queued: impl Fn(&Digest) -> bool,
+        is_purged: impl Fn(ClassId) -> bool,
     ) -> Result<DeploymentStatus, Problem> {
         let mut status = DeploymentStatus {
             number: read.number,
@@ -185,13 +225,23 @@ impl Deployments {
             return Ok(status);
         }
         let entry = table.entries.get(&read.number).filter(|entry| {
-            entry.deployment.keeps_result && entry.deployment.class.as_str() == read.class
+            let mut classes = entry.deployment.classes();
+            entry.deployment.keeps_result && classes.any(|class| class.as_str() == read.class)
         });
         let entry = entry.ok_or_else(not_found)?;
+        status.classes = entry
+            .deployment
+            .classes()
+            .map(ToString::to_string)
+            .collect();
+        let is_waiting = entry
+            .deployment
+            .components
+            .iter()
+            .any(|(_, digest)| is_queued(digest));
         let state = match &*entry.progress.phase.borrow() {
-            Phase::Compiling if is_queued(&entry.deployment.digest) => DeploymentState::Waiting,
-            Phase::Compiling => DeploymentState::Compiling,
-            Phase::Distributing => DeploymentState::Distributing,
+            Phase::Running(DeploymentState::Compiling) if is_waiting => DeploymentState::Waiting,
+            Phase::Running(state) => *state,
             Phase::Ended { result, .. } => match &**result {
                 Ok(deployed) => {
                     status.deployed = Some(deployed.clone());
@@ -208,7 +258,9 @@ impl Deployments {
         status.elapsed_ms = (end - entry.began).as_millis() as u64;
         drop(table);
         match &status.deployed {
-            Some(deployed) if is_purged(deployed.class.id) => Err(not_found()),
+            Some(deployed) if deployed.items.iter().any(|it| is_purged(it.class.id)) => {
+                Err(not_found())
+            }
             _ => Ok(status),
         }
     }
@@ -226,13 +278,13 @@ impl Table {
     /// catalog accepts.
     fn replace_earlier(&self, number: u64, later: &NewDeployment) {
         for (_, entry) in self.entries.range(..number) {
-            if entry.deployment.class == later.class && entry.deployment.digest != later.digest {
+            if entry.deployment.contradicts(later) {
                 entry.progress.replaced.cancel();
             }
         }
     }
 
-    fn end(&mut self, number: u64, result: Result<Deployed, Problem>) {
+    fn end(&mut self, number: u64, result: Result<DeployedClasses, Problem>) {
         let Some(entry) = self.entries.get(&number) else {
             return;
         };
@@ -242,7 +294,7 @@ impl Table {
         if let Err(problem) = &result
             && entry.progress.phase.is_closed()
         {
-            let class = &entry.deployment.class;
+            let class = entry.deployment.first_class();
             tracing::info!(%class, %problem, "a deployment failed after its request had ended");
         }
         entry.progress.phase.send_replace(Phase::Ended {
@@ -274,15 +326,15 @@ impl Entry {
     fn ended_at(&self) -> Option<Instant> {
         match *self.progress.phase.borrow() {
             Phase::Ended { at, .. } => Some(at),
-            _ => None,
+            Phase::Running(_) => None,
         }
     }
 }
 
 impl Progress {
-    /// Reports that the component is compiled and checked.
-    pub(crate) fn begin_distribution(&self) {
-        self.phase.send_replace(Phase::Distributing);
+    /// Reports that the next step begins.
+    pub(crate) fn begin(&self, state: DeploymentState) {
+        self.phase.send_replace(Phase::Running(state));
     }
 
     /// Runs the steps of a deployment before its commit.
@@ -303,13 +355,16 @@ impl Progress {
 
 impl Waiter {
     /// Returns the result of the deployment; `None` if it still runs at the time `until`.
-    pub(crate) async fn result(mut self, until: Instant) -> Option<Result<Deployed, Problem>> {
+    pub(crate) async fn result(
+        mut self,
+        until: Instant,
+    ) -> Option<Result<DeployedClasses, Problem>> {
         let ended = self
             .phase
             .wait_for(|phase| matches!(phase, Phase::Ended { .. }));
         match &*timeout_at(until, ended).await.ok()?.ok()? {
             Phase::Ended { result, .. } => Some((**result).clone()),
-            _ => None,
+            Phase::Running(_) => None,
         }
     }
 }

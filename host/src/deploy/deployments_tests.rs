@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+use oprc_types::wire::Deployed;
 use tokio::sync::oneshot;
 
 use super::*;
@@ -25,13 +26,13 @@ fn begin_with(
     component: &[u8],
 ) -> Result<(Waiter, oneshot::Sender<Problem>), Problem> {
     let deployment = NewDeployment {
-        class: ClassName::parse(class).unwrap(),
-        digest: Digest::of(component),
+        components: vec![(ClassName::parse(class).unwrap(), Digest::of(component))],
         keeps_result: true,
     };
     let (finish, finished) = oneshot::channel();
     let work = |progress: Progress| async move {
-        let steps = finished.map(|sent| sent.map_or_else(|_| Ok(Deployed::default()), Err));
+        let items = vec![Deployed::default()];
+        let steps = finished.map(|sent| sent.map_or_else(|_| Ok(DeployedClasses { items }), Err));
         progress.unless_replaced(steps).await
     };
     Ok((deployments.begin(deployment, work)?, finish))

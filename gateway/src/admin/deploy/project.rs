@@ -1,0 +1,126 @@
+//! `/deployments`: the handlers that give the classes of a project new versions, all at once.
+
+use std::collections::BTreeSet;
+
+use axum::extract::Request;
+use axum::response::{IntoResponse, Response};
+use oprc_types::access::Action;
+use oprc_types::id::ClassName;
+use oprc_types::wire::{Promotion, Rollback};
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use super::preview::ProjectPlan;
+use super::query::DeployOptions;
+use super::request::DeployForm;
+use super::result::ProjectResult;
+use super::status::DeploymentDocument;
+use super::submit::{self, Outcome, redeploy};
+use crate::auth::Permission;
+use crate::context::Context;
+use crate::error::{ApiError, Result, problem_document};
+use crate::http::{Json, Prefer, Query};
+
+/// What a deployment has deployed, or what it would do.
+#[derive(Serialize, ToSchema)]
+#[serde(untagged)]
+enum ProjectOutcome {
+    Deployed(ProjectResult),
+    Planned(ProjectPlan),
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct Selection {
+    /// Deploy only this class of the manifest. Without a name in the manifest, it is required.
+    class: Option<String>,
+}
+
+/// Deploy the classes of a project
+///
+/// All classes of the manifest get their new versions at the same moment, or none does. New indexes
+/// are built before that. A refusal has the reasons of all classes. The caller needs the scope
+/// `deploy` for each class.
+#[utoipa::path(post, path = "/api/v1/deployments", operation_id = "deployProject",
+    params(Selection, DeployOptions, Prefer),
+    request_body(content((DeployForm = "multipart/form-data"))),
+    responses((status = 200, description = "Nothing changed, or the result of `dry_run`.", body = ProjectOutcome),
+        (status = 201, description = "The versions were deployed.", body = ProjectResult),
+        (status = 202, description = "With `Prefer: respond-async`: the state of the deployment, which may be `done` already.",
+            body = DeploymentDocument, headers(("Location"), ("Preference-Applied")))))]
+pub(crate) async fn deploy(
+    context: Context,
+    Query(Selection { class }): Query<Selection>,
+    Query(options): Query<DeployOptions>,
+    request: Request,
+) -> Result<Response> {
+    let class = class.as_deref().map(ClassName::parse).transpose()?;
+    let outcome = submit::deploy(&context, class.as_ref(), None, &options, request).await;
+    let subject = class.as_ref().map_or("project", ClassName::as_str);
+    let outcome = outcome.map_err(|error| error.on("deploy", subject))?;
+    Ok(match outcome {
+        Outcome::Deployed(result) => respond(result),
+        Outcome::Planned { classes, refusal } => {
+            let refusal = refusal.as_ref().and_then(problem_document);
+            Json(ProjectOutcome::Planned(ProjectPlan { classes, refusal })).into_response()
+        }
+        Outcome::Accepted(response) => response,
+    })
+}
+
+/// The classes of a project. The caller needs the scope `deploy` for each.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ProjectClasses {
+    classes: BTreeSet<String>,
+}
+
+impl ProjectClasses {
+    fn authorized(self, context: &Context) -> Result<Vec<String>> {
+        if self.classes.is_empty() {
+            return Err(ApiError::invalid("member classes names no class"));
+        }
+        for class in &self.classes {
+            let class = ClassName::parse(class)?;
+            context.check(Permission::InClass(Action::Deploy, &class))?;
+        }
+        Ok(self.classes.into_iter().collect())
+    }
+}
+
+/// Undo the last deployment of a project
+///
+/// The classes that were changed last get their previous versions at the same moment, or lose their
+/// canaries. Classes that this change has left alone or has created stay as they are.
+#[utoipa::path(post, path = "/api/v1/deployments/rollback", operation_id = "rollBackProject", request_body = ProjectClasses,
+    responses((status = 200, description = "Nothing changed.", body = ProjectResult),
+        (status = 201, description = "The versions were deployed, with new numbers.", body = ProjectResult)))]
+pub(crate) async fn roll_back(
+    context: Context,
+    Json(project): Json<ProjectClasses>,
+) -> Result<Response> {
+    let op = Rollback {
+        classes: project.authorized(&context)?,
+        version: None,
+        scopes: context.caller.deployment_scopes(),
+    };
+    redeploy(&context, op).await.map(respond)
+}
+
+/// Promote all canaries of a project at the same moment
+#[utoipa::path(post, path = "/api/v1/deployments/promote", operation_id = "promoteProject", request_body = ProjectClasses,
+    responses((status = 201, description = "The canaries were promoted.", body = ProjectResult)))]
+pub(crate) async fn promote(
+    context: Context,
+    Json(project): Json<ProjectClasses>,
+) -> Result<Response> {
+    let op = Promotion {
+        classes: project.authorized(&context)?,
+        scopes: context.caller.deployment_scopes(),
+    };
+    redeploy(&context, op).await.map(respond)
+}
+
+fn respond(result: ProjectResult) -> Response {
+    (result.status(), Json(ProjectOutcome::Deployed(result))).into_response()
+}

@@ -1,0 +1,233 @@
+//! Sends deployments, rollbacks and promotions to a host, for one class or for several.
+//!
+//! The gateway buffers the uploaded components and sends them to a host, which compiles, checks and
+//! deploys them. If the host fails, the gateway tries another one. It responds once it has the new
+//! revision of the catalog, so that the client's next call runs the new code. With
+//! `Prefer: respond-async`, it responds with the state of the deployment instead.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use axum::extract::Request;
+use axum::response::Response;
+use oprc_mesh::cluster_client::{Idempotency, Target};
+use oprc_types::access::Action;
+use oprc_types::catalog::Class;
+use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::id::{ClassName, NodeId};
+use oprc_types::limits::{DEADLINE_MS_MAX, DEPLOY_MS_MAX};
+use oprc_types::manifest::Manifest;
+use oprc_types::wire::{
+    ClassDeployment, Deploy, DeployAnswer, DeployedClasses, Operation, PreviewDeployment,
+};
+use tokio::time::{sleep, timeout, timeout_at};
+
+use super::component::Component;
+use super::preview::DeploymentPreview;
+use super::query::DeployOptions;
+use super::request::{Upload, UploadedClass, read_body};
+use super::result::ProjectResult;
+use super::status::{self, DeploymentId};
+use crate::admin::requests::await_revision;
+use crate::audit::{audited, change_catalog};
+use crate::auth::Permission;
+use crate::context::Context;
+use crate::error::{ApiError, Result};
+use crate::http::{accepted, prefers_async, timed_out};
+
+/// Number of further hosts that the gateway tries.
+const OTHER_HOSTS_MAX: usize = 2;
+
+/// How long the gateway keeps a component that the host has received, to send it to another one if
+/// that host fails. A long compilation must not occupy the memory for request bodies.
+const RESEND_TIME: Duration = Duration::from_secs(10);
+
+/// Time that a deployment has to finish when the gateway stops. A compilation can take much longer.
+const SHUTDOWN_TIME: Duration = Duration::from_secs(3);
+
+/// How the request of a deployment ends.
+pub(super) enum Outcome {
+    Deployed(ProjectResult),
+    /// Of a dry run.
+    Planned {
+        classes: Vec<DeploymentPreview>,
+        refusal: Option<Problem>,
+    },
+    /// The response with the state of a deployment that continues.
+    Accepted(Response),
+}
+
+/// Reads a deployment as [`read_body`] does, and runs it.
+pub(super) async fn deploy(
+    context: &Context,
+    class: Option<&ClassName>,
+    in_query: Option<Manifest>,
+    options: &DeployOptions,
+    request: Request,
+) -> Result<Outcome> {
+    options.check()?;
+    let respond_async = prefers_async(request.headers());
+    let upload = with_time(context, context.state.config.upload_ms);
+    let body = read_body(context, class, in_query, request);
+    let body = timeout_at(upload.deadline.at, body).await;
+    let Upload {
+        components,
+        classes,
+    } = body.map_err(|_| timed_out())??;
+
+    let first = classes[0].name.clone();
+    let classes = classes.into_iter().map(|class| authorize(context, class));
+    let mut deploy = Deploy {
+        classes: classes.collect::<Result<_>>()?,
+        force: options.force,
+        canary_percent: options.canary,
+        respond_async,
+    };
+    options.add_consents(&mut deploy.classes)?;
+    let _permit = context.state.limits.admin_requests.take(1)?;
+
+    if options.dry_run {
+        let op = Box::new(PreviewDeployment { deploy });
+        let (_, plan) = send_deployment(context, &upload, components, op).await?;
+        let view = context.state.catalog();
+        let preview = |class: &Class| DeploymentPreview::new(view.class(&class.name), class);
+        return Ok(Outcome::Planned {
+            classes: plan.classes.iter().map(preview).collect(),
+            refusal: plan.refusal,
+        });
+    }
+    let (host, answer) = send_deployment(context, &upload, components, Box::new(deploy)).await?;
+
+    // the default deadline can have passed during the upload and the compilation
+    let context = with_time(context, DEADLINE_MS_MAX);
+    match answer {
+        DeployAnswer::Deployed(deployed) => {
+            await_revision(&context, deployed.revision(), Some(host)).await;
+            Ok(Outcome::Deployed(ProjectResult::new(&deployed)))
+        }
+        DeployAnswer::Accepted(state) => {
+            let number = state.number;
+            let id = DeploymentId { host, number };
+            let state = status::respond(&context, &first, id, state).await;
+            let location = format!("/api/v1/classes/{first}/deployments/{id}");
+            accepted(state, location).map(Outcome::Accepted)
+        }
+    }
+}
+
+/// Limits a class to what its deployer may reach.
+fn authorize(context: &Context, class: UploadedClass) -> Result<ClassDeployment> {
+    // the key can have been revoked during the upload
+    context.check(Permission::InClass(Action::Deploy, &class.name))?;
+    let mut settings = class.manifest.settings;
+    context
+        .caller
+        .limit_deployment(&class.name, &mut settings)?;
+    Ok(ClassDeployment {
+        class: class.name.to_string(),
+        digest: class.digest,
+        settings,
+        lose_state: Vec::new(),
+    })
+}
+
+/// Deploys components that the cluster already has.
+pub(super) async fn redeploy(
+    context: &Context,
+    op: impl Operation<Answer = DeployedClasses>,
+) -> Result<ProjectResult> {
+    // hosts may have to fetch and compile the components first
+    let context = with_time(context, DEPLOY_MS_MAX);
+    let answer = Box::pin(change_catalog(&context, op, Idempotency::None));
+    let deployed = unless_stopped(&context, answer).await?;
+    await_revision(&context, deployed.revision(), None).await;
+    Ok(ProjectResult::new(&deployed))
+}
+
+/// The same request with at least `ms` from now, unless the client has set its deadline.
+fn with_time(context: &Context, ms: u64) -> Context {
+    context.until(context.deadline.with_default_ms(ms))
+}
+
+/// Runs [`deploy_on_any_host`] with a description for the audit log, until the gateway stops.
+async fn send_deployment<O: Operation>(
+    context: &Context,
+    upload: &Context,
+    components: Vec<Component>,
+    op: O,
+) -> Result<(NodeId, O::Answer)> {
+    let op = audited(context, op)?;
+    let deployment = Box::pin(deploy_on_any_host(context, upload, components, &op));
+    unless_stopped(context, deployment).await
+}
+
+/// Sends the components and then `op` to the catalog's leader, or to another host if that fails.
+/// Returns the host with its answer.
+///
+/// `upload` is the request with the deadline for sending the components.
+async fn deploy_on_any_host<O: Operation>(
+    context: &Context,
+    upload: &Context,
+    components: Vec<Component>,
+    op: &O,
+) -> Result<(NodeId, O::Answer)> {
+    let cluster = &context.state.cluster;
+    let upload_deadline = upload.deadline.at;
+    let mut failed_hosts = BTreeSet::new();
+    loop {
+        let host = cluster.choose_host(&failed_hosts, upload_deadline).await?;
+        let result = match send_all(&components, upload, host).await {
+            Ok(()) => {
+                // the time for the compilation starts after the upload
+                let compilation = with_time(context, DEPLOY_MS_MAX);
+                let call = compilation.call(Target::Node(host), Idempotency::None, |_| op.clone());
+                let mut answer = Box::pin(call);
+                let Ok(result) = timeout(RESEND_TIME, &mut answer).await else {
+                    drop(components);
+                    return Ok((host, answer.await?));
+                };
+                result
+            }
+            // an upload alone deploys nothing
+            Err(error) => Err(error.execution(Execution::NotRun)),
+        };
+        failed_hosts.insert(host);
+        let has_other_host = failed_hosts.len() <= OTHER_HOSTS_MAX
+            && !context.state.live_hosts().is_subset(&failed_hosts);
+        match result {
+            Err(error) if has_other_host && can_retry_elsewhere(error.problem()) => {}
+            result => return Ok((host, result?)),
+        }
+    }
+}
+
+async fn send_all(components: &[Component], upload: &Context, host: NodeId) -> Result<()> {
+    for component in components {
+        component.send(upload, host).await?;
+    }
+    Ok(())
+}
+
+/// Whether the deployment had no effect, and failed for a reason that does not apply to other
+/// hosts.
+fn can_retry_elsewhere(problem: &Problem) -> bool {
+    let of_one_host = [Code::Unavailable, Code::NoQuorum, Code::NotLeader];
+    problem.execution() == Execution::NotRun && of_one_host.contains(&problem.kind())
+}
+
+/// Waits for a deployment, but only [`SHUTDOWN_TIME`] longer once the gateway stops.
+async fn unless_stopped<T>(
+    context: &Context,
+    deployment: impl Future<Output = Result<T>>,
+) -> Result<T> {
+    let stopped = async {
+        context.state.shutdown.cancelled().await;
+        sleep(SHUTDOWN_TIME).await;
+    };
+    tokio::select! {
+        result = deployment => result,
+        () = stopped => Err(ApiError::new(Code::Unavailable, "the gateway is stopping")
+            .execution(Execution::Unknown)
+            .hint("deploy again: a deployment that has taken effect is not repeated")),
+    }
+}

@@ -1,0 +1,152 @@
+//! Compiles the components of a deployment, and checks its classes against them and the catalog.
+
+use std::sync::Arc;
+
+use oprc_odgm::{ClassChange, NewRevision};
+use oprc_types::catalog::Class;
+use oprc_types::clock::now_ms;
+use oprc_types::error::{Code, Problem};
+use oprc_types::id::{ClassName, Digest};
+use oprc_types::indexes::check_indexed_fields;
+use oprc_types::triggers::check_against_methods;
+use oprc_types::wire::{ClassDeployment, Deploy, Deployed};
+use oprc_wasm::{LoadPurpose, LoadedComponent};
+use tokio::time::{Instant, timeout_at};
+
+use super::context::DeployContext;
+use crate::components::class_registry::{component_missing, egress_policy};
+
+/// The result of [`check_deployment`].
+pub(super) struct Checked {
+    /// The classes that fit their components.
+    pub(super) revisions: Vec<NewRevision>,
+    /// What the catalog would deploy, or all reasons against the deployment.
+    pub(super) verdict: Result<Vec<Deployed>, Problem>,
+}
+
+/// Checks all classes of a deployment, also after one of them has failed.
+///
+/// # Errors
+/// A component does not load: `invalid-component`, `unavailable`, `overloaded` or `deadline`.
+pub(super) async fn check_deployment(
+    host: &DeployContext,
+    deploy: &Deploy,
+    deadline: Instant,
+) -> Result<Checked, Problem> {
+    let mut revisions = Vec::new();
+    let mut refusals = Vec::new();
+    for part in &deploy.classes {
+        let component = load_uploaded(host, part, deploy.force, deadline).await?;
+        match check_revision(&component, deploy, part.clone()).await {
+            Ok(revision) => revisions.push(revision),
+            Err(problem) if deploy.classes.len() == 1 => refusals.push(problem),
+            Err(problem) => refusals.push(Problem {
+                detail: format!("class {}: {}", part.class, problem.detail),
+                operation: String::new(),
+                ..problem
+            }),
+        }
+    }
+
+    let changes = revisions.iter().cloned().map(ClassChange::from).collect();
+    let planned = host.odgm.catalog().preview(changes, now_ms());
+    refusals.extend(planned.as_ref().err().cloned());
+    let verdict = Problem::combine(&refusals).map_or(planned, Err);
+    Ok(Checked { revisions, verdict })
+}
+
+/// Compiles and loads the component of a class. `force` tries one again that was refused before.
+async fn load_uploaded(
+    host: &DeployContext,
+    deploy: &ClassDeployment,
+    force: bool,
+    deadline: Instant,
+) -> Result<Arc<LoadedComponent>, Problem> {
+    let runtime = &host.classes.runtime;
+    let odgm = &host.odgm;
+    let class = ClassName::parse(&deploy.class)?;
+    let digest = Digest::from_bytes(&deploy.digest)?;
+    if force {
+        runtime.compiler().forget_refusal(&digest);
+    }
+    let team = deploy.settings.team();
+    let purpose = LoadPurpose::Deployment;
+    let load = host.classes.load_component(&digest, &class, team, purpose);
+    match load_until(deadline, load).await {
+        Ok(component) => Ok(component),
+        Err(mut problem) => {
+            // an invalid component is deleted, unless a class uses it from before a change of the
+            // host's checks
+            if problem.kind() == Code::InvalidComponent && !odgm.catalog().refers_to(&digest) {
+                runtime.remove(digest).await;
+            }
+            problem.operation.clear();
+            Err(problem.on("deploy", &class))
+        }
+    }
+}
+
+/// Adds the declarations of a component to the settings of a class, and checks these against it.
+async fn check_revision(
+    component: &Arc<LoadedComponent>,
+    whole: &Deploy,
+    mut deploy: ClassDeployment,
+) -> Result<NewRevision, Problem> {
+    let class = ClassName::parse(&deploy.class)?;
+    let digest = Digest::from_bytes(&deploy.digest)?;
+    let (methods, doc) = component.declare(&class, &mut deploy.settings)?;
+    let generic = component.is_generic();
+    let serves_http = component.serves_http();
+    egress_policy(&deploy.settings)?;
+    check_against_methods(&class, &deploy.settings, &methods, generic)?;
+    component.check_calls(&class, &deploy.settings)?;
+    let state = Box::pin(component.describe_state(&class, &deploy.settings)).await?;
+    check_indexed_fields(&deploy.settings.indexes, state.as_ref())?;
+    Ok(NewRevision {
+        class,
+        digest,
+        settings: deploy.settings,
+        methods,
+        generic,
+        serves_http,
+        state,
+        doc,
+        force: whole.force,
+        lose_state: deploy.lose_state,
+        canary: whole.canary_percent,
+        start: None,
+    })
+}
+
+/// Checks that the component of a stored version still loads, so that its next call does not fail.
+///
+/// # Errors
+/// `invalid-component`, `unavailable`, `deadline`.
+pub(super) async fn check_loads(
+    host: &DeployContext,
+    version: &Class,
+    deadline: Instant,
+) -> Result<(), Problem> {
+    let class = ClassName::parse(&version.name)?;
+    let digest = Digest::from_bytes(&version.digest)?;
+    let team = version.settings.team();
+    let load = host
+        .classes
+        .load_component(&digest, &class, team, LoadPurpose::Calls);
+    let loaded = load_until(deadline, load).await;
+    loaded.map(drop).map_err(component_missing)
+}
+
+/// Waits for the load of a component. At the deadline its compilation goes on, so that the same
+/// deployment succeeds later.
+async fn load_until<T>(
+    deadline: Instant,
+    load: impl Future<Output = Result<T, Problem>>,
+) -> Result<T, Problem> {
+    if let Ok(loaded) = timeout_at(deadline, load).await {
+        return loaded;
+    }
+    let detail = "the component is still being compiled, and that goes on";
+    Err(Problem::not_run(Code::Deadline, detail)
+        .hint("deploy it again: the host then waits for the same compilation"))
+}

@@ -1,0 +1,113 @@
+//! Builds the indexes that new versions add, while the old versions still serve all calls.
+
+use std::time::Duration;
+
+use oprc_mesh::listings::{partition_sets, read_partitions};
+use oprc_types::catalog::{CatalogView, Class, Index};
+use oprc_types::clock::now_ms;
+use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::wire::{Deployed, QueryObjects};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::context::DeployContext;
+use crate::problems::is_transient;
+
+/// The pause between two checks doubles from the first of these to the second.
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_millis(500);
+/// How long one check waits for a partition.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+
+const NO_SPACE_HINT: &str = "the new indexes need space: delete objects, add disk space, or first \
+                             deploy a higher storage_mib without them";
+
+/// Returns when all partitions have the indexes that the `planned` versions add to deployed
+/// classes. A canary uses the indexes of its class until it is promoted.
+///
+/// # Errors
+/// `deadline`; the error of a partition that cannot build an index, as at a storage quota.
+pub(super) async fn build_indexes(
+    host: &DeployContext,
+    planned: &[Deployed],
+    deadline: Instant,
+) -> Result<(), Problem> {
+    let mut pause = PAUSE_MIN;
+    loop {
+        match timeout_at(deadline, advance(host, planned)).await {
+            Ok(Ok(true)) => return Ok(()),
+            Ok(Err(problem)) if problem.kind() == Code::DiskFull => {
+                return Err(problem.hint(NO_SPACE_HINT));
+            }
+            Ok(Err(problem)) if !is_transient(&problem) => {
+                return Err(problem.with_execution(Execution::NotRun));
+            }
+            _ if Instant::now() + pause >= deadline => return Err(still_building()),
+            _ => sleep(pause).await,
+        }
+        pause = PAUSE_MAX.min(2 * pause);
+    }
+}
+
+/// Asks for the new indexes of all classes, or renews them. Returns whether all are built.
+async fn advance(host: &DeployContext, planned: &[Deployed]) -> Result<bool, Problem> {
+    let catalog = host.odgm.catalog();
+    let view = catalog.view();
+    let mut are_built = true;
+    for next in planned {
+        let is_replaced =
+            |current: &&Class| current.id == next.class.id && next.canary_percent == 0;
+        let Some(current) = view.class(&next.class.name).filter(is_replaced) else {
+            continue;
+        };
+        let mut added = next.class.settings.indexes.clone();
+        added.retain(|index| !current.settings.indexes.contains(index));
+        catalog.prepare_indexes(current, &added, now_ms()).await?;
+        for index in added {
+            are_built = are_built && is_built(host, &view, current, index).await?;
+        }
+    }
+    Ok(are_built)
+}
+
+/// Whether all partitions answer a query of the index.
+async fn is_built(
+    host: &DeployContext,
+    view: &CatalogView,
+    class: &Class,
+    index: Index,
+) -> Result<bool, Problem> {
+    let Some(grid) = view.grids.iter().find(|grid| grid.name == class.grid) else {
+        return Ok(false);
+    };
+    let query = QueryObjects {
+        class: class.name.clone(),
+        class_id: class.id,
+        revision: class.revision,
+        index,
+        limit: 0, // asks only whether the index is built
+        ..QueryObjects::default()
+    };
+    let send = |partition, query: QueryObjects| {
+        let until = Instant::now() + CHECK_TIMEOUT;
+        host.objects.send_to_partition(partition, query, until)
+    };
+    for partitions in partition_sets(grid, &query) {
+        let query = QueryObjects {
+            partitions,
+            ..query.clone()
+        };
+        let parts = read_partitions(query, send).await?;
+        if !parts.iter().all(|part| part.answer.is_built) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+fn still_building() -> Problem {
+    let detail = "the new indexes are not built yet, so no class has changed";
+    Problem::not_run(Code::Deadline, detail).hint(
+        "repeat the command at once, and the build continues; `oprc status` shows whether all \
+         partitions have a leader",
+    )
+}

@@ -1,0 +1,21 @@
+//! Deploys, rolls back and promotes classes. Any host can do that, for one class or for several.
+//!
+//! 1. **Check.** The host compiles the components, and asks its copy of the catalog what the change
+//!    would do. A refusal has the reasons of all classes.
+//! 2. **Distribute.** The catalog's voters store the components, and all live hosts compile them.
+//! 3. **Index.** The partitions build the indexes that the new versions add.
+//! 4. **Commit.** One entry of the catalog checks the change again, and switches all classes.
+//!
+//! The old versions serve all calls until the last step, so a failure before it needs no repair.
+
+mod checks;
+mod context;
+mod deployments;
+mod distribution;
+mod indexes;
+mod operations;
+
+pub(crate) use self::context::DeployContext;
+pub(crate) use self::deployments::Deployments;
+pub(crate) use self::distribution::{receive, upload};
+pub(crate) use self::operations::{deploy, preview, promote, roll_back, status};

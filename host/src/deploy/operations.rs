@@ -1,0 +1,267 @@
+//! The requests that give classes other versions, each as a sequence of the shared steps.
+
+use std::time::Duration;
+
+use oprc_odgm::{ClassChange, NewRevision};
+use oprc_telemetry::failpoint::failpoint;
+use oprc_types::access::Scopes;
+use oprc_types::catalog::Class;
+use oprc_types::clock::now_ms;
+use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::id::{ClassName, Digest};
+use oprc_types::wire::{
+    AuditedOperation, ClassDeployment, Deploy, DeployAnswer, Deployed, DeployedClasses,
+    DeploymentPlan, DeploymentStart, DeploymentState, DeploymentStatus, Promotion, ReadDeployment,
+    Rollback,
+};
+use tokio::time::Instant;
+
+use super::checks::{Checked, check_deployment, check_loads};
+use super::context::DeployContext;
+use super::deployments::{NewDeployment, Progress};
+use super::distribution::distribute;
+use super::indexes::build_indexes;
+
+/// Time before the deadline for the response that the work is not done yet.
+const RESPONSE_MARGIN: Duration = Duration::from_millis(100);
+/// The time after which a deployment fails. The component store keeps an unused component for
+/// longer.
+const DEPLOYMENT_TIME_MAX: Duration = Duration::from_mins(50);
+/// How long the answer waits for a deployment with `respond_async`. Most end sooner, and their
+/// clients need not poll.
+const ASYNC_WAIT: Duration = Duration::from_secs(1);
+
+/// Deploys new versions of classes, or canaries for a percentage of their objects. Returns the
+/// result, or with `respond_async` the state. The deployment continues if the future is dropped.
+///
+/// # Errors
+/// `invalid-component` with the reason, `unavailable` if no host stores the component, `no-quorum`,
+/// `conflict`, `overloaded`, `unauthenticated` if its key has lost its validity, `deadline` while
+/// the deployment continues. For a canary also `not-found` for the class, and `invalid` for the
+/// percentage.
+pub(crate) async fn deploy(
+    host: &DeployContext,
+    deploy: Deploy,
+    operations: Vec<AuditedOperation>,
+    deadline: Instant,
+) -> Result<DeployAnswer, Problem> {
+    let respond_async = deploy.respond_async;
+    let deployment = NewDeployment::of(&deploy)?;
+    let class = deployment.first_class().clone();
+    let began_ms = now_ms();
+    let starts: Vec<_> = deployment
+        .classes()
+        .map(|class| host.odgm.catalog().deployment_start(class, began_ms))
+        .collect();
+
+    let waiter = host.deployments.begin(deployment, |progress| {
+        let host = host.clone();
+        Box::pin(async move {
+            let steps = Box::pin(prepare(&host, &deploy, starts, &progress));
+            let changes = progress.unless_replaced(steps).await?;
+            failpoint("before-revision");
+            let deployed = commit(&host, changes, &operations).await;
+            failpoint("after-revision");
+            deployed
+        })
+    })?;
+    let until = deadline - RESPONSE_MARGIN;
+    if !respond_async {
+        let result = waiter.result(until).await.ok_or_else(still_running)?;
+        return result.map(DeployAnswer::Deployed);
+    }
+    let read = ReadDeployment {
+        class: class.as_str().to_owned(),
+        number: waiter.number,
+    };
+    match waiter.result(until.min(Instant::now() + ASYNC_WAIT)).await {
+        // as an error, so that the gateway can try another host
+        Some(Err(problem)) => Err(problem),
+        _ => status(host, &read).map(DeployAnswer::Accepted),
+    }
+}
+
+/// The steps of a deployment before its commit. `starts` has an item for each class.
+async fn prepare(
+    host: &DeployContext,
+    deploy: &Deploy,
+    starts: Vec<DeploymentStart>,
+    progress: &Progress,
+) -> Result<Vec<ClassChange>, Problem> {
+    let deadline = Instant::now() + DEPLOYMENT_TIME_MAX;
+    let Checked {
+        mut revisions,
+        verdict,
+    } = check_deployment(host, deploy, deadline).await?;
+    let planned = verdict?;
+
+    progress.begin(DeploymentState::Distributing);
+    failpoint("before-spread");
+    distribute(host, &planned, deadline).await?;
+
+    progress.begin(DeploymentState::Indexing);
+    build_indexes(host, &planned, deadline).await?;
+
+    for (revision, start) in revisions.iter_mut().zip(starts) {
+        revision.start = Some(start);
+    }
+    Ok(revisions.into_iter().map(ClassChange::from).collect())
+}
+
+async fn commit(
+    host: &DeployContext,
+    changes: Vec<ClassChange>,
+    operations: &[AuditedOperation],
+) -> Result<DeployedClasses, Problem> {
+    let catalog = host.odgm.catalog();
+    let items = catalog
+        .change_classes(changes, now_ms(), operations)
+        .await?;
+    Ok(DeployedClasses { items })
+}
+
+fn still_running() -> Problem {
+    Problem::new(Code::Deadline, "the deployment has not ended yet, and continues")
+        .with_execution(Execution::Unknown)
+        .hint("deploy again with Prefer: respond-async to follow it: the host waits for the same compilation")
+}
+
+/// Returns the state of a deployment.
+///
+/// # Errors
+/// Those of [`Deployments::status`].
+pub(crate) fn status(
+    host: &DeployContext,
+    read: &ReadDeployment,
+) -> Result<Box<DeploymentStatus>, Problem> {
+    let is_queued = |digest: &Digest| host.classes.runtime.compiler().is_queued(digest);
+    let is_purged = |class| host.odgm.catalog().is_purged(class);
+    let status = host.deployments.status(read, is_queued, is_purged)?;
+    Ok(Box::new(status))
+}
+
+/// Checks a deployment like [`deploy`], without deploying anything.
+///
+/// # Errors
+/// Those of [`check_deployment`].
+pub(crate) async fn preview(
+    host: &DeployContext,
+    deploy: &Deploy,
+    deadline: Instant,
+) -> Result<Box<DeploymentPlan>, Problem> {
+    let checked = check_deployment(host, deploy, deadline - RESPONSE_MARGIN).await?;
+    // The plan also shows the changes that still need a consent.
+    let with_consent = |revision| {
+        let revision = NewRevision {
+            force: true,
+            lose_state: vec![ClassDeployment::ANY_FIELD.to_owned()],
+            ..revision
+        };
+        let planned = host.odgm.catalog().preview(vec![revision.into()], now_ms());
+        Some(planned.ok()?.pop()?.class)
+    };
+    let refusal = checked.verdict.err();
+    Ok(Box::new(DeploymentPlan {
+        classes: checked
+            .revisions
+            .into_iter()
+            .filter_map(with_consent)
+            .collect(),
+        refusal: refusal.map(|problem| problem.on("deploy", deploy.subject())),
+    }))
+}
+
+/// Deploys earlier versions of classes again.
+///
+/// # Errors
+/// `not-found` for an unknown class or version, `conflict` if there is no earlier version,
+/// `denied` if a version can reach more than the caller, and those of [`redeploy`].
+pub(crate) async fn roll_back(
+    host: &DeployContext,
+    request: Rollback,
+    operations: &[AuditedOperation],
+    deadline: Instant,
+) -> Result<DeployedClasses, Problem> {
+    let catalog = host.odgm.catalog();
+    let targets = catalog.rollback_targets(&request.classes, request.version)?;
+    if !request.scopes.is_empty() {
+        let scopes = Scopes::from_words(request.scopes.iter().map(String::as_str));
+        let checked = targets.iter().try_for_each(|it| it.check_reach(&scopes));
+        checked.map_err(|problem| problem.with_execution(Execution::NotRun))?;
+    }
+
+    let change = |target: Class| ClassChange::Rollback {
+        class: target.name,
+        to: target.version,
+    };
+    let changes = targets.into_iter().map(change).collect();
+    Box::pin(redeploy(host, changes, operations, deadline)).await
+}
+
+/// Deploys the canaries of classes for all their objects.
+///
+/// # Errors
+/// `not-found` or `conflict` if no class has a canary, `denied` if one can reach more than the
+/// caller, and those of [`redeploy`].
+pub(crate) async fn promote(
+    host: &DeployContext,
+    request: Promotion,
+    operations: &[AuditedOperation],
+    deadline: Instant,
+) -> Result<DeployedClasses, Problem> {
+    let Promotion {
+        mut classes,
+        scopes,
+    } = request;
+    let has_canary = |name: &String| {
+        let view = host.odgm.catalog().view();
+        view.class(name).is_some_and(|class| class.canary.is_some())
+    };
+    if classes.iter().any(has_canary) {
+        classes.retain(has_canary);
+    }
+
+    let change = |class| ClassChange::Promote {
+        class,
+        scopes: scopes.clone(),
+    };
+    let changes = classes.into_iter().map(change).collect();
+    Box::pin(redeploy(host, changes, operations, deadline)).await
+}
+
+/// Switches classes to versions that the catalog has stored, and ends their running deployments.
+///
+/// # Errors
+/// `conflict` if a class is removed meanwhile, `invalid-component` if a component no longer loads,
+/// `deadline`, `unavailable`, `no-quorum`.
+async fn redeploy(
+    host: &DeployContext,
+    changes: Vec<ClassChange>,
+    operations: &[AuditedOperation],
+    deadline: Instant,
+) -> Result<DeployedClasses, Problem> {
+    let catalog = host.odgm.catalog();
+    let deadline = deadline - RESPONSE_MARGIN;
+    let planned = catalog.preview(changes.clone(), now_ms())?;
+    for next in &planned {
+        check_loads(host, &next.class, deadline).await?;
+    }
+    distribute(host, &planned, deadline).await?;
+    build_indexes(host, &planned, deadline).await?;
+
+    // That can take long. After a purge, a version number names other code, whose reach was not
+    // checked.
+    let still_exists = |Deployed { class, .. }: &Deployed| {
+        catalog.view().class(&class.name).map(|now| now.id) == Some(class.id)
+    };
+    if !planned.iter().all(still_exists) {
+        return Err(DeploymentStart::replaced());
+    }
+
+    let deployed = commit(host, changes, operations).await?;
+    for next in &planned {
+        host.deployments
+            .replace(&ClassName::parse(&next.class.name)?);
+    }
+    Ok(deployed)
+}

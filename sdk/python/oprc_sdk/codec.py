@@ -15,6 +15,8 @@ from .errors import ValueMismatch, shown
 DEPTH_MAX = 50
 
 Schema = dict[str, Any]
+# Returns the path of the value with an index, for an error.
+PathOf = Callable[[int], str]
 
 # Whether the value is an argument or a result; see `passing`.
 is_passing = ContextVar("is_passing", default=False)
@@ -60,6 +62,8 @@ class Codec:
     name: str
     #: whether JSON has the type, so that its values need no tag
     is_plain = False
+    #: the classes whose values are their own JSON, and need no further check
+    verbatim: frozenset[type] = frozenset()
 
     def forms(self) -> set[str]:
         """The types of JSON that it can be stored as."""
@@ -90,8 +94,32 @@ class Codec:
         """Returns the value of JSON."""
         raise NotImplementedError
 
+    def encode_all(self, values: list[Any], depth: int, path: PathOf) -> list[Any]:
+        """Encodes many values. Plain data is checked without interpreted code for each value, and
+        then the result is `values` itself.
+        """
+        if depth <= DEPTH_MAX and self.verbatim.issuperset(map(type, values)):
+            return values
+        return _convert_all(values, lambda value: self.encode(value, depth), path)
+
+    def decode_all(self, trees: list[Any], path: PathOf) -> list[Any]:
+        """The reverse of `encode_all`."""
+        if self.verbatim.issuperset(map(type, trees)):
+            return trees
+        return _convert_all(trees, self.decode, path)
+
     def mismatch(self, found: Any) -> ValueMismatch:
         return ValueMismatch(f"expected {self.name}, found {shown(found)}")
+
+
+def _convert_all(parts: list[Any], convert: Callable[[Any], Any], path: PathOf) -> list[Any]:
+    converted: list[Any] = []
+    for part in parts:
+        try:
+            converted.append(convert(part))
+        except ValueMismatch as error:
+            raise error.within(path(len(converted))) from None
+    return converted
 
 
 def each(

@@ -5,12 +5,13 @@ import dataclasses
 import functools
 import re
 import types
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from decimal import Decimal
+from operator import itemgetter
 from typing import Any
 
 from . import json_text
-from .codec import Codec, Schema, each, is_passing, more_general
+from .codec import DEPTH_MAX, Codec, PathOf, Schema, each, is_passing, more_general
 from .defaults import default_of
 from .errors import ValueMismatch, shown
 from .hints import type_hints
@@ -42,14 +43,14 @@ class ItemsCodec(Codec):
         }
 
     def _encode(self, value: Any, depth: int) -> Any:
-        items = each(enumerate(value), lambda _, item: self._item.encode(item, depth))
+        items = self._item.encode_all(list(value), depth, "[{}]".format)
         # Equal sets must have the same text, or reading one could count as a change.
         return sorted(items, key=json_text.write) if self._is_set else items
 
     def decode(self, tree: Any) -> Any:
         if not isinstance(tree, list):
             raise self.mismatch(tree)
-        return self._make(each(enumerate(tree), lambda _, item: self._item.decode(item)))
+        return self._make(self._item.decode_all(tree, "[{}]".format))
 
 
 class TupleCodec(Codec):
@@ -112,13 +113,12 @@ class MapCodec(Codec):
         }
 
     def _encode(self, value: Any, depth: int) -> Any:
-        pairs = each(
-            value.items(),
-            lambda key, item: [self._key.encode(key, depth), self._value.encode(item, depth)],
-        )
-        if self._has_integer_keys or all(isinstance(key, str) for key, _ in pairs):
-            return {str(key): item for key, item in pairs}
-        return pairs
+        path = _entry_path(value)
+        keys = self._key.encode_all(list(value), depth, path)
+        items = self._value.encode_all(list(value.values()), depth, path)
+        if self._has_integer_keys or _all_are(str, keys):
+            return dict(zip(map(str, keys), items, strict=True))
+        return list(map(list, zip(keys, items, strict=True)))
 
     def decode(self, tree: Any) -> Any:
         if isinstance(tree, dict):
@@ -132,12 +132,25 @@ class MapCodec(Codec):
             or not all(isinstance(pair, list) and len(pair) == 2 for pair in tree)
         ):
             raise self.mismatch(tree)
+        names = [key for key, _ in tree]
+        keys = self._key.decode_all(names, _entry_path(names))
+        items = self._value.decode_all([item for _, item in tree], _entry_path(names))
         result = self._make()
-        for key, item in each(
-            tree, lambda key, item: (self._key.decode(key), self._value.decode(item))
-        ):
+        for key, item in zip(keys, items, strict=True):
             result[key] = item
         return result
+
+
+def _entry_path(keys: Iterable[Any]) -> PathOf:
+    return lambda index: f"[{list(keys)[index]!r}]"
+
+
+def _member_path(record: PathOf, name: str) -> PathOf:
+    return lambda index: f"{record(index)}.{name}"
+
+
+def _all_are(cls: type, values: list[Any]) -> bool:
+    return {cls}.issuperset(map(type, values))
 
 
 class RecordCodec(Codec):
@@ -236,6 +249,68 @@ class RecordCodec(Codec):
             )
         return instance
 
+    def encode_all(self, values: list[Any], depth: int, path: PathOf) -> list[Any]:
+        rows = values
+        if self._fields is not None:
+            has_rows = self._is_in_dict() and _all_are(self._cls, values)
+            rows = list(map(vars, values)) if has_rows else []
+        if depth > DEPTH_MAX or not self._is_table(rows):
+            return super().encode_all(values, depth, path)
+        return self._by_columns(
+            rows, path, lambda member, column, inner: member.encode_all(column, depth + 1, inner)
+        )
+
+    def decode_all(self, trees: list[Any], path: PathOf) -> list[Any]:
+        if not self._is_table(trees) or not (self._fields is None or self._is_in_dict()):
+            return super().decode_all(trees, path)
+        rows = self._by_columns(
+            trees, path, lambda member, column, inner: member.decode_all(column, inner)
+        )
+        if self._fields is None:
+            return rows
+        if is_passing.get():
+            return [constructed(self._cls, row) for row in rows]
+        instances: list[Any] = list(map(object.__new__, [self._cls] * len(rows)))
+        for instance, row in zip(instances, rows, strict=True):
+            object.__setattr__(instance, "__dict__", row)
+        return instances
+
+    def _is_in_dict(self) -> bool:
+        """Whether `__dict__` holds the attributes of an instance, and no slot or descriptor."""
+        return bool(self._cls.__dictoffset__) and not any(
+            hasattr(vars(base).get(name), "__get__")
+            for base in self._cls.__mro__
+            for name in self.members
+        )
+
+    def _is_table(self, rows: list[Any]) -> bool:
+        """Whether there are rows, and each has exactly the declared members, in their order."""
+        return (
+            _all_are(dict, rows)
+            and set(map(tuple, rows)) == {tuple(self.members)}
+            # Such a member can have another name in JSON.
+            and not any(name.endswith("_") for name in self.members)
+        )
+
+    def _by_columns(
+        self,
+        rows: list[Any],
+        path: PathOf,
+        convert: Callable[[Codec, list[Any], PathOf], list[Any]],
+    ) -> list[Any]:
+        """Converts a table one member at a time, so that a column of plain data needs no loop."""
+        result = rows
+        for name, member in self.members.items():
+            column = list(map(itemgetter(name), rows))
+            converted = convert(member, column, _member_path(path, name))
+            if converted is column:
+                continue
+            if result is rows:
+                result = list(map(dict.copy, rows))
+            for row, value in zip(result, converted, strict=True):
+                row[name] = value
+        return result
+
     def _as_declared(self, tree: dict[str, Any]) -> dict[str, Any]:
         """As the server does for a record of WIT, this ignores case, `-` and `_` in a name that has
         no exact match.
@@ -297,6 +372,7 @@ class UnionCodec(Codec):
 
     def __init__(self, branches: list[Codec]) -> None:
         self.name = " or ".join(dict.fromkeys(branch.name for branch in branches))
+        self.verbatim = frozenset(cls for branch in branches for cls in branch.verbatim)
         self._tags: dict[Codec, str | None] = {}
         for branch in branches:
             has_rival = any(
@@ -391,6 +467,7 @@ class AnyCodec(Codec):
     """A value without a declared type. It is tagged unless JSON has its type."""
 
     name = "any"
+    verbatim = frozenset({types.NoneType, bool, int, str})
 
     def __init__(self) -> None:
         items = {cls: ItemsCodec(cls, self) for cls in (list, tuple, set, frozenset)}

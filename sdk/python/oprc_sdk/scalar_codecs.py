@@ -35,6 +35,8 @@ class _Scalar(Codec):
 
     def __post_init__(self) -> None:
         self.is_plain = "format" not in self.json_schema
+        if self.classes == self.json_classes:
+            self.verbatim = frozenset(self.classes)
 
     def forms(self) -> set[str]:
         return {_form(self.json_classes[0])}

@@ -4,6 +4,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use futures::future::join_all;
 use futures::{SinkExt as _, StreamExt as _};
 use oprc_tests::{Class, Kind, PATIENCE, Reply, Server, eventually, seed};
 use oprc_types::error::Code;
@@ -19,8 +20,12 @@ use crate::objects::queries::find;
 use crate::streams::web_sockets::connect;
 
 const SAMPLES: usize = 50;
-const MANIFEST: &str =
-    "readonly = [\"kept\", \"is-paid\"]\n[class.socket]\non_message = \"receive\"";
+const MANIFEST: &str = r#"
+readonly = ["kept", "is-paid", "read-serial"]
+atomic = ["relay-serial"]
+[class.socket]
+on_message = "receive"
+"#;
 
 in_each_language!(values_arrive_as_they_were);
 
@@ -43,6 +48,8 @@ async fn values_arrive_as_they_were(language: Language, components: &Components)
     changes_of_collections_are_stored(&class).await;
     types_beyond_json_come_back(&class).await;
     value_of_another_type_is_named(&class).await;
+    unused_field_is_not_read(&class).await;
+    computed_initial_value_is_the_same_in_each_read(&class).await;
     sockets_get_binary_and_text_messages(&class).await;
     // A field of Rust has no initial value.
     if language != Language::Rust {
@@ -281,6 +288,43 @@ async fn value_of_another_type_is_named(class: &Class) {
         detail.contains("the field count") && detail.contains("it has \"many\""),
         "{problem}"
     );
+}
+
+async fn unused_field_is_not_read(class: &Class) {
+    let object = class.object("unreadable");
+    object
+        .put(&json!({ "product": "many" }))
+        .send()
+        .await
+        .expect(201);
+    object.invoke("add", json!([1])).await.expect(200);
+    assert_eq!(object.fields().await["product"], "many");
+}
+
+async fn computed_initial_value_is_the_same_in_each_read(class: &Class) {
+    // These objects lack the field, as they do after the deployment that adds it.
+    let [direct, nested] = ["direct", "nested"].map(|id| class.object(id));
+    for object in [&direct, &nested] {
+        object.put(&json!({ "count": 1 })).send().await.expect(201);
+    }
+
+    let reads = join_all((0..4).map(|_| direct.invoke("read-serial", json!([])))).await;
+    assert_eq!(direct.version().await, 2);
+    direct.invoke("add", json!([1])).await.expect(200);
+    let fields = direct.fields().await;
+    for read in reads {
+        assert_eq!(read.expect(200).json(), fields["serial"]);
+    }
+
+    let in_transaction = direct.invoke("relay-serial", json!(["nested"])).await;
+    assert_eq!(
+        in_transaction.expect(200).json(),
+        nested.fields().await["serial"]
+    );
+
+    let absent = class.object("absent");
+    absent.invoke("read-serial", json!([])).await.expect(200);
+    absent.get().await.problem(Code::NotFound);
 }
 
 async fn sockets_get_binary_and_text_messages(class: &Class) {

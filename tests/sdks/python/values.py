@@ -2,7 +2,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from decimal import Decimal
 from enum import Flag, StrEnum, auto
-from uuid import UUID
+from uuid import UUID, uuid4
 
 from oprc_sdk import FieldList, FieldMap, message, remote, socket
 
@@ -83,6 +83,7 @@ class Values:
     product: float = 0.0
     points: FieldMap[Point] = field(default_factory=FieldMap)
     receipt: Receipt | None = None
+    serial: UUID = field(default_factory=uuid4)
 
     def echo(self, value: Sample) -> Sample:
         return value
@@ -99,6 +100,12 @@ class Values:
 
     def post(self, id: str, value: Sample) -> None:
         message(Values, id).keep(value)
+
+    def read_serial(self) -> str:
+        return str(self.serial)
+
+    def relay_serial(self, id: str) -> str:
+        return remote(Values, id).read_serial()
 
     def echo_bytes(self, data: bytes) -> bytes:
         return data

@@ -1,4 +1,5 @@
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::UNIX_EPOCH;
 
 use oprc_sdk::{Bytes, Due, Field, FieldList, FieldMap, message, remote, socket};
 use schemars::JsonSchema;
@@ -14,6 +15,7 @@ oprc_sdk::state! {
     const PRODUCT: Field<f64> = Field::new("product");
     const POINTS: FieldMap<json::Point> = FieldMap::new("points");
     const RECEIPT: Field<Receipt> = Field::new("receipt");
+    const SERIAL: Field<Serial> = Field::new("serial");
 }
 
 oprc_sdk::class! {
@@ -21,6 +23,7 @@ oprc_sdk::class! {
         fn echo(value: json::Sample) -> json::Sample;
         fn keep(value: json::Sample);
         fn echo_bytes(data: Bytes) -> Bytes;
+        fn read_serial() -> String;
     }
 }
 
@@ -36,6 +39,15 @@ fn receipt() -> Receipt {
         total: u128::MAX,
         tags: ["gift".to_owned()].into(),
         lines: [(7, Bytes(vec![255]))].into(),
+    }
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+struct Serial(String);
+
+impl Default for Serial {
+    fn default() -> Self {
+        Self(UNIX_EPOCH.elapsed().unwrap().as_nanos().to_string())
     }
 }
 
@@ -55,6 +67,14 @@ impl Guest for Component {
         BY_KEY.insert("last", &value);
         HISTORY.push_back(&value);
         LAST.set(&Some(value));
+    }
+
+    fn read_serial() -> String {
+        SERIAL.get().0
+    }
+
+    fn relay_serial(id: String) -> String {
+        remote::<Values>(id).read_serial().unwrap()
     }
 
     fn kept() -> Vec<Sample> {

@@ -26,6 +26,7 @@ export default class Values implements Methods {
   product = 0;
   points = new FieldMap<Point>();
   receipt?: Receipt;
+  serial = String(Math.random());
 
   echo(value: Sample): Sample {
     return value;
@@ -49,6 +50,14 @@ export default class Values implements Methods {
 
   post(id: string, value: Sample): void {
     message<Values>("Values", id).keep(value);
+  }
+
+  readSerial(): string {
+    return this.serial;
+  }
+
+  relaySerial(id: string): string {
+    return remote<Values>("Values", id).readSerial();
   }
 
   echoBytes(data: Uint8Array): Uint8Array {

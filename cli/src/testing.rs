@@ -66,7 +66,8 @@ pub(crate) fn class_document(given: Value) -> ClassDocument {
     let defaults = json!({
         "class": "Counter", "version": 1, "digest": "", "deployed_at_ms": 0, "grid": "default", "limits": {},
         "generic": false, "serves_http": false, "http_origins": [], "http_networks": [], "readonly": [], "atomic": [],
-        "indexes": [], "schedules": [], "methods": [{ "name": "", "params": [], "atomic": false }],
+        "indexes": [], "schedules": [],
+        "methods": [{ "name": "", "signature": "", "schema": { "name": "" }, "params": [], "atomic": false }],
     });
     document(given, &defaults)
 }

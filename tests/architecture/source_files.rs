@@ -13,7 +13,12 @@ const FILE_LINES_MAX: usize = 800;
 
 #[test]
 fn source_files_have_at_most_800_lines() {
-    let long = with_extension("rs").into_iter().filter_map(|path| {
+    // A generated client is one file, whatever its class has.
+    let generated = root().join("cli/src/client_code/expected");
+    let mut files = with_extension("rs");
+    files.retain(|path| !path.starts_with(&generated));
+
+    let long = files.into_iter().filter_map(|path| {
         let lines = fs::read_to_string(&path).unwrap().lines().count();
         (lines > FILE_LINES_MAX)
             .then(|| format!("{} has {lines} lines of {FILE_LINES_MAX}", path.display()))

@@ -2,7 +2,8 @@
 //! exported method.
 //!
 //! The files in `runtime` are clients of the class `MyClass` without types and methods. Each
-//! language inserts these, from the [`ClassInterface`] that the server describes.
+//! language inserts these, from the [`ClassInterface`] that the server describes. `named_types`
+//! turns the JSON Schemas of its methods into the `types` that all languages write.
 
 mod interface;
 mod json_rule;
@@ -10,9 +11,12 @@ mod named_types;
 mod names;
 mod python;
 mod rust;
+mod schema_forms;
 mod template;
 #[cfg(test)]
 mod tests;
+mod text;
+mod types;
 mod typescript;
 
 pub(crate) use interface::ClassInterface;

@@ -1,5 +1,4 @@
-//! Identifiers for the names of WIT, which consist of words with hyphens between them. A method's
-//! name can also have the name of its interface and a dot before it.
+//! Identifiers for the names in a schema, which can be any text.
 
 use std::collections::HashSet;
 
@@ -27,28 +26,59 @@ impl Scope {
         }
         name
     }
+
+    /// Takes the name of a type or a case. A name that is taken already gets a number.
+    pub(super) fn take_numbered(&mut self, name: &str) -> String {
+        let mut free = name.to_owned();
+        let mut number = 1;
+        while self.is_taken(&free) {
+            number += 1;
+            free = format!("{name}{number}");
+        }
+        self.take(free)
+    }
 }
 
-/// `first-name` as `first_name`.
+/// `first-name` and `firstName` as `first_name`.
 pub(super) fn snake_case(name: &str) -> String {
-    name.replace(['-', '.'], "_").to_ascii_lowercase()
+    words(name).join("_").to_lowercase()
 }
 
-/// `first-name` as `firstName`.
+/// `first-name` and `first_name` as `firstName`.
 pub(super) fn camel_case(name: &str) -> String {
-    let (first, rest) = name.split_once(['-', '.']).unwrap_or((name, ""));
-    first.to_ascii_lowercase() + &pascal_case(rest)
+    let words = words(name);
+    words[0].to_lowercase() + &capitalized(&words[1..])
 }
 
-/// `first-name` as `FirstName`. Names of classes can also have underscores between the words.
+/// `first-name` as `FirstName`.
 pub(super) fn pascal_case(name: &str) -> String {
-    let mut result = String::with_capacity(name.len());
-    for word in name.split(['-', '_', '.']).filter(|word| !word.is_empty()) {
-        let (first, rest) = word.split_at(1); // names are ASCII
-        result.push_str(&first.to_ascii_uppercase());
-        result.push_str(rest);
+    capitalized(&words(name))
+}
+
+fn capitalized(words: &[String]) -> String {
+    let mut result = String::new();
+    for word in words {
+        let mut letters = word.chars();
+        result.extend(letters.next().into_iter().flat_map(char::to_uppercase));
+        result.push_str(letters.as_str());
     }
     result
+}
+
+/// Returns at least one word of letters and digits. The first begins with a letter.
+fn words(name: &str) -> Vec<String> {
+    let mut spaced = String::new();
+    for c in name.chars() {
+        if c.is_uppercase() && !spaced.ends_with(char::is_uppercase) {
+            spaced.push(' ');
+        }
+        let is_kept = c.is_alphabetic() || c.is_ascii_digit();
+        spaced.push(if is_kept { c } else { ' ' });
+    }
+    if !spaced.trim_start().starts_with(char::is_alphabetic) {
+        spaced.insert_str(0, "value ");
+    }
+    spaced.split_whitespace().map(str::to_owned).collect()
 }
 
 #[cfg(test)]
@@ -65,6 +95,10 @@ mod tests {
                 "payWithinMs",
                 "PayWithinMs",
             ),
+            ("getURL", "get_url", "getURL", "GetURL"),
+            ("__proto__", "proto", "proto", "Proto"),
+            ("2 größe", "value_2_größe", "value2Größe", "Value2Größe"),
+            ("*/", "value", "value", "Value"),
             ("HTTP-port2", "http_port2", "httpPort2", "HTTPPort2"),
             (
                 "stock-room.get-all",

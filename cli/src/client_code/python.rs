@@ -1,13 +1,17 @@
-//! Clients in Python. Values are the JSON forms as `json` returns them, but a `list<u8>` is
-//! `bytes`.
+//! Clients in Python. Values are what `json` returns, except for tuples, `bytes`, `Decimal`, `UUID`
+//! and the types of `datetime`.
 
-use oprc_types::wit_types::WitType;
+use serde_json::Value;
 
 use super::interface::{ClassInterface, Method};
-use super::json_rule::json_rule;
+use super::json_rule::Rules;
 use super::named_types::NamedTypes;
-use super::names::{Scope, snake_case};
+use super::names::{Scope, pascal_case, snake_case};
 use super::template::{Template, take_class_name};
+use super::text::{joined, quoted};
+use super::types::{Definition, Member, Presence, Shape, Signature, Type};
+
+const RULES: Rules = Rules::Python;
 
 const TEMPLATE: Template = Template {
     text: include_str!("runtime/client.py"),
@@ -18,19 +22,24 @@ const TEMPLATE: Template = Template {
 
 /// Names that the module has already.
 const GLOBAL_NAMES: &[&str] = &[
+    "ABSENT",
+    "Absent",
     "Any",
     "CallError",
+    "Callable",
     "ConnectionRefusedError",
     "Exception",
     "False",
     "Generic",
     "Literal",
     "None",
+    "NotRequired",
     "OSError",
     "True",
-    "TypeError",
+    "TypeAlias",
     "TypeVar",
     "TypedDict",
+    "Union",
     "ValueError",
     "WorkflowCall",
 ];
@@ -41,151 +50,186 @@ const KEYWORDS: &[&str] = &[
     "nonlocal", "not", "or", "pass", "raise", "return", "self", "try", "while", "with", "yield",
 ];
 
-/// A method with such a name would hide the type in the hints of the other methods.
-const TYPES_IN_HINTS: &[&str] = &["bool", "bytes", "dict", "float", "int", "list", "str"];
+/// A method or parameter with such a name would hide the type in hints.
+const TYPES_IN_HINTS: &[&str] = &[
+    "bool", "bytes", "datetime", "decimal", "dict", "float", "int", "list", "str", "tuple", "uuid",
+];
 
 /// Generates the client.
 pub(crate) fn python_client(interface: &ClassInterface) -> String {
     let mut globals = Scope::new(GLOBAL_NAMES);
     let class = take_class_name(interface, &mut globals);
     let types = NamedTypes::new(interface, &mut globals);
-    let definitions: String = types
-        .all()
-        .map(|(ty, name)| definition(ty, name, &types) + "\n\n\n")
-        .collect();
+    let mut definitions = Vec::new();
+    for (position, it) in types.definitions.iter().enumerate() {
+        definitions.push(definition(it, &types.definitions[position..]));
+    }
+
     let mut scope = Scope::new(&[KEYWORDS, TYPES_IN_HINTS].concat());
-    let methods = interface.methods.iter().map(|method| {
-        let name = scope.take(snake_case(&method.name));
-        method_text(method, &name, &types) + "\n"
-    });
-    TEMPLATE.fill(
-        interface,
-        &class,
-        &definitions,
-        &methods.collect::<String>(),
-    )
+    let mut methods = String::new();
+    for (method, signature) in interface.methods.iter().zip(&types.signatures) {
+        let name = scope.take(snake_case(&method.schema.name));
+        let failure = globals.take_numbered(&format!("{}Failure", pascal_case(&name)));
+        if let Some(error) = &signature.error {
+            let doc = docstring("    ", &[format!("`{name}` has returned its own error.")]);
+            let error = hint(error);
+            definitions.push(format!(
+                "class {failure}(CallError):\n{doc}\n    error: {error}\n\n\n"
+            ));
+        }
+        methods += &method_text(method, signature, &name, &failure);
+    }
+    TEMPLATE.fill(interface, &class, &definitions.concat(), &methods)
 }
 
-fn definition(ty: &WitType, name: &str, types: &NamedTypes) -> String {
-    let alternatives: Vec<String> = match ty {
-        WitType::Record(fields) => {
-            let fields = fields
+/// `undefined` are the types that do not exist yet when Python evaluates this one.
+fn definition(Definition { name, doc, shape }: &Definition, undefined: &[Definition]) -> String {
+    let is_early = |ty: &Type| ty.mentions(undefined);
+    let alias =
+        |hint: String, is_early: bool| format!("{name}: TypeAlias = {}", deferred(hint, is_early));
+    let declaration = match shape {
+        // A `TypedDict` cannot have other members.
+        Shape::Record {
+            others: Some(_), ..
+        } => alias("dict[str, Any]".to_owned(), false),
+        // Unlike a class, this form allows any names.
+        Shape::Record { members, .. } => {
+            let lines: String = members
                 .iter()
-                .map(|(name, ty)| format!("    \"{name}\": {},\n", hint(ty, types)));
-            let fields: Vec<String> = fields.collect();
-            return format!("{name} = TypedDict(\"{name}\", {{\n{}}})", fields.concat());
+                .map(|it| member_text(it, undefined))
+                .collect();
+            format!("{name} = TypedDict(\"{name}\", {{\n{lines}}})")
         }
-        WitType::Variant(cases) => {
-            let case = |(name, payload): &(String, Option<WitType>)| match payload {
-                Some(ty) => member(name, Some(ty), types),
-                None => format!("Literal[\"{name}\"]"),
-            };
-            cases.iter().map(case).collect()
+        Shape::Variant(cases) => {
+            let hints = cases.iter().map(|(name, payload)| match payload {
+                Some(ty) => format!("dict[Literal[{}], {}]", quoted(name), hint(ty)),
+                None => format!("Literal[{}]", quoted(name)),
+            });
+            let mut payloads = cases.iter().filter_map(|(_, payload)| payload.as_ref());
+            alias(joined(hints, " | "), payloads.any(is_early))
         }
-        WitType::Enum(names) | WitType::Flags(names) => {
-            let names: Vec<String> = names.iter().map(|name| format!("\"{name}\"")).collect();
-            vec![format!("Literal[{}]", names.join(", "))]
-        }
-        _ => vec![hint(ty, types)],
+        Shape::Union(types) => alias(
+            joined(types.iter().map(hint), " | "),
+            types.iter().any(is_early),
+        ),
+        Shape::Alias(ty) => alias(hint(ty), is_early(ty)),
     };
-    format!("{name} = {}", alternatives.join(" | "))
+    let doc = doc_comment("", doc);
+    let rule = RULES.of_shape(shape);
+    format!("{doc}{declaration}\n_RULES[\"{name}\"] = {rule}\n\n\n")
 }
 
-/// The type of an object with one member.
-fn member(name: &str, ty: Option<&WitType>, types: &NamedTypes) -> String {
-    format!("dict[Literal[\"{name}\"], {}]", optional_hint(ty, types))
+fn member_text(member: &Member, undefined: &[Definition]) -> String {
+    let mut hint = deferred(hint(&member.ty), member.ty.mentions(undefined));
+    if member.presence != Presence::Required {
+        hint = format!("NotRequired[{hint}]");
+    }
+    let doc = doc_comment("    ", &member.doc);
+    format!("{doc}    {}: {hint},\n", quoted(&member.name))
 }
 
-fn optional_hint(ty: Option<&WitType>, types: &NamedTypes) -> String {
-    ty.map_or_else(|| "None".to_owned(), |ty| hint(ty, types))
+/// Quotes a hint that comes before the definition of a type in it. Unlike a bare string, a `Union`
+/// of one can be an operand of `|` in later hints.
+fn deferred(hint: String, is_early: bool) -> String {
+    if is_early {
+        format!("Union[{}]", quoted(&hint))
+    } else {
+        hint
+    }
 }
 
-fn hint(ty: &WitType, types: &NamedTypes) -> String {
+fn doc_comment(indent: &str, doc: &str) -> String {
+    if doc.is_empty() {
+        String::new()
+    } else {
+        format!("{indent}#:{doc}\n")
+    }
+}
+
+fn docstring(indent: &str, paragraphs: &[String]) -> String {
+    let mut text = (TEMPLATE.escape)(paragraphs.join(&format!("\n\n{indent}")).trim_start());
+    if paragraphs.len() > 1 {
+        text.extend(["\n", indent]);
+    }
+    format!("{indent}\"\"\"{text}\"\"\"\n")
+}
+
+fn hint(ty: &Type) -> String {
     let plain = match ty {
-        WitType::Bool => "bool",
-        WitType::S8
-        | WitType::U8
-        | WitType::S16
-        | WitType::U16
-        | WitType::S32
-        | WitType::U32
-        | WitType::S64
-        | WitType::U64 => "int",
-        WitType::F32 | WitType::F64 => "float",
-        WitType::Char | WitType::String => "str",
-        WitType::Bytes => "bytes",
-        WitType::Json => "Any",
-        WitType::Record(_) | WitType::Variant(_) | WitType::Enum(_) => types.name_of(ty),
-        WitType::Flags(_) => return format!("list[{}]", types.name_of(ty)),
-        WitType::List(item) => return format!("list[{}]", hint(item, types)),
-        WitType::Tuple(items) => {
-            let mut hints: Vec<String> = Vec::new();
-            for item in items.iter().map(|ty| hint(ty, types)) {
-                if !hints.contains(&item) {
-                    hints.push(item);
-                }
-            }
-            return format!("list[{}]", hints.join(" | "));
+        Type::Any => "Any",
+        Type::Boolean => "bool",
+        Type::Integer { .. } => "int",
+        Type::Number => "float",
+        Type::Decimal => "decimal.Decimal",
+        Type::String => "str",
+        Type::Bytes => "bytes",
+        Type::DateTime { .. } => "datetime.datetime",
+        Type::Date => "datetime.date",
+        Type::Time => "datetime.time",
+        Type::Uuid => "uuid.UUID",
+        Type::Named(name) => name,
+        Type::Literal(Value::Null) => "None",
+        Type::Literal(value) => return format!("Literal[{}]", RULES.literal(value)),
+        Type::Nullable(ty) => return format!("{} | None", hint(ty)),
+        Type::Tuple(items) if items.is_empty() => "tuple[()]",
+        Type::Tuple(items) => return format!("tuple[{}]", joined(items.iter().map(hint), ", ")),
+        Type::Dictionary(value) => return format!("dict[str, {}]", hint(value)),
+        Type::Map(key, value) if **key == Type::String => {
+            return format!("dict[str, {}]", hint(value));
         }
-        WitType::Option(some) if some.is_option() => {
-            return format!("{} | None", member("some", Some(some), types));
-        }
-        WitType::Option(some) => return format!("{} | None", hint(some, types)),
-        WitType::Result(ok, err) => {
-            let [ok, err] =
-                [("ok", ok), ("err", err)].map(|(name, ty)| member(name, ty.as_deref(), types));
-            return format!("{ok} | {err}");
-        }
+        // Other keys, and the items of a set, may not be hashable.
+        Type::Map(key, value) => return format!("list[tuple[{}, {}]]", hint(key), hint(value)),
+        Type::List(item) | Type::Set(item) => return format!("list[{}]", hint(item)),
     };
     plain.to_owned()
 }
 
-fn method_text(method: &Method, name: &str, types: &NamedTypes) -> String {
-    let mut scope = Scope::new(KEYWORDS);
+/// `failure` is the class of the method's own error, if it declares one.
+fn method_text(method: &Method, signature: &Signature, name: &str, failure: &str) -> String {
+    let mut doc = vec![method.summary()];
+    let mut scope = Scope::new(&[KEYWORDS, TYPES_IN_HINTS, &["cast"]].concat());
     let mut params = vec!["self".to_owned()];
     let mut members = Vec::new();
-    for (position, param) in method.params.iter().enumerate() {
+    for (position, param) in signature.params.iter().enumerate() {
         let name = scope.take(snake_case(&param.name));
-        let default = if position < method.required_params() {
-            ""
-        } else {
-            " = None"
+        let suffix = match (param.presence, position >= signature.required_params()) {
+            (Presence::Optional, true) => " | Absent = ABSENT",
+            (Presence::Optional, false) => " | Absent",
+            (Presence::NullByDefault, true) => " = None",
+            _ => "",
         };
-        params.push(format!("{name}: {}{default}", hint(&param.ty, types)));
-        members.push(format!("\"{}\": {name}", param.name));
+        params.push(format!("{name}: {}{suffix}", hint(&param.ty)));
+        members.push(format!("{}: {name}", quoted(&param.name)));
+        if !param.doc.is_empty() {
+            doc.push(format!("`{name}`:{}", param.doc));
+        }
     }
-    let mut arguments = vec![
-        format!("\"{}\"", method.name),
-        format!("{{{}}}", members.join(", ")),
-    ];
+
+    let mut arguments = vec![quoted(&method.name), format!("{{{}}}", members.join(", "))];
+    let mut value = "None".to_owned();
     if method.readonly {
         arguments.push("readonly=True".to_owned());
     }
-    for (part, ty) in [("result", method.value()), ("error", method.error())] {
-        arguments.extend(
-            ty.and_then(|ty| json_rule(ty, false))
-                .map(|rule| format!("{part}={rule}")),
-        );
+    if let Some(ty) = &signature.result {
+        arguments.push(format!("result={}", RULES.of_type(ty)));
+        value = hint(ty);
     }
-    let mut value = optional_hint(method.value(), types);
+    if let Some(ty) = &signature.error {
+        arguments.push(format!("error=({}, {failure})", RULES.of_type(ty)));
+        doc.push(format!("Raises `{failure}` for its own error."));
+    }
     if method.workflow {
         arguments.push("workflow=True".to_owned());
         value = format!("WorkflowCall[{value}]");
     }
-    let keyword = if method.value().is_some() || method.workflow {
-        "return "
-    } else {
-        ""
+
+    let call = format!("self._call({})", arguments.join(", "));
+    let statement = match value.as_str() {
+        "None" => call,
+        "Any" => format!("return {call}"),
+        _ => format!("return cast({}, {call})", quoted(&value)),
     };
-    let error = method
-        .error()
-        .map(|ty| format!(" Its own error has the type `{}`.", hint(ty, types)));
-    format!(
-        "    def {name}({}) -> {value}:\n        \"\"\"Calls `{}`.{doc}{}\"\"\"\n        {keyword}self._call({})\n",
-        params.join(", "),
-        method.name,
-        error.unwrap_or_default(),
-        arguments.join(", "),
-        doc = (TEMPLATE.escape)(&method.doc),
-    )
+    let params = params.join(", ");
+    let doc = docstring("        ", &doc);
+    format!("    def {name}({params}) -> {value}:\n{doc}        {statement}\n\n")
 }

@@ -35,9 +35,9 @@ impl Template {
             .join(&client_name(interface))
             .replace("class-name", &interface.class)
             .replace("version 0", &format!("version {}", interface.version))
+            .replacen(summary, &documented, 1)
             .replace(self.types, types)
             .replace(self.methods, methods)
-            .replacen(summary, &documented, 1)
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use axum::Router;
 use axum::http::{HeaderMap, StatusCode};
 use every_type::{
-    Bytes, EveryTypeClient, Items, Nested, PaintError, Person, Rights, Shape, WitResult,
+    Card, EveryTypeClient, Items, Nested, OutcomesResult, PaintError, Person, Rights, Shape,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -51,18 +51,56 @@ fn clients_have_all_types_and_methods() {
     assert_expected("every_type.rs", &rust_client(&interface));
 }
 
+/// The class `order` with methods that have these schemas.
+fn class_with(schemas: &[Value]) -> ClassInterface {
+    let method = |schema| json!({ "name": "f", "schema": schema, "readonly": false });
+    let methods: Vec<Value> = schemas.iter().map(method).collect();
+    from_value(json!({ "class": "order", "version": 1, "methods": methods })).unwrap()
+}
+
+fn record(member: &str, schema: &Value) -> Value {
+    json!({
+        "type": "object", "properties": { member: schema },
+        "required": [member], "additionalProperties": false,
+    })
+}
+
+#[test]
+fn methods_share_a_named_type_only_if_all_its_parts_are_equal() {
+    let method = |name: &str, id: &str| {
+        let line = record("id", &json!({ "$ref": "#/$defs/Id" }));
+        let definitions = json!({ "Line": line, "Id": { "type": id } });
+        json!({ "name": name, "result": { "$ref": "#/$defs/Line" }, "$defs": definitions })
+    };
+    let methods = [
+        method("a", "string"),
+        method("b", "number"),
+        method("c", "string"),
+    ];
+    let code = typescript_client(&class_with(&methods));
+    for expected in [
+        "a(): Promise<Line>",
+        "b(): Promise<Line2>",
+        "c(): Promise<Line>",
+        "type Id2 = number;",
+    ] {
+        assert!(code.contains(expected), "{expected:?} in {code}");
+    }
+}
+
 #[test]
 fn types_with_the_same_name_get_longer_names() {
-    let record = |field: &str| format!("record {{ {field}: u8 }}");
-    let method = |name: &str, ty: String| json!({ "name": name, "params": [{ "name": "order", "type": ty }], "result": null, "readonly": false });
-    let methods = json!([
-        method("place", record("a")),
-        method("cancel", record("b")),
-        method("repeat", record("a")),
-        method("call-error", record("order").replace("u8", &record("c"))),
-    ]);
-    let class = json!({ "class": "order", "version": 1, "methods": methods });
-    let code = typescript_client(&interface(&class.to_string()));
+    let number = json!({ "type": "number" });
+    let method = |name: &str, schema: Value| {
+        let param = json!({ "name": "order", "required": true, "schema": schema });
+        json!({ "name": name, "params": [param] })
+    };
+    let code = typescript_client(&class_with(&[
+        method("place", record("a", &number)),
+        method("cancel", record("b", &number)),
+        method("repeat", record("a", &number)),
+        method("call-error", record("order", &record("c", &number))),
+    ]));
     for expected in [
         "export class Order {",
         "export interface PlaceOrder {\n  a: number;",
@@ -92,33 +130,32 @@ fn class_does_not_hide_a_global_object() {
 #[test]
 fn unknown_type_is_rejected() {
     let class = r#"{ "class": "A", "version": 1, "methods": [
-        { "name": "f", "params": [], "result": "list<stream>", "readonly": false }] }"#;
+        { "name": "f", "schema": { "name": "f", "result": { "type": "stream" } }, "readonly": false }] }"#;
     let error = serde_json::from_str::<ClassInterface>(class)
         .unwrap_err()
         .to_string();
-    assert!(error.contains("stream>"), "{error}");
+    assert!(error.contains("stream"), "{error}");
 }
 
 #[test]
 fn names_cannot_contain_code() {
-    let description = |class: &str, method: &str, param: &str| {
-        let params = json!([{ "name": param, "type": "u8" }]);
-        let method = json!({ "name": method, "params": params, "result": null, "readonly": false });
-        json!({ "class": class, "version": 1, "methods": [method] }).to_string()
+    let is_accepted = |class: &str, method: &str| {
+        let method = json!({ "name": method, "schema": { "name": "f" }, "readonly": false });
+        let class = json!({ "class": class, "version": 1, "methods": [method] });
+        from_value::<ClassInterface>(class).is_ok()
     };
-    let is_accepted =
-        |description: String| serde_json::from_str::<ClassInterface>(&description).is_ok();
-    assert!(is_accepted(description("Stock", "room.get", "item-id")));
-    let code = "a\"); import os; (\"";
-    for (class, method, param) in [
-        (code, "get", "id"),
-        ("Stock", code, "id"),
-        ("Stock", "get", code),
-        ("Stock", "get", ""),
-    ] {
+    let attack = "a\");\nimport os; (\"";
+    assert!(is_accepted("Stock", "room.get"));
+    assert!(!is_accepted(attack, "get") && !is_accepted("Stock", attack));
+
+    let schema = record(attack, &json!({ "const": attack, "description": attack }));
+    let param = json!({ "name": attack, "schema": schema });
+    let class = class_with(&[json!({ "name": attack, "params": [param] })]);
+    for generate in [python_client, rust_client, typescript_client] {
+        let code = generate(&class);
         assert!(
-            !is_accepted(description(class, method, param)),
-            "{class} {method} {param}"
+            !code.contains("\nimport os") && !code.contains("\"a\");"),
+            "{code}"
         );
     }
 }
@@ -141,14 +178,21 @@ fn rust_types_have_the_json_forms_of_the_gateway() {
     let shapes = json!(["nothing", { "circle": 1.5 }, { "polygon": [home] }, { "label": null }, { "label": "x" }]);
     assert_json_form::<Vec<Shape>>(&shapes);
     assert_json_form::<Vec<Rights>>(&json!(["read", "run-as-other"]));
-    assert_json_form::<Vec<Option<Nested<Option<u32>>>>>(
-        &json!([null, { "some": null }, { "some": 7 }]),
-    );
-    assert_json_form::<Vec<WitResult<u8, Items>>>(&json!([{ "ok": 1 }, { "err": "dark-green" }]));
-    assert_json_form::<(WitResult<(), ()>, WitResult<(), Bytes>)>(
-        &json!([{ "ok": null }, { "err": "AP8=" }]),
-    );
+    assert_json_form::<Vec<Option<Nested>>>(&json!([null, { "some": null }, { "some": 7 }]));
+    assert_json_form::<Vec<Items>>(&json!([{ "ok": 1 }, { "err": "dark-green" }]));
+    assert_json_form::<Vec<OutcomesResult>>(&json!([{ "ok": null }, { "err": "AP8=" }]));
     assert_json_form::<PaintError>(&json!({ "code": -1, "note": 0.5 }));
+}
+
+/// The clients in the other languages get these cards in `tests/clients`.
+#[test]
+fn rust_types_lose_nothing_of_declared_values() {
+    for text in include_str!("expected/cards.jsonl").lines() {
+        let card: Card = serde_json::from_str(text).unwrap();
+        assert_eq!(serde_json::to_string(&card).unwrap(), text);
+    }
+    let card: Card = serde_json::from_str(r#"{"dueAt":"","votes":{"b":1,"a":2}}"#).unwrap();
+    assert_eq!(card.votes.unwrap().0, [("b".into(), 1), ("a".into(), 2)]);
 }
 
 /// Starts a server that sends these responses, one after the other. Returns a client of it, and the
@@ -271,23 +315,19 @@ async fn error_of_the_method_has_its_type() {
 #[test]
 fn documentation_cannot_end_its_comment_and_json_has_any_type() {
     let doc = "a\n*/ \"\"\" \\";
-    let method = json!({ "name": "f", "doc": doc, "params": [], "result": "record { json-text: string }", "readonly": false });
+    let method = json!({ "name": "f", "doc": doc, "schema": { "name": "f", "result": {} }, "readonly": false });
     let class = json!({ "class": "A", "doc": doc, "version": 1, "methods": [method] });
     let class = interface(&class.to_string());
     for (code, comment, result) in [
-        (
-            python_client(&class),
-            r#". a */ \"\"\" \\"#,
-            "f(self) -> Any",
-        ),
+        (python_client(&class), r#"a */ \"\"\" \\"#, "f(self) -> Any"),
         (
             typescript_client(&class),
-            r#". a *\/ """ \"#,
+            r#"a *\/ """ \"#,
             "f(): Promise<unknown>",
         ),
         (
             rust_client(&class),
-            r#". a */ """ \"#,
+            r#"a */ """ \"#,
             "f(&self) -> Result<serde_json::Value",
         ),
     ] {

@@ -1,13 +1,15 @@
-//! Clients in TypeScript. Values are the JSON forms, but a `list<u8>` is a `Uint8Array`, and a
-//! 64-bit integer a `bigint`.
-
-use oprc_types::wit_types::WitType;
+//! Clients in TypeScript. Values are their JSON, except for `Uint8Array`, `bigint`, `Date`, `Set`
+//! and `Map`.
 
 use super::interface::{ClassInterface, Method};
-use super::json_rule::json_rule;
+use super::json_rule::Rules;
 use super::named_types::NamedTypes;
-use super::names::{Scope, camel_case};
+use super::names::{Scope, camel_case, pascal_case};
 use super::template::{Template, take_class_name};
+use super::text::{joined, quoted};
+use super::types::{Definition, Member, Presence, Shape, Signature, Type};
+
+const RULES: Rules = Rules::TypeScript;
 
 const TEMPLATE: Template = Template {
     text: include_str!("runtime/client.ts"),
@@ -23,10 +25,17 @@ const GLOBAL_NAMES: &[&str] = &[
     "BigInt",
     "Date",
     "JSON",
+    "MISFIT",
+    "Map",
     "Math",
+    "MemberRule",
+    "MemberTally",
     "Number",
     "Object",
+    "RULES",
+    "Set",
     "String",
+    "Symbol",
     "TEMPORARY",
     "TypeError",
     "UNCERTAIN",
@@ -106,147 +115,164 @@ pub(crate) fn typescript_client(interface: &ClassInterface) -> String {
     let mut globals = Scope::new(GLOBAL_NAMES);
     let class = take_class_name(interface, &mut globals);
     let types = NamedTypes::new(interface, &mut globals);
-    let definitions: String = types
-        .all()
-        .map(|(ty, name)| definition(ty, name, &types) + "\n\n")
-        .collect();
+    let mut definitions: Vec<String> = types.definitions.iter().map(definition).collect();
+
     let mut scope = Scope::new(METHOD_NAMES);
-    let methods = interface.methods.iter().map(|method| {
-        let name = scope.take(camel_case(&method.name));
-        method_text(method, &name, &types) + "\n"
-    });
-    TEMPLATE.fill(
-        interface,
-        &class,
-        &definitions,
-        &methods.collect::<String>(),
+    let mut methods = String::new();
+    for (method, signature) in interface.methods.iter().zip(&types.signatures) {
+        let name = scope.take(camel_case(&method.schema.name));
+        let failure = globals.take_numbered(&format!("{}Failure", pascal_case(&name)));
+        if let Some(error) = &signature.error {
+            definitions.push(format!(
+                "/** `{name}` has returned its own error. */\n\
+                 export class {failure} extends CallError {{\n  declare error: {};\n}}\n\n",
+                type_text(error)
+            ));
+        }
+        methods += &method_text(method, signature, &name, &failure);
+    }
+    TEMPLATE.fill(interface, &class, &definitions.concat(), &methods)
+}
+
+fn definition(Definition { name, doc, shape }: &Definition) -> String {
+    let alias = |text: String| format!("type {name} = {text};");
+    let declaration = match shape {
+        Shape::Record { members, others } => {
+            let mut lines: String = members.iter().map(member_text).collect();
+            lines.extend(others.is_some().then_some("  [name: string]: unknown;\n"));
+            format!("interface {name} {{\n{lines}}}")
+        }
+        Shape::Variant(cases) => {
+            let cases = cases.iter().map(|(name, payload)| match payload {
+                Some(ty) => format!("{{ {}: {} }}", key(name), type_text(ty)),
+                None => quoted(name),
+            });
+            alias(joined(cases, " | "))
+        }
+        Shape::Union(types) => alias(joined(types.iter().map(type_text), " | ")),
+        Shape::Alias(ty) => alias(type_text(ty)),
+    };
+    let doc = doc_comment("", doc);
+    let rule = RULES.of_shape(shape);
+    format!("{doc}export {declaration}\nRULES.set(\"{name}\", {rule});\n\n")
+}
+
+fn member_text(member: &Member) -> String {
+    let doc = doc_comment("  ", &member.doc);
+    let mark = if member.presence == Presence::Required {
+        ""
+    } else {
+        "?"
+    };
+    format!(
+        "{doc}  {}{mark}: {};\n",
+        key(&member.name),
+        type_text(&member.ty)
     )
 }
 
-fn definition(ty: &WitType, name: &str, types: &NamedTypes) -> String {
-    let alternatives: Vec<String> = match ty {
-        WitType::Record(fields) => {
-            let field = |(name, ty): &(String, WitType)| {
-                format!("  {}: {};\n", key(name), type_text(ty, types))
-            };
-            let fields: Vec<String> = fields.iter().map(field).collect();
-            return format!("export interface {name} {{\n{}}}", fields.concat());
+/// Each line of `doc` begins with a space.
+fn doc_comment(indent: &str, doc: &str) -> String {
+    let doc = (TEMPLATE.escape)(doc);
+    match doc.lines().count() {
+        0 => doc,
+        1 => format!("{indent}/**{doc} */\n"),
+        _ => {
+            let lines = joined(doc.lines().map(|line| format!("{indent} *{line}")), "\n");
+            format!("{indent}/**\n{lines}\n{indent} */\n")
         }
-        WitType::Variant(cases) => {
-            let case = |(name, payload): &(String, Option<WitType>)| match payload {
-                Some(ty) => member(name, Some(ty), types),
-                None => format!("\"{name}\""),
-            };
-            cases.iter().map(case).collect()
-        }
-        WitType::Enum(names) | WitType::Flags(names) => {
-            names.iter().map(|name| format!("\"{name}\"")).collect()
-        }
-        _ => vec![type_text(ty, types)],
-    };
-    format!("export type {name} = {};", alternatives.join(" | "))
-}
-
-/// The name of a member. Only those with hyphens need quotes.
-fn key(name: &str) -> String {
-    if name.contains('-') {
-        format!("\"{name}\"")
-    } else {
-        name.to_owned()
     }
 }
 
-/// The type of an object with one member.
-fn member(name: &str, ty: Option<&WitType>, types: &NamedTypes) -> String {
-    let ty = ty.map_or_else(|| "null".to_owned(), |ty| type_text(ty, types));
-    format!("{{ {}: {ty} }}", key(name))
+/// The name of a member in a type or an object literal.
+fn key(name: &str) -> String {
+    let is_letter = |c: char| c.is_ascii_alphabetic() || c == '_' || c == '$';
+    if name == "__proto__" {
+        // Only as a computed name does it not set the prototype.
+        format!("[{}]", quoted(name))
+    } else if name.starts_with(is_letter)
+        && name.chars().all(|c| is_letter(c) || c.is_ascii_digit())
+    {
+        name.to_owned()
+    } else {
+        quoted(name)
+    }
 }
 
-fn type_text(ty: &WitType, types: &NamedTypes) -> String {
+fn type_text(ty: &Type) -> String {
     let plain = match ty {
-        WitType::Bool => "boolean",
-        WitType::S8
-        | WitType::U8
-        | WitType::S16
-        | WitType::U16
-        | WitType::S32
-        | WitType::U32
-        | WitType::F32
-        | WitType::F64 => "number",
-        WitType::S64 | WitType::U64 => "bigint",
-        WitType::Char | WitType::String => "string",
-        WitType::Bytes => "Uint8Array",
-        WitType::Json => "unknown",
-        WitType::Record(_) | WitType::Variant(_) | WitType::Enum(_) => types.name_of(ty),
-        WitType::Flags(_) => return format!("Array<{}>", types.name_of(ty)),
-        WitType::List(item) => return format!("Array<{}>", type_text(item, types)),
-        WitType::Tuple(items) => {
-            let items: Vec<String> = items.iter().map(|ty| type_text(ty, types)).collect();
-            return format!("[{}]", items.join(", "));
-        }
-        WitType::Option(some) if some.is_option() => {
-            return format!("{} | null", member("some", Some(some), types));
-        }
-        WitType::Option(some) => return format!("{} | null", type_text(some, types)),
-        WitType::Result(ok, err) => {
-            let [ok, err] =
-                [("ok", ok), ("err", err)].map(|(name, ty)| member(name, ty.as_deref(), types));
-            return format!("{ok} | {err}");
-        }
+        Type::Any => "unknown",
+        Type::Boolean => "boolean",
+        Type::Integer { bits: 64.., .. } => "bigint",
+        Type::Integer { .. } | Type::Number | Type::Decimal => "number",
+        Type::String | Type::Date | Type::Time | Type::Uuid => "string",
+        Type::Bytes => "Uint8Array",
+        Type::DateTime { may_be_local: true } => "Date | string",
+        Type::DateTime { .. } => "Date",
+        Type::Named(name) => name,
+        Type::Literal(value) => return RULES.literal(value),
+        Type::Nullable(ty) => return format!("{} | null", type_text(ty)),
+        Type::List(item) => return format!("Array<{}>", type_text(item)),
+        Type::Set(item) => return format!("Set<{}>", type_text(item)),
+        Type::Tuple(items) => return format!("[{}]", joined(items.iter().map(type_text), ", ")),
+        Type::Dictionary(value) => return format!("{{ [name: string]: {} }}", type_text(value)),
+        Type::Map(key, value) => return format!("Map<{}, {}>", type_text(key), type_text(value)),
     };
     plain.to_owned()
 }
 
-fn method_text(method: &Method, name: &str, types: &NamedTypes) -> String {
+/// `failure` is the class of the method's own error, if it declares one.
+fn method_text(method: &Method, signature: &Signature, name: &str, failure: &str) -> String {
+    let mut doc = vec![method.summary()];
     let mut scope = Scope::new(KEYWORDS);
     let mut params = Vec::new();
-    let mut arguments = Vec::new();
-    for (position, param) in method.params.iter().enumerate() {
+    let mut members = Vec::new();
+    for (position, param) in signature.params.iter().enumerate() {
         let name = scope.take(camel_case(&param.name));
-        let default = if position < method.required_params() {
-            ""
-        } else {
-            " = null"
-        };
-        params.push(format!("{name}: {}{default}", type_text(&param.ty, types)));
-        arguments.push(format!("{}: {name}", key(&param.name)));
+        let ty = type_text(&param.ty);
+        params.push(match param.presence {
+            _ if position >= signature.required_params() => format!("{name}?: {ty}"),
+            Presence::Optional => format!("{name}: {ty} | undefined"),
+            Presence::Required | Presence::NullByDefault => format!("{name}: {ty}"),
+        });
+        members.push(format!("{}: {name}", key(&param.name)));
+        if !param.doc.is_empty() {
+            doc.push(format!(" @param {name}{}", param.doc));
+        }
     }
+
     let mut rules = Vec::new();
+    let mut value = "void".to_owned();
     if method.readonly {
         rules.push("readonly: true".to_owned());
     }
-    rules.extend(method.workflow.then(|| "workflow: true".to_owned()));
-    for (part, ty) in [("result", method.value()), ("error", method.error())] {
-        rules.extend(
-            ty.and_then(|ty| json_rule(ty, true))
-                .map(|rule| format!("{part}: {rule}")),
-        );
+    if let Some(ty) = &signature.result {
+        rules.push(format!("result: {}", RULES.of_type(ty)));
+        value = type_text(ty);
     }
-    let rules = if rules.is_empty() {
-        String::new()
-    } else {
-        format!(", {{ {} }}", rules.join(", "))
-    };
-    let arguments = if arguments.is_empty() {
-        "{}".to_owned()
-    } else {
-        format!("{{ {} }}", arguments.join(", "))
-    };
-    let mut value = method
-        .value()
-        .map_or_else(|| "void".to_owned(), |ty| type_text(ty, types));
+    if let Some(ty) = &signature.error {
+        rules.push(format!("error: [{}, {failure}]", RULES.of_type(ty)));
+        doc.push(format!(" @throws {{@link {failure}}} for its own error."));
+    }
     if method.workflow {
+        rules.push("workflow: true".to_owned());
         value = format!("WorkflowCall<{value}>");
     }
-    let error = method
-        .error()
-        .map(|ty| format!(" Its own error has the type `{}`.", type_text(ty, types)));
+
     format!(
-        "  /** Calls `{wit_name}`.{doc}{} */\n  {name}({}): Promise<{value}> {{\n    return this.#call(\"{wit_name}\", \
-         {arguments}{rules});\n  }}\n",
-        error.unwrap_or_default(),
+        "{}  {name}({}): Promise<{value}> {{\n    return this.#call({}, {}, {});\n  }}\n\n",
+        doc_comment("  ", &doc.join("\n")),
         params.join(", "),
-        wit_name = method.name,
-        doc = (TEMPLATE.escape)(&method.doc),
+        quoted(&method.name),
+        object_literal(&members),
+        object_literal(&rules),
     )
+}
+
+fn object_literal(members: &[String]) -> String {
+    if members.is_empty() {
+        "{}".to_owned()
+    } else {
+        format!("{{ {} }}", members.join(", "))
+    }
 }

@@ -323,7 +323,7 @@ async fn cli_commands(server: Server) {
     );
     let output = server.cli(&["class", "rollback", name]).await.ok();
     assert!(
-        output.contains("version 3") && output.contains("increment: func(by: u64) -> u64"),
+        output.contains("version 3") && output.contains("increment(by: uint64): uint64"),
         "{output}"
     );
     let back = server
@@ -353,7 +353,7 @@ async fn cli_commands(server: Server) {
     server.cli(&["class", "rollback"]).await.fails(2);
     let described = server.cli(&["class", "describe", name]).await.ok();
     assert!(
-        described.contains("version 4") && described.contains("withdraw: func("),
+        described.contains("version 4") && described.contains("withdraw("),
         "{described}"
     );
     assert!(

@@ -31,7 +31,7 @@ values = {
     "echo_byte_lists": [[b"", b"\xff"]],
     "echo_option": [None, 7],
     "echo_option_option": [None, {"some": None}, {"some": 7}],
-    "echo_tuple": [[1, "a", True]],
+    "echo_tuple": [(1, "a", True)],
     "echo_results": [[{"ok": 1}, {"err": "dark-green"}]],
     "echo_people": [[person]],
     "echo_shape": ["nothing", {"circle": 1.5}, {"polygon": [{"x": 1, "y": 2}]}, {"label": None}],

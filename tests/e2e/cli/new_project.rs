@@ -166,7 +166,7 @@ fn new_project_tests_builds_and_deploys() {
             at(&["class", "describe", "PageHits"])
                 .await
                 .ok()
-                .contains("value: func() -> u64")
+                .contains("value(): uint64")
         );
         at(&["class", "config", "set", "PageHits", "START=100"])
             .await

@@ -50,12 +50,12 @@ fn descriptions_and_clients_have_the_methods() {
         let class = shop(&server).await;
         let description = server.cli(&["class", "describe", &class.name]).await.ok();
         for line in [
-            "read-write  prices.get: func() -> string",
-            "read-only   purse.balance: func(currency: string) -> result<s64, string>",
-            "read-write  purse.cents-of: func(units: u32) -> u32",
-            "read-write  purse.deposit: func(currency: string, cents: u32) -> result<_, string>",
-            "read-write  rate.convert: func(factor: u32, amounts: list<u32>) -> list<u32>",
-            "read-only   stock.get: func() -> string",
+            "read-write  prices.get(): string",
+            "read-only   purse.balance(currency: string): int64 throws string",
+            "read-write  purse.cents-of(units: uint32): uint32",
+            "read-write  purse.deposit(currency: string, cents: uint32) throws string",
+            "read-write  rate.convert(factor: uint32, amounts: uint32[]): uint32[]",
+            "read-only   stock.get(): string",
         ] {
             assert!(description.contains(line), "{description}");
         }

@@ -80,6 +80,13 @@ fn python_sdk_passes_its_tests() {
 
 #[test]
 #[ignore = "needs Python"]
+fn generated_python_client_passes_its_tests() {
+    require_program("python3", &["-c", PYTHON_VERSION_CHECK]);
+    succeeds("tests/clients", "python3", &["-B", "-m", "unittest"]);
+}
+
+#[test]
+#[ignore = "needs Python"]
 fn python_library_and_packages_work_in_a_class() {
     require_program("python3", &["-c", PYTHON_VERSION_CHECK]);
     let script = r#"python3 -m venv "$0" && . "$0/bin/activate" && pip install --no-compile -r requirements.txt &&

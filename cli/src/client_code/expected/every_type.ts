@@ -17,7 +17,7 @@ export class CallError extends Error {
   readonly detail: string;
   /** The outcome is unknown. If this is false, the call has changed nothing. */
   mayHaveTakenEffect: boolean;
-  /** The method's own error. */
+  /** The method's own error. If it has the declared type, the call throws a subclass with it. */
   error: unknown;
 
   constructor(code: string, detail: string, mayHaveTakenEffect = false, error?: unknown) {
@@ -58,28 +58,148 @@ export interface WorkflowCall<T> {
   cancel(): Promise<void>;
 }
 
+/** The rules of the types that have a name. */
+const RULES = new Map<string, JsonRule>();
+
 export interface Home {
   x: number;
   y: number;
 }
+RULES.set("Home", ["object", [["x", "required", ["integer"]], ["y", "required", ["integer"]]]]);
 
 export interface Person {
   "first-name": string;
-  age: number | null;
+  age?: number | null;
   home: Home;
   picture: Uint8Array;
   tags: Array<string>;
 }
+RULES.set("Person", ["object", [["first-name", "required", ["string"]], ["age", "optional", ["union", [["literal", null], ["integer"]]]], ["home", "required", ["named", "Home"]], ["picture", "required", ["bytes"]], ["tags", "required", ["list", ["string"]]]]]);
 
-export type Items = "red" | "dark-green";
+export interface Nested {
+  some: number | null;
+}
+RULES.set("Nested", ["object", [["some", "required", ["union", [["literal", null], ["integer"]]]]]]);
+
+export type ItemsErr = "red" | "dark-green";
+RULES.set("ItemsErr", ["union", [["literal", "red"], ["literal", "dark-green"]]]);
+
+export type Items = { ok: number } | { err: ItemsErr };
+RULES.set("Items", ["union", [["object", [["ok", "required", ["integer"]]]], ["object", [["err", "required", ["named", "ItemsErr"]]]]]]);
 
 export type Shape = "nothing" | { circle: number } | { polygon: Array<Home> } | { label: string | null };
+RULES.set("Shape", ["union", [["literal", "nothing"], ["object", [["circle", "required", ["number"]]]], ["object", [["polygon", "required", ["list", ["named", "Home"]]]]], ["object", [["label", "required", ["union", [["literal", null], ["string"]]]]]]]]);
 
 export type Rights = "read" | "run-as-other";
+RULES.set("Rights", ["union", [["literal", "read"], ["literal", "run-as-other"]]]);
+
+export interface Names {
+  constructor: bigint;
+  ["__proto__"]: Uint8Array;
+  self: string;
+  userId: string;
+  user_id: string;
+  "2 \"a\"\\\u000a": string;
+}
+RULES.set("Names", ["object", [["constructor", "required", ["bigint"]], ["__proto__", "required", ["bytes"]], ["self", "required", ["string"]], ["userId", "required", ["string"]], ["user_id", "required", ["string"]], ["2 \"a\"\\\u000a", "required", ["string"]]]]);
+
+export interface Half {
+  of: Term;
+  op: "half";
+}
+RULES.set("Half", ["object", [["op", "required", ["literal", "half"]], ["of", "required", ["named", "Term"]]]]);
+
+export interface Twice {
+  of: Term;
+  op: "twice";
+}
+RULES.set("Twice", ["object", [["op", "required", ["literal", "twice"]], ["of", "required", ["named", "Term"]]]]);
+
+export type Term = bigint | Half | Twice;
+RULES.set("Term", ["union", [["bigint"], ["named", "Half"], ["named", "Twice"]]]);
+
+export type Outline = Array<Outline>;
+RULES.set("Outline", ["list", ["named", "Outline"]]);
+
+export interface OwnerCase {
+  id: string;
+}
+RULES.set("OwnerCase", ["object", [["id", "required", ["string"]]]]);
+
+export interface OwnerCase2 {
+  id: string;
+  since: Date;
+}
+RULES.set("OwnerCase2", ["object", [["id", "required", ["string"]], ["since", "required", ["date-time"]]]]);
+
+export interface Bytes {
+  $type: "bytes";
+  $value: Uint8Array;
+}
+RULES.set("Bytes", ["object", [["$type", "required", ["literal", "bytes"]], ["$value", "required", ["bytes"]]]]);
+
+export type Owner = OwnerCase | OwnerCase2 | "nobody" | -1 | Bytes;
+RULES.set("Owner", ["union", [["named", "OwnerCase"], ["named", "OwnerCase2"], ["literal", "nobody"], ["literal", -1], ["named", "Bytes"]]]);
+
+export type Range = [number] | [number, number];
+RULES.set("Range", ["union", [["tuple", [["number"]]], ["tuple", [["number"], ["number"]]]]]);
+
+export interface Headers {
+  host?: string;
+  [name: string]: unknown;
+}
+RULES.set("Headers", ["object", [["host", "optional", ["string"]]], ["any"]]);
+
+/** A card of a board. */
+export interface Card {
+  /** When it is late. */
+  dueAt: Date;
+  note?: string | null;
+  parent?: Card;
+  votes?: Map<string, bigint>;
+  days?: Map<bigint, string>;
+  labels?: Set<string>;
+  files?: { [name: string]: Uint8Array };
+  price?: number;
+  seenAt?: Date | string;
+  weight?: number;
+  extra?: unknown;
+  names?: Names;
+  cost?: Term | null;
+  outline?: Outline;
+  owner?: Owner;
+  range?: Range;
+  headers?: Headers;
+}
+RULES.set("Card", ["object", [["dueAt", "required", ["date-time"]], ["note", "optional", ["union", [["literal", null], ["string"]]]], ["parent", "optional", ["named", "Card"]], ["votes", "optional", ["map", ["string"], ["bigint"]]], ["days", "optional", ["map", ["bigint"], ["string"]]], ["labels", "optional", ["set", ["string"]]], ["files", "optional", ["object", [], ["bytes"]]], ["price", "optional", ["number"]], ["seenAt", "optional", ["union", [["date-time"], ["string"]]]], ["weight", "optional", ["number"]], ["extra", "optional", ["any"]], ["names", "optional", ["named", "Names"]], ["cost", "optional", ["union", [["literal", null], ["named", "Term"]]]], ["outline", "optional", ["named", "Outline"]], ["owner", "optional", ["named", "Owner"]], ["range", "optional", ["named", "Range"]], ["headers", "optional", ["named", "Headers"]]]]);
+
+export type OutcomesResult = { ok: null } | { err: Uint8Array };
+RULES.set("OutcomesResult", ["union", [["object", [["ok", "required", ["literal", null]]]], ["object", [["err", "required", ["bytes"]]]]]]);
 
 export interface PaintError {
   code: number;
   note: number;
+}
+RULES.set("PaintError", ["object", [["code", "required", ["integer"]], ["note", "required", ["number"]]]]);
+
+export interface PutCardError {
+  lockedUntil: Date;
+}
+RULES.set("PutCardError", ["object", [["lockedUntil", "required", ["date-time"]]]]);
+
+/** `paint` has returned its own error. */
+export class PaintFailure extends CallError {
+  declare error: PaintError;
+}
+
+/** `putCard` has returned its own error. */
+export class PutCardFailure extends CallError {
+  declare error: PutCardError;
+}
+
+/** `setPicture` has returned its own error. */
+export class SetPictureFailure extends CallError {
+  declare error: Uint8Array;
 }
 
 /** A client of one cluster. */
@@ -136,59 +256,74 @@ export class EveryType {
 
   /** Calls `add`. */
   add(by: bigint): Promise<bigint> {
-    return this.#call("add", { by: by }, { result: "integer" });
+    return this.#call("add", { by: by }, { result: ["bigint"] });
   }
 
   /** Calls `class`. */
-  class(type: number, self: string | null = null): Promise<number> {
-    return this.#call("class", { type: type, self: self });
+  class(type: number, self?: string | null): Promise<number> {
+    return this.#call("class", { type: type, self: self }, { result: ["integer"] });
   }
 
   /** Calls `describe`. */
   describe(person: Person): Promise<Person> {
-    return this.#call("describe", { person: person }, { result: {"picture": "bytes"} });
+    return this.#call("describe", { person: person }, { result: ["named", "Person"] });
   }
 
   /** Calls `list`. */
   list(): Promise<Array<[string, bigint, Uint8Array]>> {
-    return this.#call("list", {}, { readonly: true, result: {"each": {1: "integer", 2: "bytes"}} });
+    return this.#call("list", {}, { readonly: true, result: ["list", ["tuple", [["string"], ["bigint"], ["bytes"]]]] });
   }
 
   /** Calls `nested`. */
-  nested(value: { some: number | null } | null = null): Promise<{ some: number | null } | null> {
-    return this.#call("nested", { value: value });
+  nested(nested?: Nested | null): Promise<Nested | null> {
+    return this.#call("nested", { nested: nested }, { result: ["union", [["literal", null], ["named", "Nested"]]] });
   }
 
   /** Calls `outcomes`. */
-  outcomes(items: Array<{ ok: number } | { err: Items }>): Promise<[{ ok: null } | { err: null }, { ok: null } | { err: Uint8Array }]> {
-    return this.#call("outcomes", { items: items }, { result: {1: {"err": "bytes"}} });
+  outcomes(items: Array<Items>): Promise<OutcomesResult> {
+    return this.#call("outcomes", { items: items }, { result: ["named", "OutcomesResult"] });
   }
 
-  /** Calls `paint`. Its own error has the type `PaintError`. */
-  paint(shape: Shape, rights: Array<Rights>): Promise<Items> {
-    return this.#call("paint", { shape: shape, rights: rights });
+  /**
+   * Calls `paint`.
+   * @throws {@link PaintFailure} for its own error.
+   */
+  paint(shape: Shape, rights: Array<Rights>): Promise<ItemsErr> {
+    return this.#call("paint", { shape: shape, rights: rights }, { result: ["named", "ItemsErr"], error: [["named", "PaintError"], PaintFailure] });
+  }
+
+  /**
+   * Stores a card.
+   * @param card Replaces the old one.
+   * @throws {@link PutCardFailure} for its own error.
+   */
+  putCard(card: Card, proto?: string | null): Promise<Card> {
+    return this.#call("put-card", { card: card, ["__proto__"]: proto }, { result: ["named", "Card"], error: [["named", "PutCardError"], PutCardFailure] });
   }
 
   /** Calls `reset`. */
   reset(): Promise<void> {
-    return this.#call("reset", {});
+    return this.#call("reset", {}, {});
   }
 
-  /** Calls `set-picture`. Its own error has the type `Uint8Array`. */
+  /**
+   * Calls `set-picture`.
+   * @throws {@link SetPictureFailure} for its own error.
+   */
   setPicture(picture: Uint8Array, isPublic: boolean): Promise<void> {
-    return this.#call("set-picture", { picture: picture, "is-public": isPublic }, { error: "bytes" });
+    return this.#call("set-picture", { picture: picture, "is-public": isPublic }, { error: [["bytes"], SetPictureFailure] });
   }
 
   /** Calls `ship`. */
   ship(): Promise<WorkflowCall<bigint>> {
-    return this.#call("ship", {}, { workflow: true, result: "integer" });
+    return this.#call("ship", {}, { result: ["bigint"], workflow: true });
   }
 
   /** Calls a method, or starts a workflow. */
   async #call<T>(method: string, args: object, rules: CallRules = {}): Promise<T> {
     const { path } = this.#target;
     const value = await this.#request("POST", `${path}/${method}`, toJson(args), rules);
-    if (!rules.workflow) return fromJson(value, rules.result) as T;
+    if (!rules.workflow) return resultOf(value, rules) as T;
 
     type Invocation = {
       id: string;
@@ -203,13 +338,9 @@ export class EveryType {
       while (call.state !== "done" && call.state !== "failed") {
         call = (await this.#request("GET", `${location}?wait=5s`)) as Invocation;
       }
-      if (!call.problem) return fromJson(call.result ?? null, rules.result);
-      throw new CallError(
-        call.problem.code,
-        call.problem.detail,
-        true,
-        fromJson(call.problem.error, rules.error),
-      );
+      if (!call.problem) return resultOf(call.result ?? null, rules);
+      const { code, detail, error } = call.problem;
+      throw withDeclaredError(new CallError(code, detail, true, error), rules);
     };
     return {
       id: started.id,
@@ -259,8 +390,7 @@ export class EveryType {
       const wait = Math.max(pause * (0.5 + Math.random() / 2), retryAfterMs ?? 0);
       const isSafe = isRepeatable || !isUncertain;
       if (retryAfterMs === undefined || !isSafe || Date.now() + wait >= end) {
-        failure.error = fromJson(failure.error, rules.error);
-        throw failure;
+        throw withDeclaredError(failure, rules);
       }
       await new Promise((resolve) => setTimeout(resolve, wait));
     }
@@ -277,14 +407,20 @@ interface CallRules {
   readonly?: boolean;
   workflow?: boolean;
   result?: JsonRule;
-  error?: JsonRule;
+  error?: [JsonRule, typeof CallError];
 }
 
-/**
- * Where a JSON value has bytes and 64-bit integers: the value itself, or members by name, by
- * position, or `each` for all items of a list.
- */
-type JsonRule = "bytes" | "integer" | { [member: string]: JsonRule };
+/** A type, as far as it is needed to read JSON. */
+type JsonRule =
+  | ["any" | "boolean" | "number" | "integer" | "bigint" | "string" | "bytes" | "date-time"]
+  | ["literal", unknown]
+  | ["named", string]
+  | ["list" | "set", JsonRule]
+  | ["tuple" | "union", JsonRule[]]
+  | ["map", key: JsonRule, value: JsonRule]
+  | ["object", members: MemberRule[], others?: JsonRule];
+
+type MemberRule = [name: string, presence: "required" | "optional", rule: JsonRule];
 
 interface Attempt {
   value?: unknown;
@@ -345,13 +481,14 @@ function randomKey(): string {
   return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
 }
 
-/** Writes bytes as base64 text, and `bigint` as a number with all its digits. */
+/** Writes bytes as base64 text, `bigint` with all its digits, and sets and maps as arrays. */
 function toJson(args: object): string {
   const mark = randomKey();
   const text = JSON.stringify(args, function (name: string, value: unknown) {
     const original: unknown = this[name]; // before `toJSON`, which a `Buffer` has
     if (typeof original === "bigint") return mark + original;
-    if (typeof original === "number" && !Number.isFinite(original)) {
+    if (original instanceof Set || original instanceof Map) return [...original];
+    if ((typeof original === "number" || original instanceof Date) && !Number.isFinite(+original)) {
       throw new TypeError(`${name}: ${original} has no JSON form`);
     }
     if (original instanceof Uint8Array) {
@@ -374,17 +511,124 @@ function parseExactly(text: string): unknown {
   );
 }
 
-function fromJson(value: unknown, rule: JsonRule | undefined): unknown {
-  if (rule === undefined || value === null || value === undefined) return value;
-  if (rule === "bytes") {
-    return Uint8Array.from(atob(value as string), (character) => character.charCodeAt(0));
+function resultOf(json: unknown, { result }: CallRules): unknown {
+  const value = result && fromJson(json, result);
+  if (value !== MISFIT) return value;
+  const detail = "the result has another type than this client expects; generate the client again";
+  throw new CallError("unexpected-response", detail, true);
+}
+
+/** An error that a method passes on from its callee can have any type, and then stays JSON. */
+function withDeclaredError(failure: CallError, rules: CallRules): CallError {
+  if (failure.code !== "function-error" || !rules.error) return failure;
+  const [rule, Failure] = rules.error;
+  const error = fromJson(failure.error ?? null, rule);
+  if (error === MISFIT) return failure;
+  return new Failure(failure.code, failure.detail, failure.mayHaveTakenEffect, error);
+}
+
+type MemberTally = { known: number };
+
+const MISFIT = Symbol("the JSON has another type");
+
+/**
+ * Returns the value of JSON, or `MISFIT`. Objects can have unknown members, which a later version
+ * of the class may add. They stay JSON, and `tally` counts the known ones.
+ */
+function fromJson(json: unknown, rule: JsonRule, tally: MemberTally = { known: 0 }): unknown {
+  const isInteger = typeof json === "bigint" || Number.isInteger(json);
+  switch (rule[0]) {
+    case "any":
+      return json;
+    case "literal":
+      return json === rule[1] ? json : MISFIT;
+    case "boolean":
+    case "string":
+      return typeof json === rule[0] ? json : MISFIT;
+    case "number":
+      return isInteger || typeof json === "number" ? Number(json) : MISFIT;
+    case "integer":
+      return Number.isSafeInteger(json) ? json : MISFIT;
+    case "bigint":
+      return isInteger ? BigInt(json as number | bigint) : MISFIT;
+    case "bytes":
+      if (typeof json !== "string" || json.length % 4 !== 0) return MISFIT;
+      if (!/^[A-Za-z0-9+/]*={0,2}$/.test(json)) return MISFIT;
+      return Uint8Array.from(atob(json), (character) => character.charCodeAt(0));
+    case "date-time":
+      if (typeof json !== "string" || !/\dT.*(Z|[+-]\d\d:\d\d)$/i.test(json)) return MISFIT;
+      return Number.isNaN(Date.parse(json)) ? MISFIT : new Date(json);
+    case "named":
+      return fromJson(json, RULES.get(rule[1])!, tally);
+    case "list":
+      return fromItems(json, () => rule[1], tally);
+    case "tuple":
+      if (!Array.isArray(json) || json.length !== rule[1].length) return MISFIT;
+      return fromItems(json, (position) => rule[1][position]!, tally);
+    case "set": {
+      const items = fromItems(json, () => rule[1], tally);
+      return items === MISFIT ? MISFIT : new Set(items);
+    }
+    case "map": {
+      const pairs = isJsonObject(json) ? Object.entries(json) : json;
+      const entries = fromItems(pairs, () => ["tuple", [rule[1], rule[2]]], tally);
+      return entries === MISFIT ? MISFIT : new Map(entries as Array<[unknown, unknown]>);
+    }
+    case "object":
+      return isJsonObject(json) ? fromMembers(json, rule[1], rule[2], tally) : MISFIT;
+    case "union":
+      return fromUnion(json, rule[1], tally);
   }
-  if (rule === "integer") return BigInt(value as number | bigint);
-  if (Array.isArray(value)) {
-    return value.map((item, position) => fromJson(item, rule["each"] ?? rule[position]));
+}
+
+/** Of the branches that fit, takes the first that knows the most members. */
+function fromUnion(json: unknown, branches: JsonRule[], tally: MemberTally): unknown {
+  let best: unknown = MISFIT;
+  let most = 0;
+  for (const branch of branches) {
+    const own = { known: 0 };
+    const value = fromJson(json, branch, own);
+    if (value !== MISFIT && (best === MISFIT || own.known > most)) {
+      best = value;
+      most = own.known;
+    }
   }
-  if (typeof value !== "object") return value; // the name of a case without a payload
-  return Object.fromEntries(
-    Object.entries(value).map(([name, member]) => [name, fromJson(member, rule[name])]),
-  );
+  tally.known += most;
+  return best;
+}
+
+function isJsonObject(json: unknown): json is object {
+  return typeof json === "object" && json !== null && !Array.isArray(json);
+}
+
+function fromItems(json: unknown, ruleAt: (position: number) => JsonRule, tally: MemberTally) {
+  if (!Array.isArray(json)) return MISFIT;
+  const items = json.map((item, position) => fromJson(item, ruleAt(position), tally));
+  return items.includes(MISFIT) ? MISFIT : items;
+}
+
+function fromMembers(
+  json: object,
+  members: MemberRule[],
+  others: JsonRule | undefined,
+  tally: MemberTally,
+): unknown {
+  // In a `Map`, the names `constructor` and `__proto__` are not special.
+  const values = new Map<string, unknown>(Object.entries(json));
+  const rules = new Map<string, JsonRule>();
+  for (const [name, presence, rule] of members) {
+    if (values.has(name)) rules.set(name, rule);
+    else if (presence === "required") return MISFIT;
+  }
+  for (const name of values.keys()) {
+    if (others && !rules.has(name)) rules.set(name, others);
+  }
+  tally.known += rules.size;
+
+  for (const [name, rule] of rules) {
+    const value = fromJson(values.get(name), rule, tally);
+    if (value === MISFIT) return MISFIT;
+    values.set(name, value);
+  }
+  return Object.fromEntries(values);
 }

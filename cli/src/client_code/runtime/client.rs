@@ -7,14 +7,15 @@
 //! base64 = "0.22"
 //! reqwest = "0.13"
 //! serde = { version = "1", features = ["derive"] }
-//! serde_json = { version = "1", features = ["float_roundtrip"] }
+//! serde_json = { version = "1", features = ["float_roundtrip", "raw_value"] }
 //! tokio = { version = "1", features = ["time"] }
 //! ```
 //!
 //! `MyClassClient::new("http://127.0.0.1:8080").object("alice")` has the methods of an object, and
 //! `functions()` the same methods without an object.
-#![allow(dead_code)]
+#![allow(dead_code, unused_macros)]
 
+use std::collections::BTreeMap;
 use std::collections::hash_map::RandomState;
 use std::fmt;
 use std::hash::{BuildHasher as _, Hasher as _};
@@ -25,6 +26,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_json::value::RawValue;
 
 /// Error codes after which the same call can succeed.
 const TEMPORARY: [&str; 5] = ["call-timeout", "deadline", "no-quorum", "overloaded", "unavailable"];
@@ -41,7 +43,7 @@ pub struct CallError {
     /// The outcome is unknown. If this is false, the call has changed nothing.
     pub may_have_taken_effect: bool,
     /// The method's own error, as JSON.
-    pub error: Option<serde_json::Value>,
+    pub error: Option<Box<RawValue>>,
     /// `None` if a retry is useless.
     retry_after: Option<Duration>,
 }
@@ -56,7 +58,7 @@ impl CallError {
         if self.code != "function-error" {
             return None;
         }
-        serde_json::from_value(self.error.clone().unwrap_or_default()).ok()
+        serde_json::from_str(self.error.as_deref().map_or("null", RawValue::get)).ok()
     }
 }
 
@@ -75,7 +77,7 @@ struct ProblemDocument {
     #[serde(default)]
     detail: String,
     outcome: Option<String>,
-    error: Option<serde_json::Value>,
+    error: Option<Box<RawValue>>,
 }
 
 /// The state of an asynchronous call.
@@ -84,7 +86,7 @@ struct InvocationDocument {
     id: String,
     state: String,
     #[serde(default)]
-    result: serde_json::Value,
+    result: Box<RawValue>,
     problem: Option<ProblemDocument>,
 }
 
@@ -105,7 +107,7 @@ impl<T: DeserializeOwned> WorkflowCall<T> {
             let call: InvocationDocument = self.target.send_retrying(&path, None, true).await?;
             if call.state == "done" || call.state == "failed" {
                 let unexpected = |error: serde_json::Error| CallError::new("unexpected-response", error.to_string(), true, None);
-                let Some(problem) = call.problem else { return serde_json::from_value(call.result).map_err(unexpected) };
+                let Some(problem) = call.problem else { return serde_json::from_str(call.result.get()).map_err(unexpected) };
                 return Err(CallError { error: problem.error, ..CallError::new(&problem.code, problem.detail, true, None) });
             }
         }
@@ -134,19 +136,142 @@ impl<'de> Deserialize<'de> for Bytes {
     }
 }
 
-/// A `result` inside a value.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub enum WitResult<T, E> {
-    #[serde(rename = "ok")]
-    Ok(T),
-    #[serde(rename = "err")]
-    Err(E),
+/// A number with all its digits, such as `9.00`. It is parsed from text, and displayed as text.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Decimal(String);
+
+impl std::str::FromStr for Decimal {
+    type Err = serde_json::Error;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        text.parse::<serde_json::Number>().map(|_| Self(text.to_owned()))
+    }
 }
 
-/// The value of an option whose type is an option, too.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Nested<T> {
-    pub some: T,
+impl fmt::Display for Decimal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl Serialize for Decimal {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        RawValue::from_string(self.0.clone()).map_err(serde::ser::Error::custom)?.serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Decimal {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Box::<RawValue>::deserialize(deserializer)?.get().parse().map_err(serde::de::Error::custom)
+    }
+}
+
+/// The entries of a map in their order. In JSON, they are an object or an array of pairs.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct MapEntries<K, V>(pub Vec<(K, V)>);
+
+impl<'de, K: Deserialize<'de>, V: Deserialize<'de>> Deserialize<'de> for MapEntries<K, V> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(Self(Vec::new()))
+    }
+}
+
+impl<'de, K: Deserialize<'de>, V: Deserialize<'de>> serde::de::Visitor<'de> for MapEntries<K, V> {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object or an array of pairs")
+    }
+
+    fn visit_map<A: serde::de::MapAccess<'de>>(mut self, mut members: A) -> Result<Self, A::Error> {
+        while let Some(entry) = members.next_entry()? {
+            self.0.push(entry);
+        }
+        Ok(self)
+    }
+
+    fn visit_seq<A: serde::de::SeqAccess<'de>>(mut self, mut pairs: A) -> Result<Self, A::Error> {
+        while let Some(entry) = pairs.next_element()? {
+            self.0.push(entry);
+        }
+        Ok(self)
+    }
+}
+
+/// Defines the type whose only value is a certain string.
+macro_rules! literal {
+    ($name:ident = $text:literal) => {
+        #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+        pub struct $name;
+
+        impl Serialize for $name {
+            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                serializer.serialize_str($text)
+            }
+        }
+
+        impl<'de> Deserialize<'de> for $name {
+            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+                match String::deserialize(deserializer)?.as_str() {
+                    $text => Ok(Self),
+                    other => Err(serde::de::Error::unknown_variant(other, &[$text])),
+                }
+            }
+        }
+    };
+}
+
+/// Reads the JSON of a union as each of its cases. An `untagged` enum of `serde` would round large
+/// numbers, and take the first case that fits even if it drops members.
+struct UnionReader<T> {
+    json: Box<RawValue>,
+    values: Vec<T>,
+}
+
+impl<T: Serialize> UnionReader<T> {
+    fn new<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Ok(Self { json: Deserialize::deserialize(deserializer)?, values: Vec::new() })
+    }
+
+    fn literal(mut self, value: T) -> Self {
+        if is_same_json(&self.json, &to_json(&value)) {
+            self.values.push(value);
+        }
+        self
+    }
+
+    fn case<V: DeserializeOwned>(mut self, case: fn(V) -> T) -> Self {
+        self.values.extend(serde_json::from_str(self.json.get()).ok().map(case));
+        self
+    }
+
+    /// A case for objects that have the members `literals`, each given by its name and its JSON.
+    fn record<V: DeserializeOwned>(self, case: fn(V) -> T, literals: &[(&str, &str)]) -> Self {
+        let fits = serde_json::from_str::<BTreeMap<String, &RawValue>>(self.json.get()).is_ok_and(|members| {
+            literals.iter().all(|&(name, json)| members.get(name).is_some_and(|member| is_same_json(member, json)))
+        });
+        if fits { self.case(case) } else { self }
+    }
+
+    /// Returns the first of the values that keep the most members. Each member has a colon.
+    fn finish<E: serde::de::Error>(self) -> Result<T, E> {
+        let best = self.values.into_iter().rev().max_by_key(|value| to_json(value).matches(':').count());
+        best.ok_or_else(|| E::custom("no type of the union fits"))
+    }
+}
+
+fn is_same_json(json: &RawValue, other: &str) -> bool {
+    let parse = |text: &str| text.parse::<serde_json::Value>().ok();
+    parse(json.get()) == parse(other)
+}
+
+/// Reads an optional member, so that only an absent one is `None`, and not one that is null.
+fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Option<T>, D::Error> {
+    T::deserialize(deserializer).map(Some)
+}
+
+fn to_json(value: impl Serialize) -> String {
+    serde_json::to_string(&value).expect("each type of this module has a JSON form")
 }
 
 // types
@@ -235,7 +360,7 @@ impl MyClass {
     async fn start_workflow<T, const N: usize>(
         &self,
         method: &str,
-        arguments: [(&str, serde_json::Value); N],
+        arguments: [(&str, Option<String>); N],
     ) -> Result<WorkflowCall<T>, CallError> {
         let call: InvocationDocument = self.call_method(method, arguments, false).await?;
         let target = self.client.target("invocations".to_owned(), true);
@@ -245,11 +370,12 @@ impl MyClass {
     async fn call_method<T: DeserializeOwned, const N: usize>(
         &self,
         method: &str,
-        arguments: [(&str, serde_json::Value); N],
+        arguments: [(&str, Option<String>); N],
         is_readonly: bool,
     ) -> Result<T, CallError> {
-        let arguments = arguments.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
-        let body = serde_json::Value::Object(arguments).to_string();
+        let member = |(name, json): (&str, Option<String>)| Some(format!("{}:{}", to_json(name), json?));
+        let members: Vec<String> = arguments.into_iter().filter_map(member).collect();
+        let body = format!("{{{}}}", members.join(","));
         self.send_retrying(method, Some(&body), is_readonly).await
     }
 

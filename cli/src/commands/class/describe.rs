@@ -182,6 +182,8 @@ mod tests {
 
     #[test]
     fn description_has_limits_and_methods() {
+        let count = json!({ "type": "integer", "format": "uint64" });
+        let by = json!({ "name": "by", "required": true, "schema": count });
         let mut class = with_canary();
         let more = json!({
             "grid": "default", "expire_after_hours": 720, "generic": false, "http_origins": ["https://api.example"],
@@ -195,8 +197,8 @@ mod tests {
                   "missed": "run-once", "next_at_ms": null },
             ],
             "limits": { "calls_per_s": 0, "cpu_ms": 500, "wall_ms": 5000 },
-            "methods": [{ "name": "increment", "signature": "increment: func(by: u64) -> u64", "readonly": false },
-                        { "name": "value", "signature": "value: func() -> u64", "readonly": true }],
+            "methods": [{ "schema": { "name": "increment", "params": [by], "result": count }, "readonly": false },
+                        { "schema": { "name": "value", "result": count }, "readonly": true }],
         });
         class
             .as_object_mut()

@@ -1,14 +1,14 @@
 //! The methods of a class, as `describe` and the deployment commands show them.
 
+use std::collections::BTreeSet;
+
 use oprc_gateway::documents::{ClassDocument, DeployResult, MethodDocument};
-use oprc_types::wit_types::abbreviate_json;
 
 use crate::terminal::output;
 
 /// The names that begin with that of an interface, such as `stock.get`.
 pub(crate) fn names_with_interface(class: &ClassDocument) -> impl Iterator<Item = &str> {
-    let signatures = class.methods.iter().map(|method| &method.signature);
-    let names = signatures.filter_map(|text| text.split(':').next());
+    let names = class.methods.iter().map(|method| method.name.as_str());
     names.filter(|name| name.contains('.'))
 }
 
@@ -18,7 +18,8 @@ pub(crate) fn of_deployment(deployed: &DeployResult) -> String {
     with_handlers(rows.collect(), deployed.generic, deployed.serves_http)
 }
 
-/// As [`of_deployment`], with the documentation of each method below its signature.
+/// As [`of_deployment`], with the documentation of each method below its signature, and the types
+/// that the signatures name.
 pub(super) fn of_class(class: &ClassDocument) -> String {
     let mut rows = Vec::new();
     for method in &class.methods {
@@ -27,7 +28,19 @@ pub(super) fn of_class(class: &ClassDocument) -> String {
         rows.push(row(method));
         rows.extend(lines.map(|line| [String::new(), format!("  {line}")]));
     }
-    with_handlers(rows, class.generic, class.serves_http)
+    let methods = with_handlers(rows, class.generic, class.serves_http);
+
+    let definitions = class
+        .methods
+        .iter()
+        .flat_map(|method| &method.schema.definitions);
+    let types: BTreeSet<_> = definitions
+        .map(|(name, schema)| [name.clone(), schema.to_string()])
+        .collect();
+    if types.is_empty() {
+        return methods;
+    }
+    methods + "\n\n" + &output::table(["type", "definition"], types)
 }
 
 fn row(method: &MethodDocument) -> [String; 2] {
@@ -38,7 +51,7 @@ fn row(method: &MethodDocument) -> [String; 2] {
         MethodDocument { atomic: true, .. } => "atomic",
         _ => "read-write",
     };
-    [access.to_owned(), abbreviate_json(&method.signature)]
+    [access.to_owned(), method.schema.to_string()]
 }
 
 fn with_handlers(rows: Vec<[String; 2]>, generic: bool, serves_http: bool) -> String {
@@ -59,30 +72,40 @@ mod tests {
 
     #[test]
     fn signatures_are_in_the_last_column() {
+        let title = json!({ "name": "title", "schema": { "type": "string" } });
         let methods = json!({ "methods": [
-            { "signature": "increment: func(by: u64) -> u64", "readonly": false },
-            { "signature": "value: func() -> u64", "readonly": true },
-            { "signature": "transfer: func(to: string)", "readonly": false, "atomic": true },
+            { "schema": { "name": "addCard", "params": [title] }, "readonly": false },
+            { "schema": { "name": "count", "result": { "type": "number" } }, "readonly": true },
+            { "schema": { "name": "archive" }, "readonly": false, "atomic": true },
         ] });
         let methods = crate::testing::class_document(methods);
-        let expected = "access      method\nread-write  increment: func(by: u64) -> u64\nread-only   value: func() -> u64\n\
-                        atomic      transfer: func(to: string)";
+        let expected = "access      method\nread-write  addCard(title?: string)\nread-only   count(): number\n\
+                        atomic      archive()";
         assert_eq!(of_class(&methods), expected);
     }
 
     #[test]
-    fn documentation_is_below_the_signature() {
-        let method = json!({ "signature": "f: func() -> record { json-text: string }", "readonly": true, "doc": "Reads." });
-        let methods = crate::testing::class_document(json!({ "methods": [method] }));
-        let expected = "access     method\nread-only  f: func() -> json\n             Reads.";
+    fn documentation_is_below_the_signature_and_types_are_listed_once() {
+        let schema = |name: &str| {
+            json!({
+                "name": name, "result": { "$ref": "#/$defs/Size" },
+                "$defs": { "Size": { "enum": [1, 2] } },
+            })
+        };
+        let methods = crate::testing::class_document(json!({ "methods": [
+            { "schema": schema("f"), "readonly": true, "doc": "Reads." },
+            { "schema": schema("g"), "readonly": true },
+        ] }));
+        let expected = "access     method\nread-only  f(): Size\n             Reads.\n\
+                        read-only  g(): Size\n\ntype  definition\nSize  1 | 2";
         assert_eq!(of_class(&methods), expected);
     }
 
     #[test]
     fn names_with_an_interface_are_found() {
         let methods = json!({ "methods": [
-            { "signature": "stock.get: func(id: string) -> u64", "readonly": true },
-            { "signature": "total: func() -> u64", "readonly": true },
+            { "name": "stock.get", "readonly": true },
+            { "name": "total", "readonly": true },
         ] });
         let methods = crate::testing::class_document(methods);
         assert_eq!(

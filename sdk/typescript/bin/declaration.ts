@@ -13,11 +13,21 @@ import {
   type DeclaredMethod,
   type MethodMarks,
   type MethodTypes,
+  type ParamType,
 } from "../src/declaration.js";
 import { kebab, letters } from "../src/names.js";
 import type { StateSchema } from "../src/state.js";
+import type { Schema } from "../src/values.js";
 import { cacheCompiledCode, createProgram, ts } from "./compiler.js";
-import { Deriver, hasTag, initializerOf, UnsupportedType, type ValueClass } from "./schema.js";
+import { declaredErrors, descriptionOf, hasTag, resultDescription } from "./doc_comments.js";
+import {
+  Deriver,
+  described,
+  initializerOf,
+  parameterDefault,
+  UnsupportedType,
+  type ValueClass,
+} from "./schema.js";
 import { outcomeValue, sdkCalls, takesFlow, type SdkCall } from "./sdk_uses.js";
 
 export interface SourceDeclaration extends Declared {
@@ -182,9 +192,12 @@ class Reader {
       const location = node ? ` (${place(node.getSourceFile(), node.getStart())})` : "";
       const where = `${className}.${member.name}${location}`;
       try {
-        const { paramNames, types } = this.#signature(member);
-        checkClashes(`in ${where}, the parameters`, paramNames);
-        return [member.name, { ...marks(member), paramNames, types }];
+        const types = this.#signature(member);
+        checkClashes(
+          `in ${where}, the parameters`,
+          types.params.map(({ name }) => name),
+        );
+        return [member.name, { ...marks(member), types }];
       } catch (error) {
         if (!(error instanceof UnsupportedType)) throw error;
         const hint = `hint: a call can pass ${TYPES}. If only the class itself uses the method, make it private`;
@@ -214,7 +227,7 @@ class Reader {
   }
 
   doc(symbol?: TS.Symbol): string | undefined {
-    return ts.displayPartsToString(symbol?.getDocumentationComment(this.#checker)) || undefined;
+    return descriptionOf(this.#checker, symbol);
   }
 
   /** The calls of `task` and `flow.task` that name a static method. */
@@ -266,7 +279,7 @@ class Reader {
   #addCallee(known: Record<string, CalleeTypes>, type: TS.Type): void {
     for (const member of this.#publicMethods(type)) {
       try {
-        const { types } = this.#signature(member);
+        const types = this.#signature(member);
         known[member.name] = member.name in known ? reconciled(known[member.name], types) : types;
       } catch (error) {
         // A class with a hand-written world can have public methods that it does not export.
@@ -294,7 +307,7 @@ class Reader {
       );
   }
 
-  #signature(member: TS.Symbol): { paramNames: string[]; types: MethodTypes } {
+  #signature(member: TS.Symbol): MethodTypes {
     const checker = this.#checker;
     const overloads = checker.getTypeOfSymbol(member).getCallSignatures();
     const implementation = overloads.length > 1 && member.declarations?.find(hasBody);
@@ -304,31 +317,45 @@ class Reader {
     const signature = implementation
       ? checker.getSignatureFromDeclaration(implementation)!
       : overloads[0];
-    const deriver = new Deriver(checker, this.valueClasses);
+
+    const deriver = new Deriver(checker, this.valueClasses, "passed");
     const passed = signature.parameters.slice(takesFlow(checker, signature) ? 1 : 0);
-    // The compiler calls a destructured parameter `__0`.
-    const paramNames = passed.map(({ name }, index) =>
-      /^[_$]+\d*$/.test(name) ? `arg${index + 1}` : name,
-    );
-    const params = passed.map((param, index) => {
-      const node = param.valueDeclaration as TS.ParameterDeclaration | undefined;
-      const isRest = Boolean(node?.dotDotDotToken);
-      const path = `the parameter ${paramNames[index]}`;
-      const replied = outcomeValue(checker, param);
-      // It is `json` in WIT. The host would reject a record with further members, and the reply
-      // would not arrive.
-      if (replied) return { schema: {}, outcome: deriver.value(replied, path) };
-      const schema = deriver.value(checker.getTypeOfSymbol(param), path);
-      return {
-        schema,
-        isRest,
-        isOptional: isRest || Boolean(node?.questionToken ?? node?.initializer),
-      };
-    });
+    const params = passed.map((param, index) => this.#parameter(deriver, param, index));
+
     const returned = checker.getAwaitedType(signature.getReturnType()) ?? signature.getReturnType();
     const isVoid = returned.flags & (ts.TypeFlags.VoidLike | ts.TypeFlags.Never);
-    const result = isVoid ? undefined : deriver.value(returned, "the result");
-    return { paramNames, types: { params, result, $defs: deriver.definitions } };
+    const result = isVoid
+      ? undefined
+      : described(deriver.value(returned, "the result"), resultDescription(member));
+    return { params, result, error: this.#error(deriver, member), $defs: deriver.definitions };
+  }
+
+  #parameter(deriver: Deriver, param: TS.Symbol, index: number): ParamType {
+    // The compiler calls a destructured parameter `__0`.
+    const name = /^[_$]+\d*$/.test(param.name) ? `arg${index + 1}` : param.name;
+    const path = `the parameter ${name}`;
+    const replied = outcomeValue(this.#checker, param);
+    if (replied) return { name, schema: {}, outcome: deriver.value(replied, path) };
+
+    const node = param.valueDeclaration as TS.ParameterDeclaration | undefined;
+    const type = this.#checker.getTypeOfSymbol(param);
+    const schema = { ...deriver.argument(type, path), ...parameterDefault(node) };
+    const isRest = Boolean(node?.dotDotDotToken);
+    const isMarked = isRest ? !schema.minItems : Boolean(node?.questionToken ?? node?.initializer);
+    return {
+      name,
+      schema: described(schema, this.doc(param)),
+      isRest,
+      isOptional: isMarked || deriver.canBeAbsent(type),
+    };
+  }
+
+  #error(deriver: Deriver, member: TS.Symbol): Schema | undefined {
+    const errors = declaredErrors(this.#checker, member);
+    if (errors.length === 0) return undefined;
+    const payloads = new Set(errors.map(({ payload }) => payload));
+    const descriptions = new Set(errors.flatMap(({ description }) => description ?? []));
+    return described(deriver.anyOf([...payloads], "the error"), [...descriptions].join("\n"));
   }
 }
 
@@ -337,7 +364,9 @@ class Reader {
  * signature in WIT is enough: `null`.
  */
 function reconciled(known: CalleeTypes, types: MethodTypes): CalleeTypes {
-  const texts = [JSON.stringify(known), JSON.stringify(types)];
+  const withoutLabels = (key: string, value: unknown) =>
+    typeof value === "string" && (key === "name" || key === "description") ? undefined : value;
+  const texts = [known, types].map((it) => JSON.stringify(it, withoutLabels));
   if (texts[0] === texts[1]) return known;
   return known === AMBIGUOUS || /"format":"(?!undefined)|"class":"|"isRest":true/.test(texts.join())
     ? AMBIGUOUS

@@ -7,10 +7,11 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { parseArgs } from "node:util";
 
-import type { Declared, DeclaredMethod } from "../src/declaration.js";
+import { carrierSignature, type Declared, type DeclaredMethod } from "../src/declaration.js";
 import { camel } from "../src/names.js";
-import { deriveSignature, interfaceName, printWorld } from "./derived_world.js";
+import { interfaceName, printWorld } from "./derived_world.js";
 import { BUILD_FOLDER, readManifest, SDK_WIT, writeFile } from "./project.js";
+import { publishedSchema } from "./published_schema.js";
 import { readWorld, witTexts, type WorldFunctions } from "./written_world.js";
 
 const USAGE = `usage: oprc-sdk build [--check] [SOURCE [COMPONENT]]
@@ -64,7 +65,7 @@ async function compile(wit: string, source: string, names: string[], world?: Wor
   if (!world) {
     for (const { methods } of Object.values(classes)) {
       for (const [name, method] of Object.entries(methods)) {
-        method.signature = deriveSignature(name, method.paramNames!, method.types!);
+        method.signature = carrierSignature(name, method.types!);
       }
     }
     for (const folder of [wit, BUILD_FOLDER]) {
@@ -130,15 +131,16 @@ function entry(source: string, declaration: Declared): string {
 }
 
 /**
- * The content of the section `oprc:classes`, from which the host takes the interface, the comments
- * and the marks of each class.
+ * The content of the section `oprc:classes`, from which the host takes the interface, the comments,
+ * the schemas and the marks of each class.
  */
 function describeClasses(classes: Declared["classes"], world?: WorldFunctions): object {
-  const method = ([name, { signature, doc, readonly, atomic, task, workflow }]: [
+  const method = ([name, { signature, types, doc, readonly, atomic, task, workflow }]: [
     string,
     DeclaredMethod,
   ]) => {
-    return [world?.get(name) ?? signature!.name, { doc, readonly, atomic, task, workflow }];
+    const schema = types && publishedSchema(name, types);
+    return [world?.get(name) ?? signature!.name, { doc, schema, readonly, atomic, task, workflow }];
   };
   const described = Object.entries(classes).map(([name, { doc, methods }]) => {
     const exported = world ? undefined : `local:guest/${interfaceName(name)}`;

@@ -6,6 +6,7 @@ import type TS from "typescript6";
 import type { StateSchema } from "../src/state.js";
 import type { Definitions, Schema } from "../src/values.js";
 import { ts } from "./compiler.js";
+import { descriptionOf, hasTag } from "./doc_comments.js";
 import { isComputed } from "./initial_values.js";
 
 /** A class of the project whose instances are stored or passed. */
@@ -34,6 +35,11 @@ const PRIMITIVES: [TS.TypeFlags, Schema][] = [
   [TypeFlags.String | TypeFlags.TemplateLiteral | TypeFlags.StringMapping, { type: "string" }],
 ];
 
+/** The pattern of a number as a string. */
+const NUMERAL = String.raw`-?[0-9]+(\.[0-9]+)?([eE][+-]?[0-9]+)?`;
+const WITHOUT_MEMBERS =
+  "its type declares no members; declare them, or write `Record<string, unknown>` or `unknown`";
+
 /** What follows the name of a collection in the schema of a state. */
 const SUFFIXES: Partial<Record<string, string>> = { FieldMap: "/*", FieldList: "/#" };
 
@@ -48,32 +54,10 @@ export class UnsupportedType extends Error {
 }
 
 /**
- * Whether a doc comment before a member has a tag. It reads the text, because the compiler ignores
- * a comment that follows code in its line. Throws if another kind of comment begins with the tag:
- * its author would rely on a mark that the member lacks.
+ * What a schema is for. That of a passed value is a contract with callers: it has descriptions,
+ * only `unknown` and `any` are open, and a member that is `undefined` is absent.
  */
-export function hasTag(member: TS.Symbol, name: string): boolean {
-  const before = (node: TS.Node) =>
-    node
-      .getSourceFile()
-      .text.slice(node.pos, node.getStart())
-      .match(/\/\*[^]*?\*\/|\/\/.*/g) ?? [];
-  const comments = (member.declarations ?? []).flatMap(before);
-  const words = (comment: string) =>
-    comment
-      .slice(2)
-      .split(/[\s*,.]+/)
-      .filter(Boolean);
-  if (
-    comments.some((comment) => comment.startsWith("/**") && words(comment).includes(`@${name}`))
-  ) {
-    return true;
-  }
-  if (comments.some((comment) => words(comment)[0] === `@${name}`)) {
-    throw new Error(`${member.name}: @${name} counts only in a doc comment; write /** @${name} */`);
-  }
-  return false;
-}
+type Purpose = "stored" | "passed";
 
 /** Derives schemas that share their `definitions`. It cannot be used again after it has thrown. */
 export class Deriver {
@@ -84,16 +68,37 @@ export class Deriver {
   /** The arrays and unions that are being derived. One that contains itself gets a definition. */
   #open = new Set<TS.Type>();
   #classes: Map<TS.Declaration, ValueClass>;
+  #isPassed: boolean;
 
   /** It adds the classes of values to the map `classes`, by their declarations. */
-  constructor(checker: TS.TypeChecker, classes: Map<TS.Declaration, ValueClass>) {
+  constructor(
+    checker: TS.TypeChecker,
+    classes: Map<TS.Declaration, ValueClass>,
+    purpose: Purpose = "stored",
+  ) {
     this.#checker = checker;
     this.#classes = classes;
+    this.#isPassed = purpose === "passed";
   }
 
   /** The schema of an argument or result. */
   value(type: TS.Type, path: string): Schema {
     return this.#derive(type, path, 0);
+  }
+
+  /** The schema of a value that has one of these types. */
+  anyOf(types: TS.Type[], path: string): Schema {
+    return this.#union(types, (part) => this.value(part, path));
+  }
+
+  /** The schema of an argument that is not left out. */
+  argument(type: TS.Type, path: string): Schema {
+    return this.#present(type, (part) => this.value(part, path)) ?? this.value(type, path);
+  }
+
+  /** Whether a type names `undefined`, so that a passed member or argument can be left out. */
+  canBeAbsent(type: TS.Type): boolean {
+    return this.#alternatives(type).some(isAbsence);
   }
 
   /**
@@ -164,6 +169,11 @@ export class Deriver {
 
   #derive(type: TS.Type, path: string, depth: number): Schema {
     if (depth > DEPTH_MAX) throw new UnsupportedType(path, "its type is nested without end");
+    if (this.#isPassed) {
+      if (type.flags & TypeFlags.NonPrimitive) throw new UnsupportedType(path, WITHOUT_MEMBERS);
+      if (isNever(type)) throw new UnsupportedType(path, "no value has the type never");
+      if (isTemplate(type)) return { type: "string", pattern: patternOf(type) };
+    }
     const primitive = PRIMITIVES.find(([flags]) => type.flags & flags);
     if (primitive) return primitive[1];
     if (type.flags & TypeFlags.BooleanLiteral) {
@@ -191,16 +201,53 @@ export class Deriver {
       this.#derive(part, path + step, depth + 1),
     );
     this.#open.delete(type);
-    if (!this.#names.has(type) && !schema.properties) return schema;
-    this.definitions[this.#names.get(type) ?? this.#name(type)] = schema;
+    const symbol = this.#isPassed ? declaredName(type, schema) : undefined;
+    const isDefined = this.#isPassed ? symbol : schema.properties;
+    if (!this.#names.has(type) && !isDefined) return schema;
+    this.definitions[this.#names.get(type) ?? this.#name(type)] = this.#described(schema, symbol);
     return this.#reference(type);
+  }
+
+  #described(schema: Schema, symbol: TS.Symbol | undefined): Schema {
+    return described(schema, descriptionOf(this.#checker, symbol));
+  }
+
+  /** The branches of a union, also of one that constrains a type parameter; otherwise the type. */
+  #alternatives(type: TS.Type): TS.Type[] {
+    if (type.isUnion()) return type.types.flatMap((part) => this.#alternatives(part));
+    const constraint =
+      type.flags & TypeFlags.InstantiableNonPrimitive &&
+      this.#checker.getBaseConstraintOfType(type);
+    return constraint && constraint !== type ? this.#alternatives(constraint) : [type];
+  }
+
+  #union(types: TS.Type[], inner: DerivePart): Schema {
+    if (types.length === 1) return inner(types[0]);
+    const parts = new Set(types.flatMap((type) => this.#alternatives(type)));
+    const branches = [...parts].map((part) => inner(part));
+    return branches.some((branch) => Object.keys(branch).length === 0) ? {} : union(branches);
+  }
+
+  /** The schema of a type without `undefined`. There is none if no other value has the type. */
+  #present(type: TS.Type, inner: DerivePart): Schema | undefined {
+    if (!this.canBeAbsent(type)) return inner(type);
+    const parts = this.#alternatives(type).filter((part) => !isAbsence(part));
+    if (parts.length === 0) return undefined;
+    // The compiler can restore the name of a union such as `Currency` in `Currency | undefined`.
+    const named = this.#checker.getNonNullableType(type);
+    const isSame = named.isUnion() && parts.every((part) => named.types.includes(part));
+    return isSame ? inner(named) : this.#union(parts, inner);
   }
 
   #composite(type: TS.Type, path: string, inner: DerivePart): Schema {
     const checker = this.#checker;
-    if (type.isUnion()) return union(type.types.map((part) => inner(part)));
+    if (type.isUnion()) return this.#union(type.types, inner);
     const parts = isReference(type) ? checker.getTypeArguments(type) : [];
-    if (checker.isArrayType(type)) return { type: "array", items: inner(parts[0], "[]") };
+    if (checker.isArrayType(type)) {
+      // the inferred type of `[]`
+      if (this.#isPassed && isNever(parts[0])) return { type: "array", maxItems: 0 };
+      return { type: "array", items: inner(parts[0], "[]") };
+    }
     if (checker.isTupleType(type)) {
       return this.#tuple(
         type as TS.TupleTypeReference,
@@ -263,6 +310,8 @@ export class Deriver {
       throw new UnsupportedType(path, `it has the type ${checker.typeToString(type)}`);
     }
     const members = this.#dataMembers(type, `${path}.`);
+    if (this.#isPassed) return this.#passedObject(type, members, path, inner);
+
     const entries = type.getStringIndexType() ?? type.getNumberIndexType();
     // `{}` is the type of a value whose members are not declared
     if (!isClass && members.length === 0) {
@@ -270,7 +319,7 @@ export class Deriver {
     }
     const properties = members.map((member) => {
       const schema = inner(checker.getTypeOfSymbol(member), `.${member.name}`);
-      return [member.name, { ...schema, ...literalDefault(member.valueDeclaration, isClass) }];
+      return [member.name, { ...schema, ...(isClass && literalDefault(member.valueDeclaration)) }];
     });
     return {
       type: "object",
@@ -280,6 +329,44 @@ export class Deriver {
         .filter((member) => !(member.flags & SymbolFlags.Optional))
         .map((member) => member.name),
       additionalProperties: entries && inner(entries, "[]"),
+    };
+  }
+
+  #passedObject(type: TS.Type, members: TS.Symbol[], path: string, inner: DerivePart): Schema {
+    const isClass = Boolean(type.symbol?.flags & SymbolFlags.Class);
+    const indexes = this.#checker.getIndexInfosOfType(type);
+    const index = indexes.find(({ keyType }) => keyType.flags & TypeFlags.String) ?? indexes.at(0);
+    const hasAnyKey = index && index.keyType.flags & TypeFlags.String;
+    if (index && !hasAnyKey && indexes.length + members.length > 1) {
+      throw new UnsupportedType(path, "it has several kinds of keys; use `string` for the index");
+    }
+
+    const entries = index && this.#present(index.type, (part) => inner(part, "[]"));
+    if (!isClass && members.length === 0) {
+      if (!index) throw new UnsupportedType(path, WITHOUT_MEMBERS);
+      if (entries) {
+        const propertyNames = hasAnyKey ? undefined : asName(inner(index.keyType, "[key]"));
+        return { type: "object", propertyNames, additionalProperties: entries };
+      }
+    }
+
+    const properties: [string, Schema][] = [];
+    const required: string[] = [];
+    for (const member of members) {
+      const declared = this.#checker.getTypeOfSymbol(member);
+      const schema = this.#present(declared, (part) => inner(part, `.${member.name}`));
+      if (!schema) continue;
+      properties.push([member.name, this.#described(schema, member)]);
+      if (!(member.flags & SymbolFlags.Optional) && !this.canBeAbsent(declared)) {
+        required.push(member.name);
+      }
+    }
+    return {
+      type: "object",
+      class: isClass ? this.#register(type.symbol.valueDeclaration!, path) : undefined,
+      properties: Object.fromEntries(properties),
+      required,
+      additionalProperties: entries,
     };
   }
 
@@ -366,6 +453,39 @@ function isFromPackage(type: TS.Type): boolean {
 const isReference = (type: TS.Type): type is TS.TypeReference =>
   Boolean((type as TS.ObjectType).objectFlags & ts.ObjectFlags.Reference);
 
+const isNever = (type: TS.Type) => Boolean(type.flags & TypeFlags.Never);
+
+const isAbsence = (type: TS.Type) => Boolean(type.flags & TypeFlags.VoidLike) || isNever(type);
+
+const isTemplate = (type: TS.Type): type is TS.TemplateLiteralType =>
+  Boolean(type.flags & TypeFlags.TemplateLiteral);
+
+/** The regular expression for a type such as `user-${number}`. */
+function patternOf({ texts, types }: TS.TemplateLiteralType): string {
+  const gaps = types.map(({ flags }) => {
+    if (flags & TypeFlags.Number) return NUMERAL;
+    return flags & TypeFlags.BigInt ? "-?[0-9]+" : String.raw`[\s\S]*`;
+  });
+  const literals = texts.map((text) => text.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&"));
+  return `^${String.raw({ raw: literals }, ...gaps)}$`;
+}
+
+/** The schema of a key as the name of a member, which is always a string. */
+const asName = (key: Schema): Schema =>
+  key.type === "number" ? { type: "string", pattern: `^${NUMERAL}$` } : key;
+
+/** The symbol that names a type. One with type arguments, such as `Partial<Card>`, has none. */
+function declaredName(type: TS.Type, schema: Schema): TS.Symbol | undefined {
+  if (type.aliasSymbol) return type.aliasTypeArguments ? undefined : type.aliasSymbol;
+  const isNamed =
+    type.symbol?.flags & (SymbolFlags.Class | SymbolFlags.Interface | SymbolFlags.Enum);
+  const isGeneric = isReference(type) && type.target.typeParameters?.length;
+  return isNamed && !isGeneric && !schema.format ? type.symbol : undefined;
+}
+
+export const described = (schema: Schema, description: string | undefined): Schema =>
+  description ? { ...schema, description } : schema;
+
 /** The compiler has `boolean` in a union as its two values. */
 function union(branches: Schema[]): Schema {
   const others = branches.filter((branch) => branch.type !== "boolean");
@@ -378,11 +498,8 @@ function union(branches: Schema[]): Schema {
  * `{ default }` for a member of a class whose initial value is a literal or an empty collection.
  * Objects that lack it get that.
  */
-function literalDefault(
-  declaration: TS.Declaration | undefined,
-  isClass: boolean,
-): Pick<Schema, "default"> {
-  const initializer = isClass ? initializerOf(declaration) : undefined;
+function literalDefault(declaration: TS.Declaration | undefined): Pick<Schema, "default"> {
+  const initializer = initializerOf(declaration);
   if (!initializer) return {};
   const text = initializer.getText();
   if (/^new (Map|Set)(<.*>)?\(\)$/s.test(text)) return { default: [] };
@@ -393,6 +510,12 @@ function literalDefault(
   } catch {
     return {};
   }
+}
+
+/** `{ default }` for a parameter whose default is a string, a number or a boolean. */
+export function parameterDefault(parameter: TS.Declaration | undefined): Pick<Schema, "default"> {
+  const literal = literalDefault(parameter);
+  return typeof literal.default === "object" ? {} : literal;
 }
 
 export const initializerOf = (node?: TS.Node): TS.Expression | undefined =>

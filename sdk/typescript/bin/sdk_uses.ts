@@ -21,7 +21,7 @@ export interface SdkCall {
 const SDK_DECLARATIONS = realpathSync(dirname(sdkModule("index")));
 
 /** The name under which the SDK declares a symbol; undefined for the symbols of other files. */
-function sdkName(symbol: TS.Symbol | undefined): string | undefined {
+export function sdkName(symbol: TS.Symbol | undefined): string | undefined {
   const file = symbol?.declarations?.[0]?.getSourceFile();
   const isSdk =
     file?.isDeclarationFile && realpathSync(dirname(file.fileName)) === SDK_DECLARATIONS;

@@ -1,4 +1,4 @@
-import { Declaration } from "./declaration.js";
+import { carrierSignature, Declaration } from "./declaration.js";
 import { CallError, named, ValueError } from "./errors.js";
 import { host } from "./host.js";
 import type { DueTime, InvokeError, ObjectRef, Option } from "./imports.js";
@@ -7,7 +7,7 @@ import type { Later, Remote } from "./method_types.js";
 import { kebab } from "./names.js";
 import { noteWrite, saveBeforeEffect, type GuestClass } from "./state.js";
 import { own } from "./values.js";
-import { fromJson, parseSignature, toJson, type Signature, type WitType } from "./wit.js";
+import { errorFromJson, fromJsonText, parseSignature, toJsonText, type Signature } from "./wit.js";
 
 /** When a message is due: now, after some milliseconds, or at a time. */
 export type Due = { delay?: number; at?: never } | { at?: Date; delay?: never };
@@ -82,10 +82,15 @@ export class Call {
     const parsed = signature
       ? parseSignature(signature)
       : own(own(declaration.classes, className)?.methods, name)?.signature;
-    // without one, the values are plain JSON
-    this.#signature = parsed && declaration.join(parsed, declaration.types(className, name));
+    const types = declaration.types(className, name);
+    this.#signature = parsed && declaration.join(parsed, types);
     this.method = parsed?.name ?? name.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
-    this.payload = toBytes(stringify(named(name, () => this.#arguments(args))));
+
+    // Without a signature, the types that the caller has declared still select the members.
+    const sent =
+      this.#signature ?? (types && declaration.join(carrierSignature(name, types), types));
+    const text = named(name, () => (sent ? argumentsText(sent, args) : stringify(plain(args))));
+    this.payload = toBytes(text);
   }
 
   /** The result has bytes that are not JSON, unless the caller asks for that. */
@@ -94,32 +99,48 @@ export class Call {
   }
 
   result(text: string): unknown {
-    return text === ""
-      ? undefined
-      : named(`the result of ${this.method}`, () => this.#value(this.#signature?.ok, parse(text)));
+    if (text === "") return undefined;
+    const type = this.#signature?.ok;
+    return type
+      ? named(`the result of ${this.method}`, () => fromJsonText(type, text))
+      : parse(text);
   }
 
   error(json: Json): unknown {
-    return this.#value(this.#signature?.err, json);
+    const type = this.#signature?.err;
+    return type ? errorFromJson(type, json) : json;
+  }
+}
+
+/**
+ * An optional argument that is `undefined` is left out, because `null` is a value. If another one
+ * follows it, the arguments go by their names.
+ */
+function argumentsText({ params, hasRest }: Signature, args: unknown[]): string {
+  if (hasRest) {
+    args = params.map((_, index) => (index < params.length - 1 ? args[index] : args.slice(index)));
+  }
+  if (args.length > params.length) {
+    throw new ValueError(`expected ${params.length} arguments, found ${args.length}`);
   }
 
-  #value(type: WitType | undefined, json: Json): unknown {
-    return type ? fromJson(type, json) : json;
-  }
+  const given = params.flatMap(([name, type], index): [name: string, text: string][] => {
+    if (type.kind === "option" && args[index] === undefined) return [];
+    return [[name, named(`(${name})`, () => toJsonText(type, args[index]))]];
+  });
+  const hasGap = given.some(([name], index) => name !== params[index][0]);
+  return hasGap
+    ? `{${given.map(([name, text]) => `"${name}":${text}`).join(",")}}`
+    : `[${given.map(([, text]) => text).join(",")}]`;
+}
 
-  #arguments(args: unknown[]): Json {
-    const params = this.#signature?.params;
-    if (!params) return plain(args);
-    if (this.#signature?.hasRest) {
-      args = params.map((_, index) =>
-        index < params.length - 1 ? args[index] : args.slice(index),
-      );
-    }
-    if (args.length > params.length) {
-      throw new ValueError(`expected ${params.length} arguments, found ${args.length}`);
-    }
-    return params.map(([name, type], index) => named(`(${name})`, () => toJson(type, args[index])));
-  }
+/** The JSON text of each callee's own error that a call has thrown. */
+const calleeErrors = new WeakMap<CallError, string>();
+
+/** Ends the turn with the own error of a callee, if `uncaught` is one. */
+export function propagateCalleeError(uncaught: unknown): void {
+  const text = uncaught instanceof CallError ? calleeErrors.get(uncaught) : undefined;
+  if (text !== undefined) host("context").propagate(text);
 }
 
 /** The methods of a class, which pass a {@link Call} to `send`. */
@@ -150,12 +171,14 @@ function result(target: string, call: Call, invoke: Invoke): unknown {
     const callee = `${target}.${call.method}`;
     if (error?.tag === "problem") throw new CallError(callee, error.val.code, error.val.detail);
     if (error?.tag !== "failed") throw thrown;
-    throw new CallError(
+    const failure = new CallError(
       callee,
       "function-error",
       `the method returned ${error.val}`,
       call.error(parse(error.val)),
     );
+    calleeErrors.set(failure, error.val);
+    throw failure;
   }
   return call.returnsBytes ? bytes : call.result(toText(bytes));
 }

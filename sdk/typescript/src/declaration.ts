@@ -1,14 +1,18 @@
 // Joins the signature of a method in WIT with its types in TypeScript, which bin/declaration.ts has
 // derived as JSON Schemas.
 //
-// WIT decides how a value travels. The schema adds what WIT cannot say: that a string is a `Date`,
-// a list is a `Set`, an option is `null`, and what a `json` contains.
+// WIT decides how a value travels, and the schema what a method sees. A derived world has only
+// scalars and `json`. A callee with WIT of its own also has lists and records, and the schema adds
+// what WIT cannot say: that a string is a `Date`, a list is a `Set`, or an option is `null`.
 import { shown, ValueError } from "./errors.js";
+import { kebab } from "./names.js";
 import { outcomeConverter } from "./outcome.js";
 import type { StateSchema } from "./state.js";
+import { textCodec, type TextCodec } from "./text_codec.js";
 import {
   ANY,
   Codec,
+  isOpen,
   own,
   resolved,
   type Converter,
@@ -26,6 +30,7 @@ import {
 } from "./wit.js";
 
 export interface ParamType {
+  name: string;
   schema: Schema;
   isOptional?: boolean;
   isRest?: boolean;
@@ -37,6 +42,8 @@ export interface ParamType {
 export interface MethodTypes {
   params: ParamType[];
   result?: Schema;
+  /** The payload of its `MethodError`, if `@throws` declares it. */
+  error?: Schema;
   $defs: Definitions;
 }
 
@@ -51,7 +58,6 @@ export interface MethodMarks {
 
 /** With a hand-written world, a method has only its marks. */
 export interface DeclaredMethod extends MethodMarks {
-  paramNames?: string[];
   types?: MethodTypes;
   signature?: Signature;
 }
@@ -78,6 +84,7 @@ export interface Declared {
 export const ANY_CLASS = "*";
 /** Takes the place of a method that the source calls with contradicting types. */
 export const AMBIGUOUS = "ambiguous";
+const JSON_TYPE: WitType = { kind: "json", of: [] };
 const SCALARS: Partial<Record<string, ScalarKind>> = {
   boolean: "bool",
   number: "f64",
@@ -85,7 +92,7 @@ const SCALARS: Partial<Record<string, ScalarKind>> = {
 };
 
 /** The type in WIT for a scalar type of JSON; undefined for other types. */
-export const scalarKind = ({ type }: Schema): ScalarKind | undefined => type && SCALARS[type];
+const scalarKind = ({ type }: Schema): ScalarKind | undefined => type && SCALARS[type];
 
 const SET = {
   encode(value: unknown) {
@@ -95,11 +102,20 @@ const SET = {
   decode: (items: unknown[]) => new Set(items),
 };
 
+/** A 64-bit integer that the source declares as a `number`. */
+const WIDE_NUMBER = {
+  encode: (value: unknown) => value,
+  decode(integer: bigint) {
+    if (Number.isSafeInteger(Number(integer))) return Number(integer);
+    throw new ValueError(`a number cannot hold ${integer}; declare a bigint`);
+  },
+};
+
 /**
  * Splits a type into the `branches` other than `null` and `undefined`, and whether it allows those
  * two.
  */
-export function split(
+function split(
   schema: Schema,
   definitions: Definitions,
 ): { branches: Schema[]; hasNull: boolean; hasUndefined: boolean } {
@@ -113,11 +129,54 @@ export function split(
   };
 }
 
+/**
+ * The signature in WIT that carries the values of a method. Each method can fail, because
+ * TypeScript does not check `@throws`.
+ */
+export function carrierSignature(name: string, { params, result, $defs }: MethodTypes): Signature {
+  const carried = params.map((param): Param => {
+    const type = carrier(param.schema, $defs);
+    return [kebab(param.name), param.isOptional ? { kind: "option", of: [type] } : type];
+  });
+  return {
+    name: kebab(name),
+    params: carried,
+    ok: result && carrier(result, $defs),
+    err: JSON_TYPE,
+    canFail: true,
+  };
+}
+
+/** A scalar travels as one, so that the guest need not parse it. Any other value is `json`. */
+function carrier(schema: Schema, definitions: Definitions): WitType {
+  const { branches, hasNull, hasUndefined } = split(schema, definitions);
+  if (hasNull || hasUndefined) return JSON_TYPE;
+
+  const [first] = branches;
+  const kind = scalarKind(first);
+  const isUniform = branches.every(
+    ({ type, format }) => type === first.type && format === first.format,
+  );
+  if (!kind || !isUniform) return JSON_TYPE;
+  return first.format === "bytes"
+    ? { kind: "bytes", of: [{ kind: "u8", of: [] }] }
+    : { kind, of: [] };
+}
+
+/** What converts the values of one method. */
+interface Scope {
+  codec: Codec;
+  definitions: Definitions;
+  /** Each schema is compiled once. For the classes of the project, the build does that. */
+  textCodecs: Map<Schema, TextCodec>;
+}
+
 /** The methods that a project declares or calls. */
 export class Declaration {
   readonly classes: Declared["classes"];
   readonly callees: Declared["callees"];
   readonly constructors: ValueClasses;
+  #textCodecs = new Map<Schema, TextCodec>();
 
   /** `constructors` are the classes of values, by their names in the schemas. */
   constructor(
@@ -149,13 +208,14 @@ export class Declaration {
    */
   exported(className: string, name: string): Signature | undefined {
     const { signature, types } = this.classes[className].methods[name];
-    return signature && { ...this.join(signature, types), err: ANY_ERROR };
+    return signature && this.join({ ...signature, err: ANY_ERROR }, types);
   }
 
   /** Returns a signature of wit.ts with the `types` of its method. */
   join(signature: Signature, types: MethodTypes | undefined): Signature {
     if (!types) return signature;
-    const scope = {
+    const scope: Scope = {
+      textCodecs: this.#textCodecs,
       definitions: types.$defs,
       codec: Codec.forPassing(types.$defs, this.constructors),
     };
@@ -172,11 +232,13 @@ export class Declaration {
       }
       return [name, joined(type, schema, scope, isOptional)];
     };
+    const error = types.error && !isOpen(types.error) ? types.error : undefined;
     return {
       ...signature,
       params: signature.params.map(param),
       hasRest: types.params.at(-1)?.isRest,
       ok: signature.ok && joined(signature.ok, types.result, scope),
+      err: signature.err && joined(signature.err, error, scope),
     };
   }
 }
@@ -188,11 +250,11 @@ export class Declaration {
 function joined(
   type: WitType,
   schema: Schema | undefined,
-  scope: { codec: Codec; definitions: Definitions },
+  scope: Scope,
   isOptional = false,
 ): WitType {
   if (!schema) return type;
-  const { codec, definitions } = scope;
+  const { codec, definitions, textCodecs } = scope;
   const { branches, hasNull, hasUndefined } = split(schema, definitions);
   const only = branches.length === 1 ? branches[0] : ANY;
   const convert: Converter = {
@@ -201,11 +263,11 @@ function joined(
   };
   switch (type.kind) {
     case "json":
-      return { ...type, convert };
+      if (!textCodecs.has(schema)) textCodecs.set(schema, textCodec(codec, schema));
+      return { ...type, convert, text: textCodecs.get(schema) };
     case "option": {
       const none = hasNull && !hasUndefined && !isOptional ? null : undefined;
-      const keepsNull = hasNull && isOptional && type.of[0].kind === "json";
-      return { ...type, of: [joined(type.of[0], schema, scope)], none, keepsNull };
+      return { ...type, of: [joined(type.of[0], schema, scope)], none };
     }
     case "list":
       return {
@@ -226,12 +288,15 @@ function joined(
         ...type,
         of: type.of.map(([name, member, key]): RecordMember => [
           name,
-          joined(member, own(only.properties, key), scope),
+          joined(member, own(only.properties, key), scope, optional.includes(key)),
           key,
         ]),
         optional,
       };
     }
+    case "s64":
+    case "u64":
+      return only.type === "number" ? { ...type, convert: WIDE_NUMBER } : type;
     default: {
       const isNarrower = (branch: Schema) =>
         scalarKind(branch) === type.kind && ("const" in branch || branch.format);

@@ -3,6 +3,8 @@ import type { FailureCode } from "./error_codes.js";
 /**
  * The error that a method returns to its caller, with any value as its payload. Any other exception
  * is a bug: the caller gets the problem `trap`.
+ *
+ * `@throws {T}` in the doc comment of a method declares the type of the payload to its callers.
  */
 export class MethodError<E = string> extends Error {
   /** The error. With a hand-written world, it has the error type of the function's `result`. */
@@ -15,7 +17,10 @@ export class MethodError<E = string> extends Error {
   }
 }
 
-/** Why a call of another class has no result. The called method has stored nothing. */
+/**
+ * Why a call of another class has no result. The called method has stored nothing. If its own error
+ * is not caught, the calling method fails with the same error.
+ */
 export class CallError extends Error {
   /**
    * `function-error` if the method returned an error, otherwise a code such as `not-found` or

@@ -42,6 +42,7 @@ export interface Context {
   headers(): [string, string][];
   fail(message: string, stack: string): never;
   reject(message: string): never;
+  propagate(error: string): never;
 }
 
 export interface Events {

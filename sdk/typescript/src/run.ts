@@ -1,3 +1,4 @@
+import { propagateCalleeError } from "./calls.js";
 import type { MethodMarks } from "./declaration.js";
 import { MethodError, named, shown, ValueError } from "./errors.js";
 import { host, phase } from "./host.js";
@@ -51,6 +52,7 @@ export function run(
     return result;
   });
   const payloadOf = ending((error) => {
+    propagateCalleeError(error);
     if (!(error instanceof MethodError)) throw error;
     if (!canFail) {
       throw new ValueError(

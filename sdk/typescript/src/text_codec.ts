@@ -3,11 +3,12 @@
 // QuickJS interprets its code, so `Codec` takes many times as long for a value as these functions
 // do. But they know no types, and change some values silently: NaN, `-0`, long integers. So each
 // schema is compiled once into a *pass*, which checks a value and replaces only the parts that JSON
-// lacks. Plain data is not copied.
+// lacks. Plain data is copied only to drop the undeclared members of a passed object.
 //
 // A pass handles the common cases and throws for all others, valid or not. `Codec` then converts
 // the value or explains the error, so it alone defines the format.
 import { DEPTH_MAX, parse, stringify, type Json, type Members } from "./json.js";
+import { isRecordLike } from "./structural.js";
 import { ANY, isMemberName, type Codec, type Schema } from "./values.js";
 
 /** Converts the values of one type. Both functions throw for a value of another type. */
@@ -97,6 +98,22 @@ function objectOf(declared: [string, Member][], rest: Pass): Pass {
   };
 }
 
+/** Copies the `declared` members of an object or instance. No name may be one that all inherit. */
+function selectionOf(declared: [string, Member][]): Pass {
+  const members = declared.map(([name, member]) => ({ name, ...member }));
+  return (value, depth) => {
+    if ((getPrototypeOf(value) !== OBJECT && !isRecordLike(value)) || ++depth > DEPTH_MAX) giveUp();
+    const result: Members = {};
+    for (let index = 0; index < members.length; index++) {
+      const { name, pass, isRequired } = members[index];
+      const given = (value as Members)[name];
+      if (given !== undefined) result[name] = pass(given, depth);
+      else if (isRequired) giveUp();
+    }
+    return result;
+  };
+}
+
 /** A pass for any JSON that the native functions keep exactly. */
 function jsonPass({ allowsTags }: { allowsTags: boolean }): Pass {
   const pass: Pass = (value, depth) => {
@@ -150,7 +167,9 @@ class Compiler {
       case "number":
         return number;
       case "array":
-        return schema.prefixItems ? this.#general(schema) : arrayOf(this.passOf(schema.items));
+        return schema.prefixItems || schema.maxItems === 0
+          ? this.#general(schema)
+          : arrayOf(this.passOf(schema.items));
       case "set":
         return this.#set(schema);
       case "map":
@@ -202,8 +221,11 @@ class Compiler {
       name,
       { pass: this.passOf(type), isRequired: required!.includes(name) },
     ]);
-    const rest = properties && !additionalProperties ? giveUp : this.passOf(additionalProperties);
-    const members = objectOf(declared, rest);
+    const isClosed = properties && !additionalProperties;
+    const selects = isClosed && this.#codec.isPassing && !declared.some(([name]) => name in OBJECT);
+    const members = selects
+      ? selectionOf(declared)
+      : objectOf(declared, isClosed ? giveUp : this.passOf(additionalProperties));
     if (!className) return members;
 
     const prototype = () => this.#codec.constructorOf(className).prototype;

@@ -21,6 +21,7 @@ import {
   type Members,
 } from "./json.js";
 import { camel } from "./names.js";
+import { declaredMembers, fullestResult, isRecordLike, preferAssignable } from "./structural.js";
 
 /**
  * The part of JSON Schema that describes the types of TypeScript. Without `type`, `anyOf` and
@@ -33,6 +34,9 @@ export type Schema = {
   const?: boolean | number | string;
   /** The name of a member of an enum. */
   title?: string;
+  description?: string;
+  /** Only the host checks it. */
+  pattern?: string;
   default?: Json;
   anyOf?: Schema[];
   $ref?: string;
@@ -77,7 +81,7 @@ const TAGGED: Record<string, Schema> = {
   object: { type: "object" },
 };
 const ARRAY: Schema = { type: "array" };
-const TIME = /^(\d{4}|[+-]\d{6})-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)$/;
+const TIME = /^(\d{4}|[+-]\d{6})-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)$/i;
 const BASE64 = /^[A-Za-z0-9+/]*={0,2}$/;
 
 /** The name of a type in a tag, and in errors. */
@@ -101,24 +105,28 @@ export const isMemberName = (key: unknown): boolean =>
 const isExactly = <T>(value: unknown, Class: { prototype: T }): value is T =>
   typeof value === "object" && value !== null && Object.getPrototypeOf(value) === Class.prototype;
 
+export const isOpen = ({ type, anyOf, $ref }: Schema): boolean => !type && !anyOf && !$ref;
+
+export const definitionName = ($ref: string): string => $ref.slice("#/$defs/".length);
+
 /** The schema that `schema` refers to, or itself. */
 export const resolved = (schema: Schema, definitions: Definitions): Schema =>
-  schema.$ref ? definitions[schema.$ref.slice("#/$defs/".length)] : schema;
+  schema.$ref ? definitions[definitionName(schema.$ref)] : schema;
 
 /** Converts the values of one class's state, or of one method. */
 export class Codec {
   #definitions: Definitions;
   #classes: ValueClasses;
-  #omitsUndefined = false;
+  #isPassing = false;
   #readsRecords = false;
 
   /**
-   * A codec for arguments and results. Like `JSON.stringify`, it leaves out an undeclared member
-   * that is undefined.
+   * A codec for arguments and results. An object can have more members than its type, and can be an
+   * instance where the type is an interface: only the declared members are passed.
    */
   static forPassing(definitions?: Definitions, classes?: ValueClasses): Codec {
     const codec = new Codec(definitions, classes);
-    codec.#omitsUndefined = true;
+    codec.#isPassing = true;
     return codec;
   }
 
@@ -139,6 +147,11 @@ export class Codec {
   constructor(definitions: Definitions = {}, classes: ValueClasses = {}) {
     this.#definitions = definitions;
     this.#classes = classes;
+  }
+
+  /** Whether it is for arguments and results, and so drops undeclared members. */
+  get isPassing(): boolean {
+    return this.#isPassing;
   }
 
   /**
@@ -183,14 +196,16 @@ export class Codec {
         return names.size === entries.length ? Object.fromEntries(entries) : entries;
       }
       case "object": {
-        const members = value as Members;
+        const members = this.#isPassing
+          ? declaredMembers(schema, value as Members)
+          : (value as Members);
         return mapMembers(
           new Set([...Object.keys(members), ...(schema.required ?? [])]),
           (name) => {
             const member = own(schema.properties, name);
             if (
               members[name] === undefined &&
-              (member ? !schema.required!.includes(name) : this.#omitsUndefined)
+              (member ? !schema.required!.includes(name) : this.#isPassing)
             ) {
               return ABSENT;
             }
@@ -226,7 +241,7 @@ export class Codec {
       case "bigint":
         return BigInt(json as number | bigint);
       case "date-time":
-        return new Date(json as string);
+        return new Date((json as string).toUpperCase());
       case "bytes":
         return fromBase64(json as string);
       case "set":
@@ -248,7 +263,8 @@ export class Codec {
       case "object": {
         const object = json as JsonObject;
         const members = this.#readsRecords ? this.#fromRecord(schema, object) : object;
-        return this.#decodeObject(schema, members, initial as Members | undefined);
+        const declared = this.#isPassing ? declaredMembers(schema, members) : members;
+        return this.#decodeObject(schema, declared, initial as Members | undefined);
       }
       default:
         return json;
@@ -264,12 +280,17 @@ export class Codec {
       name.includes("-") && !own(properties, name) && own(properties, camel(name));
     const isOptional = (name: string) => own(properties, name) && !required!.includes(name);
     const isAbsent = ([name, member]: [string, Json]) =>
-      member === null && isOptional(name) && this.decode(properties![name], null) === undefined;
+      member === null && isOptional(name) && !this.#allowsNull(properties![name]);
     const members = Object.entries(json).map(([name, member]): [string, Json] => [
       isRenamed(name) ? camel(name) : name,
       member,
     ]);
     return Object.fromEntries(members.filter((member) => !isAbsent(member)));
+  }
+
+  #allowsNull(schema: Schema): boolean {
+    const { type, anyOf } = this.resolve(schema);
+    return anyOf ? anyOf.some((branch) => this.#allowsNull(branch)) : !type || type === "null";
   }
 
   #decodeObject(schema: Schema, json: JsonObject, initial?: Members): object {
@@ -291,14 +312,14 @@ export class Codec {
 
   #encodeUnion(union: Schema, value: unknown, depth: number): Json {
     const branches = this.#branches(union);
-    const candidates = preferComplete(
+    const candidates = this.#likely(
       branches.filter((branch) => this.#fits(branch, value)),
       value,
     );
     if (candidates.length === 0) {
       throw new ValueError(`expected ${this.#text(union)}, found ${shown(value)}`);
     }
-    const [branch, json] = firstResult(candidates, (candidate) =>
+    const [branch, json] = this.#choose(candidates, (candidate) =>
       this.encode(candidate, value, depth),
     );
     const tag = tagOf(branch, branches);
@@ -311,13 +332,31 @@ export class Codec {
         "it would come back as another type of the union; give each type a member that tells them apart",
       );
     }
-    return tag || isTag(json) ? { $type: nameOf(branch), $value: json } : json;
+    if (!tag && !this.#isTagIn(branches, json)) return json;
+    if (!tag && this.#isPassing) throw new ValueError("it would be taken for a tagged value");
+    return { $type: nameOf(branch), $value: json };
+  }
+
+  /** A passed union has only the tags of its published schema. Any other is an ordinary object. */
+  #isTagIn(branches: Schema[], json: Json): json is Tagged {
+    if (!isTag(json)) return false;
+    return !this.#isPassing || branches.some((branch) => tagOf(branch, branches) === json.$type);
+  }
+
+  /** Narrows the branches that a value fits at its top to those that are worth converting it. */
+  #likely(branches: Schema[], value: unknown): Schema[] {
+    return this.#isPassing ? preferAssignable(branches, value) : preferComplete(branches, value);
+  }
+
+  /** Returns the branch of a union that converts a value, and its result. */
+  #choose<R>(branches: Schema[], convert: (branch: Schema) => R): [Schema, R] {
+    return this.#isPassing ? fullestResult(branches, convert) : firstResult(branches, convert);
   }
 
   /** Whether the first of `readers` that reads `json` gives the same value as `branch`. */
   #isReadBack(readers: Schema[], branch: Schema, json: Json): boolean {
     const text = stringify(json);
-    const [reader, value] = firstResult(readers, (candidate) =>
+    const [reader, value] = this.#choose(readers, (candidate) =>
       this.decode(candidate, parse(text)),
     );
     try {
@@ -328,15 +367,20 @@ export class Codec {
   }
 
   #decodeUnion(union: Schema, json: Json, initial: unknown): unknown {
-    const value = isTag(json) ? json.$value : json;
     const branches = this.#branches(union);
+    const isTagged = this.#isTagIn(branches, json);
+    const value = isTagged ? json.$value : json;
     const meant = branches.filter((branch) =>
-      isTag(json) ? nameOf(branch) === json.$type : !tagOf(branch, branches),
+      isTagged ? nameOf(branch) === json.$type : !tagOf(branch, branches),
     );
     const readers = this.#readers(meant, value);
     if (readers.length === 0) {
       throw new ValueError(`expected ${this.#text(union)}, found ${shown(value)}`);
     }
+    if (initial === undefined) {
+      return this.#choose(readers, (reader) => this.decode(reader, value))[1];
+    }
+
     // The initial value can be of another branch, so it only helps if no branch reads the value as
     // it is.
     const attempts = [undefined, initial].flatMap((defaults) =>
@@ -365,7 +409,7 @@ export class Codec {
 
   /** The branches that can read `json`. */
   #readers(branches: Schema[], json: Json): Schema[] {
-    return preferComplete(
+    return this.#likely(
       branches.filter((branch) => this.#accepts(branch, json)),
       json,
     );
@@ -394,6 +438,10 @@ export class Codec {
     if (typeof json !== "object" || json === null) return json;
     if (!isTag(json)) return this.decode(Array.isArray(json) ? ARRAY : TAGGED.object, json);
     const schema = own(TAGGED, json.$type);
+    // An open type accepts any JSON of a caller.
+    if (this.#isPassing && !(schema && this.#accepts(schema, json.$value))) {
+      return this.decode(TAGGED.object, json);
+    }
     if (!schema) {
       throw new ValueError(`a value with the tag ${shown(json.$type)} needs a declared type`);
     }
@@ -419,17 +467,18 @@ export class Codec {
       case "array":
         return isExactly(value, Array) && hasLength(schema, value);
       case "object":
-        return (
-          (schema.class
-            ? isExactly(value, this.constructorOf(schema.class))
-            : isPlainObject(value)) && hasConstants(schema, value as Members)
-        );
+        return this.#hasClass(schema, value) && hasConstants(schema, value as Members);
       default:
         return typeof value === nameOf(schema);
     }
   }
 
-  /** The same for JSON. */
+  #hasClass(schema: Schema, value: unknown): boolean {
+    if (schema.class) return isExactly(value, this.constructorOf(schema.class));
+    return this.#isPassing && schema.properties ? isRecordLike(value) : isPlainObject(value);
+  }
+
+  /** Like `#fits`, for JSON. */
   #accepts(schema: Schema, json: Json): boolean {
     if ("const" in schema) return json === schema.const;
     switch (schema.format ?? schema.type) {
@@ -439,12 +488,16 @@ export class Codec {
       case "number":
         return (
           typeof json === "number" ||
-          (typeof json === "bigint" && typeof toNumber(json) === "number")
+          (typeof json === "bigint" && (this.#isPassing || typeof toNumber(json) === "number"))
         );
       case "bigint":
         return typeof json === "bigint" || Number.isSafeInteger(json);
       case "date-time":
-        return typeof json === "string" && TIME.test(json) && !Number.isNaN(Date.parse(json));
+        return (
+          typeof json === "string" &&
+          TIME.test(json) &&
+          !Number.isNaN(Date.parse(json.toUpperCase()))
+        );
       case "bytes":
         return typeof json === "string" && json.length % 4 === 0 && BASE64.test(json);
       case "set":
@@ -467,7 +520,7 @@ export class Codec {
   }
 
   /** A caller lacks the class if it imports only types from its module. */
-  constructorOf(name: string) {
+  constructorOf(name: string): ValueClasses[string] {
     if (Object.hasOwn(this.#classes, name)) return this.#classes[name];
     throw new ValueError(
       `the class ${name} is not loaded; import its module, or in a test call server.useClasses({ ${name} })`,
@@ -495,7 +548,7 @@ const formsOf = ({ type, format }: Schema): Schema["type"][] =>
  * is stored in the same form. This depends only on the types, so a deployment can tell whether the
  * stored values remain readable.
  */
-function tagOf(branch: Schema, branches: Schema[]): string | undefined {
+export function tagOf(branch: Schema, branches: Schema[]): string | undefined {
   const name = nameOf(branch);
   if (name === branch.type) return undefined;
   const isRival = (other: Schema) =>

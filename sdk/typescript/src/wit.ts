@@ -17,6 +17,7 @@ import {
   type Members,
 } from "./json.js";
 import { camel } from "./names.js";
+import type { TextCodec } from "./text_codec.js";
 import { ANY, Codec, type Converter } from "./values.js";
 
 type IntegerKind = `${"u" | "s"}${8 | 16 | 32 | 64}`;
@@ -36,10 +37,10 @@ interface TypeOf<Kind, Part> {
   of: Part[];
   /** Converts between the value that a method sees and the one that travels. */
   convert?: { encode(value: unknown): unknown; decode(passed: unknown): unknown };
+  /** In a `json`: does what `convert` does, but faster, and from and to text. */
+  text?: TextCodec;
   /** In an option: the value of none. */
   none?: null;
-  /** In an option: `null` is a value, and only `undefined` is none. */
-  keepsNull?: boolean;
   /** In a record: the members that are left out if they are none. */
   optional?: string[];
 }
@@ -70,6 +71,11 @@ interface Variant {
   val?: unknown;
 }
 
+/** A `json` as QuickJS passes it. */
+interface JsonText {
+  jsonText: string;
+}
+
 /** How checked values are written, where QuickJS and JSON differ. */
 interface Form {
   name(name: string, key: string): string;
@@ -83,12 +89,10 @@ interface Form {
 const codec = Codec.forPassing();
 /** Converts a `json` whose type in TypeScript is not known. */
 const UNDECLARED: Converter = { encode: plain, decode: (json) => codec.decode(ANY, json) };
-/** The host reads a plain `null` for an option as none. */
-const TAGGED_NULL = { $type: "null", $value: null };
 
 /**
- * The error type of a derived method. Any payload is allowed: one that `any` cannot hold travels as
- * its plain JSON.
+ * The error type of a derived method without `@throws`. Any payload is allowed: one that `any`
+ * cannot hold travels as its plain JSON.
  */
 export const ANY_ERROR: { convert: Converter } & WitType = {
   kind: "json",
@@ -210,7 +214,9 @@ export function argumentsFromEngine(
 }
 
 const fromEngine = (type: WitType, value: unknown): unknown =>
-  decoded(type, readEngine(type, value));
+  type.text
+    ? type.text.parse((value as JsonText).jsonText)
+    : decoded(type, readEngine(type, value));
 
 /** The component model guarantees that `value` has the type. */
 function readEngine(type: WitType, value: unknown): unknown {
@@ -222,7 +228,7 @@ function readEngine(type: WitType, value: unknown): unknown {
   }
   switch (kind) {
     case "json":
-      return parse((value as { jsonText: string }).jsonText);
+      return parse((value as JsonText).jsonText);
     case "u32":
       return (value as number) >>> 0;
     case "option":
@@ -238,8 +244,43 @@ function readEngine(type: WitType, value: unknown): unknown {
   }
 }
 
-/** Converts the JSON of a result or error. */
-export const fromJson = (type: WitType, json: Json): unknown => decoded(type, readJson(type, json));
+/**
+ * Converts the JSON of an error. A method can pass on the error of its callee, which need not have
+ * the method's own error type. So an error that this type cannot reproduce is read as `unknown`.
+ */
+export function errorFromJson(type: WitType, json: Json): unknown {
+  try {
+    const error = fromJson(type, json);
+    if (haveSameShape(toJson(type, error), json)) return error;
+  } catch {
+    // It has another type.
+  }
+  return UNDECLARED.decode(json);
+}
+
+/** Whether two values have the same members and types of JSON, at any depth. */
+function haveSameShape(left: Json, right: Json): boolean {
+  if (typeOfJson(left) !== typeOfJson(right)) return false;
+  if (typeof left !== "object" || left === null) return true;
+  const parts = Object.entries(left);
+  const others = right as JsonObject;
+  return (
+    parts.length === Object.keys(others).length &&
+    parts.every(([name, part]) => haveSameShape(part, others[name]))
+  );
+}
+
+function typeOfJson(json: Json): string {
+  if (json === null) return "null";
+  if (Array.isArray(json)) return "array";
+  return typeof json === "bigint" ? "number" : typeof json;
+}
+
+/** Converts the JSON text of a result. */
+export const fromJsonText = (type: WitType, text: string): unknown =>
+  type.text ? type.text.parse(text) : fromJson(type, parse(text));
+
+const fromJson = (type: WitType, json: Json): unknown => decoded(type, readJson(type, json));
 
 /** The host has written `json` from a value of the type. */
 function readJson(type: WitType, json: Json): unknown {
@@ -295,12 +336,23 @@ const CALL: Form = {
   integer: (_kind, value) => value,
   bytes: toBase64,
   flags: (names) => names,
-  case: (kind, tag, val) => (kind === "option" && tag === "none" ? null : { [tag]: val ?? null }),
+  case(kind, tag, val) {
+    if (kind === "option" && tag === "none") return null;
+    return kind === "variant" && val === undefined ? tag : { [tag]: val ?? null };
+  },
 };
 
-/** Both throw a `ValueError` if the value does not have the type, or is out of its range. */
-export const toEngine = (type: WitType, value: unknown): unknown => write(type, value, ENGINE);
-export const toJson = (type: WitType, value: unknown): Json => write(type, value, CALL) as Json;
+/** Throws a `ValueError` if the value does not have the type, or is out of its range. */
+export const toEngine = (type: WitType, value: unknown): unknown =>
+  type.text ? { jsonText: type.text.stringify(value) } : write(type, value, ENGINE);
+
+/** The JSON text of an argument. Throws like {@link toEngine}. */
+export function toJsonText(type: WitType, value: unknown): string {
+  const { text } = type.kind === "option" && value !== null ? type.of[0] : type;
+  return text ? text.stringify(value) : stringify(toJson(type, value));
+}
+
+const toJson = (type: WitType, value: unknown) => write(type, value, CALL) as Json;
 
 const isText = (value: unknown): value is string =>
   typeof value === "string" && value.isWellFormed();
@@ -346,7 +398,6 @@ function write(type: WitType, given: unknown, form: Form): unknown {
         of.map(([name]) => name).join(" or "),
       );
     case "option":
-      if (value === null && type.keepsNull) return form.json(TAGGED_NULL);
       return value === undefined || value === null ? null : write(of[0], value, form);
     case "bytes":
       if (value instanceof Uint8Array) return form.bytes(value);

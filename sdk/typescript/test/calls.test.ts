@@ -142,6 +142,32 @@ test("errors of a call have a code", () => {
   );
 });
 
+test("an error that a callee has passed on keeps its value, whatever the signature says", () => {
+  for (const type of ["u64", "record { left: option<u32> }", "variant { gone }"]) {
+    signature = `take: func() -> result<_, ${type}>`;
+    for (const payload of ["12", { left: 1, of: 2 }]) {
+      answer = () => {
+        throw Object.assign(new Error("host"), {
+          payload: { tag: "failed", val: JSON.stringify(payload) },
+        });
+      };
+      assert.throws(() => remote<Untyped>("Stock", "apple").take(), { payload });
+    }
+  }
+});
+
+test("an argument that is undefined is left out, and null is passed", () => {
+  signature = "put: func(a: option<f64>, b: option<record { json-text: string }>)";
+  const stock = remote<Untyped>("Stock", "apple");
+  stock.put(1);
+  stock.put(1, null);
+  stock.put(undefined, null);
+  assert.deepEqual(
+    calls.map((call) => call[3]),
+    ["[1]", "[1,null]", '{"b":null}'],
+  );
+});
+
 test("messages and timers have a due time", () => {
   message<Untyped>("Stock", "apple").release(3);
   message<Untyped>("Stock", "apple", { at: new Date(5) }).release();

@@ -4,16 +4,15 @@ import { test } from "node:test";
 import { outcomeConverter } from "../src/outcome.js";
 import { Codec, type Schema } from "../src/values.js";
 
-const note: Schema = { anyOf: [{ type: "string" }, { type: "null", format: "undefined" }] };
 const line: Schema = {
   type: "object",
-  properties: { unitPrice: { type: "integer", format: "bigint" }, note },
+  properties: { unitPrice: { type: "integer", format: "bigint" }, note: { type: "string" } },
   required: ["unitPrice"],
 };
 const { encode, decode } = outcomeConverter(Codec.forReplies(), line);
 
 test("a reply can have the record of a class in another language", () => {
-  assert.deepEqual(decode({ key: "k", value: { "unit-price": 5, note: null } }), {
+  assert.deepEqual(decode({ key: "k", value: { "unit-price": 5, note: null, cost: 3 } }), {
     key: "k",
     ok: true,
     value: { unitPrice: 5n },

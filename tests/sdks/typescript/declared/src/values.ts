@@ -3,7 +3,6 @@ export class Money {
 }
 
 type Tree = { name: string; children: Tree[] };
-/** WIT has types for the members of this one. */
 export type Simple = {
   at: Date;
   tags: Set<string>;

@@ -5,15 +5,16 @@ import { writeFileSync } from "node:fs";
 import { expect, test, vi } from "vitest";
 
 import { readDeclaration } from "../vendor/oprc-sdk/target/bin/declaration.js";
+import { publishedSchema } from "../vendor/oprc-sdk/target/bin/published_schema.js";
 import { Call } from "../vendor/oprc-sdk/target/src/calls.js";
 import { Declaration } from "../vendor/oprc-sdk/target/src/declaration.js";
 
 vi.setConfig({ testTimeout: 60_000 });
 
-function read(members, names = ["Probe"]) {
+function read(members, { names = ["Probe"], types = "" } = {}) {
   writeFileSync(
     "target/probe.ts",
-    `import { FieldMap, type Outcome, remote as call, task } from "oprc-sdk";\nexport default class Probe { ${members} }`,
+    `import { FieldMap, MethodError, type Outcome, remote as call, task } from "oprc-sdk";\nexport default class Probe { ${members} }\n${types}`,
   );
   return readDeclaration("target/probe.ts", names);
 }
@@ -34,13 +35,17 @@ test.each([
   ["/** @task */ static run() {} run() {}", "the methods run and run are both run"],
   ["// @atomic\nrun() {}", "run: @atomic counts only in a doc comment; write /** @atomic */"],
   ["/* @readonly */ run() {}", "write /** @readonly */"],
+  ["run(a: { b: object }) {}", "a.b cannot be passed: its type declares no members"],
+  ["run(a = {}) {}", "write `Record<string, unknown>`"],
+  ["\n/** @throws {MethodError<Gone>} */ run() {}", "@throws names the unknown type Gone"],
+  ["\n/** @throws {{ a: 1 }} */ run() {}", "declare `type Name = { a: 1 }`"],
   ["run( {}", "target/probe.ts:2: "],
 ])("the build rejects %s", (members, error) => {
   expect(() => read(members)).toThrow(error);
 });
 
 test("each class of the manifest must be exported", () => {
-  expect(() => read("run() {}", ["Probe", "Other"])).toThrow("exports no class Other");
+  expect(() => read("run() {}", { names: ["Probe", "Other"] })).toThrow("exports no class Other");
 });
 
 test("a #private property that is not stored is reported, unless it is marked", () => {
@@ -69,4 +74,78 @@ test("a call of another project has the types of its type argument", () => {
   expect(call("Order", "due", "string").result('"1970-01-01T00:00:00Z"')).toEqual(new Date(0));
   expect(call("Other", "tags", "list<string>").result('["a"]')).toEqual(new Set(["a"]));
   expect(() => call("Other", "due", "string")).toThrow("calls due with different types");
+});
+
+const published = (members, types) => {
+  const { methods } = read(members, { types }).classes.Probe;
+  return Object.entries(methods).map(([name, method]) => publishedSchema(name, method.types));
+};
+const closed = (properties, required) => ({
+  type: "object",
+  properties,
+  required,
+  additionalProperties: false,
+});
+const string = { type: "string" };
+
+test("a schema has the names and descriptions of the source", () => {
+  const members = `
+    /**
+     * @param inColumn - Where it goes.
+     * @returns The new card.
+     * @throws {Full} No room is left.
+     * @throws {RangeError} A bug.
+     */
+    addCard(inColumn?: Column, size = 1): Card {}`;
+  const types = `
+    type Column = "TO_DO" | "DONE";
+    class Full extends MethodError<{ limit: string }> {}
+    /** A piece of work. */
+    interface Card {
+      /** Its author. */
+      createdBy: string;
+      parent?: Card;
+    }`;
+  const card = { $ref: "#/$defs/Card" };
+  expect(published(members, types)[0]).toEqual({
+    name: "addCard",
+    params: [
+      {
+        name: "inColumn",
+        required: false,
+        schema: { $ref: "#/$defs/Column", description: "Where it goes." },
+      },
+      { name: "size", required: false, schema: { type: "number", default: 1 } },
+    ],
+    result: { ...card, description: "The new card." },
+    error: { ...closed({ limit: string }, ["limit"]), description: "No room is left." },
+    $defs: {
+      Column: { type: "string", enum: ["DONE", "TO_DO"] },
+      Card: {
+        ...closed({ createdBy: { ...string, description: "Its author." }, parent: card }, [
+          "createdBy",
+        ]),
+        description: "A piece of work.",
+      },
+    },
+  });
+});
+
+test("a schema spells out the JSON of each type", () => {
+  const date = {
+    $type: { ...string, const: "date-time" },
+    $value: { ...string, format: "date-time" },
+  };
+  const schemas = {
+    "string | Date": { anyOf: [string, closed(date, ["$type", "$value"])] },
+    "{ a: string | undefined; b?: never }": closed({ a: string }, []),
+    "Record<string, never>": closed({}, []),
+    "Record<string, unknown>": { type: "object", additionalProperties: {} },
+    "never[]": { type: "array", maxItems: 0 },
+    "`v.${bigint}`": { ...string, pattern: "^v\\.-?[0-9]+$" },
+    Uint8Array: { ...string, contentEncoding: "base64" },
+    "T | null": {},
+  };
+  const methods = Object.keys(schemas).map((type, index) => `get${index}<T>(): ${type} {}`);
+  expect(published(methods.join("\n")).map(({ result }) => result)).toEqual(Object.values(schemas));
 });

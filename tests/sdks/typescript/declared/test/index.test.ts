@@ -1,7 +1,15 @@
 import { TestServer } from "oprc-sdk/testing";
 import { beforeAll, expect, test, vi } from "vitest";
 
-import { type Jobs, Money, type Rich, type Shop, type Simple, type Stock } from "../src/index";
+import {
+  type Jobs,
+  Money,
+  type Rich,
+  type Shop,
+  type Simple,
+  type Stock,
+  type User,
+} from "../src/index";
 
 vi.setConfig({ testTimeout: 60_000 });
 
@@ -68,7 +76,7 @@ test("an argument of another type is rejected with its path", async () => {
   const problem = await rest("Shop/objects/a/invoke/schedule", ["soon"]);
   expect(problem).toMatchObject({
     code: "invalid",
-    detail: 'schedule(due): expected date-time, found "soon"',
+    detail: expect.stringMatching(/due.*date-time/),
   });
 });
 
@@ -79,6 +87,51 @@ test("methods can be inherited, and parameters optional", async () => {
     ["default", 1],
     [null, 1],
   ]);
+});
+
+const user = (id?: string) => server.object<User>("User", id);
+
+test("an undeclared member reaches no method", async () => {
+  const patch = { name: "Bob", role: "admin" };
+  expect(await rest("User/objects/a/invoke/update", [patch])).toMatchObject({
+    code: "invalid",
+    detail: expect.stringContaining("role"),
+  });
+  for (const profile of [await user().update(patch), await user().promote("promoted")]) {
+    expect(profile).toMatchObject({ name: "Bob", role: "member" });
+  }
+});
+
+test("an undeclared member leaves in no result or error", async () => {
+  expect(await rest("User/objects/a/invoke/friends", [])).toEqual([
+    { displayName: "Ann" },
+    { displayName: "Bob" },
+  ]);
+  expect((await rest("User/objects/a/invoke/logIn", [])).error).toEqual({
+    until: "1970-01-01T00:00:00.000Z",
+  });
+  await expect(user().logIn()).rejects.toMatchObject({ payload: { until: new Date(0) } });
+});
+
+test("null and absent stay apart", async () => {
+  expect((await user().update({ avatar: undefined })).avatar).toBe("a.png");
+  expect((await user().update({ avatar: null })).avatar).toBeNull();
+  expect((await rest("User/objects/a/invoke/update", [{ name: null }])).code).toBe("invalid");
+  expect(await rest("Shop/objects/a/invoke/defaults", [null])).toEqual([null, 1]);
+  expect(await shop().defaults(undefined, { size: 2 })).toEqual(["default", 2]);
+});
+
+test("a method that does not catch the error of its callee fails with it", async () => {
+  const caller = user();
+  await expect(caller.logInAs("locked")).rejects.toMatchObject({
+    code: "function-error",
+    payload: { until: "1970-01-01T00:00:00.000Z" },
+  });
+  expect((await caller.update({})).name).toBe("");
+});
+
+test("a method returns 5,000 records with the default limits", async () => {
+  expect(await user().rows(5_000)).toHaveLength(5_000);
 });
 
 test("a class has its own methods, with their comments and marks", async () => {

@@ -28,7 +28,7 @@ pub mod bindings {
 ///     const NOTES: FieldMap<String> = FieldMap::new("notes");
 /// }
 ///
-/// /// Runs in the next turn of an object that has an earlier state version.
+/// /// Runs once for each object that has an earlier state version.
 /// fn upgrade(from: u32) {
 ///     if from < 2 {
 ///         let total = Field::<f64>::new("total");

@@ -62,24 +62,32 @@ async fn state_is_checked_and_upgraded(_: Language, components: &Components) {
         .ok();
     class.roll_back(None).await.problem(Code::Conflict);
 
-    // A read-only method sees the upgraded state, and stores nothing.
+    // A read-only method sees the upgraded state, which is stored once.
     assert_eq!(
         read.invoke("summary", json!([])).await.expect(200).json(),
         json!([900, 1, "EUR"])
     );
-    assert_eq!(read.fields().await, json!({ "total": 900, "count": "1" }));
+    assert_eq!(read.fields().await, upgraded(900, 1));
+    assert_eq!(read.version().await, 2);
     written.invoke("add", json!([1])).await.expect(204);
     assert_eq!(written.fields().await, upgraded(901, 2));
     let new = class.object("new");
     new.invoke("add", json!([5])).await.expect(204);
     assert_eq!(new.fields().await, upgraded(5, 1));
+    eventually("an object is upgraded without a call", || async {
+        (idle.fields().await == upgraded(900, 1)).then_some(())
+    })
+    .await;
+
     // The next turn would take these values for those of version 1.
-    idle.patch(&json!({ "amount": 1 }))
+    broken
+        .patch(&json!({ "amount": 1 }))
         .send()
         .await
         .problem(Code::Conflict);
     // It would skip the upgrade of one object, and repeat that of the other.
-    idle.patch(&json!({ "$state-version": 2 }))
+    broken
+        .patch(&json!({ "$state-version": 2 }))
         .send()
         .await
         .problem(Code::Conflict);
@@ -102,17 +110,50 @@ async fn state_is_checked_and_upgraded(_: Language, components: &Components) {
         broken.fields().await,
         json!({ "total": "lost", "count": "1" })
     );
-    assert_eq!(idle.fields().await, upgraded(900, 1));
+
+    // No query takes its old fields for new ones.
     built(&class).await;
+    for route in ["objects", "object-count"] {
+        let path = format!("{}/{route}?where=currency%3DEUR", class.path());
+        let refused = class.http.get(path).send().await.problem(Code::Conflict);
+        let detail = refused["detail"].as_str().unwrap();
+        assert!(detail.contains("/broken"), "{detail}");
+    }
+    let repaired = json!({ "$state-version": 1, "total": 7, "count": "1" });
+    broken.put(&repaired).send().await.expect(200);
     assert_eq!(
         find(&class, &["currency=EUR", "count=1"], "", 10).await,
-        ["new", "idle", "read"]
+        ["new", "broken", "idle", "read"]
     );
 
-    broken.put(&upgraded(0, 1)).send().await.expect(200);
     let version = idle.version().await;
     server.cli(&["class", "upgrade", &class.name]).await.ok();
     assert_eq!(idle.version().await, version);
+
+    large_object_is_upgraded_by_a_read(&class).await;
+}
+
+/// The object has more entries than a turn may write.
+async fn large_object_is_upgraded_by_a_read(class: &Class) {
+    let large = class.object("large");
+    let old = json!({ "$state-version": 1, "total": 3, "count": "2" });
+    large.put(&old).send().await.expect(201);
+    for part in 0..12 {
+        let mut notes = json!({ "$state-version": 1 });
+        for number in 0..1_000 {
+            notes[format!("notes/{part}-{number}")] = json!("note");
+        }
+        large.patch(&notes).send().await.expect(200);
+    }
+
+    // The upgrade goes on if it takes longer than a call may wait.
+    let summary = eventually("the large object answers", || async {
+        Some(large.invoke("summary", json!([])).await).filter(|reply| reply.status != 504)
+    });
+    assert_eq!(summary.await.expect(200).json(), json!([3, 2, "EUR"]));
+    let last = format!("{}/objects/large/fields/notes%2F9-999", class.path());
+    let last = class.http.get(last).send().await.expect(200);
+    assert_eq!(last.json(), json!(["note"]));
 }
 
 const OBJECTS: u32 = 10_000;
@@ -165,15 +206,6 @@ fn many_objects_are_upgraded_under_load_and_across_a_kill() {
                 }
             });
         }
-        let count = async |query: &str| {
-            let reply = class
-                .http
-                .get(format!("{}/object-count?where={query}", class.path()))
-                .try_send()
-                .await
-                .ok()?;
-            (reply.status == 200).then(|| reply.json()["count"].as_u64().unwrap())
-        };
         eventually("the clients have called version 1", || async {
             (added[70].load(Ordering::Relaxed) > 0).then_some(())
         })
@@ -187,9 +219,9 @@ fn many_objects_are_upgraded_under_load_and_across_a_kill() {
         .await;
 
         let kill = async {
-            // More than the clients upgrade.
+            // No client calls this order.
             eventually("the upgrade is under way", || async {
-                count("currency%3DEUR").await.filter(|count| *count > 2_000)
+                (order(1).fields().await == upgraded(1, 1)).then_some(())
             })
             .await;
             let leader = cluster.leader_of(&class.name, "o00000").await;

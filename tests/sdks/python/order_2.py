@@ -1,4 +1,4 @@
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from oprc_sdk import FieldMap
@@ -13,10 +13,14 @@ class Order:
         if from_version < 2:
             state["amount"] = state.pop("total")
             state["count"] = int(state["count"])
+            for key, note in state.items():
+                if key.startswith("notes/"):
+                    state[key] = [note]
 
     amount: int = 0
     count: int = 0
     currency: str = "EUR"
+    notes: FieldMap[list[str]] = field(default_factory=FieldMap)
 
     def add(self, price: int) -> None:
         self.amount += price

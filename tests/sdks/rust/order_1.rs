@@ -1,10 +1,11 @@
-use oprc_sdk::Field;
+use oprc_sdk::{Field, FieldMap};
 
 wit_bindgen::generate!({ path: "wit", world: "guest", generate_all });
 
 oprc_sdk::state! {
     const TOTAL: Field<u32> = Field::new("total");
     const COUNT: Field<String> = Field::new("count");
+    const NOTES: FieldMap<String> = FieldMap::new("notes");
 }
 
 fn count() -> u32 {

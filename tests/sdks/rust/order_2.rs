@@ -1,4 +1,4 @@
-use oprc_sdk::Field;
+use oprc_sdk::{Field, FieldMap};
 
 wit_bindgen::generate!({ path: "wit", world: "guest", generate_all });
 
@@ -8,6 +8,7 @@ oprc_sdk::state! {
     const AMOUNT: Field<u32> = Field::new("amount");
     const COUNT: Field<u32> = Field::new("count");
     const CURRENCY: Field<String> = Field::new("currency");
+    const NOTES: FieldMap<Vec<String>> = FieldMap::new("notes");
 }
 
 fn upgrade(from: u32) {
@@ -18,6 +19,9 @@ fn upgrade(from: u32) {
         let count = Field::<String>::new("count").find();
         COUNT.set(&count.map_or(0, |text| text.parse().expect("it has digits")));
         CURRENCY.set(&"EUR".to_owned());
+        for (key, note) in FieldMap::<String>::new("notes").iter() {
+            NOTES.insert(&key, &vec![note]);
+        }
     }
 }
 

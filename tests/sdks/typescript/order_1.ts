@@ -1,6 +1,9 @@
+import { FieldMap } from "oprc-sdk";
+
 export default class Order {
   total = 0;
   count = "0";
+  notes = new FieldMap<string>();
 
   add(price: number): void {
     this.total += price;

@@ -1,4 +1,4 @@
-import type { StoredState } from "oprc-sdk";
+import { FieldMap, type StoredState } from "oprc-sdk";
 
 export default class Order {
   static stateVersion = 2;
@@ -8,12 +8,14 @@ export default class Order {
       state.set("amount", state.get("total"));
       state.delete("total");
       state.set("count", Number(state.get("count")));
+      for (const [key, note] of state.entries("notes/")) state.set(key, [note]);
     }
   }
 
   amount = 0;
   count = 0;
   currency = "EUR";
+  notes = new FieldMap<string[]>();
 
   add(price: number): void {
     this.amount += price;

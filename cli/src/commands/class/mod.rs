@@ -46,9 +46,9 @@ pub(crate) enum ClassCommand {
     /// Bring all objects of a class to its state version, and store the initial values of new
     /// fields
     ///
-    /// Calls go on meanwhile, and each object is upgraded in a turn of its own. Afterwards queries
-    /// find the new values. It is safe to interrupt and to repeat: an object that is up to date is
-    /// not written.
+    /// Hosts upgrade objects by themselves; this command waits for each, and names those that fail.
+    /// Calls go on meanwhile. It is safe to interrupt and to repeat: an object that is up to date
+    /// is not written.
     Upgrade(ClassUpgradeArgs),
     /// Write the objects of a class as JSON Lines
     ///

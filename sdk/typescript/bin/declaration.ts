@@ -25,6 +25,7 @@ import {
   described,
   initializerOf,
   parameterDefault,
+  UndeclaredMembers,
   UnsupportedType,
   type ValueClass,
 } from "./schema.js";
@@ -282,6 +283,12 @@ class Reader {
         const types = this.#signature(member);
         known[member.name] = member.name in known ? reconciled(known[member.name], types) : types;
       } catch (error) {
+        if (error instanceof UndeclaredMembers) {
+          const where = `the called method ${member.name}`;
+          throw new Error(`${where}: ${error.path} cannot be passed: ${error.message}`, {
+            cause: error,
+          });
+        }
         // A class with a hand-written world can have public methods that it does not export.
         if (!(error instanceof UnsupportedType)) throw error;
       }
@@ -365,7 +372,9 @@ class Reader {
  */
 function reconciled(known: CalleeTypes, types: MethodTypes): CalleeTypes {
   const withoutLabels = (key: string, value: unknown) =>
-    typeof value === "string" && (key === "name" || key === "description") ? undefined : value;
+    typeof value !== "object" && ["name", "description", "default"].includes(key)
+      ? undefined
+      : value;
   const texts = [known, types].map((it) => JSON.stringify(it, withoutLabels));
   if (texts[0] === texts[1]) return known;
   return known === AMBIGUOUS || /"format":"(?!undefined)|"class":"|"isRest":true/.test(texts.join())

@@ -35,7 +35,8 @@ export function declaredErrors(checker: TS.TypeChecker, method: TS.Symbol): Decl
   const tags = tagsOf(method).filter(ts.isJSDocThrowsTag);
   return tags.flatMap((tag) => {
     const node = tag.typeExpression?.type;
-    if (!node) return [];
+    // The compiler reads a link after the tag, as TSDoc has it, as a type without text.
+    if (!node?.getText()) return [];
     checkNames(checker, method, node);
     return payloadsOf(checker, node).map((payload) => ({ payload, description: textOf(tag) }));
   });

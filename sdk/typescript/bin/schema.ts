@@ -37,8 +37,6 @@ const PRIMITIVES: [TS.TypeFlags, Schema][] = [
 
 /** The pattern of a number as a string. */
 const NUMERAL = String.raw`-?[0-9]+(\.[0-9]+)?([eE][+-]?[0-9]+)?`;
-const WITHOUT_MEMBERS =
-  "its type declares no members; declare them, or write `Record<string, unknown>` or `unknown`";
 
 /** What follows the name of a collection in the schema of a state. */
 const SUFFIXES: Partial<Record<string, string>> = { FieldMap: "/*", FieldList: "/#" };
@@ -50,6 +48,16 @@ export class UnsupportedType extends Error {
   constructor(path: string, reason: string) {
     super(reason);
     this.path = path;
+  }
+}
+
+/** A passed value has a type such as `object` or `{}`, which does not say what it may contain. */
+export class UndeclaredMembers extends UnsupportedType {
+  constructor(path: string) {
+    super(
+      path,
+      "its type declares no members; declare them, or write `Record<string, unknown>` or `unknown`",
+    );
   }
 }
 
@@ -170,7 +178,7 @@ export class Deriver {
   #derive(type: TS.Type, path: string, depth: number): Schema {
     if (depth > DEPTH_MAX) throw new UnsupportedType(path, "its type is nested without end");
     if (this.#isPassed) {
-      if (type.flags & TypeFlags.NonPrimitive) throw new UnsupportedType(path, WITHOUT_MEMBERS);
+      if (type.flags & TypeFlags.NonPrimitive) throw new UndeclaredMembers(path);
       if (isNever(type)) throw new UnsupportedType(path, "no value has the type never");
       if (isTemplate(type)) return { type: "string", pattern: patternOf(type) };
     }
@@ -343,7 +351,7 @@ export class Deriver {
 
     const entries = index && this.#present(index.type, (part) => inner(part, "[]"));
     if (!isClass && members.length === 0) {
-      if (!index) throw new UnsupportedType(path, WITHOUT_MEMBERS);
+      if (!index) throw new UndeclaredMembers(path);
       if (entries) {
         const propertyNames = hasAnyKey ? undefined : asName(inner(index.keyType, "[key]"));
         return { type: "object", propertyNames, additionalProperties: entries };

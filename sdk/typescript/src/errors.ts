@@ -77,6 +77,9 @@ export class ValueError extends TypeError {
   }
 }
 
+/** A value that TypeScript allows for its type, but that has no JSON, such as NaN. */
+export class UnrepresentableValue extends ValueError {}
+
 /**
  * Returns `error`. If it is a {@link ValueError}, its path now begins with `step`, such as `.name`
  * or `[2]`.

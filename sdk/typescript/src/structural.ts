@@ -1,5 +1,6 @@
 // Structural typing of passed values: an object has each type whose members it has, so it can have
 // more than its type declares, and can have several types of a union.
+import { UnrepresentableValue } from "./errors.js";
 import { isPlainObject, type Members } from "./json.js";
 
 /** What the schema of an object says about its members. */
@@ -57,6 +58,8 @@ export function fullestResult<T, R>(types: T[], convert: (type: T) => R): [T, R]
       const result = convert(type);
       if (!fullest || countParts(result) > countParts(fullest[1])) fullest = [type, result];
     } catch (error) {
+      // Otherwise a smaller type would win, and the member would be lost without an error.
+      if (error instanceof UnrepresentableValue) throw error;
       firstError ??= error;
     }
   }

@@ -4,7 +4,7 @@
 // A type is a JSON Schema, which bin/schema.ts derives from the source. Where the type does not
 // tell what a JSON value stands for, in a union and in `any`, the value is tagged:
 // `{"$type": "date-time", "$value": "2026-12-24T18:00:00.000Z"}`.
-import { shown, ValueError } from "./errors.js";
+import { shown, UnrepresentableValue, ValueError } from "./errors.js";
 import {
   ABSENT,
   DEPTH_MAX,
@@ -160,14 +160,12 @@ export class Codec {
    */
   encode(schema: Schema, value: unknown, depth = 0): Json {
     if (depth > DEPTH_MAX) {
-      throw new ValueError("the value contains itself, or is nested too deeply");
+      throw new UnrepresentableValue("the value contains itself, or is nested too deeply");
     }
     schema = this.resolve(schema);
     if (schema.anyOf) return this.#encodeUnion(schema, value, depth);
     if (!schema.type) return this.#encodeAny(value, depth);
-    if (!this.#fits(schema, value)) {
-      throw new ValueError(`expected ${this.#text(schema)}, found ${shown(value)}`);
-    }
+    if (!this.#fits(schema, value)) throw this.#misfit(schema, value);
 
     // `#fits` has checked the type that each case assumes.
     const inner = (part: Schema | undefined, item: unknown) =>
@@ -316,9 +314,7 @@ export class Codec {
       branches.filter((branch) => this.#fits(branch, value)),
       value,
     );
-    if (candidates.length === 0) {
-      throw new ValueError(`expected ${this.#text(union)}, found ${shown(value)}`);
-    }
+    if (candidates.length === 0) throw this.#misfit(union, value);
     const [branch, json] = this.#choose(candidates, (candidate) =>
       this.encode(candidate, value, depth),
     );
@@ -426,7 +422,9 @@ export class Codec {
     }
     if (this.#fits(ARRAY, value)) return this.encode(ARRAY, value, depth);
     const schema = Object.values(TAGGED).find((tagged) => this.#fits(tagged, value));
-    if (!schema) throw new ValueError(`${shown(value)} needs a declared type that allows it`);
+    if (!schema) {
+      throw new UnrepresentableValue(`${shown(value)} needs a declared type that allows it`);
+    }
     const json = this.encode(schema, value, depth);
     return schema === TAGGED.object && !isTag(json)
       ? json
@@ -471,6 +469,14 @@ export class Codec {
       default:
         return typeof value === nameOf(schema);
     }
+  }
+
+  /** The error for a value that does not fit a type, or any branch of a union. */
+  #misfit(schema: Schema, value: unknown): ValueError {
+    const isInvalid =
+      (typeof value === "number" || value instanceof Date) && !Number.isFinite(Number(value));
+    const Misfit = isInvalid ? UnrepresentableValue : ValueError;
+    return new Misfit(`expected ${this.#text(schema)}, found ${shown(value)}`);
   }
 
   #hasClass(schema: Schema, value: unknown): boolean {

@@ -38,6 +38,11 @@ test("a union passes the type that keeps most members, in any order", () => {
   }
 });
 
+test("a union does not drop a member because it is NaN", () => {
+  const anyOf = [short, object({ id: text, mean: { type: "number" } })];
+  assert.throws(() => codec.encode({ anyOf }, { id: "a", mean: NaN }), /mean: expected number/);
+});
+
 test("an instance keeps its class in a union that has it", () => {
   const anyOf = [long, { ...short, class: "User" }];
   assert.deepEqual(codec.encode({ anyOf }, new User()), { $type: "User", $value: { id: "a" } });

@@ -39,6 +39,7 @@ test.each([
   ["run(a = {}) {}", "write `Record<string, unknown>`"],
   ["\n/** @throws {MethodError<Gone>} */ run() {}", "@throws names the unknown type Gone"],
   ["\n/** @throws {{ a: 1 }} */ run() {}", "declare `type Name = { a: 1 }`"],
+  ['run() { call<{ get(): object }>("Other", "a"); }', "the called method get: the result"],
   ["run( {}", "target/probe.ts:2: "],
 ])("the build rejects %s", (members, error) => {
   expect(() => read(members)).toThrow(error);
@@ -95,6 +96,7 @@ test("a schema has the names and descriptions of the source", () => {
      * @returns The new card.
      * @throws {Full} No room is left.
      * @throws {RangeError} A bug.
+     * @throws {@link TypeError} Another one.
      */
     addCard(inColumn?: Column, size = 1): Card {}`;
   const types = `

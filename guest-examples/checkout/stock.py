@@ -1,10 +1,12 @@
 from dataclasses import dataclass
 
-from oprc_sdk import MethodError, readonly
+from oprc_sdk import MethodError, raises, readonly
 
 
 class OutOfStock(MethodError):
     """Fewer units are left than an order needs."""
+
+    payload: str
 
 
 @dataclass
@@ -13,6 +15,7 @@ class Stock:
 
     units: int = 10
 
+    @raises(OutOfStock)
     def reserve(self, count: int) -> None:
         if count > self.units:
             raise OutOfStock(f"only {self.units} are left")

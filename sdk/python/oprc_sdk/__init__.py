@@ -20,7 +20,7 @@ module `oprc_sdk.testing` runs tests with a server.
 
 from . import http, socket
 from .calls import cancel_timer, expire, functions, message, remote, timer
-from .classes import atomic, readonly
+from .classes import atomic, raises, readonly
 from .context import Context, config, context, emit
 from .errors import CallError, Cancelled, MethodError
 from .field_list import FieldList
@@ -59,6 +59,7 @@ __all__ = [
     "http",
     "message",
     "publish",
+    "raises",
     "readonly",
     "remote",
     "request",

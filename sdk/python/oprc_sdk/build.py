@@ -8,7 +8,6 @@ shortcut of the module `development`.
 
 import functools
 import importlib
-import json
 import os
 import re
 import subprocess
@@ -23,11 +22,10 @@ from importlib import metadata
 from pathlib import Path
 from typing import Any
 
-from . import development, host, packages
+from . import development, host, json_text, packages
 from .classes import with_module_tasks
 from .declarations import DeclarationError, Interface, interfaces_of, section_entry
 from .lazy_table import with_lazy_table
-from .names import wit_name
 from .wasm import custom_section
 
 _WORLD = Path("wit/world.wit")
@@ -148,13 +146,7 @@ def _import_failure(error: Exception) -> str:
 def _declarations(classes: dict[str, type], interfaces: dict[str, Interface]) -> dict[str, Any]:
     """Returns the content of the section `oprc:classes`."""
     if interfaces:
-        return {
-            name: {
-                "interface": f"local:guest/{interface.name}",
-                **section_entry(classes[name], [*map(wit_name, interface.signatures)]),
-            }
-            for name, interface in interfaces.items()
-        }
+        return {name: interface.entry() for name, interface in interfaces.items()}
     text = "\n".join(file.read_text(encoding="utf-8") for file in _WORLD.parent.glob("*.wit"))
     exports = re.findall(
         r"\bexport\s+%?([\w-]+)\s*:\s*func\b", re.sub(r"//.*|/\*(?s:.*?)\*/", "", text)
@@ -295,7 +287,7 @@ def _build(component: Path, names: list[str], folder: Path) -> bytes:
     try:
         interfaces = {} if _WORLD.exists() else interfaces_of(classes)
         section = (
-            custom_section("oprc:classes", json.dumps(_declarations(classes, interfaces)).encode())
+            custom_section("oprc:classes", json_text.write(_declarations(classes, interfaces)))
             if classes
             else b""
         )

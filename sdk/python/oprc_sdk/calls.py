@@ -1,27 +1,28 @@
 """Calls, messages and timers."""
 
 import inspect
-import json
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
+from types import NoneType
 from typing import Any, TypeVar, cast
 
 from . import json_text
 from .classes import exported, parameters_of
-from .codec import each
+from .codec import each, passing, tolerantly
 from .errors import CallError, ValueMismatch
 from .hints import hints_of
 from .host import imports
 from .names import letters, wit_name
 from .outcomes import returned_error
 from .state import note_write, running, save_before_effect
-from .values import from_json, to_json
+from .values import codec_of, from_json, plain, to_json
 from .wit_values import JsonTree, Signature, WitType, from_tree, to_tree
 
 T = TypeVar("T")
 
-_OPTIONAL_JSON = WitType("option", [WitType("json", [])])
+# Stands for an argument that a call leaves out.
+_ABSENT = object()
 
 
 def remote(cls: type[T], id: str) -> T:
@@ -111,7 +112,7 @@ class Call:
     """Converts the arguments and the outcome of one call, by the signature of the method and its
     annotations.
 
-    Without `signature`, the values are plain JSON: the class has the generic handler, or is not
+    Without `signature`, only the annotations count: the class has the generic handler, or is not
     deployed yet.
     """
 
@@ -136,8 +137,14 @@ class Call:
         self, parameters: list[inspect.Parameter], args: tuple[Any, ...], kwargs: dict[str, Any]
     ) -> bytes:
         bound = inspect.Signature(parameters).bind(*args, **kwargs)
-        bound.apply_defaults()
         if self._signature is None:
+            given = [
+                (one.name, one.annotation) for one in parameters if one.name in bound.arguments
+            ]
+            bound.arguments.update(
+                each(given, lambda name, hint: (name, _tree(hint, bound.arguments[name])), "({})")
+            )
+            bound.apply_defaults()
             is_named = bound.kwargs or (kwargs and not args)
             return to_json(
                 {wit_name(name): value for name, value in bound.arguments.items()}
@@ -154,29 +161,23 @@ class Call:
         for unknown in declared.keys() - {letters(name) for name, _ in params}:
             raise ValueMismatch(f"the deployed method has no parameter {declared[unknown].name}")
 
-        def argument(name: str, wit: WitType) -> Any:
-            parameter = declared.get(letters(name))
-            if parameter is None:
-                return to_tree(wit, None)
-            value = bound.arguments[parameter.name]
-            if (
-                value is None
-                and wit == _OPTIONAL_JSON
-                and parameter.default not in (None, parameter.empty)
-            ):
-                # A plain `null` stands for the default.
-                return {"$type": "null", "$value": None}
-            return to_tree(wit, value, parameter.annotation)
+        def argument(name: str, wit: WitType) -> tuple[str, Any]:
+            return name, _argument(wit, declared.get(letters(name)), bound.arguments)
 
-        return json_text.write(each(params, argument, "({})"))
+        trees = {name: tree for name, tree in each(params, argument, "({})") if tree is not _ABSENT}
+        # Only an object can leave an argument out.
+        return json_text.write(list(trees.values()) if len(trees) == len(params) else trees)
 
     def result(self, body: bytes, is_json: bool) -> Any:
         """`is_json` is false if a `list<u8>` arrives as the bytes themselves."""
         if self._signature is None:
             return from_json(body, self._returned) if body else None
         wit = self._signature.ok
-        is_raw = wit and wit.kind == "list" and wit.parts[0].kind == "u8" and not is_json
-        return wit and from_tree(wit, body if is_raw else json_text.parse(body), self._returned)
+        if wit is None or self._returned is NoneType:
+            return None
+        is_raw = wit.kind == "list" and wit.parts[0].kind == "u8" and not is_json
+        tree = body if is_raw else json_text.parse(body)
+        return tolerantly(lambda: from_tree(wit, tree, self._returned))
 
     def failure(self, callee: str, tree: Any) -> CallError:
         """Returns the exception for the error that the method has returned."""
@@ -185,6 +186,36 @@ class Call:
         if wit and wit.kind != "json":
             error.payload = from_tree(wit, tree, JsonTree)
         return error
+
+
+def _tree(hint: Any, value: Any) -> Any:
+    """Returns the JSON of an argument for a method without a signature."""
+    is_untyped = hint in (Any, list[Any], dict[str, Any])
+    return plain(value) if is_untyped else passing(codec_of(hint).encode, value)
+
+
+def _argument(wit: WitType, parameter: inspect.Parameter | None, given: dict[str, Any]) -> Any:
+    """Returns the JSON of an argument, or `_ABSENT`. `parameter` is the caller's declaration."""
+    is_optional = wit.kind == "option"
+    if parameter is None:
+        return _ABSENT if is_optional else to_tree(wit, None)
+
+    if parameter.name in given:
+        value = given[parameter.name]
+        # Only JSON has a null. For the other types, None is the absence of a value.
+        if value is None and is_optional and wit.parts[0].kind != "json":
+            return _ABSENT
+        return to_tree(wit, value, parameter.annotation)
+
+    empty: dict[Any, Any] = {parameter.VAR_POSITIONAL: [], parameter.VAR_KEYWORD: {}}
+    default = empty.get(parameter.kind, parameter.default)
+    if not is_optional:
+        return to_tree(wit, default, parameter.annotation)
+    # None marks absence, and so does a default that does not have the type, such as `...`.
+    try:
+        return _ABSENT if default is None else to_tree(wit, default, parameter.annotation)
+    except ValueMismatch:
+        return _ABSENT
 
 
 @dataclass
@@ -280,7 +311,7 @@ def _waiting(
             callee = f"{target}.{call.method}"
             reason = error.value.value
             if isinstance(reason, str):
-                raise call.failure(callee, json.loads(reason)) from None
+                raise call.failure(callee, json_text.parse(reason.encode())) from None
             raise CallError(callee, reason.code, reason.detail) from None
         return call.result(body, is_json=False)
 

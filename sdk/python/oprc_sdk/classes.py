@@ -6,8 +6,9 @@ import sys
 from collections.abc import Callable, Sequence
 from typing import Any, TypeVar
 
+from .errors import MethodError
 from .hints import hints_of
-from .outcomes import passed_type
+from .outcomes import passed_type, subclasses_of
 from .wit_values import Signature
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -30,6 +31,34 @@ def atomic(method: F) -> F:
     at all.
     """
     return marked(method, "atomic")
+
+
+def raises(*errors: type[MethodError] | type[str]) -> Callable[[F], F]:
+    """Declares the errors of a method in its schema: `@raises(OutOfStock, Declined)`.
+
+    A subclass of `MethodError` includes its own subclasses, and `str` stands for a plain
+    `MethodError` with a text. Raising another one is then a bug. Without this decorator, an error
+    can be any JSON.
+    """
+    if not errors or not all(
+        error is str or MethodError in getattr(error, "__mro__", ())[1:] for error in errors
+    ):
+        raise TypeError("@raises(...) takes subclasses of MethodError, or str for a plain text")
+
+    def declare(method: F) -> F:
+        function: Any = getattr(method, "__func__", method)
+        function._oprc_errors = (*errors, *getattr(function, "_oprc_errors", ()))
+        return method
+
+    return declare
+
+
+def errors_of(method: Any) -> list[type]:
+    """Returns the classes that `raises` declares for a method, with their subclasses."""
+    errors: list[type] = []
+    for error in getattr(method, "_oprc_errors", ()):
+        errors += [error] if error is str else [error, *subclasses_of(error)]
+    return list(dict.fromkeys(errors))
 
 
 def marked(method: F, mark: str) -> F:

@@ -4,8 +4,11 @@
 """
 
 import collections.abc as abc
+import dataclasses
 import enum
+import inspect
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from contextvars import ContextVar
 from typing import Any
 
@@ -20,6 +23,8 @@ PathOf = Callable[[int], str]
 
 # Whether the value is an argument or a result; see `passing`.
 is_passing = ContextVar("is_passing", default=False)
+# Whether a passed record may have members that its type does not declare; see `tolerantly`.
+is_tolerant = ContextVar("is_tolerant", default=False)
 
 
 def passing(convert: Callable[[Any], Any], value: Any) -> Any:
@@ -27,9 +32,10 @@ def passing(convert: Callable[[Any], Any], value: Any) -> Any:
     values in two ways.
 
     A value need not come back to its sender, so it may be of a more special type than declared,
-    such as a `Counter` for a `dict`. And its JSON may be written by a person: an unknown member is
-    a mistake, `__post_init__` checks a dataclass, a `Decimal` can be a string, and a tag can be
-    left out if only one type of a union fits.
+    such as a `Counter` for a `dict`. It leaves with the declared members only. And its JSON may be
+    written by a person: an unknown member is a mistake, `__post_init__` checks a dataclass, `1.0`
+    is an integer, a `Decimal` can be a string, and a tag can be left out if only one type of a
+    union fits.
     """
     before = is_passing.set(True)
     try:
@@ -38,21 +44,52 @@ def passing(convert: Callable[[Any], Any], value: Any) -> Any:
         is_passing.reset(before)
 
 
+def tolerantly(decode: Callable[[], Any]) -> Any:
+    """Decodes what a called method has returned, to which a new version may have added members.
+
+    The first attempt is strict, because members also tell the types of a union apart.
+    """
+    with suppress(ValueMismatch):
+        return decode()
+    before = is_tolerant.set(True)
+    try:
+        return decode()
+    finally:
+        is_tolerant.reset(before)
+
+
 def more_general(value: Any) -> list[Any]:
-    """Returns a passed value as the built-in types that it can stand for."""
+    """Returns a passed value as the other types that it can stand for, the nearest first."""
     if not is_passing.get():
         return []
     if isinstance(value, str):
         return [str.__str__(value)]
     if isinstance(value, enum.IntEnum):
         return [value.value]
-    if isinstance(value, bytes | bytearray):
+    if isinstance(value, float):
+        return [float(value)]
+    if isinstance(value, bytes | bytearray | memoryview):
         return [bytes(value)]
     if isinstance(value, abc.Mapping):
         return [dict(value.items())]
     if isinstance(value, set | frozenset):
-        return [set(value), list(value)]
-    return [list(value)] if isinstance(value, abc.Collection) else []
+        return [set(value), frozenset(value), list(value)]
+    if isinstance(value, abc.Collection | abc.Iterator):
+        items = list(value)
+        return [items, tuple(items)]
+    return [
+        _as_base(value, base)
+        for base in type(value).__mro__[1:]
+        if dataclasses.is_dataclass(base) and not inspect.isabstract(base)
+    ]
+
+
+def _as_base(value: Any, base: Any) -> Any:
+    """Returns an instance of a dataclass with the attributes that `value` inherits from it."""
+    instance = object.__new__(base)
+    for field in dataclasses.fields(base):
+        object.__setattr__(instance, field.name, getattr(value, field.name))
+    return instance
 
 
 class Codec:

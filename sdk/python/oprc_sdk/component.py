@@ -39,7 +39,7 @@ from .classes import (
     with_module_tasks,
 )
 from .hints import hints_of
-from .methods import InvalidArgument, Method, ReturnedError
+from .methods import InvalidArgument, Method, PropagatedError, ReturnedError
 from .names import letters
 from .state import StateModel
 from .wit_values import Signature
@@ -168,6 +168,8 @@ class Component:
                 return function(*args)
             except ReturnedError as error:
                 raise Err(error.args[0]) from None
+            except PropagatedError as error:
+                context.propagate(error.args[0])
             except InvalidArgument as error:
                 context.reject(str(error).encode(errors="backslashreplace").decode())
             except BaseException as error:

@@ -3,18 +3,21 @@
 import collections
 import dataclasses
 import functools
+import json
+import keyword
 import re
 import types
+import typing
 from collections.abc import Callable, Iterable
 from decimal import Decimal
 from operator import itemgetter
 from typing import Any
 
 from . import json_text
-from .codec import DEPTH_MAX, Codec, PathOf, Schema, each, is_passing, more_general
+from .codec import DEPTH_MAX, Codec, PathOf, Schema, each, is_passing, is_tolerant, more_general
 from .defaults import default_of
 from .errors import ValueMismatch, shown
-from .hints import type_hints
+from .hints import qualifiers, type_hints
 from .names import letters
 from .scalar_codecs import SCALARS
 
@@ -24,33 +27,33 @@ class ItemsCodec(Codec):
 
     def __init__(self, cls: type, item: Codec, make: Callable[[Any], Any] | None = None) -> None:
         self.name = "array" if cls is list else cls.__name__
-        self._cls = cls
-        self._item = item
+        self.cls = cls
+        self.item = item
         self._make = make or cls
         self._is_set = cls in (set, frozenset)
         self.is_plain = cls is list
 
     def fits(self, value: Any) -> bool:
-        if type(value) is not self._cls:
+        if type(value) is not self.cls:
             return False
         return not isinstance(value, collections.deque) or value.maxlen == self._make([]).maxlen
 
     def schema(self, definitions: Schema) -> Schema:
         return {
             "type": "array",
-            "items": self._item.schema(definitions),
+            "items": self.item.schema(definitions),
             **({"format": "set"} if self._is_set else {}),
         }
 
     def _encode(self, value: Any, depth: int) -> Any:
-        items = self._item.encode_all(list(value), depth, "[{}]".format)
+        items = self.item.encode_all(list(value), depth, "[{}]".format)
         # Equal sets must have the same text, or reading one could count as a change.
         return sorted(items, key=json_text.write) if self._is_set else items
 
     def decode(self, tree: Any) -> Any:
         if not isinstance(tree, list):
             raise self.mismatch(tree)
-        return self._make(self._item.decode_all(tree, "[{}]".format))
+        return self._make(self.item.decode_all(tree, "[{}]".format))
 
 
 class TupleCodec(Codec):
@@ -58,23 +61,23 @@ class TupleCodec(Codec):
 
     def __init__(self, cls: Any, items: list[Codec]) -> None:
         self.name = cls.__name__
-        self._cls = cls
-        self._items = items
+        self.cls = cls
+        self.items = items
 
     def fits(self, value: Any) -> bool:
-        return type(value) is self._cls and len(value) == len(self._items)
+        return type(value) is self.cls and len(value) == len(self.items)
 
     def schema(self, definitions: Schema) -> Schema:
-        return {"type": "array", "prefixItems": [item.schema(definitions) for item in self._items]}
+        return {"type": "array", "prefixItems": [item.schema(definitions) for item in self.items]}
 
     def _encode(self, value: Any, depth: int) -> Any:
-        return each(enumerate(value), lambda index, item: self._items[index].encode(item, depth))
+        return each(enumerate(value), lambda index, item: self.items[index].encode(item, depth))
 
     def decode(self, tree: Any) -> Any:
-        if not isinstance(tree, list) or len(tree) != len(self._items):
+        if not isinstance(tree, list) or len(tree) != len(self.items):
             raise self.mismatch(tree)
         return tuple.__new__(
-            self._cls, each(enumerate(tree), lambda index, item: self._items[index].decode(item))
+            self.cls, each(enumerate(tree), lambda index, item: self.items[index].decode(item))
         )
 
 
@@ -87,8 +90,8 @@ class MapCodec(Codec):
     name = "map"
 
     def __init__(self, key: Codec, value: Codec, make: Callable[[], Any] = dict) -> None:
-        self._key = key
-        self._value = value
+        self.key = key
+        self.value = value
         self._make = make
         self._has_integer_keys = key is SCALARS[int]
         self.is_plain = key is SCALARS[str]
@@ -102,8 +105,8 @@ class MapCodec(Codec):
         )
 
     def schema(self, definitions: Schema) -> Schema:
-        keys = self._key.schema(definitions)
-        values = self._value.schema(definitions)
+        keys = self.key.schema(definitions)
+        values = self.value.schema(definitions)
         form = "integer-map" if self._has_integer_keys else "map"
         return {
             "type": "object",
@@ -114,8 +117,8 @@ class MapCodec(Codec):
 
     def _encode(self, value: Any, depth: int) -> Any:
         path = _entry_path(value)
-        keys = self._key.encode_all(list(value), depth, path)
-        items = self._value.encode_all(list(value.values()), depth, path)
+        keys = self.key.encode_all(list(value), depth, path)
+        items = self.value.encode_all(list(value.values()), depth, path)
         if self._has_integer_keys or _all_are(str, keys):
             return dict(zip(map(str, keys), items, strict=True))
         return list(map(list, zip(keys, items, strict=True)))
@@ -133,8 +136,8 @@ class MapCodec(Codec):
         ):
             raise self.mismatch(tree)
         names = [key for key, _ in tree]
-        keys = self._key.decode_all(names, _entry_path(names))
-        items = self._value.decode_all([item for _, item in tree], _entry_path(names))
+        keys = self.key.decode_all(names, _entry_path(names))
+        items = self.value.decode_all([item for _, item in tree], _entry_path(names))
         result = self._make()
         for key, item in zip(keys, items, strict=True):
             result[key] = item
@@ -161,8 +164,9 @@ class RecordCodec(Codec):
 
     def __init__(self, cls: Any) -> None:
         self.name = cls.__name__
-        self._cls = cls
+        self.cls = cls
         self.members: dict[str, Codec] = {}
+        self._required_keys = _required_keys(cls) if typing.is_typeddict(cls) else set()
         self._fields = (
             {field.name: field for field in dataclasses.fields(cls)}
             if dataclasses.is_dataclass(cls)
@@ -174,16 +178,21 @@ class RecordCodec(Codec):
 
     def add_members(self, codec_of: Callable[[Any, Any], Codec]) -> None:
         """`codec_of` returns the codec for the annotation and the field of a member."""
-        hints = type_hints(self._cls)
+        hints = type_hints(self.cls)
         for name in hints if self._fields is None else self._fields:
             try:
                 self.members[name] = codec_of(hints[name], self._fields and self._fields[name])
             except ValueMismatch as error:
                 raise error.within(f".{name}") from None
 
-    def _is_required(self, name: str) -> bool:
+    def passed_name(self, name: str) -> str:
+        """An attribute cannot be named by a keyword, so `class_` stands for the member `class`."""
+        is_escaped = self._fields and name.endswith("_") and keyword.iskeyword(name[:-1])
+        return name[:-1] if is_escaped else name
+
+    def is_required(self, name: str) -> bool:
         if self._fields is None:
-            return name in self._cls.__required_keys__
+            return name in self._required_keys
         if not self._fields[name].init and is_passing.get():
             return False
         return (
@@ -192,14 +201,14 @@ class RecordCodec(Codec):
         )
 
     def fits(self, value: Any) -> bool:
-        return type(value) is (dict if self._fields is None else self._cls)
+        return type(value) is (dict if self._fields is None else self.cls)
 
     def schema(self, definitions: Schema) -> Schema:
-        key = re.sub(r"\W", "-", f"{self._cls.__module__}.{self._cls.__qualname__}")
+        key = re.sub(r"\W", "-", f"{self.cls.__module__}.{self.cls.__qualname__}")
         if key not in definitions:
             definitions[key] = {
                 "type": "object",
-                "required": [name for name in self.members if self._is_required(name)],
+                "required": [name for name in self.members if self.is_required(name)],
             }
             definitions[key]["properties"] = {
                 name: member.schema(definitions) for name, member in self.members.items()
@@ -212,17 +221,22 @@ class RecordCodec(Codec):
             value = {
                 name: getattr(value, name)
                 for name in attributes
-                if hasattr(value, name) and not is_cache(self._cls, name)
+                if hasattr(value, name) and not is_cache(self.cls, name)
             }
+        if is_passing.get():
+            declared = {name: member for name, member in value.items() if name in self.members}
+            trees = self._encode_members(declared, depth)
+            return {self.passed_name(name): tree for name, tree in trees}
         for name in value.keys() - self.members.keys():
             raise ValueMismatch(f"{self.name} does not declare it").within(f".{name}")
-        self._check_required(value)
-        return dict(
-            each(
-                value.items(),
-                lambda name, member: (name, self.members[name].encode(member, depth)),
-                ".{}",
-            )
+        return dict(self._encode_members(value, depth))
+
+    def _encode_members(self, members: dict[str, Any], depth: int) -> list[tuple[str, Any]]:
+        self._check_required(members)
+        return each(
+            members.items(),
+            lambda name, member: (name, self.members[name].encode(member, depth)),
+            ".{}",
         )
 
     def decode(self, tree: Any) -> Any:
@@ -239,10 +253,10 @@ class RecordCodec(Codec):
         if self._fields is None:
             return values
         if is_passed:
-            return constructed(self._cls, values)
+            return constructed(self.cls, values)
         # As with `pickle`, `__init__` and `__post_init__` do not run again: they could change the
         # values, or need others.
-        instance = object.__new__(self._cls)
+        instance = object.__new__(self.cls)
         for name, field in self._fields.items():
             object.__setattr__(
                 instance, name, values[name] if name in values else default_of(field)
@@ -252,7 +266,7 @@ class RecordCodec(Codec):
     def encode_all(self, values: list[Any], depth: int, path: PathOf) -> list[Any]:
         rows = values
         if self._fields is not None:
-            has_rows = self._is_in_dict() and _all_are(self._cls, values)
+            has_rows = self._is_in_dict() and _all_are(self.cls, values)
             rows = list(map(vars, values)) if has_rows else []
         if depth > DEPTH_MAX or not self._is_table(rows):
             return super().encode_all(values, depth, path)
@@ -269,17 +283,17 @@ class RecordCodec(Codec):
         if self._fields is None:
             return rows
         if is_passing.get():
-            return [constructed(self._cls, row) for row in rows]
-        instances: list[Any] = list(map(object.__new__, [self._cls] * len(rows)))
+            return [constructed(self.cls, row) for row in rows]
+        instances: list[Any] = list(map(object.__new__, [self.cls] * len(rows)))
         for instance, row in zip(instances, rows, strict=True):
             object.__setattr__(instance, "__dict__", row)
         return instances
 
     def _is_in_dict(self) -> bool:
         """Whether `__dict__` holds the attributes of an instance, and no slot or descriptor."""
-        return bool(self._cls.__dictoffset__) and not any(
+        return bool(self.cls.__dictoffset__) and not any(
             hasattr(vars(base).get(name), "__get__")
-            for base in self._cls.__mro__
+            for base in self.cls.__mro__
             for name in self.members
         )
 
@@ -312,8 +326,8 @@ class RecordCodec(Codec):
         return result
 
     def _as_declared(self, tree: dict[str, Any]) -> dict[str, Any]:
-        """As the server does for a record of WIT, this ignores case, `-` and `_` in a name that has
-        no exact match.
+        """Ignores case, `-` and `_` in a name that has no exact match, because the result of a
+        class in another language has the spelling of that language.
         """
         declared = {}
         for given, member in tree.items():
@@ -322,6 +336,8 @@ class RecordCodec(Codec):
                 if given in self.members
                 else [name for name in self.members if letters(name) == letters(given)]
             )
+            if not names and is_tolerant.get():
+                continue
             if len(names) != 1:
                 raise ValueMismatch(f"{self.name} has no such member").within(f".{given}")
             if names[0] in declared:
@@ -331,8 +347,18 @@ class RecordCodec(Codec):
 
     def _check_required(self, members: dict[str, Any]) -> None:
         for name in self.members:
-            if name not in members and self._is_required(name):
+            if name not in members and self.is_required(name):
                 raise ValueMismatch("it is missing, and has no default").within(f".{name}")
+
+
+def _required_keys(cls: Any) -> set[str]:
+    """`__required_keys__` alone is wrong if the annotations of a `TypedDict` are strings."""
+    return {
+        name
+        for name, hint in type_hints(cls, include_extras=True).items()
+        if typing.Required in qualifiers(hint)
+        or (name in cls.__required_keys__ and typing.NotRequired not in qualifiers(hint))
+    }
 
 
 def constructed(cls: Any, values: dict[str, Any]) -> Any:
@@ -373,29 +399,32 @@ class UnionCodec(Codec):
     def __init__(self, branches: list[Codec]) -> None:
         self.name = " or ".join(dict.fromkeys(branch.name for branch in branches))
         self.verbatim = frozenset(cls for branch in branches for cls in branch.verbatim)
-        self._tags: dict[Codec, str | None] = {}
+        self.tags: dict[Codec, str | None] = {}
         for branch in branches:
             has_rival = any(
                 other.name != branch.name or other.is_plain
                 for other in branches
                 if other.forms() & branch.forms()
             )
-            self._tags[branch] = branch.name if has_rival and not branch.is_plain else None
+            self.tags[branch] = branch.name if has_rival and not branch.is_plain else None
 
     def fits(self, value: Any) -> bool:
-        return any(branch.fits(value) for branch in self._tags)
+        return any(branch.fits(value) for branch in self.tags)
 
     def schema(self, definitions: Schema) -> Schema:
         return {
             "anyOf": [
                 branch.schema(definitions) | ({"tag": tag} if tag else {})
-                for branch, tag in self._tags.items()
+                for branch, tag in self.tags.items()
             ]
         }
 
     def _encode(self, value: Any, depth: int) -> Any:
-        candidates = [branch for branch in self._tags if branch.fits(value)]
+        candidates = [branch for branch in self.tags if branch.fits(value)]
         results = self._results(candidates, lambda branch: branch.encode(value, depth - 1), value)
+        if is_passing.get() and len(results) > 1:
+            # Each branch drops the members that it does not declare. The best one keeps the most.
+            results.sort(key=lambda result: -len(json_text.write(result[1])))
         # A `Decimal` takes an `int` too, so a branch that returns the very same value is preferred.
         exact = (
             result
@@ -403,9 +432,9 @@ class UnionCodec(Codec):
             if len(results) > 1 and _is_same(result[0].decode(_as_parsed(result[1])), value)
         )
         branch, tree = next(exact, results[0])
-        if self._tags[branch] or is_tag(tree):
+        if self.tags[branch] or self._is_tagged(tree):
             tree = {"$type": branch.name, "$value": tree}
-        if sum(bool(other.forms() & branch.forms()) for other in self._tags) > 1:
+        if sum(bool(other.forms() & branch.forms()) for other in self.tags) > 1:
             reader, read = self._read(_as_parsed(tree))
             if reader is not branch and not _is_same(read, value):
                 raise ValueMismatch("it could come back as another type of the union")
@@ -414,33 +443,38 @@ class UnionCodec(Codec):
     def decode(self, tree: Any) -> Any:
         return self._read(tree)[1]
 
+    def _is_tagged(self, tree: Any) -> bool:
+        """A passed value has only the tags of its schema. Any other `$type` is a key of a map."""
+        return is_tag(tree) and (not is_passing.get() or tree["$type"] in self.tags.values())
+
     def _read(self, tree: Any) -> tuple[Codec, Any]:
         """Returns the first branch that reads `tree`, and its value."""
-        if is_tag(tree):
-            branches = [branch for branch in self._tags if branch.name == tree["$type"]]
+        if self._is_tagged(tree):
+            branches = [branch for branch in self.tags if branch.name == tree["$type"]]
             tree = tree["$value"]
         elif is_passing.get():
             return self._read_passed(tree)
         else:
-            branches = [branch for branch, tag in self._tags.items() if not tag]
+            branches = [branch for branch, tag in self.tags.items() if not tag]
         return self._results(branches, lambda branch: branch.decode(tree), tree)[0]
 
     def _read_passed(self, tree: Any) -> tuple[Codec, Any]:
-        # A string is a `Decimal` only if no other type reads it.
-        branches = sorted(
-            self._tags,
-            key=lambda branch: (
-                bool(self._tags[branch]),
-                type(tree) is str and "str" not in branch.forms(),
-            ),
-        )
-        results = self._results(branches, lambda branch: branch.decode(tree), tree)
-        if self._tags[results[0][0]] and len(results) > 1:
+        results = self._results(list(self.tags), lambda branch: branch.decode(tree), tree)
+        if len(results) == 1:
+            return results[0]
+
+        # The best branch writes the same JSON again: `1.0` is rather a `float` than an `int`, and
+        # `"1"` is rather a `str` than a `Decimal`.
+        untagged = [result for result in results if not self.tags[result[0]]]
+        for branch, value in untagged:
+            if _is_same(_as_parsed(branch.encode(value)), tree):
+                return branch, value
+        if not untagged:
             names = [branch.name for branch, _ in results]
             raise ValueMismatch(
                 f'it could be {" or ".join(names)}; write {{"$type": "{names[0]}", "$value": ...}}'
             )
-        return results[0]
+        return untagged[0]
 
     def _results(
         self, branches: list[Codec], convert: Callable[[Codec], Any], found: Any
@@ -504,6 +538,15 @@ class AnyCodec(Codec):
     def decode(self, tree: Any) -> Any:
         if not is_tag(tree):
             return self._by_type[float if isinstance(tree, Decimal) else type(tree)].decode(tree)
+        try:
+            return self._decode_tagged(tree)
+        except ValueMismatch:
+            if not is_passing.get():
+                raise
+        # The schema of a passed value allows any JSON, also such that only looks like a tag.
+        return json.loads(json_text.write(tree))
+
+    def _decode_tagged(self, tree: Any) -> Any:
         if tree["$type"] not in self._by_tag:
             raise ValueMismatch(f"a value with the tag {tree['$type']!r} needs a declared type")
         return self._by_tag[tree["$type"]].decode(tree["$value"])

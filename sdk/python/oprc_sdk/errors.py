@@ -8,7 +8,8 @@ class MethodError(Exception):
 
     A subclass, such as `class Declined(MethodError)`, reaches callers in Python with its class and
     `payload`, but no other attributes. Other callers get
-    `{"$type": "Declined", "$value": payload}`.
+    `{"$type": "Declined", "$value": payload}`. An annotation in the subclass, such as
+    `payload: Shortage`, gives the payload a type. `raises` declares the errors of a method.
 
     Any other exception is a bug: the caller gets the problem `trap`, and the traceback is in
     `oprc logs`.
@@ -26,10 +27,15 @@ class CallError(Exception):
 
     `code` is `function-error` if the method returned an error, which is then in `payload`.
     Otherwise it is a code such as `not-found` or `denied`.
+
+    A method that does not catch a `function-error` fails with the same error. Any other code
+    becomes a `trap`.
     """
 
     step: str | None = None
     """The name of the step, in a workflow."""
+    error_json: str | None = None
+    """The error that the method has returned, as JSON text."""
 
     def __init__(self, target: str, code: str, detail: str, payload: Any = None) -> None:
         # Not `super()`, which can be the class that the called method has raised.
@@ -61,6 +67,13 @@ class ValueMismatch(TypeError):
 
     def __str__(self) -> str:
         return f"{self.path}: {self.reason}" if self.path else self.reason
+
+
+def members_of(error: Exception) -> list[Exception]:
+    """Returns the exceptions of a group, as from `asyncio.TaskGroup`, or the exception itself."""
+    if isinstance(error, ExceptionGroup):
+        return [inner for member in error.exceptions for inner in members_of(member)]
+    return [error]
 
 
 def shown(value: object) -> str:

@@ -6,23 +6,38 @@ import typing
 from collections.abc import Mapping
 from typing import Any
 
+_QUALIFIERS = (typing.Annotated, typing.Required, typing.NotRequired, typing.Final)
+
 
 @functools.cache
-def type_hints(annotated: Any) -> dict[str, Any]:
+def type_hints(annotated: Any, include_extras: bool = False) -> dict[str, Any]:
     """Like `typing.get_type_hints`, but a method does not hide a type: beside `def list(self)`,
     `list[str]` remains a list.
     """
     if not isinstance(annotated, type):
         _evaluate_without_methods(annotated)
-        return typing.get_type_hints(annotated)
+        return typing.get_type_hints(annotated, include_extras=include_extras)
     scope: dict[str, Any] = {}
     for base in reversed(annotated.__mro__):
         _evaluate_without_methods(base)
         scope |= _without_methods(vars(base))
     fields = getattr(annotated, "__dataclass_fields__", ())
     return typing.get_type_hints(
-        annotated, localns={name: value for name, value in scope.items() if name not in fields}
+        annotated,
+        localns={name: value for name, value in scope.items() if name not in fields},
+        include_extras=include_extras,
     )
+
+
+def qualifiers(hint: Any) -> list[Any]:
+    """Returns what an annotation says besides its type, the outermost first: the metadata of
+    `Annotated`, and forms such as `NotRequired`.
+    """
+    origin = typing.get_origin(hint)
+    if origin not in _QUALIFIERS:
+        return []
+    inner, *metadata = typing.get_args(hint)
+    return [origin, *reversed(metadata), *qualifiers(inner)]
 
 
 @functools.cache

@@ -12,15 +12,16 @@ from contextlib import suppress
 from types import CoroutineType, GeneratorType
 from typing import Any
 
-from . import runtime
-from .classes import marks_of, parameters_of
-from .errors import MethodError, ValueMismatch
+from . import json_text, runtime
+from .classes import errors_of, marks_of, parameters_of
+from .codec import passing, tolerantly
+from .errors import CallError, MethodError, ValueMismatch, members_of
 from .hints import hints_of
 from .host import Fields
-from .outcomes import Reply, tagged_payload
+from .outcomes import is_reply, tagged_payload
 from .state import ObjectState, StateModel, running_on
 from .values import alternatives, codec_of
-from .wit_values import JsonTree, Signature, WitType, from_tree, to_tree
+from .wit_values import JsonTree, Signature, WitType, from_tree, is_generated, to_tree
 from .workflows import run_turn
 
 # The kinds of WIT whose values componentize-py gives and takes as they are.
@@ -59,11 +60,12 @@ class Method:
         returned = hints_of(getattr(model.cls, name)).get("return", Any)
         self._result = _outcome(f"the result of {name}", signature.ok, returned, result_hint)
         self._error = _outcome(f"the error of {name}", signature.err, JsonTree, error_hint)
+        self._declared_errors = errors_of(getattr(model.cls, name))
 
     def run(self, fields: Fields | None, args: tuple[Any, ...]) -> Any:
         """`fields` is None in a function, which runs without an object.
 
-        Raises `InvalidArgument` or `ReturnedError`.
+        Raises `InvalidArgument`, `ReturnedError` or `PropagatedError`.
         """
         state = ObjectState(self._model, fields) if fields else None
         method = getattr(state.instance if state else self._model.without_object(), self._name)
@@ -77,20 +79,42 @@ class Method:
                 )
             else:
                 result = running_on(state, lambda: _finished(self._call(method, args)))
-        except MethodError as error:
-            if not self._signature.can_fail:
-                raise ValueMismatch(
-                    f"{self._name} raised the error {error.payload!r}, "
-                    "but it has no `result` type in WIT"
-                ) from error
-            has_any_json = self._signature.err and self._signature.err.kind == "json"
-            raise ReturnedError(
-                self._error(tagged_payload(error) if has_any_json else error.payload)
-            ) from None
+        except Exception as raised:
+            outcomes = [self._outcome_of(error) for error in members_of(raised)]
+            # A bug in a `TaskGroup` must not be hidden by an error beside it.
+            if outcomes[0] is None or None in outcomes:
+                raise
+            raise outcomes[0] from None
         result = self._result(result)
         if state:
             state.save()
         return result
+
+    def _outcome_of(self, error: Exception) -> Exception | None:
+        """Returns what the caller gets for an exception; None if that is a `trap`."""
+        if isinstance(error, CallError) and error.error_json is not None:
+            return PropagatedError(error.error_json)
+        if not isinstance(error, MethodError):
+            return None
+
+        if not self._signature.can_fail:
+            raise ValueMismatch(
+                f"{self._name} raised the error {error.payload!r}, "
+                "but it has no `result` type in WIT"
+            ) from error
+        is_text = type(error) is MethodError and isinstance(error.payload, str)
+        if self._declared_errors and (str if is_text else type(error)) not in self._declared_errors:
+            raise ValueMismatch(
+                f"{self._name} raised {error!r}, which it does not declare; "
+                "add its subclass of MethodError to @raises, or str for a plain text"
+            ) from error
+
+        has_any_json = self._signature.err and self._signature.err.kind == "json"
+        try:
+            payload = tagged_payload(error) if has_any_json else error.payload
+        except ValueMismatch as mismatch:
+            raise mismatch.within(f"the error of {self._name}") from error
+        return ReturnedError(self._error(payload))
 
     def _call(self, method: Callable[..., Any], args: tuple[Any, ...]) -> Any:
         if self._is_positional:
@@ -124,6 +148,10 @@ class ReturnedError(Exception):
     """
 
 
+class PropagatedError(Exception):
+    """A method has not caught the error of one that it has called. The argument is its JSON."""
+
+
 class InvalidArgument(Exception):
     """An argument does not have its annotated type.
 
@@ -136,14 +164,14 @@ def _argument(what: str, wit: WitType, hint: Any) -> Callable[[Any], Any]:
     is_native = _NATIVE.get(inner.kind) in alternatives(hint)
     if is_native or (hint is Any and not _has_json(wit)):
         return lambda value: value
-    _prepare(hint)
+    read = _json_reader(hint) if _is_typed_json(inner, hint) else _converter(wit, Any, hint)
+    takes_reply = is_reply(hint)
 
     def convert(value: Any) -> Any:
         try:
-            converted = _converted(what, wit, Any, hint, value)
-            return converted.outcome() if isinstance(converted, Reply) else converted
+            return tolerantly(lambda: read(value)).outcome() if takes_reply else read(value)
         except ValueMismatch as error:
-            raise InvalidArgument(str(error)) from None
+            raise InvalidArgument(str(error.within(what))) from None
 
     return convert
 
@@ -151,8 +179,15 @@ def _argument(what: str, wit: WitType, hint: Any) -> Callable[[Any], Any]:
 def _outcome(what: str, wit: WitType | None, hint: Any, generated: Any) -> Callable[[Any], Any]:
     if wit is None:
         return lambda _: None
-    _prepare(hint)
-    convert = functools.partial(_converted, what, wit, hint, generated)
+    is_typed_json = _is_typed_json(wit, hint)
+    write = _json_writer(hint, generated) if is_typed_json else _converter(wit, hint, generated)
+
+    def convert(value: Any) -> Any:
+        try:
+            return write(value)
+        except ValueMismatch as error:
+            raise error.within(what) from None
+
     match wit.kind:
         case "s64" if hint is int:
             return lambda value: (
@@ -170,21 +205,33 @@ def _has_json(wit: Any) -> bool:
     return wit is not None and _has_json(wit[1])
 
 
-def _prepare(hint: Any) -> None:
-    """Fills the caches for the classes in an annotation."""
-    # With WIT that is written by hand, an annotation can be anything.
-    with suppress(ValueMismatch, NameError):
-        codec_of(hint)
+def _is_typed_json(wit: WitType, hint: Any) -> bool:
+    """Whether WIT only carries the JSON of a value, which the codec of its annotation converts."""
+    is_own_type = hint is not JsonTree and not any(map(is_generated, alternatives(hint)))
+    return wit.kind == "json" and is_own_type
 
 
-def _converted(what: str, wit: WitType, source: Any, target: Any, value: Any) -> Any:
+def _json_reader(hint: Any) -> Callable[[Any], Any]:
+    """Reads the record with `json-text`, or an option of it."""
+    decode = codec_of(hint).decode
+    return lambda given: given and passing(decode, json_text.parse(given.json_text.encode()))
+
+
+def _json_writer(hint: Any, generated: Any) -> Callable[[Any], Any]:
+    """`generated` is the class of the record with `json-text`."""
+    encode = codec_of(hint).encode
+    return lambda value: generated(json_text.write(passing(encode, value)).decode())
+
+
+def _converter(wit: WitType, source: Any, target: Any) -> Callable[[Any], Any]:
     """Checks a value with the annotation `source`, and returns it with the classes of the
     annotation `target`.
     """
-    try:
-        return from_tree(wit, to_tree(wit, value, source), target)
-    except ValueMismatch as error:
-        raise error.within(what) from None
+    # This fills the caches. With WIT that is written by hand, an annotation can be anything.
+    for hint in (source, target):
+        with suppress(ValueMismatch, NameError):
+            codec_of(hint)
+    return lambda value: from_tree(wit, to_tree(wit, value, source), target)
 
 
 def _finished(result: Any) -> Any:

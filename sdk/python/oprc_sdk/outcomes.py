@@ -7,9 +7,12 @@ import typing
 from collections.abc import Callable, Iterator
 from typing import Any, Generic, Protocol, TypeVar
 
+from . import json_text
+from .codec import Codec, passing, tolerantly
 from .composite_codecs import is_tag
 from .errors import CallError, Cancelled, MethodError, SignalTimeout
-from .values import codec_of
+from .hints import type_hints
+from .values import codec_of, plain
 
 T_co = TypeVar("T_co", covariant=True)
 
@@ -60,7 +63,7 @@ class Workflow(Protocol[T_co]):
 
 @dataclasses.dataclass
 class Failure:
-    """The record `failure` of the WIT package."""
+    """Why a task, a request or a step of a workflow has no result."""
 
     code: str
     detail: str
@@ -93,19 +96,29 @@ def passed_type(hint: Any) -> Any:
         return hint
     result: Any = [*typing.get_args(hint), Any][0]
     optional = typing.Optional[result]  # noqa: UP045 (a forward reference may not support `|`)
-    members: Any = [("key", str), ("value", optional), ("failure", Failure | None)]
+    members: Any = [("key", str), ("value", optional, None), ("failure", Failure | None, None)]
     return dataclasses.make_dataclass(
         "Outcome", members, bases=(Reply,), namespace={"result_hint": result}
     )
 
 
+def is_reply(hint: Any) -> bool:
+    """Whether `passed_type` has made this annotation of an `Outcome`."""
+    return Reply in getattr(hint, "__bases__", ())
+
+
+def payload_codec(cls: type) -> Codec | None:
+    """Returns the codec for the annotation `payload` of a subclass of `MethodError`, if any."""
+    hint = type_hints(cls).get("payload", Any)
+    return None if hint is Any else codec_of(hint)
+
+
 def tagged_payload(error: MethodError) -> Any:
-    """Returns the payload of an error. That of a subclass is tagged with its name."""
-    return (
-        error.payload
-        if type(error) is MethodError
-        else {"$type": type(error).__name__, "$value": error.payload}
-    )
+    """Returns the JSON of an error. The payload of a subclass is tagged with its name."""
+    cls = type(error)
+    codec = payload_codec(cls)
+    tree = passing(codec.encode, error.payload) if codec else plain(error.payload)
+    return tree if cls is MethodError else {"$type": cls.__name__, "$value": tree}
 
 
 def method_error(tagged: Any) -> MethodError:
@@ -114,7 +127,7 @@ def method_error(tagged: Any) -> MethodError:
     The constructor of a subclass does not run, because it may take other arguments.
     """
     classes = (
-        {cls for cls in _subclasses(MethodError) if cls.__name__ == tagged["$type"]}
+        {cls for cls in subclasses_of(MethodError) if cls.__name__ == tagged["$type"]}
         if is_tag(tagged)
         else set()
     )
@@ -123,11 +136,17 @@ def method_error(tagged: Any) -> MethodError:
             f"several subclasses of MethodError have the name {tagged['$type']}; rename one"
         )
     if not classes:
-        return MethodError(tagged)
+        return MethodError(_payload(MethodError, tagged))
     cls = classes.pop()
     error = cls.__new__(cls)
-    MethodError.__init__(error, tagged["$value"])
+    MethodError.__init__(error, _payload(cls, tagged["$value"]))
     return error
+
+
+def _payload(cls: type, tree: Any) -> Any:
+    if codec := payload_codec(cls):
+        return tolerantly(lambda: passing(codec.decode, tree))
+    return json.loads(json_text.write(tree))
 
 
 def returned_error(target: str, tagged: Any) -> CallError:
@@ -137,13 +156,13 @@ def returned_error(target: str, tagged: Any) -> CallError:
     """
     own = method_error(tagged)
     payload = own.payload
-    detail = (
-        payload
-        if isinstance(payload, str)
-        else f"the method returned the error {json.dumps(tagged, ensure_ascii=False)}"
-    )
+    text = json_text.write(tagged).decode()
+    detail = payload if isinstance(payload, str) else f"the method returned the error {text}"
+
     raised: type = type(own)
-    return _with_call_error(raised)(target, "function-error", detail, payload)
+    error = _with_call_error(raised)(target, "function-error", detail, payload)
+    error.error_json = text
+    return error
 
 
 def exception_of(
@@ -151,7 +170,7 @@ def exception_of(
 ) -> CallError:
     """Returns the exception for a failure. `returned` converts the method's own error."""
     if failure.code == "function-error":
-        return returned(target, json.loads(failure.error or "null"))
+        return returned(target, json_text.parse((failure.error or "null").encode()))
     cls = {"cancelled": Cancelled, "timeout": SignalTimeout}.get(failure.code, CallError)
     return cls(target, failure.code, failure.detail)
 
@@ -165,8 +184,9 @@ def _with_call_error(cls: type) -> type[CallError]:
     )
 
 
-def _subclasses(base: type[MethodError]) -> Iterator[type[MethodError]]:
+def subclasses_of(base: type[MethodError]) -> Iterator[type[MethodError]]:
+    """Yields the subclasses that the project defines, also indirect ones."""
     for cls in base.__subclasses__():
         if not issubclass(cls, CallError):
             yield cls
-            yield from _subclasses(cls)
+            yield from subclasses_of(cls)

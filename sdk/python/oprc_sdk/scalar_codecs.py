@@ -6,6 +6,7 @@ import enum
 import functools
 import math
 import re
+import sys
 import types
 from collections.abc import Callable, Iterable
 from datetime import date, datetime, time, timedelta
@@ -56,13 +57,27 @@ class _Scalar(Codec):
 
     def decode(self, tree: Any) -> Any:
         try:
+            if self.name == "number" and type(tree) is int and is_passing.get():
+                return float(tree)
             if type(tree) in self.json_classes:
                 return self.read(tree)
+            if self.name == "integer" and _is_whole(tree):
+                return int(tree)
             if self.read is Decimal and type(tree) is str and is_passing.get():
                 return _finite(Decimal(tree))
         except (ValueError, ArithmeticError):
             pass
         raise self.mismatch(tree)
+
+
+def _is_whole(tree: Any) -> bool:
+    """Whether a passed number such as `1.0` or `1e3` is an integer, as it is for JSON Schema."""
+    return (
+        type(tree) is Decimal
+        and is_passing.get()
+        and tree.adjusted() < sys.int_info.default_max_str_digits
+        and tree == tree.to_integral_value()
+    )
 
 
 def _finite(number: Any) -> Any:
@@ -91,6 +106,7 @@ def _parser(pattern: str, parse: Callable[[str], Any]) -> Callable[[str], Any]:
     form = re.compile(pattern)
 
     def read(text: str) -> Any:
+        text = text.upper()  # RFC 3339 allows `t` and `z`
         if not form.match(text):
             raise ValueError(text)
         return parse(text)
@@ -166,12 +182,18 @@ class ChoiceCodec(Codec):
 
     def __init__(self, name: str, values: Iterable[Any]) -> None:
         self.name = name
+        #: the enum; None for a `Literal`
+        self.cls = values if isinstance(values, type) else None
         self._trees = {(type(value), value): self._tree(value) for value in values}
         self._values = {(type(tree), tree): value for (_, value), tree in self._trees.items()}
         self.is_plain = not any(issubclass(cls, enum.Enum) for cls, _ in self._trees)
 
     def forms(self) -> set[str]:
         return {_form(cls) for cls, _ in self._values}
+
+    def trees(self) -> list[Any]:
+        """The JSON of each case."""
+        return list(self._trees.values())
 
     @staticmethod
     def _tree(value: Any) -> Any:
@@ -195,6 +217,8 @@ class ChoiceCodec(Codec):
         return self._trees[type(value), value]
 
     def decode(self, tree: Any) -> Any:
+        if _is_whole(tree):
+            tree = int(tree)
         if isinstance(tree, list | dict) or (type(tree), tree) not in self._values:
             raise self.mismatch(tree)
         return self._values[type(tree), tree]

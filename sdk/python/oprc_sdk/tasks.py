@@ -10,7 +10,7 @@ from .classes import F, marked, marks_of, parameters_of
 from .context import encoded_event
 from .host import imports
 from .names import wit_name
-from .outcomes import Outcome, Reply, Workflow
+from .outcomes import Outcome, Workflow, is_reply
 from .state import note_write, running
 
 P = ParamSpec("P")
@@ -172,7 +172,7 @@ def _reply_name(reply: object) -> str:
     if inspect.ismethod(reply) and not reply.__name__.startswith("_"):
         cls: type = type(reply.__self__)
         hints = [parameter.annotation for parameter in parameters_of(cls, reply.__name__)]
-        if len(hints) == 1 and Reply in getattr(hints[0], "__bases__", ()):
+        if len(hints) == 1 and is_reply(hints[0]):
             return wit_name(reply.__name__)
     raise TypeError(
         "`reply` is a public method of this object, "

@@ -179,7 +179,7 @@ class TestServer:
                 callee, f"{path}/{call.method}", call.payload, is_async=is_workflow
             )
             if status >= 300:
-                raise _error(call, callee, json.loads(body))
+                raise _error(call, callee, json_text.parse(body))
             return (
                 _Workflow(self, call, callee, json.loads(body)["id"])
                 if is_workflow
@@ -237,7 +237,7 @@ class _Workflow:
 
     def result(self) -> Any:
         body = self._document(f"?wait={_WAIT_TIME}s")
-        document = json.loads(body)
+        document = json_text.parse(body)
         problem = document.get("problem")
         if document["state"] not in ("done", "failed"):
             reason = (
@@ -248,8 +248,7 @@ class _Workflow:
             raise TimeoutError(f"{self._callee} has not ended in {_WAIT_TIME} seconds; {reason}")
         if problem:
             raise _error(self._call, self._callee, problem)
-        # Unlike `json.loads`, this keeps the digits of a `Decimal`.
-        result = json_text.parse(body).get("result")
+        result = document.get("result")
         is_bytes = isinstance(result, dict) and result.keys() == {"$base64"}
         return self._call.result(
             json_text.write(result["$base64"] if is_bytes else result), is_json=True

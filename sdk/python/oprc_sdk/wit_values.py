@@ -26,15 +26,15 @@ from typing import Any, NamedTuple
 from uuid import UUID
 
 from . import json_text
-from .codec import each, passing
+from .codec import each, is_tolerant, passing
 from .composite_codecs import constructed
 from .errors import ValueMismatch, shown
 from .hints import hints_of
 from .names import letters
 from .values import alternatives, codec_of, plain
 
-#: The types that are passed as a `string`.
-TEXT_TYPES = (datetime, date, time, UUID)
+# The types that can be passed as a `string`.
+_TEXT_TYPES = (datetime, date, time, UUID)
 
 _TOKEN = re.compile(r"->|[\w.-]+|\S")
 _F32_MAX = 3.4028235e38
@@ -104,7 +104,8 @@ class Signature:
         return None if kind == "_" else WitType(kind, parts)
 
 
-def _is_generated(cls: Any) -> bool:
+def is_generated(cls: Any) -> bool:
+    """Whether componentize-py has generated a class."""
     return getattr(cls, "__module__", "").partition(".")[0] == "wit_world"
 
 
@@ -126,7 +127,7 @@ def _is_record(cls: object) -> bool:
 
 def _member_hints(hint: Any, value: object) -> dict[str, Any]:
     cls = _record_class([*alternatives(hint), type(value)])
-    return hints_of(cls) if cls and not _is_generated(cls) else {}
+    return hints_of(cls) if cls and not is_generated(cls) else {}
 
 
 def _cases(wit: WitType) -> dict[str, WitType | None] | None:
@@ -172,10 +173,10 @@ def to_tree(wit: WitType, value: Any, hint: Any = Any) -> Any:
         return _case_tree(cases, value)
     match kind:
         case "json":
-            if _is_generated(type(value)):
+            if is_generated(type(value)):
                 return json_text.parse(value.json_text.encode())
             return plain(value) if hint is JsonTree else passing(codec_of(hint).encode, value)
-        case "string" if type(value) in TEXT_TYPES or type(value) is Decimal:
+        case "string" if type(value) in _TEXT_TYPES or type(value) is Decimal:
             check(type(value) in alternatives(hint), getattr(hint, "__name__", kind))
             return str(codec_of(type(value)).encode(value))
         case "string" | "s64" if isinstance(value, enum.Enum):
@@ -346,7 +347,7 @@ def from_tree(wit: WitType, tree: Any, hint: Any = Any) -> Any:
         case "record":
             return _record_value(wit, tree, _record_class(cls for cls, _ in options))
     if all(cls is not type(tree) for cls, _ in options) and any(
-        cls in (*TEXT_TYPES, Decimal, typing.Literal) for cls, _ in options
+        cls in (*_TEXT_TYPES, Decimal, typing.Literal) for cls, _ in options
     ):
         return passing(codec_of(hint).decode, tree)
     cls, _ = declared(enum.Enum)
@@ -357,7 +358,7 @@ def from_tree(wit: WitType, tree: Any, hint: Any = Any) -> Any:
 
 
 def _json_value(tree: Any, hint: Any) -> Any:
-    for cls in filter(_is_generated, alternatives(hint)):
+    for cls in filter(is_generated, alternatives(hint)):
         return cls(json_text.write(tree).decode())
     return (
         json.loads(json_text.write(tree))
@@ -376,7 +377,10 @@ def _record_value(wit: WitType, tree: Any, cls: Any) -> Any:
         spelled = spellings.get(letters(name), name.replace("-", "_"))
         return spelled, from_tree(member_type, tree[name], hints.get(spelled, Any))
 
-    values = dict(each(wit.parts, member, ".{}"))
+    parts = wit.parts
+    if cls and is_tolerant.get():
+        parts = [part for part in parts if letters(part[0]) in spellings]
+    values = dict(each(parts, member, ".{}"))
     return constructed(cls, values) if dataclasses.is_dataclass(cls) else values
 
 

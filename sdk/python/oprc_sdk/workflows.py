@@ -11,7 +11,6 @@ asyncio is imported late, so that a class without `async` methods does not conta
 import copy
 import functools
 import inspect
-import json
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from datetime import datetime, timedelta
@@ -21,12 +20,12 @@ from . import json_text, runtime
 from .calls import Call, addressed, due_of, milliseconds
 from .classes import marked
 from .composite_codecs import is_tag
-from .errors import CallError, MethodError, ValueMismatch
+from .errors import CallError, MethodError, ValueMismatch, members_of
 from .host import imports
 from .outcomes import Workflow, exception_of, method_error, returned_error, tagged_payload
 from .state import ObjectState
 from .tasks import task_call
-from .values import SELF_DESCRIBING, codec_of, to_json
+from .values import SELF_DESCRIBING, codec_of
 
 P = ParamSpec("P")
 S = TypeVar("S")
@@ -77,7 +76,7 @@ class Flow:
             tree = json_text.parse(recorded)
             if not is_tag(tree) or tree["$type"] != _ERROR_TAG:
                 return cast(T, SELF_DESCRIBING.decode(tree))
-        raise method_error(json.loads(recorded)["$value"])
+        raise method_error(tree["$value"])
 
     def set(self, name: str, /, **attributes: object) -> None:
         """A step that assigns attributes of the object: `flow.set("paid", status=Status.PAID)`.
@@ -275,7 +274,7 @@ def run_turn(state: ObjectState, method: Callable[[Flow], Coroutine[Any, Any, T]
     try:
         return run_workflow(method(flow), flow._deliver_next)
     except Exception as raised:
-        errors = list(_members(raised))
+        errors = members_of(raised)
     # A bug in a `TaskGroup` must not be hidden by a failure beside it.
     for error in errors:
         if not isinstance(error, MethodError) and not _failed_step(error):
@@ -290,19 +289,11 @@ def _failed_step(error: Exception) -> str | None:
     return error.step if isinstance(error, CallError) else None
 
 
-def _members(error: Exception) -> Iterator[Exception]:
-    if isinstance(error, ExceptionGroup):
-        for member in error.exceptions:
-            yield from _members(member)
-    else:
-        yield error
-
-
 def _record(function: Callable[[], object]) -> bytes:
     try:
         result = function()
     except MethodError as error:
-        return to_json({"$type": _ERROR_TAG, "$value": tagged_payload(error)})
+        return json_text.write({"$type": _ERROR_TAG, "$value": tagged_payload(error)})
     if inspect.iscoroutine(result):
         result.close()
         raise TypeError("its function cannot be async; wait with flow.task or flow.call")

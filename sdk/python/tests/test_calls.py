@@ -29,6 +29,8 @@ class Line:
 class Stock:
     def take_all(self, line: Line, count: int) -> Line: ...
     def clear(self) -> None: ...
+    def label(self, text: str | None = None, size: int = 2) -> Line: ...
+    def restock(self, line: Line) -> None: ...
 
 
 class HostError(Exception):
@@ -41,7 +43,11 @@ class HostError(Exception):
 SIGNATURES = {
     "take-all": (
         "take-all: func(line: record { unit-price: u64 }, count: u32) -> record { unit-price: u64 }"
-    )
+    ),
+    "label": (
+        "label: func(text: option<record { json-text: string }>, size: option<s64>) "
+        "-> record { json-text: string }"
+    ),
 }
 
 
@@ -108,6 +114,24 @@ class CallsTest(unittest.TestCase):
                 ("Stock", "take-all", b'[{"unit-price":4},2]'),
             ],
         )
+
+    def test_none_and_an_absent_argument_stay_apart(self) -> None:
+        self.answer = b'{"unit_price":5}'
+        remote(Stock, "apple").label(None)
+        remote(Stock, "apple").label(size=3)
+        self.assertEqual([call[2] for call in self.calls], [b"[null,2]", b'{"size":3}'])
+
+    def test_result_may_have_gained_members(self) -> None:
+        self.answer = b'{"unit_price":5,"currency":"EUR"}'
+        self.assertEqual(remote(Stock, "apple").label(), Line(5))
+
+    def test_message_without_a_signature_has_only_declared_members(self) -> None:
+        @dataclass
+        class Purchase(Line):
+            margin: int
+
+        message(Stock, "apple").restock(Purchase(4, 1))
+        self.assertEqual(self.calls[0][2], b'[{"unit_price":4}]')
 
     def test_argument_out_of_range_is_rejected(self) -> None:
         for price in (-1, 2**64, 0.5, True):

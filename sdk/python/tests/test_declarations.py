@@ -65,39 +65,68 @@ def received(hint: Any, text: str) -> Any:
 class DeclarationsTest(unittest.TestCase):
     def test_values_arrive_with_their_types_and_have_the_json_of_their_source(self) -> None:
         day = date(2026, 1, 2)
-        for hint, wit, value, text in [
-            (set[int], "list<s64>", {-1}, "[-1]"),
-            (Sequence[date] | None, "option<list<string>>", [day], '["2026-01-02"]'),
+        for hint, value, text in [
+            (set[int], {-1}, "[-1]"),
+            (Sequence[date] | None, [day], '["2026-01-02"]'),
             (
                 tuple[UUID, Decimal],
-                "tuple<string, json>",
                 (UUID(int=0), Decimal("1.0")),
                 f'["{UUID(int=0)}",1.0]',
             ),
-            (datetime, "string", datetime(2026, 1, 2, tzinfo=UTC), '"2026-01-02T00:00:00+00:00"'),
-            (timedelta, "json", timedelta(seconds=1), "1.000000"),
-            (Colour, "enum { dark-green }", Colour.DARK_GREEN, '"dark-green"'),
-            (Status, "string", Status.ON_HOLD, '"on_hold"'),
-            (Swapped, "string", Swapped.A, '"b"'),
-            (Level, "s64", Level.LOW, "1"),
-            (Literal["a", "b"], "enum { a, b }", "b", '"b"'),
+            (datetime, datetime(2026, 1, 2, tzinfo=UTC), '"2026-01-02T00:00:00+00:00"'),
+            (timedelta, timedelta(seconds=1), "1.000000"),
+            (Colour, Colour.DARK_GREEN, '"dark-green"'),
+            (Status, Status.ON_HOLD, '"on_hold"'),
+            (Swapped, Swapped.A, '"b"'),
+            (Level, Level.LOW, "1"),
+            (Literal["a", "b"], "b", '"b"'),
             (
                 Visit,
-                "record { day: string, price: option<json> }",
                 Visit(day, Decimal(2)),
                 '{"day":"2026-01-02","price":2}',
             ),
-            (Line, "json", Line(Decimal("4.50")), '{"unit_price":4.50,"count":1,"total":4.50}'),
-            (Note, "json", {}, "{}"),
-            (dict[int, bytes], "json", {1: b"a"}, '{"1":"YQ=="}'),
-            (Decimal | str, "json", "1", '"1"'),
-            (Any, "json", day, '{"$type":"date","$value":"2026-01-02"}'),
+            (Line, Line(Decimal("4.50")), '{"unit_price":4.50,"count":1,"total":4.50}'),
+            (Note, {}, "{}"),
+            (dict[int, bytes], {1: b"a"}, '{"1":"YQ=="}'),
+            (Decimal | str, "1", '"1"'),
+            (Any, day, '{"$type":"date","$value":"2026-01-02"}'),
         ]:
             with self.subTest(hint):
-                derived = signature_for(hint).replace("record { json-text: string }", "json")
-                self.assertEqual(derived, f"take: func(value: {wit}) -> result<_, json>")
                 self.assertEqual(sent(hint, value), text)
                 self.assertEqual(repr(received(hint, text)), repr(value))
+
+    def test_wit_carries_scalars_as_they_are_and_all_else_as_json(self) -> None:
+        class Shop:
+            def take(self, a: int, b: str | None, c: bytes = b"", *d: bool) -> float: ...
+
+        signature = Interface("Shop", Shop).signatures["take"]
+        self.assertEqual(
+            signature.replace("record { json-text: string }", "json"),
+            "take: func(a: s64, b: json, c: option<list<u8>>, d: option<json>) "
+            "-> result<f64, json>",
+        )
+
+    def test_undeclared_members_are_not_passed(self) -> None:
+        @dataclass
+        class PrivateStay(Stay):
+            guest: str = "ann"
+
+        stay = PrivateStay(date(2026, 1, 2))
+        text = '{"day":"2026-01-02","price":null}'
+        self.assertEqual(sent(list[Visit], [stay]), f"[{text}]")
+        self.assertEqual(sent(Visit | Stay, stay), f'{{"$type":"Stay","$value":{text}}}')
+        self.assertEqual(sent(Note | None, {"text": "a", "secret": object()}), '{"text":"a"}')
+
+    def test_number_arrives_with_its_declared_type(self) -> None:
+        hint = tuple[int, Level, float, int | float, float | int]
+        self.assertEqual(
+            repr(received(hint, "[1e3, 1.0, 1, 1.0, 1]")), repr((1000, Level.LOW, 1.0, 1.0, 1))
+        )
+
+    def test_map_that_looks_like_a_tag_is_a_map(self) -> None:
+        for hint in (Any, dict[str, str] | None):
+            value = received(hint, '{"$type":"a","$value":"b"}')
+            self.assertEqual(value, {"$type": "a", "$value": "b"})
 
     def test_more_special_values_are_passed_as_declared(self) -> None:
         self.assertEqual(sent(dict[str, list[str]], {"a": (Status.ON_HOLD,)}), '{"a":["on_hold"]}')

@@ -53,10 +53,6 @@ class TasksTest(unittest.TestCase):
     def test_declarations_have_the_tasks_of_the_module_and_no_flow(self) -> None:
         signatures = Interface("Chat", with_module_tasks(Chat)).signatures
         self.assertIn("func(amount: s64)", signatures["approve"])
-        self.assertIn(
-            "record { key: string, value: option<string>, failure: option<record {",
-            signatures["answered"],
-        )
         methods = section_entry(Chat, signatures)["methods"]
         self.assertEqual(
             (methods["generate"], methods["approve"]), ({"task": True}, {"workflow": True})

@@ -3,11 +3,11 @@ from dataclasses import dataclass, field
 from datetime import date, datetime, timedelta
 from decimal import Decimal
 from enum import Enum, StrEnum
-from typing import Any
+from typing import Any, NotRequired, TypedDict
 from uuid import UUID
 
 from jobs import Jobs  # noqa: F401 (a class of oprc.toml)
-from oprc_sdk import Change, MethodError, atomic, message, readonly, remote, socket, timer
+from oprc_sdk import Change, MethodError, atomic, message, raises, readonly, remote, socket, timer
 
 GREETING = "hello"
 
@@ -30,7 +30,7 @@ class Line:
 
 @dataclass
 class Result:
-    """A record of WIT, with a name that the generated bindings have too."""
+    """It has a name that the generated bindings have too."""
 
     id: UUID
     at: datetime
@@ -45,6 +45,20 @@ class Result:
 
 
 @dataclass
+class Purchase(Line):
+    margin: int = 1
+
+
+class Patch(TypedDict):
+    name: NotRequired[str]
+    avatar: NotRequired[str | None]
+
+
+class TooDear(MethodError):
+    payload: Line
+
+
+@dataclass
 class Store:
     kept: Result | None = None
     changes: list[Change] = field(default_factory=list)
@@ -52,6 +66,10 @@ class Store:
     def write(self, value: Result) -> Result:
         self.kept = value
         return value
+
+    @raises(TooDear)
+    def refuse(self, price: Decimal | None) -> None:
+        raise TooDear(Purchase(price)) if price else MethodError("no price")
 
     def later(self, value: Result) -> None:
         timer(self, "write", delay=timedelta(hours=1)).write(value)
@@ -83,6 +101,14 @@ class Shop:
     def double(self, line: Line) -> Line:
         return Line(line.unit_price * 2, Status.ON_HOLD)
 
+    def patch(self, patch: Patch) -> tuple[Patch, Line]:
+        return patch | {"role": "admin"}, Purchase(Decimal(1))
+
+    @raises(str)
+    def buy(self, price: Decimal | None) -> None:
+        self.items.append("bought")
+        remote(Store, "refusing").refuse(price)
+
     def pass_on(self, value: Result) -> Result:
         message(Store, "sent").write(value)
         return remote(Store, "called").write(value)
@@ -95,7 +121,7 @@ class Shop:
     def größe(self) -> int:
         return 1 // len(self.items)
 
-    def json(self, value):
+    def json(self, value: Any) -> Any:
         return value
 
     def hidden_timer(self) -> None:

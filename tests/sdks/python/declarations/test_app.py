@@ -13,7 +13,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from app import Line, Result, Shop, Size, Status, Store
+from app import Line, Result, Shop, Size, Status, Store, TooDear
 from oprc_sdk import CallError
 from oprc_sdk.testing import TestServer
 
@@ -69,6 +69,7 @@ def test_rest_has_the_names_of_the_source(oprc: TestServer) -> None:
         == '{"unit_price":9.00,"status":"on_hold"}'
     )
     assert rest(oprc, f"{invoke}/sendMessage", '{"from_": "ann"}') == '"hello ann 2 10"'
+    assert rest(oprc, f"{invoke}/sendMessage", '["ann", 1, null]') == '"hello ann 1 None"'
     assert oprc.object(Shop).sendMessage("ann", limit=None) == "hello ann 2 None"
 
 
@@ -80,8 +81,27 @@ def test_class_has_its_own_methods_with_their_marks_and_docs(oprc: TestServer) -
 
 def test_wrong_argument_is_the_mistake_of_the_caller(oprc: TestServer) -> None:
     with pytest.raises(urllib.error.HTTPError) as raised:
-        rest(oprc, "Shop/objects/rest/invoke/double", '{"line": {"price": 4}}')
-    assert raised.value.code == 400 and b"Line has no such member" in raised.value.read()
+        rest(oprc, "Shop/objects/rest/invoke/double", '{"line": {"unit_price": 4, "rebate": 4}}')
+    assert raised.value.code == 400 and b"rebate" in raised.value.read()
+
+
+@pytest.mark.parametrize("patch", [{}, {"avatar": None}, {"name": "Ann"}])
+def test_result_has_only_declared_members(oprc: TestServer, patch: dict[str, str | None]) -> None:
+    result = rest(oprc, "Shop/functions/patch", json.dumps([patch]))
+    assert json.loads(result) == [patch, {"unit_price": 1, "status": "new"}]
+
+
+def test_uncaught_error_of_a_callee_keeps_its_class_and_payload(oprc: TestServer) -> None:
+    shop = oprc.object(Shop)
+    with pytest.raises(TooDear) as raised:
+        shop.buy(VALUE.total)
+    assert raised.value.payload == Line(VALUE.total)
+    assert shop.list() == []
+
+
+def test_undeclared_error_is_a_bug(oprc: TestServer) -> None:
+    with pytest.raises(CallError, match=r"does not declare; .* @raises.*\(trap\)"):
+        oprc.object(Store).refuse(None)
 
 
 def test_error_of_an_atomic_method_undoes_its_calls(oprc: TestServer) -> None:

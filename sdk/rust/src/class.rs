@@ -3,7 +3,7 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::object::{self, CallError, Due, Object};
+use crate::object::{self, CallError, Due, Object, with_typed_error};
 
 /// Declares methods of a class, so that the compiler checks their calls.
 ///
@@ -164,7 +164,7 @@ impl Target for Object {
         method: &str,
         arguments: impl Serialize,
     ) -> Self::Output<R, E> {
-        with_typed_error(method, self.call(method, arguments))
+        self.call_typed(method, &arguments)
     }
 }
 
@@ -210,24 +210,6 @@ impl Target for Timer {
 pub fn wit_name(name: &str) -> String {
     let name = name.trim_start_matches("r#").trim_end_matches('_');
     name.replace('_', "-")
-}
-
-/// Parses the JSON of a method's own error.
-pub(crate) fn with_typed_error<R, E: DeserializeOwned>(
-    method: &str,
-    result: Result<R, CallError>,
-) -> Result<R, CallError<E>> {
-    result.map_err(|error| match error {
-        CallError::Method(json) => match object::parse("error", method, json.as_bytes()) {
-            Ok(error) => CallError::Method(error),
-            Err(detail) => CallError::Problem {
-                code: "function-error".to_owned(),
-                detail,
-            },
-        },
-        CallError::UnexpectedResult(detail) => CallError::UnexpectedResult(detail),
-        CallError::Problem { code, detail } => CallError::Problem { code, detail },
-    })
 }
 
 #[cfg(test)]

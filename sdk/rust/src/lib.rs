@@ -63,7 +63,7 @@ pub use event::emit;
 pub use field::Field;
 pub use field_list::FieldList;
 pub use field_map::FieldMap;
-pub use object::{CallError, Due, Object, cancel_timer, set_timer};
+pub use object::{CallError, Due, Object, OrPropagate, cancel_timer, set_timer};
 pub use query::{Condition, FoundObject, Page, Query};
 /// Any JSON value.
 pub use serde_json::Value as Json;

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use crate::bindings::oprc::odgm::messages::{self, Options};
 use crate::bindings::oprc::odgm::objects;
 use crate::bindings::oprc::odgm::types::ObjectRef;
-use crate::{Bytes, IS_COMPONENT, context, require_component, storage};
+use crate::{Bytes, IS_COMPONENT, Json, abort, context, require_component, storage};
 
 /// An object, by its class and id.
 #[derive(Debug, Clone)]
@@ -35,7 +35,7 @@ const PARSE_ERROR_CHARS_MAX: usize = 200;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CallError<E = String> {
     /// The method returned its own error: with the type that [`class!`](crate::class!) declares,
-    /// otherwise as JSON text.
+    /// otherwise as [`Json`]. The untyped calls of a test have its JSON text.
     Method(E),
     /// The method could not run or was aborted. The code is `function-error` if its own error does
     /// not have the declared type.
@@ -61,6 +61,37 @@ impl<E: fmt::Display> fmt::Display for CallError<E> {
 }
 
 impl<E: fmt::Debug + fmt::Display> std::error::Error for CallError<E> {}
+
+/// Passes the failure of a call on to the caller of this method, like an uncaught exception.
+pub trait OrPropagate<R> {
+    /// Returns the result of the call. Without one, this method ends and stores nothing.
+    ///
+    /// The called method's own error reaches the caller as `function-error` with its value,
+    /// whatever the error type of this method. Any other failure is a `trap`.
+    ///
+    /// # Panics
+    /// In a unit test, if the call has failed.
+    fn or_propagate(self) -> R;
+}
+
+impl<R, E: Serialize> OrPropagate<R> for Result<R, CallError<E>> {
+    fn or_propagate(self) -> R {
+        let failure = match self {
+            Ok(result) => return result,
+            Err(CallError::Method(error)) => {
+                let json = storage::to_json("the error", &error);
+                let json = String::from_utf8_lossy(&json).into_owned();
+                if IS_COMPONENT {
+                    context::propagate(&json);
+                }
+                CallError::Method(json)
+            }
+            Err(CallError::Problem { code, detail }) => CallError::Problem { code, detail },
+            Err(CallError::UnexpectedResult(detail)) => CallError::UnexpectedResult(detail),
+        };
+        abort(&format!("a call has no result: {failure}"))
+    }
+}
 
 impl Object {
     /// The object of a class with this id.
@@ -92,10 +123,20 @@ impl Object {
         &self,
         method: &str,
         arguments: impl Serialize,
-    ) -> Result<R, CallError> {
-        call(&self.0.class, method, &arguments, |payload| {
+    ) -> Result<R, CallError<Json>> {
+        self.call_typed(method, &arguments)
+    }
+
+    /// Like [`Self::call`], for a method whose own error is an `E`.
+    pub(crate) fn call_typed<R: DeserializeOwned, E: DeserializeOwned>(
+        &self,
+        method: &str,
+        arguments: &impl Serialize,
+    ) -> Result<R, CallError<E>> {
+        let result = call(&self.0.class, method, arguments, |payload| {
             objects::invoke(&self.0, method, payload)
-        })
+        });
+        with_typed_error(method, result)
     }
 
     /// Sends a durable message that gets exactly one reply, like a [task](crate::task): the method
@@ -190,6 +231,24 @@ fn returns_bytes(signature: &str) -> bool {
 /// would drop the writes of a caller whose earlier calls stand.
 pub(crate) fn parse_result<R: DeserializeOwned>(method: &str, json: &[u8]) -> Result<R, CallError> {
     parse("result", method, json).map_err(CallError::UnexpectedResult)
+}
+
+/// Parses the JSON of a method's own error.
+pub(crate) fn with_typed_error<R, E: DeserializeOwned>(
+    method: &str,
+    result: Result<R, CallError>,
+) -> Result<R, CallError<E>> {
+    result.map_err(|error| match error {
+        CallError::Method(json) => match parse("error", method, json.as_bytes()) {
+            Ok(error) => CallError::Method(error),
+            Err(detail) => CallError::Problem {
+                code: "function-error".to_owned(),
+                detail,
+            },
+        },
+        CallError::UnexpectedResult(detail) => CallError::UnexpectedResult(detail),
+        CallError::Problem { code, detail } => CallError::Problem { code, detail },
+    })
 }
 
 /// Parses the `part` of a method's answer, its result or its error. The error describes the

@@ -28,8 +28,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::class::with_typed_error;
-use crate::object::{parse_result, to_payload};
+use crate::object::{parse_result, to_payload, with_typed_error};
 use crate::{CallError, Target};
 
 /// Time for which a call is repeated while the server starts again.

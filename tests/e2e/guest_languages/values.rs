@@ -44,6 +44,7 @@ async fn values_arrive_as_they_were(language: Language, components: &Components)
 
     generated_values_are_passed_and_stored(&class).await;
     bytes_are_passed(&class).await;
+    uncaught_error_of_a_callee_keeps_its_value(&class).await;
     numbers_out_of_range_are_rejected(&class, language).await;
     changes_of_collections_are_stored(&class).await;
     types_beyond_json_come_back(&class).await;
@@ -206,6 +207,18 @@ async fn bytes_are_passed(class: &Class) {
             .await;
         assert_eq!(reply.expect(200).json(), data);
     }
+}
+
+async fn uncaught_error_of_a_callee_keeps_its_value(class: &Class) {
+    let object = class.object("relay");
+    let reply = object.invoke("relay-refusal", json!(["other", "sold out"]));
+    let problem = reply.await.problem(Code::FunctionError);
+    assert_eq!(problem["error"], "sold out");
+    object.get().await.expect(404);
+
+    // A call of the object itself is refused by the platform, and so has no error of a method.
+    let reply = object.invoke("relay-refusal", json!([object.id, "sold out"]));
+    reply.await.problem(Code::Trap);
 }
 
 async fn numbers_out_of_range_are_rejected(class: &Class, language: Language) {

@@ -4,7 +4,7 @@ from decimal import Decimal
 from enum import Flag, StrEnum, auto
 from uuid import UUID, uuid4
 
-from oprc_sdk import FieldList, FieldMap, message, remote, socket
+from oprc_sdk import FieldList, FieldMap, MethodError, message, remote, socket
 
 
 class Colour(StrEnum):
@@ -112,6 +112,13 @@ class Values:
 
     def relay_bytes(self, id: str, data: bytes) -> bytes:
         return remote(Values, id).echo_bytes(data)
+
+    def refuse(self, reason: str) -> None:
+        raise MethodError(reason)
+
+    def relay_refusal(self, id: str, reason: str) -> None:
+        self.count = 1
+        remote(Values, id).refuse(reason)
 
     async def add(self, by: int) -> int:
         self.count += by

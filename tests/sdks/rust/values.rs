@@ -1,7 +1,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::UNIX_EPOCH;
 
-use oprc_sdk::{Bytes, Due, Field, FieldList, FieldMap, message, remote, socket};
+use oprc_sdk::{Bytes, Due, Field, FieldList, FieldMap, OrPropagate, message, remote, socket};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +24,7 @@ oprc_sdk::class! {
         fn keep(value: json::Sample);
         fn echo_bytes(data: Bytes) -> Bytes;
         fn read_serial() -> String;
+        fn refuse(reason: String) -> Result<(), String>;
     }
 }
 
@@ -92,6 +93,15 @@ impl Guest for Component {
 
     fn relay_bytes(id: String, data: Vec<u8>) -> Vec<u8> {
         remote::<Values>(id).echo_bytes(Bytes(data)).unwrap().0
+    }
+
+    fn refuse(reason: String) -> Result<(), String> {
+        Err(reason)
+    }
+
+    fn relay_refusal(id: String, reason: String) {
+        COUNT.set(&1);
+        remote::<Values>(id).refuse(reason).or_propagate();
     }
 
     fn add(by: u32) -> u32 {

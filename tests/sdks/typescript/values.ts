@@ -1,6 +1,6 @@
 import type * as world from "local:guest/guest";
 import type { Point, Sample } from "local:guest/guest";
-import { type Exports, FieldList, FieldMap, message, remote, socket } from "oprc-sdk";
+import { type Exports, FieldList, FieldMap, message, MethodError, remote, socket } from "oprc-sdk";
 
 class Money {
   constructor(public cents: bigint) {}
@@ -66,6 +66,15 @@ export default class Values implements Methods {
 
   relayBytes(id: string, data: Uint8Array): Uint8Array {
     return remote<Values>("Values", id).echoBytes(data);
+  }
+
+  refuse(reason: string): void {
+    throw new MethodError(reason);
+  }
+
+  relayRefusal(id: string, reason: string): void {
+    this.count = 1;
+    remote<Values>("Values", id).refuse(reason);
   }
 
   async add(by: number): Promise<number> {

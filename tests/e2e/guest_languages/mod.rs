@@ -2,8 +2,10 @@
 //! their unit tests. A guest in C runs.
 
 mod evolution;
+mod generated_types;
 mod jobs;
 mod projects;
+mod schemas;
 mod values;
 
 use std::fs;

@@ -223,7 +223,8 @@ fn web_platform_and_npm_packages_work_as_in_node() {
     shell(&root().join("tests/sdks/typescript/runtime"), &commands);
 }
 
-fn shell(folder: &Path, command: &str) {
+/// Runs a command that must succeed.
+pub(super) fn shell(folder: &Path, command: &str) {
     let done = Command::new("sh")
         .args(["-c", command])
         .current_dir(folder)

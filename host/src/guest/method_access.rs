@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 use super::external_access::{ExternalAccess, RunMode};
 use crate::changes::buffered_changes::{BufferedChanges, FieldExpirations};
-use crate::changes::write_buffer::Lookup;
+use crate::changes::write_buffer::{Lookup, WriteBuffer};
 use crate::durable::state_machine::LazyTurn;
 use crate::grid::object_client::ObjectClient;
 use crate::turn::snapshot::TurnSnapshot;
@@ -38,6 +38,9 @@ pub(crate) struct MethodAccess {
     /// The run has set an initial value. Its result is valid only if its changes commit, even if
     /// the method is read-only.
     pub(crate) has_initialized: bool,
+    /// The fields with their initial values, while the object does not exist. They become changes
+    /// only if a write creates it.
+    tentative: Option<Box<WriteBuffer>>,
     /// The run upgrades the state of its object, before its method.
     is_upgrading: bool,
 }
@@ -57,7 +60,15 @@ impl MethodAccess {
             lease: None,
             workflow: None,
             has_initialized: false,
+            tentative: None,
             is_upgrading: false,
+        }
+    }
+
+    /// Keeps the initial values that the run has used, because it now creates the object.
+    fn adopt_tentative(&mut self) {
+        if let Some(fields) = self.tentative.take() {
+            self.changes.fields = *fields;
         }
     }
 
@@ -97,7 +108,8 @@ impl ObjectAccess for MethodAccess {
     }
 
     fn get(&mut self, key: &FieldKey) -> Result<Option<Bytes>, Problem> {
-        match self.changes.fields.get(key) {
+        let fields = self.tentative.as_deref().unwrap_or(&self.changes.fields);
+        match fields.get(key) {
             Lookup::Buffered(value) => Ok(value),
             Lookup::NotBuffered => self.snapshot.live_field(key),
         }
@@ -105,6 +117,7 @@ impl ObjectAccess for MethodAccess {
 
     fn set(&mut self, key: FieldKey, value: Bytes) -> Result<(), Problem> {
         self.check_writable("set", key.as_str())?;
+        self.adopt_tentative();
         self.changes
             .fields
             .set(key, value, &self.snapshot.location.limits)
@@ -112,7 +125,10 @@ impl ObjectAccess for MethodAccess {
 
     fn initialize(&mut self, key: FieldKey, value: Bytes) -> Result<(), Problem> {
         if !self.exists() {
-            return Ok(());
+            let fields = self
+                .tentative
+                .get_or_insert_with(|| Box::new(self.changes.fields.clone()));
+            return fields.set(key, value, &self.snapshot.location.limits);
         }
         self.has_initialized = true;
         self.changes
@@ -124,8 +140,9 @@ impl ObjectAccess for MethodAccess {
         self.check_writable("delete", key.as_str())?;
         let exists = self.get(key)?.is_some();
         if exists {
-            self.changes
-                .fields
+            self.tentative
+                .as_deref_mut()
+                .unwrap_or(&mut self.changes.fields)
                 .delete(key.clone(), &self.snapshot.location.limits)?;
         }
         Ok(exists)
@@ -175,12 +192,16 @@ impl ObjectAccess for MethodAccess {
     fn clear(&mut self) -> Result<(), Problem> {
         self.check_writable("clear", "")?;
         self.changes.fields.clear();
+        self.tentative = None;
         self.changes.expirations = FieldExpirations::default();
         Ok(())
     }
 
     fn expire(&mut self, key: FieldKey, after_ms: Option<u64>) -> Result<(), Problem> {
         self.check_writable("expire", key.as_str())?;
+        if after_ms.is_some() {
+            self.adopt_tentative();
+        }
         let due_ms = after_ms.map(|ms| self.now_ms().saturating_add(ms));
         self.changes
             .expirations
@@ -250,7 +271,8 @@ impl ObjectAccess for MethodAccess {
     fn buffered_bytes(&self) -> usize {
         let durable = self.external.mode.durable();
         let journal = durable.and_then(|turn| turn.journal.get());
-        self.changes.memory_bytes() + journal.map_or(0, |journal| journal.bytes())
+        let tentative = self.tentative.as_deref().map_or(0, WriteBuffer::bytes);
+        self.changes.memory_bytes() + tentative + journal.map_or(0, |journal| journal.bytes())
     }
 
     fn instance_reuse(&self) -> InstanceReuse {
@@ -260,6 +282,7 @@ impl ObjectAccess for MethodAccess {
     fn restart(&mut self) {
         self.changes = BufferedChanges::default();
         self.has_initialized = false;
+        self.tentative = None;
         self.is_upgrading = false;
         if let RunMode::Durable(turn) = &mut self.external.mode {
             turn.restart();

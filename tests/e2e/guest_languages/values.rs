@@ -338,6 +338,8 @@ async fn computed_initial_value_is_the_same_in_each_read(class: &Class) {
     let absent = class.object("absent");
     absent.invoke("read-serial", json!([])).await.expect(200);
     absent.get().await.problem(Code::NotFound);
+    let created = absent.invoke("register", json!([])).await.expect(200);
+    assert_eq!(created.json(), absent.fields().await["serial"]);
 }
 
 async fn sockets_get_binary_and_text_messages(class: &Class) {

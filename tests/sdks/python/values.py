@@ -104,6 +104,11 @@ class Values:
     def read_serial(self) -> str:
         return str(self.serial)
 
+    def register(self) -> str:
+        serial = self.read_serial()
+        self.count = 1
+        return serial
+
     def relay_serial(self, id: str) -> str:
         return remote(Values, id).read_serial()
 

@@ -74,6 +74,12 @@ impl Guest for Component {
         SERIAL.get().0
     }
 
+    fn register() -> String {
+        let serial = Self::read_serial();
+        COUNT.set(&1);
+        serial
+    }
+
     fn relay_serial(id: String) -> String {
         remote::<Values>(id).read_serial().unwrap()
     }

@@ -56,6 +56,12 @@ export default class Values implements Methods {
     return this.serial;
   }
 
+  register(): string {
+    const serial = this.readSerial();
+    this.count = 1;
+    return serial;
+  }
+
   relaySerial(id: string): string {
     return remote<Values>("Values", id).readSerial();
   }

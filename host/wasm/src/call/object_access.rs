@@ -54,7 +54,7 @@ pub trait ObjectAccess: Any + Send {
     fn set(&mut self, _key: FieldKey, _value: Bytes) -> Result<(), Problem> {
         Err(no_object())
     }
-    /// Sets a field to its initial value, if the object exists. A read-only method may do this too.
+    /// Sets a field to its initial value without creating the object. A read-only method may too.
     fn initialize(&mut self, key: FieldKey, value: Bytes) -> Result<(), Problem> {
         if self.exists() {
             self.set(key, value)?;

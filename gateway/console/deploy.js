@@ -1,44 +1,40 @@
-// Deploys a component that is dropped into the page, after it has shown what changes.
+// Deploys a project that is dropped into the page, after it has shown what changes.
 
-import { parse, path, send } from "./api.js";
+import { ApiError, parse, path, send } from "./api.js";
 import { failure, h, href, notify, table } from "./dom.js";
-
-/** The first class of a manifest. */
-const MANIFEST_NAME = /^\[?\[class\][^[]*?^name\s*=\s*["']([^"']+)["']/m;
 
 /** A form that takes files also if they are dropped anywhere in the page, until `signal` aborts. */
 export function deployForm({ signal }) {
-  const files = new Map();
+  let manifest;
+  let components = [];
   const chosen = h("p", { role: "status" });
   const result = h("div", { "aria-live": "polite" });
   const clear = () => result.replaceChildren(); // it is about other input
-  const name = h("input", {
-    required: true,
-    autocomplete: "off",
-    spellcheck: "false",
-    oninput: clear,
-  });
+  const textInput = () => h("input", { autocomplete: "off", spellcheck: "false", oninput: clear });
+  const name = textInput();
+  const loseState = textInput();
   const force = h("input", { type: "checkbox", onchange: clear });
   const canary = h("input", { type: "number", min: 1, max: 99, oninput: clear });
 
   const add = async (added) => {
     clear();
-    for (const file of added) {
-      files.set(file.name.endsWith(".toml") ? "manifest" : "component", file);
-    }
-    chosen.textContent = [...files.values()]
+    const isManifest = (file) => file.name.endsWith(".toml");
+    manifest = [...added].find(isManifest) ?? manifest;
+    const others = [...added].filter((file) => !isManifest(file));
+    if (others.length) components = others;
+    chosen.textContent = [manifest ?? [], components]
+      .flat()
       .map((file) => `${file.name} (${Math.ceil(file.size / 1024)} KiB)`)
       .join(", ");
-    name.value ||= (await files.get("manifest")?.text())?.match(MANIFEST_NAME)?.[1] ?? "";
-    if (files.has("component") && name.value) await check();
+    if (components.length && (manifest || name.value)) await check();
     else name.focus();
   };
-  const upload = async (target, query) => {
+  const upload = async (query) => {
     const body = new FormData();
-    for (const [part, file] of files) body.append(part, file);
-    return parse(
-      await (await send("PUT", path(["classes", target], query), { body, signal })).text(),
-    );
+    if (manifest) body.append("manifest", manifest);
+    for (const file of components) body.append("component", file);
+    const response = await send("POST", path(["deployments"], query), { body, signal });
+    return parse(await response.text());
   };
   const run = async (state, action) => {
     result.replaceChildren(h("p", { role: "status" }, state));
@@ -48,19 +44,27 @@ export function deployForm({ signal }) {
       if (!signal.aborted) result.replaceChildren(failure(error));
     }
   };
+  const deploy = (query) =>
+    run("Deploying…", async () => {
+      const { classes } = await upload(query);
+      notify(classes.map((it) => `Version ${it.version} of ${it.class} is deployed.`).join(" "));
+      location.hash = href("classes", classes[0].class);
+    });
   const check = () =>
-    run("The component is being compiled…", async () => {
-      if (!files.has("component")) throw new Error("Choose a component, which is a .wasm file.");
-      const target = name.value.trim();
-      const query = { force: force.checked || undefined, canary: canary.value };
-      const preview = await upload(target, { ...query, dry_run: true });
-      const deploy = () =>
-        run("Deploying…", async () => {
-          const { version } = await upload(target, query);
-          notify(`Version ${version} of ${target} is deployed.`);
-          location.hash = href("classes", target);
-        });
-      result.replaceChildren(...changes(preview, deploy));
+    run("Compiling…", async () => {
+      if (!components.length) throw new Error("Choose a component, which is a .wasm file.");
+      if (!manifest && !name.value) throw new Error("Name the class, or choose a manifest.");
+      const query = {
+        class: name.value.trim(),
+        force: force.checked || undefined,
+        lose_state: loseState.value.split(",").map((field) => field.trim()),
+        canary: canary.value,
+      };
+      const plan = await upload({ ...query, dry_run: true });
+      result.replaceChildren(
+        ...plan.classes.flatMap(changes),
+        ...verdict(plan, () => deploy(query)),
+      );
     });
 
   const input = h("input", {
@@ -89,12 +93,12 @@ export function deployForm({ signal }) {
       h(
         "span",
         {},
-        "Drop a component (.wasm) and its manifest (oprc.toml) into this page, or choose them",
+        "Drop all components (.wasm) and their manifest (oprc.toml) into this page, or choose them",
       ),
       input,
     ),
     chosen,
-    h("label", {}, h("span", {}, "Class"), name),
+    h("label", {}, h("span", {}, "Class ", h("small", {}, "empty for all of the manifest")), name),
     h(
       "label",
       {},
@@ -102,13 +106,29 @@ export function deployForm({ signal }) {
       canary,
     ),
     h("label", { class: "check" }, force, "Allow changes that break callers"),
+    h(
+      "label",
+      {},
+      h("span", {}, "Fields that may lose their values ", h("small", {}, "Order.total, Order.due")),
+      loseState,
+    ),
     h("button", {}, "Show changes"),
     result,
   );
 }
 
-/** The changes of a deployment, and a button that deploys it. */
-function changes({ class: name, version, changes: all }, deploy) {
+/** Why a deployment would be refused, or else a button that deploys it. */
+function verdict({ classes, refusal }, deploy) {
+  if (refusal) return [failure(new ApiError(refusal.status, refusal))];
+  const changed = classes.filter((it) => it.changes.length);
+  if (!changed.length) return [];
+  const subject =
+    changed.length > 1 ? `${changed.length} classes` : `version ${changed[0].version}`;
+  return [h("button", { type: "button", class: "primary", onclick: deploy }, `Deploy ${subject}`)];
+}
+
+/** What a deployment changes in one class. */
+function changes({ class: name, version, changes: all }) {
   if (!all.length) {
     return [h("p", {}, `Version ${version} of ${name} has this component and manifest already.`)];
   }
@@ -126,7 +146,6 @@ function changes({ class: name, version, changes: all }, deploy) {
   ]);
   return [
     h("h3", {}, isNew ? `${name} is a new class` : `Changes of ${name}`),
-    table("Changes", ["Part", "Now", `Version ${version}`], rows),
-    h("button", { type: "button", class: "primary", onclick: deploy }, `Deploy version ${version}`),
+    table(`Changes of ${name}`, ["Part", "Now", `Version ${version}`], rows),
   ];
 }

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use oprc_types::loopback::is_loopback;
 use oprc_types::path_segment;
 use reqwest::header::{AUTHORIZATION, HeaderMap};
 use reqwest::{Method, RequestBuilder, StatusCode, Url};
@@ -63,6 +64,11 @@ pub(crate) struct Client {
 }
 
 impl Client {
+    /// Whether the server runs on this machine.
+    pub(crate) fn is_local(&self) -> bool {
+        self.args.server.first().host_str().is_some_and(is_loopback)
+    }
+
     /// Creates a client from the flags. It sends no request yet.
     ///
     /// # Errors

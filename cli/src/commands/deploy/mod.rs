@@ -204,7 +204,7 @@ fn print_results(
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// Results are printed. Incompatible versions are deployed too, because methods and fields
-    /// come and go while a class is developed.
+    /// come and go while a class is developed. State is given up only on a local server.
     Development,
     /// Nothing is printed on standard output.
     Tests,
@@ -226,7 +226,7 @@ pub(crate) async fn deploy_project(
         .iter()
         .map(|it| it.deployment.class.clone())
         .collect();
-    if purpose == Purpose::Development {
+    if purpose == Purpose::Development && client.is_local() {
         let any_field = |class| format!("{class}.{}", ClassDeployment::ANY_FIELD);
         args.lose_state = names.iter().map(any_field).collect();
     }

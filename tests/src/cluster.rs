@@ -123,7 +123,7 @@ impl Cluster {
             "--mesh-listen".to_owned(),
             self.0.links.mesh(Party::Router),
         ];
-        self.spawn(Party::Router, args).await;
+        self.spawn(Party::Router, args, &[]).await;
     }
 
     /// Starts a gateway unless it runs.
@@ -135,12 +135,17 @@ impl Cluster {
         if !args.iter().any(|arg| arg == "--auth") {
             args.push("--allow-anonymous".to_owned()); // a network of its own has no loopback
         }
-        self.spawn(party, args).await;
+        self.spawn(party, args, &[]).await;
     }
 
     /// Starts a host unless it runs. The hosts of the plan expect each other; any other joins the
     /// running cluster.
     pub async fn start_host(&self, number: usize) {
+        self.start_host_with(number, &[]).await;
+    }
+
+    /// Like [`Self::start_host`], with further variables in the environment of this one process.
+    pub async fn start_host_with(&self, number: usize, env: &[(&str, &str)]) {
         let party = Party::Host(number);
         let Inner { plan, links, .. } = &*self.0;
         let data = self
@@ -171,10 +176,10 @@ impl Cluster {
             ]);
         }
         args.extend(plan.host_args.iter().cloned());
-        self.spawn(party, args).await;
+        self.spawn(party, args, env).await;
     }
 
-    async fn spawn(&self, party: Party, mut args: Vec<String>) {
+    async fn spawn(&self, party: Party, mut args: Vec<String>, own_env: &[(&str, &str)]) {
         let Inner { links, secret, .. } = &*self.0;
         args.extend(secret.args());
         for peer in self.peers(party) {
@@ -196,6 +201,7 @@ impl Cluster {
                 .iter()
                 .filter(|(host, ..)| Party::Host(*host) == party);
             let mut env: Vec<_> = env.map(|(_, name, value)| (*name, *value)).collect();
+            env.extend_from_slice(own_env);
             env.extend(&self.0.plan.env);
             env.extend(self.0.plan.logs.map(|count| ("OPRC_LOGS", count)));
             let lease_ms = self.0.plan.lease.map(|lease| lease.as_millis().to_string());

@@ -28,6 +28,8 @@ mod nodes;
 mod partitions;
 #[cfg(test)]
 mod partitions_tests;
+#[cfg(test)]
+mod project_tests;
 mod record_keys;
 pub(crate) mod records;
 mod rollback;

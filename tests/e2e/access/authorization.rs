@@ -2,8 +2,8 @@
 //! only its scopes.
 
 use oprc_tests::{
-    Call, Class, Cli, Http, Kind, Server, both, embedded, eventually, free_port, guests, run,
-    unique, write_secret,
+    Call, Class, Cli, Http, Kind, Server, both, embedded, eventually, free_port, guests, multipart,
+    run, unique, write_secret,
 };
 use oprc_types::error::Code;
 use serde_json::{Value, json};
@@ -87,6 +87,23 @@ fn operations(http: &Http, class: &str) -> Vec<(Call, &'static str)> {
         (http.delete(at("/objects/o/timers/t")), "invoke"),
         (http.put(at("")).body("application/wasm", "none"), "deploy"),
         (http.get(at(&format!("/deployments/{:032}", 1))), "deploy"),
+        (
+            multipart(
+                http.post("/api/v1/deployments"),
+                &[("manifest", format!("class.name = '{class}'").as_bytes())],
+            ),
+            "deploy",
+        ),
+        (
+            http.post("/api/v1/deployments/rollback")
+                .json(&json!({ "classes": [class] })),
+            "deploy",
+        ),
+        (
+            http.post("/api/v1/deployments/promote")
+                .json(&json!({ "classes": [class] })),
+            "deploy",
+        ),
         (http.get(at("/logs")), "deploy"),
         (http.get("/api/v1/audit"), "admin"),
         (http.get("/api/v1/cluster"), "admin"),

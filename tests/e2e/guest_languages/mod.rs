@@ -4,6 +4,7 @@
 mod evolution;
 mod generated_types;
 mod jobs;
+mod project_deployments;
 mod projects;
 mod schemas;
 mod values;

@@ -1,7 +1,7 @@
 //! The OpenAPI document of the gateway describes every response.
 
 use oprc_tests::openapi::Document;
-use oprc_tests::{Class, Http, Reply, Server, embedded, guests, unique};
+use oprc_tests::{Class, Http, Reply, Server, embedded, guests, multipart, unique};
 use oprc_types::id::Digest;
 use serde_json::{Value, json};
 
@@ -228,6 +228,14 @@ async fn class_management(class: &Class) -> Vec<Reply> {
     let upload = class.upload(guests::counter(), Some("[class]\nreadonly = [\"value\"]"));
     let accepted = upload.header("prefer", "respond-async").send().await;
     let location = accepted.header("location").unwrap().to_owned();
+    let deploy_project = |options: &str| {
+        let path = format!("/api/v1/deployments?class={}&{options}", class.name);
+        multipart(http.post(path), &[("component", &guests::counter())])
+    };
+    let change_project = |action: &str| {
+        http.post(format!("/api/v1/deployments/{action}"))
+            .json(&json!({ "classes": [class.name] }))
+    };
     vec![
         accepted.expect(202),
         http.get(location).send().await.expect(200),
@@ -242,6 +250,13 @@ async fn class_management(class: &Class) -> Vec<Reply> {
         http.get(at("")).send().await.expect(200),
         http.get(at("/versions")).send().await.expect(200),
         post("/promote").send().await.expect(201),
+        deploy_project("dry_run=true").send().await.expect(200),
+        deploy_project(&format!("canary=10&force=true&lose_state={}.*", class.name))
+            .send()
+            .await
+            .expect(201),
+        change_project("promote").send().await.expect(201),
+        change_project("rollback").send().await.expect(201),
         http.get(at("/openapi.json")).send().await.expect(200),
         http.get(at("/logs?tail=5")).send().await.expect(200),
         http.get(at("/dead-letters")).send().await.expect(200),

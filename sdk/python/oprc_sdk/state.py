@@ -21,8 +21,8 @@ T = TypeVar("T")
 
 # The host keeps the state version of an object in this field.
 _VERSION_FIELD = "$state-version"
-# The entries of each map and list that are read after an upgrade. All of them could exceed the
-# limits of a turn.
+# The entries of each map and list that are read after an upgrade. With all of them, even the
+# renaming of one field would take longer the more entries an object has.
 _CHECKED_ENTRIES = 100
 
 # What an instance holds for an attribute until it is loaded.

@@ -4,9 +4,9 @@ import { FieldList } from "./field_list.js";
 import { FieldMap, type CountedFields } from "./field_map.js";
 import { valueOf } from "./field_text.js";
 import type { FieldStore } from "./imports.js";
-import { parse, plain, stringify, toText, type JsonObject, type Members } from "./json.js";
+import { parse, stringify, toText, type JsonObject, type Members } from "./json.js";
 import { Property } from "./property.js";
-import { textCodec, type TextCodec } from "./text_codec.js";
+import { PLAIN_JSON, textCodec, type TextCodec } from "./text_codec.js";
 import { ANY, Codec, isThenable, type Schema, type ValueClasses } from "./values.js";
 
 /**
@@ -43,8 +43,8 @@ interface CollectionSlot {
 /** The host keeps the state version of an object in this field. */
 const VERSION_FIELD = "$state-version";
 /**
- * The entries of each map and list that are read after an upgrade. All of them could exceed the
- * limits of a turn.
+ * The entries of each map and list that are read after an upgrade. With all of them, even the
+ * renaming of one field would take longer the more entries an object has.
  */
 const CHECKED_ENTRIES = 100;
 const LAST_CHARACTER = "\u{10ffff}";
@@ -65,9 +65,6 @@ export const saveBeforeEffect = (): void => running?.save();
 
 /** The method does something that makes its object exist, such as setting a timer. */
 export const noteWrite = (): void => running?.noteWrite();
-
-/** The values of the upgrade hook. */
-const PLAIN_JSON: TextCodec = { stringify: (value) => stringify(plain(value)), parse };
 
 /** A class with the schema of its state. */
 export class StateModel {

@@ -7,7 +7,7 @@
 //
 // A pass handles the common cases and throws for all others, valid or not. `Codec` then converts
 // the value or explains the error, so it alone defines the format.
-import { DEPTH_MAX, parse, stringify, type Json, type Members } from "./json.js";
+import { DEPTH_MAX, parse, plain, stringify, type Json, type Members } from "./json.js";
 import { isRecordLike } from "./structural.js";
 import { ANY, isMemberName, type Codec, type Schema } from "./values.js";
 
@@ -129,6 +129,18 @@ function jsonPass({ allowsTags }: { allowsTags: boolean }): Pass {
 
 const exactJson = jsonPass({ allowsTags: true });
 const untaggedJson = jsonPass({ allowsTags: false });
+
+/** Converts values without a declared type, as {@link plain} does. They are read as JSON. */
+export const PLAIN_JSON: TextCodec = {
+  stringify(value) {
+    try {
+      return JSON.stringify(exactJson(value, 0));
+    } catch {
+      return stringify(plain(value));
+    }
+  },
+  parse,
+};
 
 const isScalar = ({ type }: Schema) => type !== "array" && type !== "object";
 

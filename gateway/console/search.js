@@ -30,7 +30,11 @@ export async function indexSearch({ name, index, signal }) {
     find();
   };
   await find();
-  const hint = h("small", {}, "a value such as open, or a condition such as >=5, ^=Al or @=element");
+  const hint = h(
+    "small",
+    {},
+    "a value such as open, or a condition such as >=5, ^=Al or @=element",
+  );
   const labels = fields.map((field, at) =>
     h("label", {}, h("span", {}, h("code", {}, field), " ", hint.cloneNode(true)), inputs[at]),
   );

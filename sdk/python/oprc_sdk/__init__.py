@@ -26,7 +26,7 @@ from .errors import CallError, Cancelled, MethodError
 from .field_list import FieldList
 from .field_map import FieldMap
 from .outcomes import Outcome, Workflow
-from .query import FoundObject, Page, find
+from .query import FoundObject, Page, count, find
 from .tasks import RunningTask, cancel_task, current_task, publish, request, start_task, task
 from .triggers import Change
 from .workflows import Flow, cancel_workflow, signal, workflow
@@ -51,6 +51,7 @@ __all__ = [
     "cancel_workflow",
     "config",
     "context",
+    "count",
     "current_task",
     "emit",
     "expire",

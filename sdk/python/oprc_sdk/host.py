@@ -7,6 +7,7 @@ process.
 
 import contextlib
 import os
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from types import SimpleNamespace
 from typing import Any, NoReturn, Protocol
@@ -115,7 +116,14 @@ _imports: Any = SimpleNamespace(
         Due_At=_none,
     ),
     objects=SimpleNamespace(
-        invoke=_unavailable, call=_unavailable, find=_unavailable, signature=_none, Query=_none
+        invoke=_unavailable,
+        call=_unavailable,
+        find=_unavailable,
+        count=_unavailable,
+        signature=_none,
+        Query=_none,
+        Condition=_none,
+        Operator=defaultdict(_none),
     ),
     tasks=SimpleNamespace(
         start=_none,

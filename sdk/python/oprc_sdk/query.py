@@ -1,13 +1,26 @@
 """Queries for objects by the values of their fields."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Literal
 
 from .field_map import value_of
 from .hints import hints_of
 from .host import imports
-from .values import codec_of, from_json
+from .values import codec_of, from_json, to_json
+
+# The cases of the enum `operator` in the bindings.
+_OPERATORS = {
+    "eq": "EQUAL",
+    "ne": "NOT_EQUAL",
+    "lt": "LESS",
+    "lte": "AT_MOST",
+    "gt": "GREATER",
+    "gte": "AT_LEAST",
+    "starts_with": "PREFIX",
+    "has": "HAS",
+}
+_SIGNS = {"asc": "", "desc": "-"}
 
 
 @dataclass
@@ -33,8 +46,9 @@ class Page:
 
 def find(
     cls: type,
-    *conditions: str,
-    order: str = "",
+    *,
+    where: Mapping[str, object] | None = None,
+    order: Mapping[str, Literal["asc", "desc"]] | None = None,
     fields: Sequence[str] = (),
     limit: int = 100,
     after: bytes | None = None,
@@ -42,19 +56,56 @@ def find(
     """Finds objects by the values of their fields.
 
     ```python
-    find(Order, "status=open", order="-due", fields=["due"])
+    find(Board, where={"members": {"has": user}}, order={"updated_at": "desc"}, fields=["title"])
     ```
 
-    Conditions are written like `status=open`, `due<5` or `name^=Al` (begins with), and objects meet
-    all of them. A class with many objects needs a fitting `[[class.index]]` in its manifest, or the
-    query ends the call. A page has up to `limit` objects, 1 to 1000. It can have fewer even if more
-    follow: pass its `next` as `after`.
+    For each field, `where` has the value that it must have, or a dictionary with some of `eq`,
+    `ne`, `lt`, `lte`, `gt`, `gte`, `starts_with`, and `has` for an element of a list or set.
+    Objects meet all conditions. `None` also stands for a missing field, and `"address#/city"` for a
+    member inside a field.
+
+    A class with many objects needs a fitting `[[class.index]]` in its manifest. Without it, or with
+    a field that the class does not declare, the query ends the call. A page has up to `limit`
+    objects, 1 to 1000. It can have fewer even if more follow: pass its `next` as `after`.
     """
     objects = imports().objects
-    page = objects.find(
-        cls.__name__, objects.Query(list(conditions), order, list(fields), after), limit
-    )
+    query = objects.Query(_conditions(where or {}), _order(order or {}), list(fields), after)
+    page = objects.find(cls.__name__, query, limit)
     return Page([_found(cls, item) for item in page.items], page.next)
+
+
+def count(cls: type, *, where: Mapping[str, object] | None = None) -> int:
+    """Returns the number of all objects that `find` finds."""
+    return int(imports().objects.count(cls.__name__, _conditions(where or {})))
+
+
+def _conditions(where: Mapping[str, object]) -> list[Any]:
+    if not isinstance(where, Mapping):
+        raise TypeError(f'where is {where!r}; write a dictionary, such as {{"status": "open"}}')
+
+    conditions = []
+    for field, wanted in where.items():
+        comparisons = wanted if isinstance(wanted, Mapping) else {"eq": wanted}
+        if not comparisons:
+            raise TypeError(f"the condition for {field} is empty")
+        conditions += [_condition(field, name, value) for name, value in comparisons.items()]
+    return conditions
+
+
+def _condition(field: str, name: str, value: object) -> Any:
+    if name not in _OPERATORS:
+        raise TypeError(
+            f"{field}: {name} is not one of {', '.join(_OPERATORS)}; "
+            f'for a member, write "{field}#/{name}"'
+        )
+    objects = imports().objects
+    return objects.Condition(field, objects.Operator[_OPERATORS[name]], to_json(value).decode())
+
+
+def _order(order: Mapping[str, str]) -> str:
+    if not isinstance(order, Mapping) or not set(order.values()) <= set(_SIGNS):
+        raise TypeError(f'order is {order!r}; write a dictionary of fields with "asc" or "desc"')
+    return ",".join(_SIGNS[direction] + field for field, direction in order.items())
 
 
 def _found(cls: type, item: Any) -> FoundObject:

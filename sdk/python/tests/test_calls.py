@@ -1,6 +1,7 @@
 import unittest
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
+from decimal import Decimal
 from types import SimpleNamespace
 from typing import Any
 
@@ -10,6 +11,7 @@ from oprc_sdk import (
     Page,
     cancel_timer,
     context,
+    count,
     emit,
     expire,
     find,
@@ -95,6 +97,9 @@ class CallsTest(unittest.TestCase):
                     invoke=record,
                     call=record,
                     find=record,
+                    count=record,
+                    Condition=lambda *parts: parts,
+                    Operator={"EQUAL": "=", "GREATER": ">", "HAS": "@="},
                     Query=tagged("query"),
                     signature=lambda _, name: SIGNATURES.get(name),
                 ),
@@ -142,11 +147,39 @@ class CallsTest(unittest.TestCase):
     def test_found_objects_have_their_fields(self) -> None:
         found = SimpleNamespace(id="o", version=3, fields=[("due", b"5")], omitted=[])
         self.answer = SimpleNamespace(items=[found], next=b"n")
-        page = find(Stock, "status=open", order="-due", fields=["due"], limit=9, after=b"a")
+        page = find(
+            Stock,
+            where={"status": "open"},
+            order={"due": "desc"},
+            fields=["due"],
+            limit=9,
+            after=b"a",
+        )
         self.assertEqual(page, Page([FoundObject("o", 3, {"due": 5})], b"n"))
         self.assertEqual(
-            self.calls, [("Stock", ("query", ["status=open"], "-due", ["due"], b"a"), 9)]
+            self.calls,
+            [("Stock", ("query", [("status", "=", '"open"')], "-due", ["due"], b"a"), 9)],
         )
+
+    def test_conditions_keep_their_values(self) -> None:
+        self.answer = 7
+        digits = "1.000000000000000001"
+        where = {"tags": {"has": "null"}, "price": {"gt": Decimal(digits)}, "note": None}
+        self.assertEqual(count(Stock, where=where), 7)
+        sent = [("tags", "@=", '"null"'), ("price", ">", digits), ("note", "=", "null")]
+        self.assertEqual(self.calls, [("Stock", sent)])
+
+    def test_malformed_query_is_rejected(self) -> None:
+        queries: list[tuple[Any, str]] = [
+            ({"where": {"a": {}}}, "is empty"),
+            ({"where": {"a": {"b": 1}}}, "a#/b"),
+            ({"where": "a=1"}, "write a dictionary"),
+            ({"order": {"a": "down"}}, '"asc" or "desc"'),
+        ]
+        for query, expected in queries:
+            with self.assertRaisesRegex(TypeError, expected):
+                find(Stock, **query)
+        self.assertEqual(self.calls, [])
 
     def test_method_without_result_returns_none(self) -> None:
         self.assertIsNone(remote(Stock, "apple").clear())

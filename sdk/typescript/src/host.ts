@@ -17,6 +17,9 @@ let imports: ProvidedImports = {
     callingClass: () => undefined,
     deadline: () => 10_000n,
     headers: () => [],
+    reject(message) {
+      throw new TypeError(message);
+    },
   },
   events: { emit() {} },
   fields: { expire() {} },
@@ -25,6 +28,7 @@ let imports: ProvidedImports = {
     invoke: unavailable,
     call: unavailable,
     find: unavailable,
+    count: unavailable,
     signature: () => undefined,
   },
   tasks: { start() {}, cancel() {}, current: () => undefined, publish() {} },

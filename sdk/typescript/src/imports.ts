@@ -79,6 +79,16 @@ export interface Messages {
   request(to: ObjectRef, method: string, payload: Uint8Array, reply: string, key: string): void;
 }
 
+export type Operator =
+  "equal" | "not-equal" | "less" | "at-most" | "greater" | "at-least" | "prefix" | "has";
+
+export interface Condition {
+  field: string;
+  operator: Operator;
+  /** JSON text. */
+  value: string;
+}
+
 export interface FoundPage {
   items: { id: string; version: bigint; fields: [string, Uint8Array][] }[];
   next: Option<Uint8Array>;
@@ -90,9 +100,10 @@ export interface Objects {
   signature(className: string, method: string): Option<string>;
   find(
     className: string,
-    query: { conditions: string[]; order: string; fields: string[]; after: Option<Uint8Array> },
+    query: { conditions: Condition[]; order: string; fields: string[]; after: Option<Uint8Array> },
     limit: number,
   ): FoundPage;
+  count(className: string, conditions: Condition[]): bigint;
 }
 
 export interface Tasks {

@@ -44,7 +44,7 @@ export {
 export { config, context, emit, publish, socket } from "./context.js";
 export { FieldList } from "./field_list.js";
 export { FieldMap } from "./field_map.js";
-export { find } from "./query.js";
+export { count, find } from "./query.js";
 export { cancelWorkflow, cancelWorkflows, signal } from "./workflow.js";
 
 export type { Due, TaskOptions } from "./calls.js";
@@ -61,5 +61,15 @@ export type {
   Steps,
 } from "./method_types.js";
 export type { Failure, Outcome, Success } from "./outcome.js";
-export type { Page, Query, Stored } from "./query.js";
+export type {
+  Comparable,
+  Comparison,
+  FieldName,
+  FieldPath,
+  Operand,
+  Page,
+  Query,
+  Stored,
+  Where,
+} from "./query.js";
 export type { StoredState } from "./state.js";

@@ -1,35 +1,62 @@
+// Queries for objects by the values of their fields. The host checks their names and types against
+// the deployed class.
+import { named, shown } from "./errors.js";
+import type { FieldList } from "./field_list.js";
+import type { FieldMap } from "./field_map.js";
+import { valueOf } from "./field_text.js";
 import { host } from "./host.js";
-import { parse, toText } from "./json.js";
+import type { Condition, Operator } from "./imports.js";
+import { isPlainObject, plain, stringify, toText, type Members } from "./json.js";
+import { StateModel } from "./state.js";
+import { own } from "./values.js";
 
-/** The JSON in which a value is stored. An integer beyond 2^53 is a `bigint`. */
-export type Stored<T> = T extends Date | Uint8Array
-  ? string
-  : T extends bigint
-    ? number | bigint
-    : T extends ReadonlySet<infer V>
-      ? Stored<V>[]
-      : T extends ReadonlyMap<infer K, infer V>
-        ? Record<string, Stored<V>> | [Stored<K>, Stored<V>][]
-        : T extends undefined
-          ? null
-          : T extends object
-            ? { [K in keyof T]: Stored<T[K]> }
-            : T;
+/** The values that a query can compare. */
+export type Comparable = string | number | bigint | boolean | Date | Uint8Array;
+
+/** The properties of `T` that are stored in one field each. */
+export type FieldName<T> = {
+  [K in keyof T & string]: unknown extends T[K]
+    ? K
+    : T[K] extends ((...args: never) => unknown) | FieldMap<infer _> | FieldList<infer _>
+      ? never
+      : K;
+}[keyof T & string];
+
+/** A member of a field, such as `address#/city`, or an entry of a map, such as `stock/apple`. */
+export type FieldPath<T> = `${keyof T & string}${"#/" | "/"}${string}`;
+
+/** What a value of the type `V` can be compared with. */
+export type Operand<V> = unknown extends V ? Comparable : Extract<V, Comparable>;
+
+/** Conditions for a field of the type `V`. `null` also stands for a missing field. */
+export type Comparison<V> = {
+  eq?: Operand<V> | null;
+  ne?: Operand<V> | null;
+  lt?: Operand<V>;
+  lte?: Operand<V>;
+  gt?: Operand<V>;
+  gte?: Operand<V>;
+  startsWith?: unknown extends V ? string : V extends string ? string : never;
+  /** An element of an array or set. A query can have one such condition. */
+  has?: unknown extends V
+    ? Comparable
+    : V extends readonly (infer Item)[] | ReadonlySet<infer Item>
+      ? Operand<Item>
+      : never;
+};
+
+/** For each field, the value that it must have, or a comparison. Objects meet all conditions. */
+export type Where<T> = { [K in FieldName<T>]?: Operand<T[K]> | null | Comparison<T[K]> } & {
+  [Path in FieldPath<T>]?: Comparable | null | Comparison<unknown>;
+};
 
 /** What {@link find} looks for. */
-export type Query<K extends string = string> = {
-  /**
-   * Conditions such as `status=open`, `status!=open`, `due<5` or `name^=Al` (begins with). Objects
-   * meet all of them.
-   */
-  where?: string[];
-  /**
-   * Fields of the index to order the objects by, such as `-due,name`; `-` stands for descending
-   * order.
-   */
-  order?: string;
+export type Query<T, K extends FieldName<T> = FieldName<T>> = {
+  where?: Where<T>;
+  /** The fields to order the objects by. A later one breaks the ties of those before it. */
+  order?: { [Name in FieldName<T> | FieldPath<T>]?: "asc" | "desc" };
   /** Fields to return with each object, up to 8. */
-  fields?: K[];
+  fields?: readonly K[];
   /**
    * The maximum number of objects, 1 to 1000; 100 by default. A page can have fewer even if more
    * follow.
@@ -45,40 +72,181 @@ export type Page<T> = {
    * The objects, in the order of the query. A field that is missing or has more than 64 KiB is not
    * in `fields`.
    */
-  items: { id: string; version: number; fields: Partial<Stored<T>> }[];
+  items: { id: string; version: number; fields: Partial<T> }[];
   /** Where the next page begins; undefined on the last page. */
   next: Uint8Array | undefined;
 };
 
+/** What is known about a stored `T` without its class: the types that JSON lacks are `unknown`. */
+export type Stored<T> = T extends
+  | bigint
+  | Date
+  | Uint8Array
+  | ReadonlySet<unknown>
+  | ReadonlyMap<unknown, unknown>
+  | ((...args: never) => unknown)
+  ? unknown
+  : T extends undefined
+    ? null | undefined
+    : T extends object
+      ? { [K in keyof T]: Stored<T[K]> }
+      : T;
+
+type Target = string | (new () => unknown);
+
+const OPERATORS: Record<keyof Comparison<unknown>, Operator> = {
+  eq: "equal",
+  ne: "not-equal",
+  lt: "less",
+  lte: "at-most",
+  gt: "greater",
+  gte: "at-least",
+  startsWith: "prefix",
+  has: "has",
+};
+const SIGNS = { asc: "", desc: "-" };
+
+/** The state of a class of another project, whose fields have no known types. */
+const UNKNOWN_STATE = new StateModel(Object, { properties: {} });
+
+/** The classes of the project, by their names in the manifest. Empty in a unit test. */
+let models: ReadonlyMap<string, StateModel> = new Map();
+
+export function setModels(all: ReadonlyMap<string, StateModel>): void {
+  models = all;
+}
+
 /**
  * Finds objects of a class by the values of their fields:
- * `find<Order>("Order", { where: ["status=open"], order: "-due", fields: ["due"] })`.
+ * `find(Board, { where: { members: { has: user } }, order: { updatedAt: "desc" } })`.
  *
- * A class with many objects needs a fitting `[[class.index]]` in its manifest, or the query ends
- * the call.
+ * A class with many objects needs a fitting `[[class.index]]` in its manifest. Without it, or with
+ * a field that the class does not declare, the query ends the call.
  *
  * To read all pages:
  *
  * ```ts
  * let after: Uint8Array | undefined;
  * do {
- *   const page: Page<Order> = find("Order", { where: ["status=open"], after });
+ *   const page: Page<Order> = find(Order, { where: { status: "open" }, after });
  *   for (const order of page.items) console.log(order.id);
  *   after = page.next;
  * } while (after);
  * ```
  */
-export function find<T>(
+export function find<T, K extends FieldName<T> = never>(
+  Class: new () => T,
+  query?: Query<NoInfer<T>, K>,
+): Page<Pick<T, K>>;
+/**
+ * Finds objects by the name of their class: for a class of another project, or for `private`
+ * properties. `T` is an interface with the fields that the query uses.
+ */
+export function find<T = Record<string, unknown>>(
   className: string,
-  { where = [], order = "", fields = [], limit = 100, after }: Query<keyof T & string> = {},
-): Page<T> {
-  const page = host("objects").find(className, { conditions: where, order, fields, after }, limit);
-  const items = page.items.map((found) => ({
-    id: found.id,
-    version: Number(found.version),
-    fields: Object.fromEntries(
-      found.fields.map(([key, value]) => [key, parse(toText(value))]),
-    ) as Partial<Stored<T>>,
-  }));
+  query?: Query<NoInfer<T>>,
+): Page<Stored<T>>;
+export function find(target: Target, query: object = {}): Page<unknown> {
+  const {
+    where = {},
+    order = {},
+    fields = [],
+    limit = 100,
+    after,
+    ...others
+  } = query as Query<Members>;
+  refuseOptions(others);
+  const [name, model] = resolve(target);
+  const page = host("objects").find(
+    name,
+    { conditions: conditionsOf(where), order: orderOf(order), fields: [...fields], after },
+    limit,
+  );
+
+  // A member that was added after a value was stored comes from the initial value of its field.
+  const initial = (key: string) => own(new model.Class() as Members, key);
+  const items = page.items.map(({ id, version, fields: stored }) => {
+    const values = stored.map(([key, bytes]) => [
+      key,
+      valueOf(`${key} of ${name}/${id}`, model.typeOf(key), toText(bytes), () => initial(key)),
+    ]);
+    return { id, version: Number(version), fields: Object.fromEntries(values) };
+  });
   return { items, next: page.next ?? undefined };
+}
+
+/** Counts all objects that {@link find} finds: `count(Order, { where: { paid: false } })`. */
+export function count<T = Record<string, unknown>>(
+  target: string | (new () => T),
+  { where, ...others }: { where?: Where<NoInfer<T>> } = {},
+): number {
+  refuseOptions(others);
+  const [name] = resolve(target);
+  return Number(host("objects").count(name, conditionsOf(where ?? {})));
+}
+
+/** The name under which a class is deployed, and the types of its fields. */
+function resolve(target: Target): [string, StateModel] {
+  if (typeof target === "string") return [target, models.get(target) ?? UNKNOWN_STATE];
+  if (models.size === 0) return [target.name, UNKNOWN_STATE];
+
+  const found = [...models].find(([, model]) => model.Class === target);
+  if (!found) {
+    refuse(`${target.name} is not a class in this project's manifest; pass its name as a string`);
+  }
+  if (models.size > 1) return found;
+
+  // The only class of a component can be deployed under any name.
+  const [name, model] = found;
+  const running = host("context").self() ?? host("tasks").current()?.owner;
+  return [running?.class ?? name, model];
+}
+
+function conditionsOf(where: unknown): Condition[] {
+  if (!isPlainObject(where)) {
+    refuse(
+      `where is ${stringify(plain(where))}; write an object, such as { status: "open", tags: { has: "red" } }`,
+    );
+  }
+  return Object.entries(where).flatMap(([field, wanted]) => {
+    const comparisons = Object.entries(isPlainObject(wanted) ? wanted : { eq: wanted });
+    if (comparisons.length === 0) refuse(`the condition for ${field} is empty`);
+    return comparisons.map(([name, value]) => conditionOf(field, name, value));
+  });
+}
+
+function conditionOf(field: string, name: string, value: unknown): Condition {
+  const operator = own(OPERATORS, name);
+  if (!operator) {
+    const known = Object.keys(OPERATORS).join(", ");
+    refuse(`${field}: ${name} is not one of ${known}; for a member, write "${field}#/${name}"`);
+  }
+  // Skipping the condition, or taking it for `null`, would find objects that it should exclude.
+  if (value === undefined) {
+    refuse(`the condition for ${field} is undefined; leave it out, or write null for no value`);
+  }
+  return { field, operator, value: stringify(named(field, () => plain(value))) };
+}
+
+function orderOf(order: unknown): string {
+  if (!isPlainObject(order)) {
+    refuse(`order is ${shown(order)}; write an object, such as { due: "desc" }`);
+  }
+  const fields = Object.entries(order).map(([field, direction]) => {
+    const sign = own(SIGNS, String(direction));
+    if (sign === undefined) refuse(`the order of ${field} must be "asc" or "desc"`);
+    return sign + field;
+  });
+  return fields.join(",");
+}
+
+/** The build does not check types, and a misspelt `where` must not find all objects. */
+function refuseOptions(others: object): void {
+  const [name] = Object.keys(others);
+  if (name) refuse(`it has no option ${name}; conditions belong in { where: { ... } }`);
+}
+
+/** Ends the call with `invalid`, as the host does for the mistakes that it finds in a query. */
+function refuse(reason: string): never {
+  return host("context").reject(`the query is invalid: ${reason}`);
 }

@@ -8,7 +8,6 @@ import {
   cancelTimer,
   emit,
   expire,
-  find,
   functions,
   message,
   remote,
@@ -40,7 +39,6 @@ beforeEach(() => {
     objects: {
       invoke: record("invoke"),
       call: record("call"),
-      find: record("find"),
       signature: () => signature,
     },
   });
@@ -186,33 +184,6 @@ test("messages and timers have a due time", () => {
       { due: { tag: "delay", val: 2n }, key: "expiry" },
     ],
     ["cancel", "expiry"],
-  ]);
-});
-
-test("found objects have their fields", () => {
-  const next = new Uint8Array([7]);
-  answer = () => ({
-    items: [{ id: "o", version: 3n, fields: [["due", toBytes("5")]], omitted: [] }],
-    next,
-  });
-  const page = find<{ due: number }>("Order", {
-    where: ["status=open"],
-    order: "-due",
-    fields: ["due"],
-    limit: 9,
-  });
-  assert.deepEqual(page, { items: [{ id: "o", version: 3, fields: { due: 5 } }], next });
-  // The bindings give `null` for an absent option.
-  answer = () => ({ items: [], next: null });
-  assert.deepEqual(find("Order"), { items: [], next: undefined });
-  assert.deepEqual(calls, [
-    [
-      "find",
-      "Order",
-      { conditions: ["status=open"], order: "-due", fields: ["due"], after: undefined },
-      9,
-    ],
-    ["find", "Order", { conditions: [], order: "", fields: [], after: undefined }, 100],
   ]);
 });
 

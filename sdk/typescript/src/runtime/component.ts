@@ -11,6 +11,7 @@ import * as config from "wasi:config/store@0.2.0-rc.1";
 import { setDeclaration } from "../calls.js";
 import { Declaration, type Declared } from "../declaration.js";
 import { phase, setHost } from "../host.js";
+import { setModels } from "../query.js";
 import { run, upgrade } from "../run.js";
 import type { ValueClasses } from "../values.js";
 import { fail } from "./failure.js";
@@ -49,6 +50,7 @@ export function connect(constructors: Record<string, GuestClass>, declared: Decl
       new StateModel(constructors[name], declared.classes[name].state, classes),
     ]),
   );
+  setModels(models);
   // the only class of a component can be deployed under any name
   const modelOf = (name: string) => models.get(names.length === 1 ? names[0] : name)!;
   // all modules have loaded, so whatever runs from now on is a part of a call

@@ -6,6 +6,7 @@ from enum import Enum, StrEnum
 from typing import Any, NotRequired, TypedDict
 from uuid import UUID
 
+from board import Board  # noqa: F401 (a class of oprc.toml)
 from jobs import Jobs  # noqa: F401 (a class of oprc.toml)
 from oprc_sdk import Change, MethodError, atomic, message, raises, readonly, remote, socket, timer
 

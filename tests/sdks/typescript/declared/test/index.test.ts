@@ -2,6 +2,7 @@ import { TestServer } from "oprc-sdk/testing";
 import { beforeAll, expect, test, vi } from "vitest";
 
 import {
+  type Board,
   type Jobs,
   Money,
   type Rich,
@@ -78,6 +79,21 @@ test("an argument of another type is rejected with its path", async () => {
     code: "invalid",
     detail: expect.stringMatching(/due.*date-time/),
   });
+});
+
+test("queries take values, and are checked against the state", async () => {
+  const board = (id?: string) => server.object<Board>("Board", id);
+  const large = 2n ** 70n;
+  await board("a").plan(["ann"], large, at);
+  await board("b").plan(["ann", "bob"], large + 1n, at);
+  await board("c").plan(["bob", "ann"], large + 2n, at);
+  await board("d").plan(["bob"], large + 3n, at);
+
+  const boards = ["c", "b"].map((id) => ({ id, isDated: true }));
+  expect(await board().boardsOf("ann", large + 1n)).toEqual({ total: 2, boards });
+  expect(await board().countEqual("due", at.toISOString())).toBe(4);
+  await expect(board().countEqual("member", "ann")).rejects.toThrow('no field "member"');
+  await expect(board().countEqual("members", "ann")).rejects.toThrow("members is a list");
 });
 
 test("methods can be inherited, and parameters optional", async () => {

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use oprc_types::catalog::ClassUse;
+use oprc_types::catalog::{CatalogView, ClassUse, MethodKind};
 use oprc_types::error::Problem;
 use oprc_types::id::ClassName;
 use oprc_types::wire::Condition;
@@ -14,6 +14,7 @@ use prost::Message as _;
 use tokio::time::Instant;
 
 use super::external_access::ExternalAccess;
+use crate::components::class_registry::replaced;
 use crate::durable::state_machine::LazyTurn;
 use crate::grid::object_client::ObjectClient;
 use crate::problems::given_up;
@@ -52,6 +53,8 @@ impl ExternalAccess {
             .filter(|own| own.speculative.is_some() && own.class == *class)
             .filter(|own| !matches!(&read, ObjectRead::Field(id, _) if *id != own.object))
             .map(OutputGate::of);
+        let is_query = matches!(read, ObjectRead::Find { .. } | ObjectRead::Count(_));
+        let can_retry = call.kind != MethodKind::Task && !call.is_replay && !self.effects().any();
 
         Box::pin(async move {
             if let Some(gate) = gate {
@@ -69,12 +72,18 @@ impl ExternalAccess {
             client
                 .catalog()
                 .check_use(&call.class, &call.access, class, ClassUse::Read)?;
-            if call.is_replay && call.class == *class && matches!(read, ObjectRead::Find { .. }) {
+            if call.is_replay && call.class == *class && is_query {
                 check_state_version(&client, call)?;
             }
             let answer = fetch(&client, class, read, until).await;
             // The read has looked up the name itself, in a catalog that may be newer.
             client.check_not_purged(call.class_id)?;
+            if is_query
+                && can_retry
+                && is_overtaken(&client.catalog(), call, class, answer.is_err())
+            {
+                return Err(replaced());
+            }
             let answer = answer?;
 
             if let (Some(journal), Some(question)) = (journal, question) {
@@ -83,6 +92,25 @@ impl ExternalAccess {
             Ok(answer)
         })
     }
+}
+
+/// Whether a query may not fit its class, because one deployment has replaced both that class and
+/// the running code. It can have dropped the index or renamed a field, so the call is retried with
+/// the new code.
+fn is_overtaken(
+    catalog: &CatalogView,
+    call: &CallContext,
+    class: &ClassName,
+    has_failed: bool,
+) -> bool {
+    let classes = catalog
+        .class(call.class.as_str())
+        .zip(catalog.class(class.as_str()));
+    classes.is_some_and(|(own, queried)| {
+        own.variants().all(|it| it.version != call.class_version)
+            && own.revision == queried.revision
+            && (has_failed || queried.state_version() > 1)
+    })
 }
 
 /// Ends a replay of earlier code that queries its own class. The query would wait for the upgrade

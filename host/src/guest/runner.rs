@@ -161,6 +161,7 @@ pub(crate) fn call_context(class: &LoadedClass, call: &MethodCall<'_>) -> CallCo
         class: class.name.clone(),
         class_id: class.class.id,
         team: class.team,
+        class_version: class.class.version,
         state_version: class.class.state_version(),
         method: call.method.clone(),
         payload: invoke.payload.clone(),

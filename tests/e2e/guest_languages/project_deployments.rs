@@ -1,4 +1,4 @@
-//! The classes of a project change their versions as one. Each is an `Order` of
+//! The classes of a project change their versions as one. Most are an `Order` of
 //! `tests/sdks/order.wit`, whose version 2 renames a field.
 
 use std::fs;
@@ -266,5 +266,40 @@ fn refusal_names_all_classes_and_each_consent_covers_its_own_reasons() {
         }
         let undone = cli("class rollback").await.ok();
         assert_eq!(undone.matches("as version 3").count(), 2, "{undone}");
+    });
+}
+
+/// The function reads one object per page, and a cursor is valid only for its index.
+#[test]
+fn call_whose_query_is_overtaken_by_a_deployment_runs_again() {
+    run(async {
+        let server = Server::start(Kind::Embedded).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let class = Class::deploy(&server, "Paged", guests::prober(), &index("by-n", &["n"])).await;
+        for n in 0..20 {
+            class
+                .object(format!("o{n}"))
+                .put(&json!({ "n": n }))
+                .send()
+                .await
+                .expect(201);
+        }
+        let query = json!({ "class": class.name, "conditions": [], "order": "n", "field": "n", "limit": 1 });
+        let search = class.function("search").json(&query);
+        let expected = search.clone().send().await.expect(200).json();
+
+        let mut load = BackgroundLoad::default();
+        load.spawn(async move |load| {
+            while !load.is_over() {
+                assert_eq!(search.clone().send().await.expect(200).json(), expected);
+            }
+        });
+        for field in ["-n", "n"].repeat(5) {
+            class
+                .redeploy(guests::prober(), &index("by-n", &[field]))
+                .await
+                .expect(201);
+        }
+        load.stop().await;
     });
 }

@@ -32,6 +32,8 @@ pub struct CallContext {
     pub class_id: ClassId,
     /// The team of the class, if it has one.
     pub team: Option<Team>,
+    /// The version of the class whose code runs.
+    pub class_version: u64,
     /// The state version of the class. 0 if it does not declare its state.
     pub state_version: u32,
     /// The method's or function's name.
@@ -101,6 +103,7 @@ impl CallContext {
             class: ClassName::parse(class)?,
             class_id: ClassId::NONE,
             team: None,
+            class_version: 0,
             state_version: 0,
             method: MethodName::parse(method)?,
             kind: MethodKind::Plain,

@@ -98,6 +98,9 @@ impl<'a> Values<'a> {
         if let Some(ways) = schema["anyOf"].as_array() {
             return self.make(ways.choose(rng).expect("there is a way"), rng);
         }
+        if let Some(value) = schema.get("const") {
+            return value.clone();
+        }
         if let Some(values) = schema["enum"].as_array() {
             return values.choose(rng).expect("there is a value").clone();
         }
@@ -130,7 +133,7 @@ impl<'a> Values<'a> {
     fn object(&self, schema: &Value, rng: &mut StdRng) -> Value {
         let required = schema["required"].as_array().map_or(&[][..], Vec::as_slice);
         let mut members = Map::new();
-        for (name, schema) in schema["properties"].as_object().expect("properties") {
+        for (name, schema) in schema["properties"].as_object().into_iter().flatten() {
             if required.iter().any(|one| one == name) || rng.random_bool(0.5) {
                 members.insert(name.clone(), self.make(schema, rng));
             }
@@ -158,7 +161,7 @@ fn integer(schema: &Value, rng: &mut StdRng) -> Value {
 }
 
 fn number(schema: &Value, rng: &mut StdRng) -> Value {
-    let most = schema["maximum"].as_f64().expect("a greatest");
+    let most = schema["maximum"].as_f64().unwrap_or(f64::MAX);
     let scaled = rng.random_range(-1.0..=1.0) * most;
     let small = rng.random_range(-100.0..=100.0);
     let number = *[most, -most, 0.0, -0.0, f64::MIN_POSITIVE, scaled, small]

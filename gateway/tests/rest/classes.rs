@@ -51,11 +51,15 @@ async fn class_is_described_with_its_methods() {
         (&"Counter".into(), &1.into(), &"default".into())
     );
     assert_eq!(class["limits"]["cpu_ms"], 500);
+    let increment = &class["methods"][0]["schema"];
+    assert_eq!(increment["params"][0]["name"], "by");
+    assert_eq!(increment["result"]["format"], "uint64");
     assert_eq!(
         class["methods"],
         value!([
             {
                 "name": "increment",
+                "schema": increment,
                 "signature": "increment: func(by: u64) -> u64",
                 "params": [{"name": "by", "type": "u64"}],
                 "result": "u64",
@@ -64,6 +68,7 @@ async fn class_is_described_with_its_methods() {
             },
             {
                 "name": "reset",
+                "schema": {"name": "reset", "params": []},
                 "signature": "reset: func()",
                 "params": [],
                 "result": null,

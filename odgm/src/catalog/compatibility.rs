@@ -326,7 +326,7 @@ mod tests {
         assert!(
             problem
                 .detail
-                .ends_with("m99: func() is removed; and 1 more"),
+                .ends_with("m99() is removed; and 1 more"),
             "{}",
             problem.detail
         );

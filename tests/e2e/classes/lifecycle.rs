@@ -208,8 +208,8 @@ async fn breaking_changes_are_rejected(server: Server) {
         .problem(Code::Conflict);
     let detail = problem["detail"].as_str().unwrap();
     for part in [
-        "increment: func(by: u64) -> u64 is removed",
-        "value: func() -> u64 is removed",
+        "increment(by: uint64): uint64 is removed",
+        "value(): uint64 is removed",
         "version 1",
     ] {
         assert!(detail.contains(part), "{part} in {detail}");
@@ -292,7 +292,7 @@ async fn cli_commands(server: Server) {
     let complaint = server.cli(&["deploy", &wasm]).await.fails(1);
     for part in [
         "conflict",
-        "increment: func(by: u64) -> u64 is removed",
+        "increment(by: uint64): uint64 is removed",
         "--force",
     ] {
         assert!(complaint.contains(part), "{part} in {complaint}");

@@ -53,9 +53,8 @@ pub(crate) async fn receive(
     Ok(Empty {})
 }
 
-/// Makes the components of the `planned` versions durable. If these replace versions that serve
-/// calls, it also waits until the live hosts have compiled them: that can take longer than a call
-/// may wait.
+/// Makes the components of the `planned` versions durable, and waits until the live hosts have
+/// compiled them: that can take longer than a call may wait.
 ///
 /// # Errors
 /// `no-quorum`.
@@ -68,9 +67,7 @@ pub(super) async fn distribute(
     for Deployed { class, .. } in planned {
         components.insert(&class.digest, &class.name);
     }
-    let has_callers = planned
-        .iter()
-        .any(|it| !it.unchanged && it.class.version > 1);
+    let has_changes = planned.iter().any(|it| !it.unchanged);
 
     let own_id = host.odgm.node_id();
     let mut compilations = Vec::new();
@@ -79,7 +76,7 @@ pub(super) async fn distribute(
         let live = host.peers.watch_live_nodes().borrow().clone();
         for node in live
             .into_iter()
-            .filter(|node| has_callers && *node != own_id)
+            .filter(|node| has_changes && *node != own_id)
         {
             let fetch = FetchComponent {
                 digest: digest.clone(),

@@ -475,7 +475,15 @@ export class Codec {
   #misfit(schema: Schema, value: unknown): ValueError {
     const isInvalid =
       (typeof value === "number" || value instanceof Date) && !Number.isFinite(Number(value));
-    const Misfit = isInvalid ? UnrepresentableValue : ValueError;
+    // TypeScript also allows an instance of a subclass, which would lose its class.
+    const branches = schema.anyOf ? this.#branches(schema) : [schema];
+    const isOfSubclass = branches.some(
+      (branch) =>
+        branch.class &&
+        this.constructorOf(branch.class).prototype.isPrototypeOf(value as object) &&
+        !this.#hasClass(branch, value),
+    );
+    const Misfit = isInvalid || isOfSubclass ? UnrepresentableValue : ValueError;
     return new Misfit(`expected ${this.#text(schema)}, found ${shown(value)}`);
   }
 

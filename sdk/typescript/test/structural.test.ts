@@ -43,6 +43,13 @@ test("a union does not drop a member because it is NaN", () => {
   assert.throws(() => codec.encode({ anyOf }, { id: "a", mean: NaN }), /mean: expected number/);
 });
 
+test("a union does not drop a member because it is an instance of a subclass", () => {
+  class Admin extends User {}
+  const anyOf = [short, object({ id: text, owner: { ...short, class: "User" } })];
+  const value = { id: "a", owner: new Admin() };
+  assert.throws(() => codec.encode({ anyOf }, value), /owner: expected User/);
+});
+
 test("an instance keeps its class in a union that has it", () => {
   const anyOf = [long, { ...short, class: "User" }];
   assert.deepEqual(codec.encode({ anyOf }, new User()), { $type: "User", $value: { id: "a" } });

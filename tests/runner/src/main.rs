@@ -175,7 +175,12 @@ fn run_pass<'b>(
         }
 
         let mut command = binary.command(niceness);
-        command.arg(format!("--test-threads={}", binary.concurrent_tests(cores)));
+        // More builds at once would only bring each closer to its time limit.
+        let threads = match pass {
+            Pass::Languages => 2 * cores,
+            _ => binary.concurrent_tests(cores),
+        };
+        command.arg(format!("--test-threads={threads}"));
         if pass != Pass::Quick {
             command.arg("--ignored");
         }

@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt as _;
-use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, Digest, NodeId};
 use oprc_types::limits::DEPLOY_MS_MAX;
 use oprc_types::wire::{ChunkStored, Deployed, Empty, FetchComponent, PutChunk};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::context::DeployContext;
 
@@ -20,6 +19,8 @@ const REPLICATION_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a deployment waits for the compiler of another host. It leaves a request time for the
 /// other steps.
 const COMPILATION_TIMEOUT: Duration = Duration::from_millis(DEPLOY_MS_MAX / 2);
+/// How long it waits at least for the slower hosts, once most have compiled.
+const COMPILATION_GRACE_MIN: Duration = Duration::from_secs(15);
 
 /// Stores a chunk of an uploaded component.
 ///
@@ -70,7 +71,7 @@ pub(super) async fn distribute(
     let has_changes = planned.iter().any(|it| !it.unchanged);
 
     let own_id = host.odgm.node_id();
-    let mut compilations = Vec::new();
+    let mut compilations = FuturesUnordered::new();
     for (digest, class) in components {
         replicate(host, &Digest::from_bytes(digest)?, deadline).await?;
         let live = host.peers.watch_live_nodes().borrow().clone();
@@ -86,7 +87,17 @@ pub(super) async fn distribute(
             compilations.push(compile_on(host, node, fetch, deadline));
         }
     }
-    join_all(compilations).await;
+
+    // With this host, half of the others are a majority. A sick one among the rest must not hold up
+    // a rollback.
+    let began = Instant::now();
+    for _ in 0..compilations.len().div_ceil(2) {
+        compilations.next().await;
+    }
+    let grace = began.elapsed().max(COMPILATION_GRACE_MIN);
+    if timeout(grace, compilations.count()).await.is_err() {
+        tracing::info!("a deployment goes on without the hosts that still compile");
+    }
     Ok(())
 }
 

@@ -173,6 +173,8 @@ impl<'a> MethodTypes<'a> {
         if let Some(error) = &self.error {
             let is_function_error =
                 json!({ "properties": { "code": { "const": Code::FunctionError.as_str() } } });
+            let of_callee = json!({ "description": "The uncaught error of a called method." });
+            let error = json!({ "anyOf": [error, of_callee] });
             let has_error = json!({ "properties": { "error": error }, "required": ["error"] });
             let schema = json!({ "allOf": [reference("Problem"), { "if": is_function_error, "then": has_error }] });
             responses[Code::FunctionError.http_status().to_string()] = problem_response(&schema);

@@ -221,7 +221,12 @@ async fn upgrade_partition(
         let deadline = attempt_deadline(&class.settings.limits);
         for (object, problem) in upgrade_objects(turns, &name, outdated, deadline).await {
             match problem.kind() {
-                Code::Suspended | Code::DiskFull | Code::NotLeader => return Err(problem),
+                Code::DiskFull | Code::NotLeader => return Err(problem),
+                Code::Suspended => {
+                    // An unfinished import holds up only its object.
+                    turns.locator.catalog().check_writable(&name)?;
+                    is_done = false;
+                }
                 _ if is_unfinished(&problem) => is_done = false,
                 _ => tracing::warn!(class = %name, %object, %problem, "an object is not upgraded"),
             }

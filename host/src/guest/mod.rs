@@ -13,6 +13,7 @@ pub(crate) mod external_access;
 pub(crate) mod function_access;
 pub(crate) mod method_access;
 mod nested_calls;
+mod overtaken_queries;
 mod reads;
 pub(crate) mod runner;
 pub(crate) mod standing_effects;

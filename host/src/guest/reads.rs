@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use oprc_types::catalog::{CatalogView, ClassUse, MethodKind};
+use oprc_types::catalog::{ClassUse, MethodKind};
 use oprc_types::error::Problem;
 use oprc_types::id::ClassName;
 use oprc_types::wire::Condition;
@@ -14,10 +14,10 @@ use prost::Message as _;
 use tokio::time::Instant;
 
 use super::external_access::ExternalAccess;
+use super::overtaken_queries::{check_query, is_replaced};
 use crate::components::class_registry::replaced;
 use crate::durable::state_machine::LazyTurn;
 use crate::grid::object_client::ObjectClient;
-use crate::problems::given_up;
 use crate::turn::output_gate::OutputGate;
 use crate::turn::snapshot::TurnSnapshot;
 
@@ -72,17 +72,18 @@ impl ExternalAccess {
             client
                 .catalog()
                 .check_use(&call.class, &call.access, class, ClassUse::Read)?;
-            if call.is_replay && call.class == *class && is_query {
-                check_state_version(&client, call)?;
+            if is_query {
+                check_query(&client, call, class, can_retry)?;
             }
             let answer = fetch(&client, class, read, until).await;
             // The read has looked up the name itself, in a catalog that may be newer.
             client.check_not_purged(call.class_id)?;
-            if is_query
-                && can_retry
-                && is_overtaken(&client.catalog(), call, class, answer.is_err())
-            {
-                return Err(replaced());
+            if is_query {
+                check_query(&client, call, class, can_retry)?;
+                // The deployment can have dropped the index, which the new code does not need.
+                if answer.is_err() && can_retry && is_replaced(&client.catalog(), call) {
+                    return Err(replaced());
+                }
             }
             let answer = answer?;
 
@@ -91,36 +92,6 @@ impl ExternalAccess {
             }
             Ok(answer)
         })
-    }
-}
-
-/// Whether a query may not fit its class, because one deployment has replaced both that class and
-/// the running code. It can have dropped the index or renamed a field, so the call is retried with
-/// the new code.
-fn is_overtaken(
-    catalog: &CatalogView,
-    call: &CallContext,
-    class: &ClassName,
-    has_failed: bool,
-) -> bool {
-    let classes = catalog
-        .class(call.class.as_str())
-        .zip(catalog.class(class.as_str()));
-    classes.is_some_and(|(own, queried)| {
-        own.variants().all(|it| it.version != call.class_version)
-            && own.revision == queried.revision
-            && (has_failed || queried.state_version() > 1)
-    })
-}
-
-/// Ends a replay of earlier code that queries its own class. The query would wait for the upgrade
-/// of the turn's object, and that for the end of the turn.
-fn check_state_version(client: &ObjectClient, call: &CallContext) -> Result<(), Problem> {
-    match client.catalog().class(call.class.as_str()) {
-        Some(deployed) if deployed.state_version() > call.state_version.max(1) => Err(given_up(
-            "the method queries its class, whose state version was raised during the call",
-        )),
-        _ => Ok(()),
     }
 }
 

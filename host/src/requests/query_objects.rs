@@ -191,7 +191,7 @@ async fn upgraded_snapshot(
         for (object, problem) in upgrade_objects(turns, name, outdated, deadline).await {
             match problem.kind() {
                 Code::Overloaded | Code::Deadline => sleep(UPGRADE_PAUSE).await,
-                Code::Suspended => return Err(problem),
+                Code::Suspended => return Err(cannot_upgrade(name, &object, problem)),
                 _ if is_unfinished(&problem) => return Err(problem),
                 _ => return Err(not_upgraded(name, &object)),
             }
@@ -207,6 +207,15 @@ fn still_upgrading(class: &ClassName) -> Problem {
         .hint(format!(
             "repeat the query later; `oprc class upgrade {class}` ends when all are upgraded"
         ))
+}
+
+/// The class is read-only, or the object is imported only in part.
+fn cannot_upgrade(class: &ClassName, object: &ObjectId, mut problem: Problem) -> Problem {
+    problem.detail = format!(
+        "the query must upgrade {class}/{object}: {}",
+        problem.detail
+    );
+    problem
 }
 
 /// Leaves out the hook's own error, which can show values that the caller may not read.

@@ -11,10 +11,11 @@ use reqwest::Url;
 
 /// What follows `/api/v1` in the routes of the gateway. Other sites have paths below `/api/v1` too.
 /// A test checks that no route is missing.
-const API_RESOURCES: [&str; 7] = [
+const API_RESOURCES: [&str; 8] = [
     "audit",
     "classes",
     "cluster",
+    "deployments",
     "invocations",
     "invoke",
     "keys",

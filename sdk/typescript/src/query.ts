@@ -17,9 +17,11 @@ export type Comparable = string | number | bigint | boolean | Date | Uint8Array;
 export type FieldName<T> = {
   [K in keyof T & string]: unknown extends T[K]
     ? K
-    : T[K] extends ((...args: never) => unknown) | FieldMap<infer _> | FieldList<infer _>
-      ? never
-      : K;
+    : T[K] extends ReadonlyMap<unknown, unknown> // it has the methods of a `FieldMap`
+      ? K
+      : T[K] extends ((...args: never) => unknown) | FieldMap<infer _> | FieldList<infer _>
+        ? never
+        : K;
 }[keyof T & string];
 
 /** A member of a field, such as `address#/city`, or an entry of a map, such as `stock/apple`. */
@@ -117,6 +119,15 @@ export function setModels(all: ReadonlyMap<string, StateModel>): void {
 }
 
 /**
+ * Finds objects by the name of their class: for a class of another project, or for `private`
+ * properties. `T` is an interface with the fields that the query uses.
+ */
+export function find<T = Record<string, unknown>>(
+  className: string,
+  query?: Query<NoInfer<T>>,
+): Page<Stored<T>>;
+// The compiler explains a mistake by the last overload, so the usual one comes last.
+/**
  * Finds objects of a class by the values of their fields:
  * `find(Board, { where: { members: { has: user } }, order: { updatedAt: "desc" } })`.
  *
@@ -138,14 +149,6 @@ export function find<T, K extends FieldName<T> = never>(
   Class: new () => T,
   query?: Query<NoInfer<T>, K>,
 ): Page<Pick<T, K>>;
-/**
- * Finds objects by the name of their class: for a class of another project, or for `private`
- * properties. `T` is an interface with the fields that the query uses.
- */
-export function find<T = Record<string, unknown>>(
-  className: string,
-  query?: Query<NoInfer<T>>,
-): Page<Stored<T>>;
 export function find(target: Target, query: object = {}): Page<unknown> {
   const {
     where = {},

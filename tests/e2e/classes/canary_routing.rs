@@ -105,7 +105,7 @@ async fn canary_serves_its_share_of_objects(server: Server) {
         "the same ones every time"
     );
     // a larger share includes all of these objects, and more
-    let more = class
+    let mut more = class
         .canary_carefully(guests::prober_generation(2), READONLY, 40)
         .await
         .expect(201)
@@ -126,6 +126,7 @@ async fn canary_serves_its_share_of_objects(server: Server) {
         .await
         .expect(200)
         .json();
+    more["unchanged"] = true.into();
     assert_eq!(same, more);
     // a promoted canary keeps its version number, and objects keep their fields
     let promoted = class.promote().await.expect(201).json();

@@ -161,7 +161,7 @@ async fn plain_and_multipart(server: Server) {
 async fn identical_upload_creates_no_version(server: Server) {
     let class = fresh(&server);
     let readonly = "readonly = [\"value\"]";
-    let first = class
+    let mut first = class
         .redeploy(guests::counter(), "")
         .await
         .expect(201)
@@ -171,6 +171,7 @@ async fn identical_upload_creates_no_version(server: Server) {
         .await
         .expect(200)
         .json();
+    first["unchanged"] = true.into();
     assert_eq!(first, again);
     let plain = class
         .upload(guests::counter(), None)

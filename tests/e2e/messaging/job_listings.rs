@@ -217,7 +217,7 @@ async fn callers_start_workflows_and_no_tasks(kind: Kind) {
         call.send().await.problem(Code::Invalid);
     }
     let description = server.cli(&["class", "describe", &class.name]).await.ok();
-    for line in ["\nworkflow    relay:", "\ntask        work:"] {
+    for line in ["\nworkflow    relay(", "\ntask        work("] {
         assert!(description.contains(line), "{description}");
     }
     let document = http

@@ -7,7 +7,7 @@ use oprc_types::catalog::Class;
 use oprc_types::clock::now_ms;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, Digest};
-use oprc_types::indexes::check_indexed_fields;
+use oprc_types::indexes::fit_indexes_to_state;
 use oprc_types::triggers::check_against_methods;
 use oprc_types::wire::{ClassDeployment, Deploy, Deployed};
 use oprc_wasm::{LoadPurpose, LoadedComponent};
@@ -101,7 +101,7 @@ async fn check_revision(
     check_against_methods(&class, &deploy.settings, &methods, generic)?;
     component.check_calls(&class, &deploy.settings)?;
     let state = Box::pin(component.describe_state(&class, &deploy.settings)).await?;
-    check_indexed_fields(&deploy.settings.indexes, state.as_ref())?;
+    fit_indexes_to_state(&mut deploy.settings.indexes, state.as_ref())?;
     Ok(NewRevision {
         class,
         digest,

@@ -143,7 +143,7 @@ fn push_time(key: &mut Vec<u8>, scalar: &Scalar<'_>) {
         && let Some(IndexTime {
             seconds,
             nanoseconds,
-        }) = IndexTime::parse(text)
+        }) = IndexTime::parse_or_utc(text)
     {
         key.push(TIME);
         key.extend((seconds ^ i64::MIN).to_be_bytes()); // with the sign bit inverted, negative numbers come first

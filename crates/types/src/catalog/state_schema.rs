@@ -259,6 +259,12 @@ impl<'a> Types<'a> {
             .any(|each| each.kind == "any" || kinds.contains(&each.kind))
     }
 
+    /// Whether each value is a time or null.
+    pub(crate) fn are_times(&self) -> bool {
+        let mut values = self.0.iter().filter(|each| each.kind != "null").peekable();
+        values.peek().is_some() && values.all(|each| each.format() == Some("date-time"))
+    }
+
     /// The types of the elements of those that are lists.
     pub(crate) fn elements(&self) -> Self {
         let lists = self

@@ -16,11 +16,15 @@ const ORDERED: [&str; 4] = ["boolean", "integer", "number", "string"];
 /// The declared fields that an error lists.
 const SHOWN_FIELDS_MAX: usize = 32;
 
-/// Checks that the state of a class has all fields of its indexes.
+/// Checks that the state of a class has all fields of its indexes, and makes these compare the
+/// declared times as instants.
 ///
 /// # Errors
 /// `invalid` with the index and the field.
-pub fn check_indexed_fields(indexes: &[Index], state: Option<&StateShape>) -> Result<(), Problem> {
+pub fn fit_indexes_to_state(
+    indexes: &mut [Index],
+    state: Option<&StateShape>,
+) -> Result<(), Problem> {
     let state = DeclaredState::new(state);
     for index in indexes {
         for field in index.parsed_fields() {
@@ -29,6 +33,7 @@ pub fn check_indexed_fields(indexes: &[Index], state: Option<&StateShape>) -> Re
                 problem
             })?;
         }
+        state.add_times(index);
     }
     Ok(())
 }
@@ -67,11 +72,27 @@ pub(super) fn check_queried_fields(
 }
 
 /// The schema of a class's state.
-struct DeclaredState(Value);
+pub(super) struct DeclaredState(Value);
 
 impl DeclaredState {
-    fn new(state: Option<&StateShape>) -> Self {
+    pub(super) fn new(state: Option<&StateShape>) -> Self {
         Self(state.map(StateShape::document).unwrap_or_default())
+    }
+
+    /// Whether a field is declared as a time, or as a list of times. One instant has many texts.
+    pub(super) fn has_times_in(&self, path: &str) -> bool {
+        self.types_at(path).is_ok_and(|types| {
+            types.are_times() || (!types.allows(&ORDERED) && types.elements().are_times())
+        })
+    }
+
+    pub(super) fn add_times(&self, index: &mut Index) {
+        let added: Vec<_> = index
+            .parsed_fields()
+            .filter(|field| !field.is_time && self.has_times_in(field.path))
+            .map(|field| field.path.to_owned())
+            .collect();
+        index.times.extend(added);
     }
 
     fn check_condition(&self, condition: &Condition) -> Result<(), Problem> {
@@ -182,7 +203,7 @@ mod tests {
 
     use super::*;
     use crate::catalog::Canary;
-    use crate::indexes::parse_condition;
+    use crate::indexes::{ObjectQuery, parse_condition};
 
     fn class(fields: &Value) -> Class {
         let schema = json!({ "properties": fields }).to_string();
@@ -259,11 +280,35 @@ mod tests {
             fields: vec!["members".into(), "-titel".into()],
             ..Index::default()
         };
-        let problem = check_indexed_fields(&[index], board.state.as_ref()).unwrap_err();
+        let problem = fit_indexes_to_state(&mut [index], board.state.as_ref()).unwrap_err();
         assert_eq!(
             problem.detail,
             "index by-member: the class declares no field \"titel\""
         );
+    }
+
+    #[test]
+    fn declared_time_compares_as_an_instant() {
+        let time = json!({ "type": ["string", "null"], "format": "date-time" });
+        let ticket = class(&json!({ "due": time, "title": { "type": "string" } }));
+        let plan = |condition| {
+            let query = ObjectQuery {
+                conditions: vec![parse_condition(condition).unwrap()],
+                ..ObjectQuery::default()
+            };
+            query.plan(&ticket)
+        };
+        let scan = plan("due>=2027-02-01T08:00:00").unwrap();
+        assert!(scan.conditions[0].is_time);
+        assert_eq!(scan.index.times, ["due"]);
+        assert!(plan("due<soon").is_err());
+
+        let mut indexes = [Index {
+            fields: vec!["title".into(), "-due".into()],
+            ..Index::default()
+        }];
+        fit_indexes_to_state(&mut indexes, ticket.state.as_ref()).unwrap();
+        assert_eq!(indexes[0].times, ["due"]);
     }
 
     #[test]

@@ -9,7 +9,7 @@ mod object_query;
 mod query;
 mod time;
 
-pub use declared_fields::check_indexed_fields;
+pub use declared_fields::fit_indexes_to_state;
 pub use definition::IndexField;
 pub(crate) use definition::{IndexTable, check_index_tables};
 pub use object_query::ObjectQuery;

@@ -3,8 +3,9 @@
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::declared_fields::check_queried_fields;
-use super::query::{IndexChoice, choose_index, parse_order, with_declared_type};
+use super::declared_fields::{DeclaredState, check_queried_fields};
+use super::definition::is_time_field;
+use super::query::{IndexChoice, choose_index, comparing_times, parse_order};
 use crate::catalog::{Class, Index};
 use crate::error::{Code, Problem};
 use crate::id::FieldKey;
@@ -40,18 +41,27 @@ impl ObjectQuery {
     pub fn plan(self, class: &Class) -> Result<QueryObjects, Problem> {
         self.check_limits()?;
         let indexes = &class.settings.indexes;
-        let conditions = self
-            .conditions
-            .into_iter()
-            .map(|condition| with_declared_type(condition, indexes));
+        let state = DeclaredState::new(class.state.as_ref());
+        let conditions = self.conditions.into_iter().map(|condition| {
+            if is_time_field(indexes, &condition.field) || state.has_times_in(&condition.field) {
+                comparing_times(condition)
+            } else {
+                Ok(condition)
+            }
+        });
         let conditions = conditions.collect::<Result<Vec<_>, _>>()?;
         let order = parse_order(&self.order);
         check_queried_fields(class, &conditions, &order, &self.fields)?;
+
         let IndexChoice {
-            index,
+            mut index,
             is_reversed,
             is_scan,
         } = choose_index(indexes, &conditions, &order)?;
+        if is_scan {
+            state.add_times(&mut index);
+        }
+
         let mut plan = QueryObjects {
             class: class.name.clone(),
             index,

@@ -189,25 +189,19 @@ fn is_unambiguous(field: &str, value: &str) -> bool {
     is_plain_field && is_plain_value && value == value.trim()
 }
 
-/// Makes a condition compare times, if the `indexes` of the class declare times for its field.
+/// Makes a condition compare times.
 ///
 /// # Errors
 /// `invalid` for a prefix of a time, and for a value that is neither a time nor `null`.
-pub(super) fn with_declared_type(
-    condition: Condition,
-    indexes: &[Index],
-) -> Result<Condition, Problem> {
+pub(super) fn comparing_times(condition: Condition) -> Result<Condition, Problem> {
     let Condition { field, value, .. } = &condition;
-    if !is_time_field(indexes, field) {
-        return Ok(condition);
-    }
     if condition.operator() == ConditionOperator::Prefix {
         let hint = format!("use a range, as in {field}>=2026-12-01 and {field}<2027-01-01");
         return Err(
             impossible(format!("{field} has times, and ^= only compares texts")).hint(hint),
         );
     }
-    let is_time = matches!(Scalar::of_field(value.as_bytes(), ""), Scalar::Text(text) if IndexTime::parse(&text).is_some());
+    let is_time = matches!(Scalar::of_field(value.as_bytes(), ""), Scalar::Text(text) if IndexTime::parse_or_utc(&text).is_some());
     if !is_time && value != "null" {
         return Err(
             impossible(format!("{field} has times, and {value:?} is not a time"))

@@ -18,6 +18,12 @@ pub struct IndexTime {
 }
 
 impl IndexTime {
+    /// Like [`Self::parse`], but a time without an offset is in UTC, as a date is. Python stores
+    /// such times.
+    pub fn parse_or_utc(text: &str) -> Option<Self> {
+        Self::parse(text).or_else(|| Self::parse(&format!("{text}Z")))
+    }
+
     /// Reads a time such as `2026-12-24T18:00:00.5+01:00`. Returns `None` for other texts.
     ///
     /// A date alone is its midnight in UTC. Digits below a nanosecond are ignored. A leap second is

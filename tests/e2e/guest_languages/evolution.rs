@@ -12,9 +12,12 @@ use serde_json::{Value, json};
 use super::projects::{Components, Language, in_each_language};
 use crate::objects::queries::{built, find, index};
 
+const READONLY: &str = "readonly = [\"summary\"]";
+
+/// That of version 2, whose index has its new fields.
 fn manifest() -> String {
     format!(
-        "readonly = [\"summary\"]\n{}",
+        "{READONLY}\n{}",
         index("by-amount", &["currency", "count", "amount"])
     )
 }
@@ -30,7 +33,7 @@ async fn state_is_checked_and_upgraded(_: Language, components: &Components) {
     let server = Server::start(Kind::Embedded).await;
     let _logs_on_panic = server.show_logs_on_panic();
     let manifest = manifest();
-    let class = Class::deploy(&server, "Order", components.order_1.clone(), &manifest).await;
+    let class = Class::deploy(&server, "Order", components.order_1.clone(), READONLY).await;
     let [read, written, idle, broken] =
         ["read", "written", "idle", "broken"].map(|id| class.object(id));
     for object in [&read, &written, &idle] {
@@ -180,7 +183,7 @@ fn many_objects_are_upgraded_under_load_and_across_a_kill() {
         let cluster = Plan::of(3).start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let manifest = manifest();
-        let class = Class::deploy(&cluster, "Order", components.order_1.clone(), &manifest).await;
+        let class = Class::deploy(&cluster, "Order", components.order_1.clone(), READONLY).await;
         let order = |number: u32| class.object(format!("o{number:05}"));
         let create = async |number| add(&order(number), number, "first").await;
         stream::iter(0..OBJECTS)

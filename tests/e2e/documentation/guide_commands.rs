@@ -31,7 +31,7 @@ const EMPTY_COMPONENT: &str = r#"(component
     (func (export "build") (param "pages" u32) (canon lift (core func $code "one")))
     (func (export "place") (param "by" u32) (canon lift (core func $code "one")))
     (func (export "increment") (param "by" u64) (result u64) (canon lift (core func $code "same")))
-    (func (export "value") (result u32) (canon lift (core func $code "zero")))
+    (func (export "value") (result s32) (canon lift (core func $code "zero")))
     (func (export "charge") (canon lift (core func $code "none")))
     (func (export "close-day") (canon lift (core func $code "none"))))"#;
 

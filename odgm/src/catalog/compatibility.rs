@@ -324,9 +324,7 @@ mod tests {
         };
         let problem = check_callers(&before, &unforced()).unwrap_err();
         assert!(
-            problem
-                .detail
-                .ends_with("m99() is removed; and 1 more"),
+            problem.detail.ends_with("m99() is removed; and 1 more"),
             "{}",
             problem.detail
         );

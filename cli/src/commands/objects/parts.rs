@@ -1,5 +1,5 @@
 //! Writes a copy of an object, from a backup or an export. A large object takes several requests:
-//! the first replaces the object, and each further one adds fields if nobody has written between.
+//! the first replaces the object, and each further one adds fields if the object is unchanged.
 
 use std::collections::BTreeMap;
 

@@ -309,8 +309,8 @@ pub struct MethodDocument {
     /// The documentation in the source; absent if the component declares none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub doc: Option<String>,
-    /// What callers send and get: `name`, `params`, `result`, `error` and `$defs`, with the names of
-    /// the source and a JSON Schema for each type.
+    /// What callers send and get: `name`, `params`, `result`, `error` and `$defs`, with the names
+    /// of the source and a JSON Schema for each type.
     #[schema(value_type = Object)]
     pub schema: MethodSchema,
     /// The whole signature in WIT, which carries the values to and from the component.

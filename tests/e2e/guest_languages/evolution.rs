@@ -156,7 +156,7 @@ async fn large_object_is_upgraded_by_a_read(class: &Class) {
     assert_eq!(summary.await.expect(200).json(), json!([3, 2, "EUR"]));
     let last = format!("{}/objects/large/fields/notes%2F9-999", class.path());
     let last = class.http.get(last).send().await.expect(200);
-    assert_eq!(last.json(), json!(["note"]));
+    assert_eq!(last.body, r#"["note"]"#);
 }
 
 const OBJECTS: u32 = 10_000;

@@ -23,7 +23,7 @@ use crate::executor::idle_upgrades::{CONCURRENT_UPGRADES, UPGRADE_PAUSE, upgrade
 use crate::grid::read_consistency::confirm_read;
 use crate::problems::is_unfinished;
 
-/// When a caller repeats a query that has waited for upgrades in vain.
+/// The retry delay of a query that timed out while it waited for upgrades.
 const UPGRADE_RETRY_MS: u64 = 1_000;
 /// How long a query waits for its index. The indexes of a new class cannot be built before the
 /// class exists, but take only a few log entries after that.

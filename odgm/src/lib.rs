@@ -77,9 +77,10 @@ pub use records::{
     DeadLetterAction, DeadLetterKey, DeadLetterRecord, EXPIRY_TIMER, EnqueueResult, Head,
     InvocationFailure, JobAddress, JobRecord, JournalEntry, JournalEvent, LockChange, LockTotals,
     Message, MessageEffects, MessageKind, NewInputs, ObjectLock, OutgoingMessage,
-    PendingInvocation, PlannedOutcome, ReadyKey, Rejection, ReleasedCall, ReplaceTurn,
-    ReplyAddress, SettleAction, SettleMessage, StepEnd, StepStart, StoredOutcome, StoredResult,
-    Suspension, TimerTotals, field_timer, shortened_problem, step_task_key,
+    PendingInvocation, PlannedOutcome, Progress, ReadyKey, Rejection, ReleasedCall, ReplaceTurn,
+    ReplyAddress, RunStart, SentAttempt, SettleAction, SettleMessage, StepEnd, StepFailure,
+    StepStart, StoredOutcome, StoredResult, TimerTotals, WorkflowEnd, field_timer,
+    shortened_problem, step_task_key,
 };
 pub use startup::OpenedDataDir;
 pub use storage::log_writer::LogStats;

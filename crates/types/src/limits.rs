@@ -363,6 +363,9 @@ pub const WORKFLOW_STEPS_MAX: usize = 2_000;
 /// Size of the steps, results and signals of a workflow. Beyond it, a further step or signal is
 /// `write-limit`.
 pub const WORKFLOW_BYTES_MAX: u64 = 8 * MIB_U64;
+/// The attempts of a step or turn of a workflow before it pauses, unless the step or its class sets
+/// them. With their back-off they take seven and a half hours.
+pub const WORKFLOW_ATTEMPTS_DEFAULT: u32 = 100;
 
 /// Objects that an atomic method changes or reads by its calls, besides its own; one more is
 /// `write-limit`.

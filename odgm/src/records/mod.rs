@@ -43,8 +43,9 @@ pub use self::messaging::{
     AsyncInvocation, ChangeDeadLetters, DeadLetterAction, DeadLetterKey, DeadLetterRecord,
     EXPIRY_TIMER, EnqueueResult, InvocationFailure, JobAddress, JobRecord, JournalEntry,
     JournalEvent, Message, MessageEffects, MessageKind, OutgoingMessage, PendingInvocation,
-    ReadyKey, ReleasedCall, ReplyAddress, SettleAction, SettleMessage, StepEnd, StepStart,
-    Suspension, TimerTotals, field_timer, shortened_problem, step_task_key,
+    Progress, ReadyKey, ReleasedCall, ReplyAddress, RunStart, SentAttempt, SettleAction,
+    SettleMessage, StepEnd, StepFailure, StepStart, TimerTotals, WorkflowEnd, field_timer,
+    shortened_problem, step_task_key,
 };
 pub(crate) use self::object::{ObjectRecord, SMALL_BYTES_MAX, TIME_PREFIX};
 pub(crate) use self::outcomes::StoredOutcomeRecord;

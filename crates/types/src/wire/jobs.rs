@@ -88,8 +88,10 @@ pub enum OutcomeKind {
     Failed = 1,
     /// It was cancelled, or its workflow has abandoned it.
     Cancelled = 2,
-    /// No signal has come in time.
+    /// A step has not ended in time.
     TimedOut = 3,
+    /// An attempt of a step has a problem, and another one could repeat its effects.
+    Stuck = 4,
 }
 
 impl Outcome {
@@ -119,11 +121,13 @@ impl Outcome {
 
     /// The record `failure` of the WIT package; `None` after a success.
     pub fn failure(&self) -> Option<Failure<'_>> {
-        let (code, detail, error) = match (self.kind(), &self.problem) {
+        let problem = self.problem.as_deref();
+        let detail_or = |default| problem.map_or(default, |problem| problem.detail.as_str());
+        let (code, detail, error) = match (self.kind(), problem) {
+            (OutcomeKind::Cancelled, _) => ("cancelled", detail_or("it was cancelled"), ""),
+            (OutcomeKind::TimedOut, _) => ("timeout", detail_or("it has not ended in time"), ""),
             (_, Some(problem)) => (problem.kind().as_str(), &*problem.detail, &*problem.error),
-            (OutcomeKind::Cancelled, _) => ("cancelled", "it was cancelled", ""),
-            (OutcomeKind::TimedOut, _) => ("timeout", "the signal has not come in time", ""),
-            (OutcomeKind::Returned | OutcomeKind::Failed, None) => return None,
+            (_, None) => return None,
         };
         Some(Failure {
             code,

@@ -9,7 +9,7 @@ use oprc_types::id::{ClassId, PartitionId};
 use oprc_types::text::truncated;
 use oprc_types::wire::{Header, JobKind, Outcome, TaskRun, TurnEffects};
 
-use super::jobs::{JobAddress, Suspension};
+use super::jobs::{JobAddress, Progress};
 
 /// Approximate size of a message without its content.
 const OVERHEAD_BYTES: usize = 64;
@@ -91,6 +91,9 @@ pub struct Message {
     /// Set if the message is a reply.
     #[prost(message, optional, tag = "23")]
     pub outcome: Option<Outcome>,
+    /// The number of the step of `workflow` that a reply or [`MessageKind::CancelChild`] is about.
+    #[prost(uint64, tag = "24")]
+    pub step: u64,
 }
 
 /// What a message asks for.
@@ -114,6 +117,11 @@ pub enum MessageKind {
     CancelWorkflow = 6,
     /// The end of workflows, without another run of their code.
     TerminateWorkflow = 7,
+    /// An operator's request for the next attempt of a workflow and of its failed steps.
+    RetryWorkflow = 8,
+    /// The cancellation of the receiver's workflow that a step of the sender's `workflow` has
+    /// started. It follows that call to the receiver's partition, and takes effect there.
+    CancelChild = 9,
 }
 
 impl MessageKind {
@@ -141,6 +149,12 @@ pub struct ReplyAddress {
     /// The key of the request, or the name of the step. Empty for the key of the task.
     #[prost(string, tag = "4")]
     pub key: String,
+    /// The number of the step.
+    #[prost(uint64, tag = "5")]
+    pub step: u64,
+    /// The attempts of the step before this message, which is one attempt.
+    #[prost(uint32, tag = "6")]
+    pub earlier_attempts: u32,
 }
 
 impl Message {
@@ -386,9 +400,9 @@ pub struct SettleMessage {
     /// one.
     #[prost(message, optional, tag = "9")]
     pub outcome: Option<Outcome>,
-    /// For [`SettleAction::Suspend`].
+    /// For [`SettleAction::Suspend`], and [`SettleAction::Consumed`] of a workflow that has run.
     #[prost(message, optional, boxed, tag = "10")]
-    pub suspension: Option<Box<Suspension>>,
+    pub progress: Option<Box<Progress>>,
     /// For [`SettleAction::Publish`].
     #[prost(message, optional, tag = "11")]
     pub task: Option<TaskRun>,

@@ -94,8 +94,9 @@ pub use object_locks::{
     ObjectLockState, ObjectLockStatus, TurnEffect, TurnEffects,
 };
 pub use objects::{
-    Field, FieldPage, FieldRead, FieldWrite, ListFields, ListObjects, Object, ObjectAddress,
-    ObjectEntry, ObjectPage, Precondition, ReadField, Tag, WriteMode, WriteObject, Written,
+    AwaitedWorkflow, Field, FieldPage, FieldRead, FieldWrite, ListFields, ListObjects, Object,
+    ObjectAddress, ObjectEntry, ObjectPage, Precondition, ReadField, Tag, WriteMode, WriteObject,
+    Written,
 };
 pub use operations::{Answer, AuditedRequest, Op};
 pub use pairing::{Audited, InBackup, InTransaction, Operation, Protocol, answer_to};

@@ -123,7 +123,7 @@ pub struct FieldWrite {
 }
 
 /// The result of a write.
-#[derive(Clone, Copy, PartialEq, prost::Message)]
+#[derive(Clone, PartialEq, prost::Message)]
 pub struct Written {
     /// The version of the object after the write; absent if it was deleted.
     #[prost(message, optional, tag = "1")]
@@ -134,6 +134,26 @@ pub struct Written {
     /// See [`super::Invoked::replayed`].
     #[prost(bool, tag = "3")]
     pub replayed: bool,
+    /// The write is a deletion that takes effect when the object's workflows have ended.
+    #[prost(bool, tag = "4")]
+    pub is_deferred: bool,
+    /// The first of the workflows that it still waits for. They are not stored with the outcome.
+    #[prost(message, repeated, tag = "5")]
+    pub workflows: Vec<AwaitedWorkflow>,
+}
+
+/// A workflow that the deletion of its object waits for.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct AwaitedWorkflow {
+    /// Its id.
+    #[prost(string, tag = "1")]
+    pub id: String,
+    /// Its method.
+    #[prost(string, tag = "2")]
+    pub method: String,
+    /// It needs an operator, unless the cancellation ends the step at which it is paused.
+    #[prost(bool, tag = "3")]
+    pub is_paused: bool,
 }
 
 /// An object with all its fields.

@@ -14,7 +14,7 @@ pub struct LogLineDocument {
     /// The host.
     pub node: String,
     pub class: String,
-    /// The object's id; absent for a function.
+    /// The id of the object, or of a task's owner; absent for another function.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub object: Option<String>,
     /// The method or function.

@@ -47,7 +47,7 @@ pub struct LogLine {
     /// When it was written, in microseconds since the Unix epoch, by the host's clock.
     #[prost(uint64, tag = "1")]
     pub time_us: u64,
-    /// The id of the object; empty for a function.
+    /// The id of the object, or of a task's owner; empty for another function.
     #[prost(string, tag = "2")]
     pub object: String,
     /// The method or function.

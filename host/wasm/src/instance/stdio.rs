@@ -41,6 +41,7 @@ pub(crate) fn guest_logger(call: &CallContext, access: &dyn ObjectAccess) -> Gue
         object: access
             .object()
             .map(|(_, id)| id.to_string())
+            .or_else(|| Some(access.task()?.owner.to_string()))
             .unwrap_or_default(),
         method: call.method.to_string(),
         invocation: call.invocation.to_string(),

@@ -21,7 +21,7 @@ pub(crate) struct LogSource {
     pub class: String,
     /// Its number. A class that is deployed after a purge has the same name and a higher number.
     pub class_id: ClassId,
-    /// The object; empty for a function.
+    /// The object, or the owner of a task; empty for another function.
     pub object: String,
     /// The method or function.
     pub method: String,

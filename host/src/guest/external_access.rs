@@ -11,22 +11,25 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use oprc_telemetry::failpoint::failpoint;
 use oprc_types::catalog::MethodKind;
+use oprc_types::clock::now_ms;
 use oprc_types::error::Problem;
 use oprc_wasm::journal::EffectList;
 use oprc_wasm::{
-    CallContext, CallOutcome, Callee, EffectPermission, InstanceReuse, OutgoingContext,
+    CallContext, CallOutcome, Callee, EffectPermission, InstanceReuse, KeyBasis, OutgoingContext,
     OutputGateCheck, RequestEffect,
 };
 use tokio::time::Instant;
 
 use super::atomic_calls;
 use super::durable_calls::{DurableCall, state_of};
+use super::function_calls::{FunctionCalls, check_outcome_is_kept};
 use super::nested_calls::{CallPlan, CallingRun, arguments_digest, send};
 use crate::atomic::transaction_scope::TransactionScope;
 use crate::durable::state_machine::{DurableTurn, LazyTurn, TurnState};
 use crate::grid::object_client::ObjectClient;
 use crate::problems::ExternalEffects;
 use crate::turn::output_gate::OutputGate;
+use crate::turn::request::TurnSource;
 use crate::turn::snapshot::TurnSnapshot;
 
 /// What becomes of the calls and HTTP requests of a run.
@@ -82,7 +85,10 @@ pub(crate) struct ExternalAccess {
     pub(crate) mode: RunMode,
     /// The run is one of a read-only method.
     pub(super) reads_only: bool,
+    /// When the task has begun, if the run is not its first attempt.
+    pub(super) retried_since_ms: Option<u64>,
     calls: u64,
+    function_calls: FunctionCalls,
     /// Computed once, because the arguments can be large.
     arguments_digest: OnceLock<u128>,
     /// Created at its first use, because few runs send HTTP requests.
@@ -97,7 +103,9 @@ impl ExternalAccess {
             client,
             mode,
             reads_only,
+            retried_since_ms: None,
             calls: 0,
+            function_calls: FunctionCalls::default(),
             arguments_digest: OnceLock::new(),
             requests: OnceLock::new(),
             list: OnceLock::new(),
@@ -138,12 +146,13 @@ impl ExternalAccess {
     ) -> BoxFuture<'static, Result<CallOutcome, Problem>> {
         let client = self.client.clone();
         let scope = self.mode.scope().cloned();
+        let is_function = own.is_none() && scope.is_none();
         let from = CallingRun {
             call,
             object: own.map(|own| &own.object),
             reads_only: self.reads_only,
             is_atomic: scope.is_some(),
-            number: self.calls,
+            number: if is_function { 0 } else { self.calls },
         };
         self.calls += 1;
 
@@ -160,8 +169,15 @@ impl ExternalAccess {
             // an earlier one, and make the others.
             let digest = self.arguments_digest.get_or_init(|| arguments_digest(call));
             outgoing.salt_id(&digest.to_le_bytes());
-            if call.kind == MethodKind::Task {
-                outgoing.bind_id_to_callee();
+        }
+        if let Ok(CallPlan::Send(outgoing)) = &mut plan
+            && is_function
+        {
+            self.function_calls.identify(call.kind, outgoing);
+            if let Some(since_ms) = self.retried_since_ms.filter(|_| !outgoing.reads_only()) {
+                let age_ms = now_ms().saturating_sub(since_ms);
+                let checked = check_outcome_is_kept(&outgoing.callee, age_ms, &client.catalog());
+                plan = checked.and(plan);
             }
         }
 
@@ -216,6 +232,14 @@ impl ExternalAccess {
             // A function does not know whether its caller has run before.
             None => call.keyed || call.chain.iter().any(|caller| caller.object.is_some()),
         };
+        let key_basis = match turn.as_ref().map(|turn| turn.record.source()) {
+            Some(TurnSource::Message { .. } | TurnSource::AsyncInvocation { .. }) => {
+                KeyBasis::Content
+            }
+            None if may_be_replayed => KeyBasis::Content,
+            // Only the replays of a caller's turn have its salt.
+            Some(TurnSource::Caller) | None => KeyBasis::Position,
+        };
         let key_salt = turn.as_ref().map(|turn| turn.record.key_salt());
 
         let gate: OutputGateCheck =
@@ -231,6 +255,7 @@ impl ExternalAccess {
             permission,
             requests_sent: self.requests.get_or_init(Arc::default).clone(),
             effects: self.effect_list().clone(),
+            key_basis,
             key_salt: key_salt.unwrap_or_default(),
             may_be_replayed,
             gate,

@@ -31,7 +31,7 @@ use crate::problems::ExternalEffects;
 pub(crate) struct FunctionAccess {
     external: ExternalAccess,
     /// Set if the function runs as a task.
-    pub(crate) task: Option<Box<TaskContext>>,
+    task: Option<Box<TaskContext>>,
     /// The manifest lists the function in `readonly`.
     is_readonly: bool,
     /// Writes to buckets that the run has sent.
@@ -46,6 +46,14 @@ impl FunctionAccess {
             writes: 0,
             task: None,
         }
+    }
+
+    /// An attempt of a task.
+    pub(crate) fn of_task(client: Arc<ObjectClient>, task: TaskContext) -> Self {
+        let mut access = Self::new(client, false);
+        access.external.retried_since_ms = task.retried_since_ms;
+        access.task = Some(Box::new(task));
+        access
     }
 
     /// A function that an atomic method has called, directly or through others.

@@ -11,6 +11,7 @@ mod atomic_calls;
 mod durable_calls;
 pub(crate) mod external_access;
 pub(crate) mod function_access;
+mod function_calls;
 pub(crate) mod method_access;
 mod nested_calls;
 mod overtaken_queries;

@@ -41,7 +41,7 @@ pub(super) struct CallingRun<'a> {
     pub(super) reads_only: bool,
     /// The run belongs to the transaction of an atomic method.
     pub(super) is_atomic: bool,
-    /// Number of calls that it made before.
+    /// Number of calls that it made before. 0 where [`super::function_calls`] counts them.
     pub(super) number: u64,
 }
 
@@ -70,13 +70,6 @@ impl OutgoingCall {
     /// Whether it calls a read-only method.
     pub(super) fn reads_only(&self) -> bool {
         self.callee.object.is_some() && self.invoke.readonly == Some(true)
-    }
-
-    /// Makes the id depend on the callee and the arguments. Then a run that calls something else at
-    /// this position makes a new call.
-    pub(super) fn bind_id_to_callee(&mut self) {
-        let digest = fingerprint(&[self.callee.to_string().as_bytes(), &self.callee.payload]);
-        self.salt_id(&digest);
     }
 
     /// Makes the id of the call depend on `salt` too.
@@ -258,7 +251,7 @@ pub(super) fn arguments_digest(call: &CallContext) -> u128 {
     short_hash(&[call.invocation.as_bytes(), &call.payload, &form])
 }
 
-fn short_hash(parts: &[&[u8]]) -> u128 {
+pub(super) fn short_hash(parts: &[&[u8]]) -> u128 {
     let hash = fingerprint(parts);
     let head = hash.first_chunk::<16>().copied().unwrap_or_default(); // the hash has 32 bytes
     u128::from_be_bytes(head)

@@ -278,8 +278,7 @@ pub(crate) async fn run_task(
     task: TaskContext,
 ) -> Result<CallOutput, Problem> {
     call.check_allowed(&guests.objects.catalog(), &class.name, None)?;
-    let mut access = FunctionAccess::new(guests.objects.clone(), false);
-    access.task = Some(Box::new(task));
+    let access = FunctionAccess::of_task(guests.objects.clone(), task);
     let mut context = call_context(class, call);
     context.limits.wall_ms = context.limits.task_wall_ms;
     context.limits.cpu_ms = context.limits.task_cpu_ms;

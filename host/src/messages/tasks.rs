@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use oprc_odgm::{Partition, ReadyKey, ReadyMessage};
+use oprc_odgm::{Message, Partition, ReadyKey, ReadyMessage};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ObjectId, PartitionId};
 use oprc_types::limits::{EMITTED_BYTES_MAX, EMITTED_EVENTS_MAX};
@@ -69,6 +69,7 @@ pub(super) async fn run_attempt(
     let task = TaskContext {
         owner: attempt.owner.clone(),
         run: attempt.run.clone(),
+        retried_since_ms: retried_since_ms(&partition, &ready.message, job.runs)?,
         output,
     };
     call.deadline += Duration::from_millis(class.class.settings.limits.task_wall_ms);
@@ -80,6 +81,26 @@ pub(super) async fn run_attempt(
     };
     let value = output.payload.filter(|_| ready.message.reply_to.is_some());
     replies::returned(value.as_ref(), output.form)
+}
+
+/// When a task has begun that has run before. `runs` are those of its message, with this one.
+fn retried_since_ms(
+    partition: &Partition,
+    message: &Message,
+    runs: u32,
+) -> Result<Option<u64>, Problem> {
+    // Each attempt of a step is a new message.
+    if let Some(reply) = &message.reply_to
+        && let Some(workflow) = &reply.workflow
+        && reply.earlier_attempts > 0
+    {
+        let journal = partition.messages().journal(workflow)?;
+        let begun = journal.iter().find(|(_, entry)| entry.step == reply.step);
+        return Ok(Some(
+            begun.map_or(message.sent_ms, |(_, entry)| entry.at_ms),
+        ));
+    }
+    Ok((runs > 1 || message.dead_letter_retries > 0).then_some(message.sent_ms))
 }
 
 struct Attempt<'a> {

@@ -37,7 +37,7 @@ pub mod value;
 
 pub use call::{
     BucketWrite, CallContext, CallOutcome, Callee, ClassRevision, EffectPermission, GuestMessage,
-    InstanceLease, InstanceReuse, KeyRange, ObjectAccess, ObjectRead, OutgoingContext,
+    InstanceLease, InstanceReuse, KeyBasis, KeyRange, ObjectAccess, ObjectRead, OutgoingContext,
     OutputGateCheck, Purpose, ReplyTo, RequestEffect, TaskContext, Wait, WorkflowSteps,
     call_deadline,
 };

@@ -13,6 +13,7 @@ embedded!(
     cancelled_task_closes_its_connection,
     task_outlives_a_deployment,
     attempts_share_keys_and_equal_calls,
+    logs_of_an_object_include_all_attempts_of_its_task,
     late_task_names_its_limit_and_its_request
 );
 
@@ -95,6 +96,22 @@ async fn attempts_share_keys_and_equal_calls(server: Server) {
     let requests = origin.received("/pay");
     let key = |n: usize| &requests[n].headers["idempotency-key"];
     assert_eq!(key(0), key(1));
+}
+
+async fn logs_of_an_object_include_all_attempts_of_its_task(server: Server) {
+    let origin = HttpOrigin::new().await;
+    let owner = owner(&server, "tasks = ['stumble']", origin.url()).await;
+    start(&owner, "stumble", origin.url() + "/pay", 1).await;
+    reply(&owner).await;
+
+    let path = format!("{}/logs?object=o", owner.class.path());
+    let logs = owner.class.http.get(path).send().await.expect(200).json();
+    let lines = logs["items"].as_array().unwrap();
+    let id = lines[0]["invocation"].as_str().unwrap();
+    for attempt in [1, 2] {
+        let text = format!("attempt {attempt} of {id}");
+        assert!(lines.iter().any(|line| line["line"] == text), "{logs}");
+    }
 }
 
 async fn late_task_names_its_limit_and_its_request(server: Server) {

@@ -13,6 +13,8 @@ pub struct TaskContext {
     /// The object that has started it.
     pub owner: ObjectId,
     pub run: TaskRun,
+    /// When the task has begun, in milliseconds since the Unix epoch. `None` in its first run.
+    pub retried_since_ms: Option<u64>,
     /// Takes what it publishes.
     pub output: mpsc::Sender<Emitted>,
 }

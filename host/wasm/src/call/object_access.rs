@@ -149,6 +149,7 @@ pub trait ObjectAccess: Any + Send {
             permission: EffectPermission::ReadOnlyMethod,
             requests_sent: Arc::default(),
             effects: Arc::default(),
+            key_basis: KeyBasis::Position,
             key_salt: Bytes::new(),
             may_be_replayed: false,
             gate: Box::new(|_, _| no_access()),
@@ -278,6 +279,17 @@ pub enum EffectPermission {
     Workflow,
 }
 
+/// What identifies a request among those of its run, for its `Idempotency-Key`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum KeyBasis {
+    /// Its position. That suffices if only exact replays share the run's keys, and lets the body be
+    /// streamed.
+    Position,
+    /// Its method, URL and body, and the number of equal requests before it. Another attempt may
+    /// send other requests, or the same ones in another order.
+    Content,
+}
+
 /// How a run's HTTP requests leave the cluster.
 pub struct OutgoingContext {
     /// Without it, the run may only send requests that read.
@@ -286,6 +298,7 @@ pub struct OutgoingContext {
     pub requests_sent: Arc<AtomicU64>,
     /// Lists the requests that may change something.
     pub effects: Arc<EffectList>,
+    pub key_basis: KeyBasis,
     /// Distinguishes the turn's idempotency keys from those of other turns with its invocation id.
     /// Can be empty.
     pub key_salt: Bytes,

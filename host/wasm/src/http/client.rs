@@ -19,7 +19,7 @@ use hyper::Request;
 use hyper::header::HeaderValue;
 use oprc_types::egress::{Destination, EgressPolicy, Scheme};
 use oprc_types::id::ClassName;
-use oprc_types::limits::HTTP_REQUESTS_PER_HOST_MAX;
+use oprc_types::limits::{HTTP_REQUESTS_PER_HOST_MAX, MIB};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
@@ -34,6 +34,8 @@ use crate::limits::ClassPool;
 /// Concurrent requests of all tasks of a host. Three quarters can be of one class, which is more
 /// than it can have tasks.
 const TASK_REQUESTS_MAX: usize = 1_536;
+/// The memory for requests whose keys depend on their bodies. Half of it can be of one class.
+const BUFFERED_BYTES_MAX: usize = 256 * MIB;
 
 /// The HTTP client of this host. Clones share the request limit, the resolver and the TLS
 /// configuration.
@@ -44,6 +46,7 @@ struct Shared {
     /// One slot for each request of a turn.
     slots: ClassPool,
     task_slots: ClassPool,
+    buffer_memory: ClassPool,
     resolver: DnsResolver,
     tls: TlsClient,
     /// The idempotency keys of requests that have no response yet. The token of a key is cancelled
@@ -74,10 +77,16 @@ impl HttpClient {
         Self(Arc::new(Shared {
             slots: ClassPool::new(HTTP_REQUESTS_PER_HOST_MAX),
             task_slots: ClassPool::with_factor(TASK_REQUESTS_MAX, 3),
+            buffer_memory: ClassPool::new(BUFFERED_BYTES_MAX),
             resolver: DnsResolver::new(),
             tls: TlsClient::default(),
             locked_keys: Mutex::default(),
         }))
+    }
+
+    /// The memory for requests whose keys depend on their bodies, in bytes.
+    pub(super) fn buffer_memory(&self) -> ClassPool {
+        self.0.buffer_memory.clone()
     }
 
     /// Takes all slots that `class` can get.

@@ -6,12 +6,11 @@
 //! `Idempotency-Key` in every run, so that the server can detect the repetition. If such a request
 //! fails, the guest must not conclude that the server has not got it.
 
-use std::collections::HashMap;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use futures::future::OptionFuture;
+use futures::future::{BoxFuture, OptionFuture};
 use futures::{FutureExt as _, TryFutureExt as _};
 use hyper::header::{CONTENT_LENGTH, HeaderMap, HeaderName, HeaderValue};
 use hyper::http::uri::{PathAndQuery, Scheme as UriScheme};
@@ -25,18 +24,21 @@ use oprc_types::limits::{
     HTTP_BODY_BYTES_MAX, HTTP_HEADERS_BYTES_MAX, HTTP_PATH_BYTES_MAX, HTTP_REQUESTS_PER_TURN_MAX,
 };
 use oprc_types::wire::EffectState;
-use sha2::{Digest as _, Sha256};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttpHooks};
 
+use super::body_digest::GeneratedUuids;
 use super::client::{HttpClient, PreparedRequest};
 use super::exchange::{REQUEST_TOO_LARGE, ResponseHead, Timeouts};
 use super::open_requests::OpenRequests;
 use super::recording::{BodySink, Recording, fail_run, replay};
-use crate::call::{CallContext, EffectPermission, ObjectAccess, OutgoingContext, RequestEffect};
+use super::request_keys::{BufferedRequest, RequestKeys};
+use crate::call::{
+    CallContext, EffectPermission, KeyBasis, ObjectAccess, OutgoingContext, RequestEffect,
+};
 use crate::error::busy;
-use crate::journal::{EffectList, Journal, NextRequest, PendingEffect, hash_parts};
+use crate::journal::{EffectList, Journal, NextRequest, PendingEffect};
 
 /// The header that identifies a repeated request.
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
@@ -63,17 +65,19 @@ pub(crate) struct OutgoingRequests {
     turn_end: Instant,
     /// One permit for each request in flight.
     permits: Arc<Semaphore>,
-    /// The problem of a forbidden request. It ends the turn.
-    misuse: Option<Problem>,
-    /// The common part of the turn's idempotency keys. Computed at its first use.
-    key_hash: Option<Sha256>,
-    /// How many keys a task has used for each hash of a target.
-    task_keys: HashMap<u64, u64>,
+    /// The problem of the first request that is forbidden or can get no key. It ends the turn.
+    misuse: Arc<OnceLock<Problem>>,
+    uuids: GeneratedUuids,
+    /// Created at the first use, because that hashes the arguments of the call.
+    keys: Option<RequestKeys>,
     pub(crate) open: OpenRequests,
 }
 
 /// The future that [`WasiHttpHooks::send_request`] returns.
 pub(super) type PendingResponse = Box<dyn Future<Output = Result<ResponseHead, Error>> + Send>;
+
+/// A request that waits for the end of its body.
+type Buffering = BoxFuture<'static, Result<BufferedRequest, Error>>;
 
 impl OutgoingRequests {
     /// Creates the state of a turn without requests.
@@ -81,6 +85,7 @@ impl OutgoingRequests {
         client: HttpClient,
         call: Arc<CallContext>,
         access: &dyn ObjectAccess,
+        uuids: GeneratedUuids,
         turn_end: Instant,
     ) -> Self {
         Self {
@@ -95,9 +100,9 @@ impl OutgoingRequests {
             call,
             turn_end,
             permits: Arc::new(Semaphore::new(HTTP_REQUESTS_PER_TURN_MAX)),
-            misuse: None,
-            key_hash: None,
-            task_keys: HashMap::new(),
+            misuse: Arc::default(),
+            uuids,
+            keys: None,
             open: OpenRequests::default(),
         }
     }
@@ -105,8 +110,9 @@ impl OutgoingRequests {
     /// Takes the problem of a forbidden request, or of a run that is not the same turn as an
     /// earlier one.
     pub(crate) fn take_misuse(&mut self) -> Option<Problem> {
-        self.misuse
-            .take()
+        std::mem::take(&mut self.misuse)
+            .get()
+            .cloned()
             .or_else(|| self.journal.as_ref()?.responses().failure())
     }
 
@@ -131,17 +137,14 @@ impl OutgoingRequests {
         }
         self.check_method(request.method())?;
         check_size(&request)?;
-        let mut number = self.context.requests_sent.fetch_add(1, Ordering::Relaxed);
+        let number = self.context.requests_sent.fetch_add(1, Ordering::Relaxed);
         let is_task = self.call.kind == MethodKind::Task;
-        if is_task && !request.method().is_safe() {
-            number = self.number_in_task(&target(&destination, &request));
-        }
         self.add_headers(&mut request, number);
         // A request with a locked key outlives its run, but a cancelled task must close its
         // connections.
         let may_run_again = self.journal.is_some() || (self.context.may_be_replayed && !is_task);
         let repeatable_key =
-            (may_run_again && !request.method().is_safe()).then(|| self.idempotency_key(number));
+            (may_run_again && !request.method().is_safe()).then(|| self.keys().by_position(number));
         *request.uri_mut() = origin_form(request.uri())?;
         Ok(PreparedRequest {
             request,
@@ -154,14 +157,23 @@ impl OutgoingRequests {
         })
     }
 
-    /// Returns the number for the key of a task's next request to `target`. Attempts can take
-    /// different paths, so it does not depend on requests to other targets.
-    fn number_in_task(&mut self, target: &str) -> u64 {
-        let hash = Sha256::digest(target);
-        let first = u64::from_le_bytes(hash.first_chunk().copied().unwrap_or_default());
-        let count = self.task_keys.entry(first).or_default();
-        *count += 1;
-        first.wrapping_add(*count)
+    /// Begins to buffer the body of a request to `url`, if the request still needs a key.
+    fn buffer(&mut self, url: &str, request: &mut Request<WasiBody>) -> Option<Buffering> {
+        if !needs_key(request) {
+            return None;
+        }
+        let journal = self.journal.clone();
+        let misuse = self.misuse.clone();
+        let end_run = move |problem| match journal {
+            Some(journal) => fail_run(journal.responses(), problem),
+            None => Error::InternalError(Some(misuse.get_or_init(|| problem).detail.clone())),
+        };
+        Some(
+            self.keys()
+                .by_content(url, request)
+                .map_err(end_run)
+                .boxed(),
+        )
     }
 
     /// Takes the permit of the next request.
@@ -172,9 +184,10 @@ impl OutgoingRequests {
             .map_err(|_| Error::ConnectionLimitReached)
     }
 
-    /// Sends a request once it passes the output gate.
+    /// Sends a request to `url` once it has its key, and passes the output gate.
     fn send(
-        &self,
+        &mut self,
+        url: &str,
         mut prepared: PreparedRequest,
     ) -> impl Future<Output = Result<ResponseHead, Error>> + Send + use<> {
         let effect = if prepared.request.method().is_safe() {
@@ -185,7 +198,8 @@ impl OutgoingRequests {
         let permit = self.permit();
         let may_change = effect == RequestEffect::Changes && permit.is_ok();
         let target = target(&prepared.destination, &prepared.request);
-        let listed = may_change.then(|| list_effect(&target, &prepared, &self.context.effects));
+        let buffering = self.buffer(url, &mut prepared.request);
+        let effects = self.context.effects.clone();
         let open = self.open.clone();
         let gate = (self.context.gate)(effect, self.turn_end);
         let client = self.client.clone();
@@ -194,7 +208,19 @@ impl OutgoingRequests {
         let is_replay = self.call.is_replay;
         let response = async move {
             let permit = permit?;
-            let key = prepared.repeatable_key.take();
+            let mut key = prepared.repeatable_key.take();
+            if let Some(buffering) = buffering {
+                let buffered = buffering.await?;
+                let content_key = buffered.key?;
+                key = key.map(|_| content_key.clone());
+                prepared
+                    .request
+                    .headers_mut()
+                    .insert(IDEMPOTENCY_KEY, content_key);
+                *prepared.request.body_mut() = buffered.body;
+            }
+
+            let listed = may_change.then(|| list_effect(&target, &prepared, &effects));
             let lock = OptionFuture::from(key.map(|key| client.lock_key(key))).await;
             // If the gate fails, the state that the turn read was not committed. The turn then runs
             // again, whatever the guest does with this error.
@@ -230,7 +256,7 @@ impl OutgoingRequests {
         })
     }
 
-    fn check_method(&mut self, method: &Method) -> Result<(), Error> {
+    fn check_method(&self, method: &Method) -> Result<(), Error> {
         // CONNECT opens a tunnel, and TRACE returns the headers that proxies added
         if matches!(*method, Method::CONNECT | Method::TRACE)
             || method.as_str().len() > METHOD_BYTES_MAX
@@ -241,7 +267,8 @@ impl OutgoingRequests {
             EffectPermission::Workflow => {
                 let detail =
                     "the workflow sent an HTTP request, which each of its turns would repeat";
-                self.misuse = Some(Problem::new(Code::Invalid, detail).hint("send it in a task"));
+                self.misuse
+                    .get_or_init(|| Problem::new(Code::Invalid, detail).hint("send it in a task"));
                 return Err(Error::HttpRequestDenied);
             }
             _ if method.is_safe() => return Ok(()),
@@ -255,17 +282,18 @@ impl OutgoingRequests {
         let hint = format!(
             "remove the method from `{key}` in the manifest, or send only GET, HEAD and OPTIONS"
         );
-        self.misuse = Some(Problem::new(Code::Invalid, detail).hint(hint));
+        self.misuse
+            .get_or_init(|| Problem::new(Code::Invalid, detail).hint(hint));
         Err(Error::HttpRequestMethodInvalid)
     }
 
-    /// Adds the headers `Idempotency-Key` and `traceparent`, unless the guest set them.
+    /// Adds `traceparent`, and a key that depends on the position, unless the guest set them.
     fn add_headers(&mut self, request: &mut Request<WasiBody>, number: u64) {
-        let is_safe = request.method().is_safe();
-        let headers = request.headers_mut();
-        if !is_safe && !headers.contains_key(IDEMPOTENCY_KEY) {
-            headers.insert(IDEMPOTENCY_KEY, self.idempotency_key(number));
+        if self.context.key_basis == KeyBasis::Position && needs_key(request) {
+            let key = self.keys().by_position(number);
+            request.headers_mut().insert(IDEMPOTENCY_KEY, key);
         }
+        let headers = request.headers_mut();
         let traceparent = self.call.log.span.traceparent();
         let traceparent = traceparent.and_then(|value| HeaderValue::try_from(value).ok());
         if let Some(value) = traceparent.filter(|_| !headers.contains_key(TRACEPARENT)) {
@@ -273,22 +301,12 @@ impl OutgoingRequests {
         }
     }
 
-    /// Returns the key of the turn's request `number`: the same in every run, and different for
-    /// every other request.
-    fn idempotency_key(&mut self, number: u64) -> HeaderValue {
-        let key_hash = self.key_hash.get_or_insert_with(|| {
-            hash_call(&self.call, &self.object).chain_update(&self.context.key_salt)
-        });
-        let prefix = key_hash
-            .clone()
-            .chain_update(number.to_le_bytes())
-            .finalize()
-            .first_chunk::<16>()
-            .copied()
-            .unwrap_or_default(); // a SHA-256 has 32 bytes
-        let text = format!("oprc-{:032x}", u128::from_be_bytes(prefix));
-        // the default is never used: letters and digits are a valid header value
-        HeaderValue::try_from(text).unwrap_or(HeaderValue::from_static("oprc"))
+    fn keys(&mut self) -> &mut RequestKeys {
+        self.keys.get_or_insert_with(|| {
+            let salt = &self.context.key_salt;
+            let memory = self.client.buffer_memory();
+            RequestKeys::new(&self.call, &self.object, salt, self.uuids.clone(), memory)
+        })
     }
 }
 
@@ -305,20 +323,28 @@ impl WasiHttpHooks for OutgoingRequests {
             Ok(prepared) => prepared,
             Err(error) => return Box::new(std::future::ready(Err(error))),
         };
-        let Some(journal) = &self.journal else {
-            return Box::new(self.send(prepared));
+        let Some(journal) = self.journal.clone() else {
+            return Box::new(self.send(&uri, prepared));
         };
         let responses = journal.responses().clone();
         match journal.request(&[method.as_str().as_bytes(), uri.as_bytes()]) {
             Ok(NextRequest::New(recorder, earlier)) => {
                 let recording = Recording::new(recorder, earlier);
                 prepared.request = prepared.request.map(|body| recording.request_body(body));
-                let response = self.send(prepared);
+                let response = self.send(&uri, prepared);
                 Box::new(async move { recording.response(response.await) })
             }
             Ok(NextRequest::Recorded(record)) => {
-                let body = prepared.request.into_body();
-                Box::new(replay(body, record, responses, self.unsent_bodies.clone()))
+                // The request is not sent, but it counts for the keys of equal ones.
+                let buffering = self.buffer(&uri, &mut prepared.request);
+                let sink = self.unsent_bodies.clone();
+                Box::new(async move {
+                    let body = match buffering {
+                        Some(buffering) => buffering.await?.body,
+                        None => prepared.request.into_body(),
+                    };
+                    replay(body, record, responses, sink).await
+                })
             }
             Err(problem) => Box::new(std::future::ready(Err(fail_run(&responses, problem)))),
         }
@@ -391,17 +417,9 @@ fn as_possibly_sent(error: Error) -> Error {
     }
 }
 
-/// Hashes what identifies a call. Callers of a function may use one invocation id for different
-/// calls, so the hash includes the caller and the payload.
-fn hash_call(call: &CallContext, object: &str) -> Sha256 {
-    hash_parts(&[
-        call.class.as_str().as_bytes(),
-        object.as_bytes(),
-        call.method.as_str().as_bytes(),
-        call.effects_id().as_bytes(),
-        call.caller.as_bytes(),
-        &call.payload,
-    ])
+/// Whether a request may change something, and has no `Idempotency-Key` yet.
+fn needs_key(request: &Request<WasiBody>) -> bool {
+    !request.method().is_safe() && !request.headers().contains_key(IDEMPOTENCY_KEY)
 }
 
 fn parse_destination(uri: &Uri) -> Result<Destination, Error> {

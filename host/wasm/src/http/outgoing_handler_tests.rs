@@ -21,6 +21,7 @@ fn requests(origins: &[&str], readonly: bool) -> OutgoingRequests {
         HttpClient::new(),
         call,
         &access,
+        GeneratedUuids::default(),
         Instant::now() + Duration::from_secs(9),
     )
 }
@@ -36,22 +37,22 @@ fn request(method: &str, uri: &str) -> Request<WasiBody> {
 
 const ORIGIN: &[&str] = &["https://api.example.com"];
 
-#[test]
-fn key_of_a_task_does_not_depend_on_requests_to_other_targets() {
-    let last_key = |paths: &[&str]| {
+#[tokio::test]
+async fn only_a_request_that_needs_a_key_from_its_content_is_buffered() {
+    let is_buffered = |basis, request| {
         let mut requests = requests(ORIGIN, false);
-        Arc::make_mut(&mut requests.call).kind = MethodKind::Task;
-        let mut key = None;
-        for path in paths {
-            let request = request("POST", &format!("{}/{path}", ORIGIN[0]));
-            let prepared = requests.prepare(request, None).unwrap();
-            key = Some(prepared.request.headers()[IDEMPOTENCY_KEY].clone());
-        }
-        key
+        requests.context.key_basis = basis;
+        let mut prepared = requests.prepare(request, None).unwrap();
+        requests.buffer(ORIGIN[0], &mut prepared.request).is_some()
     };
-    assert_eq!(last_key(&["pay"]), last_key(&["ask", "ask", "pay"]));
-    assert_ne!(last_key(&["pay"]), last_key(&["pay", "pay"]));
-    assert_ne!(last_key(&["pay"]), last_key(&["ask"]));
+    assert!(is_buffered(KeyBasis::Content, request("POST", ORIGIN[0])));
+    assert!(!is_buffered(KeyBasis::Content, request("GET", ORIGIN[0])));
+    assert!(!is_buffered(KeyBasis::Position, request("POST", ORIGIN[0])));
+
+    let mut own = request("POST", ORIGIN[0]);
+    own.headers_mut()
+        .insert(IDEMPOTENCY_KEY, HeaderValue::from_static("mine"));
+    assert!(!is_buffered(KeyBasis::Content, own));
 }
 
 #[test]

@@ -24,8 +24,8 @@ use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use wasmtime_wasi_http::{Error, WasiHttpHooks as _};
 
-use super::HttpClient;
 use super::outgoing_handler::OutgoingRequests;
+use super::{GeneratedUuids, HttpClient};
 use crate::call::{CallContext, CallOutcome, Callee, ObjectAccess, OutgoingContext};
 use crate::journal::Journal;
 use crate::tests::{MapObject, call};
@@ -130,7 +130,8 @@ impl Run {
             may_be_replayed,
         };
         let turn_end = Instant::now() + Duration::from_mins(1);
-        let requests = OutgoingRequests::new(client, call, &access, turn_end);
+        let requests =
+            OutgoingRequests::new(client, call, &access, GeneratedUuids::default(), turn_end);
         Self {
             journal,
             requests,

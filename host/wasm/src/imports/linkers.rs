@@ -9,6 +9,7 @@ use wasmtime::component::{HasSelf, Linker, Resource};
 use wasmtime::{Engine, StoreContextMut};
 use wasmtime_wasi::p2::bindings::cli::environment;
 use wasmtime_wasi::p2::bindings::io::poll;
+use wasmtime_wasi::p2::bindings::random::random;
 
 use super::bindings::Generic;
 use super::poll::HasRecordedPoll;
@@ -86,6 +87,7 @@ fn linker(engine: &Engine) -> wasmtime::Result<Linker<StoreData>> {
     linker.allow_shadowing(true);
     poll::add_to_linker::<StoreData, HasRecordedPoll>(&mut linker, StoreData::recorded_poll)?;
     environment::add_to_linker::<StoreData, HasSelf<StoreData>>(&mut linker, |data| data)?;
+    random::add_to_linker::<StoreData, HasSelf<StoreData>>(&mut linker, |data| data)?;
     head_response::add_to_linker(&mut linker)?;
     linker
         .instance("wasi:io/error@0.2.12")?

@@ -16,6 +16,7 @@ mod logging;
 mod messages;
 mod objects;
 mod poll;
+mod random;
 mod spin;
 mod tasks;
 mod wasi_p3;

@@ -5,6 +5,7 @@ use wasmtime::component::{Accessor, HasSelf, Linker};
 use wasmtime_wasi::clocks::{WasiClocks, WasiClocksView as _};
 use wasmtime_wasi::p3::bindings::cli::environment;
 use wasmtime_wasi::p3::bindings::clocks::monotonic_clock::HostWithStore as _;
+use wasmtime_wasi::p3::bindings::random::random;
 use wasmtime_wasi_http::WasiHttp;
 use wasmtime_wasi_http::p3::bindings::http::client;
 
@@ -24,6 +25,7 @@ pub(crate) fn add_to_linker(linker: &mut Linker<StoreData>) -> wasmtime::Result<
     // replaces implementations of `wasmtime_wasi` and `wasmtime_wasi_http`
     linker.allow_shadowing(true);
     environment::add_to_linker::<StoreData, HasSelf<StoreData>>(linker, |data| data)?;
+    random::add_to_linker::<StoreData, HasSelf<StoreData>>(linker, |data| data)?;
     client::add_to_linker::<StoreData, WasiHttp>(linker, StoreData::async_http)?;
     let mut clock = linker.instance(MONOTONIC_CLOCK)?;
     clock.func_wrap_concurrent("wait-for", |accessor, (nanos,): (u64,)| {

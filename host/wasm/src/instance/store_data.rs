@@ -20,7 +20,9 @@ use wasmtime_wasi_http::{WasiHttpCtx, WasiHttpCtxView, WasiHttpView};
 
 use super::stdio::{GuestOutput, guest_logger};
 use crate::call::{CallContext, Callee, NoAccess, ObjectAccess};
-use crate::http::{AsyncRequests, HttpClient, HttpState, OpenRequest, OutgoingRequests};
+use crate::http::{
+    AsyncRequests, GeneratedUuids, HttpClient, HttpState, OpenRequest, OutgoingRequests,
+};
 use crate::journal::{EventOrder, MonotonicClock, WallClock};
 use crate::limits::{CallPermit, ExecutionTime, MemoryLimiter, TICK, mark_preempted};
 
@@ -85,6 +87,8 @@ pub(crate) struct StoreData {
     /// Created at its first use, because seeding the random generators costs more than a small
     /// turn.
     wasi: Option<Box<WasiCtx>>,
+    /// Created at its first use.
+    pub(crate) uuids: Option<GeneratedUuids>,
     /// Created at its first use.
     http: Option<Box<HttpState>>,
     http_client: HttpClient,
@@ -190,6 +194,7 @@ impl StoreData {
             ends_before_effect: false,
             output: None,
             wasi: None,
+            uuids: None,
             http: None,
             http_client: http_client.clone(),
             table,
@@ -262,7 +267,8 @@ impl StoreData {
             self.memory.open_reserve();
             let client = self.http_client.clone();
             let call = Arc::clone(&self.call);
-            let requests = OutgoingRequests::new(client, call, &*self.access, self.deadline);
+            let uuids = self.uuids.get_or_insert_default().clone();
+            let requests = OutgoingRequests::new(client, call, &*self.access, uuids, self.deadline);
             Box::new(HttpState {
                 ctx: WasiHttpCtx::new(),
                 outgoing: AsyncRequests {

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::call::{
     CallContext, CallOutcome, Callee, EffectPermission, GuestMessage, InstanceLease, InstanceReuse,
-    ObjectAccess, ObjectRead, OutgoingContext, OutputGateCheck,
+    KeyBasis, ObjectAccess, ObjectRead, OutgoingContext, OutputGateCheck,
 };
 use crate::journal::{Answer, OptionalBytes};
 
@@ -142,6 +142,7 @@ impl ObjectAccess for MapObject {
             permission,
             requests_sent: Arc::default(),
             effects: Arc::default(),
+            key_basis: KeyBasis::Position,
             key_salt: Bytes::new(),
             may_be_replayed: false,
             gate,

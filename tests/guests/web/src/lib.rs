@@ -86,10 +86,16 @@ impl Guest for Web {
         fields::set("reply", reply.json_text.as_bytes());
     }
 
-    fn stumble(wish: Wish) {
+    fn stumble(mut wish: Wish) {
         let task = tasks::current().expect("it runs as a task");
+        let mut uuid = wasip2::random::random::get_random_bytes(16);
+        uuid[6] = uuid[6] & 0x0f | 0x40; // version 4 of RFC 9562
+        uuid[8] = uuid[8] & 0x3f | 0x80;
+        wish.body = uuid.iter().map(|byte| format!("{byte:02x}")).collect();
         send::told(&wish);
-        for by in [1, 10 * task.attempt] {
+        println!("attempt {} of {}", task.attempt, task.id);
+        let amounts = if task.attempt == 1 { [1, 10] } else { [20, 1] };
+        for by in amounts {
             let _ = objects::invoke(&task.owner, "add", format!("[{by}]").as_bytes());
         }
         assert!(task.attempt > 1, "on purpose");

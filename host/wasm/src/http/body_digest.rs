@@ -1,0 +1,125 @@
+//! The digest of a request's body, without the parts that differ between attempts only by chance:
+//! the boundary of a multipart body (RFC 2046), and UUIDs that the run has generated.
+//!
+//! Giving all attempts the same random numbers would also make these bodies equal. But attempts can
+//! take different paths, and would then use one nonce or id for different things.
+
+use std::collections::HashSet;
+use std::sync::{Arc, LazyLock};
+
+use hyper::header::{CONTENT_TYPE, HeaderMap};
+use parking_lot::Mutex;
+use regex::bytes::Regex;
+use sha2::{Digest as _, Sha256};
+use uuid::{Builder, Uuid};
+
+/// The UUIDs that are remembered of one run.
+const GENERATED_UUIDS_MAX: usize = 10_000;
+/// The longest boundary that RFC 2046 allows.
+const BOUNDARY_BYTES_MAX: usize = 70;
+
+/// A UUID of version 4, with or without hyphens.
+#[allow(clippy::expect_used, reason = "the pattern is a constant")]
+static UUID: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new("(?i-u)[0-9a-f]{8}-?[0-9a-f]{4}-?4[0-9a-f]{3}-?[89ab][0-9a-f]{3}-?[0-9a-f]{12}")
+        .expect("the pattern is valid")
+});
+
+/// The UUIDs of version 4 that a run can have made of its random bytes. Clones share them.
+#[derive(Clone, Default)]
+pub(crate) struct GeneratedUuids(Arc<Mutex<HashSet<Uuid>>>);
+
+impl GeneratedUuids {
+    /// Notes that the guest has asked for exactly as many random bytes as a UUID has.
+    pub(crate) fn add(&self, random: [u8; 16]) {
+        let mut uuids = self.0.lock();
+        if uuids.len() < GENERATED_UUIDS_MAX {
+            uuids.insert(Builder::from_random_bytes(random).into_uuid());
+        }
+    }
+
+    fn contains(&self, text: &[u8]) -> bool {
+        Uuid::try_parse_ascii(text).is_ok_and(|uuid| self.0.lock().contains(&uuid))
+    }
+}
+
+/// Returns what begins each delimiter line, if the body is a multipart one.
+pub(super) fn multipart_delimiter(headers: &HeaderMap) -> Option<String> {
+    let mut parts = headers.get(CONTENT_TYPE)?.to_str().ok()?.split(';');
+    let (kind, _) = parts.next()?.split_once('/')?;
+    let (_, value) = parts
+        .filter_map(|parameter| parameter.split_once('='))
+        .find(|(name, _)| name.trim().eq_ignore_ascii_case("boundary"))?;
+    let boundary = value.trim().trim_matches('"');
+    (kind.eq_ignore_ascii_case("multipart") && boundary.len() <= BOUNDARY_BYTES_MAX)
+        .then(|| format!("--{boundary}"))
+}
+
+/// Hashes the pieces between the delimiters and the generated UUIDs, each with its length.
+pub(super) fn body_digest(
+    body: &[u8],
+    delimiter: Option<&str>,
+    uuids: &GeneratedUuids,
+) -> [u8; 32] {
+    let mut hash = Sha256::new();
+    let mut add_piece = |piece: &[u8]| {
+        hash.update((piece.len() as u64).to_le_bytes());
+        hash.update(piece);
+    };
+    let mut add_part = |part: &[u8]| {
+        let mut start = 0;
+        for uuid in UUID.find_iter(part) {
+            if uuids.contains(uuid.as_bytes()) {
+                add_piece(&part[start..uuid.start()]);
+                start = uuid.end();
+            }
+        }
+        add_piece(&part[start..]);
+    };
+
+    // A short literal always compiles.
+    match delimiter.and_then(|text| Regex::new(&regex::escape(text)).ok()) {
+        Some(delimiter) => delimiter.split(body).for_each(add_part),
+        None => add_part(body),
+    }
+    hash.finalize().into()
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn multipart_bodies_differ_by_their_parts_and_not_by_their_boundary() {
+        let digest = |parameter: &str, boundary: &str, name: &str| {
+            let media_type = format!("multipart/form-data; {parameter}");
+            let headers = HeaderMap::from_iter([(CONTENT_TYPE, media_type.parse().unwrap())]);
+            let body = format!("--{boundary}\r\n\r\n{name}\r\n--{boundary}--\r\n");
+            let delimiter = multipart_delimiter(&headers);
+            body_digest(
+                body.as_bytes(),
+                delimiter.as_deref(),
+                &GeneratedUuids::default(),
+            )
+        };
+        let first = digest("boundary=a1", "a1", "ann");
+        assert_eq!(first, digest("Boundary=\"(b+2\"; x=y", "(b+2", "ann"));
+        assert_ne!(first, digest("boundary=a1", "a1", "bob"));
+    }
+
+    #[test]
+    fn only_uuids_that_the_run_has_generated_are_left_out() {
+        let uuids = GeneratedUuids::default();
+        uuids.add([1; 16]);
+        uuids.add([0xab; 16]);
+        let digest = |random: u8, name: &str| {
+            let uuid = Builder::from_random_bytes([random; 16]).into_uuid();
+            let body = format!("id={uuid}&name={name}&again={:X}", uuid.simple());
+            body_digest(body.as_bytes(), None, &uuids)
+        };
+        assert_eq!(digest(1, "ann"), digest(0xab, "ann"));
+        assert_ne!(digest(1, "ann"), digest(0xab, "bob"));
+        assert_ne!(digest(3, "ann"), digest(4, "ann"));
+    }
+}

@@ -11,7 +11,10 @@ use crate::{Call, Class, Ingress, Object, Reply, eventually, guests, unique};
 /// The keys of `[class]` that the component in Rust needs.
 pub const MANIFEST: &str = r#"readonly = ["notes", "total"]
 tasks = ["work"]
-workflows = ["checkout", "relay", "fan", "wrong"]
+workflows = [
+    "approval", "changed", "checkout", "fan", "limited", "long", "parent", "refund", "relay",
+    "replayed", "rounds", "siblings", "wrong",
+]
 "#;
 
 /// Deploys the component in Rust under a unique name. `more` is the rest of its manifest.

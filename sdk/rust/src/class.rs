@@ -3,12 +3,12 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::object::{self, CallError, Due, Object, with_typed_error};
+use crate::object::{self, CallError, Delivery, Due, Object, with_typed_error};
 
 /// Declares methods of a class, so that the compiler checks their calls.
 ///
 /// ```no_run
-/// use oprc_sdk::{CallError, Due, message, remote};
+/// use oprc_sdk::{CallError, Due, Reply, message, remote};
 ///
 /// oprc_sdk::class! {
 ///     /// The name is that of the deployed class.
@@ -20,6 +20,7 @@ use crate::object::{self, CallError, Due, Object, with_typed_error};
 ///
 /// let price: Result<u64, CallError<String>> = remote::<Stock>("tea").take(2);
 /// message::<Stock>("tea", Due::Now).put_back(2);
+/// message::<Stock>("tea", Reply::to("taken").key("tea")).take(2);
 /// ```
 ///
 /// The signatures are those of the class's trait `Guest`. Declare only the methods that you call.
@@ -112,17 +113,13 @@ pub fn functions<C: Class>() -> C::Methods<Functions> {
 }
 
 /// Returns an object whose methods send a durable message, like [`Object::send`].
-pub fn message<C: Class>(id: impl Into<String>, due: Due) -> C::Methods<Message> {
-    let to = Object::new(C::NAME, id);
-    C::methods(Message { to, due })
-}
-
-/// Returns an object whose methods send a message with a reply, like [`Object::request`].
-pub fn request<C: Class>(id: impl Into<String>, key: &str, reply: &str) -> C::Methods<Request> {
-    C::methods(Request {
+pub fn message<C: Class>(
+    id: impl Into<String>,
+    delivery: impl Into<Delivery>,
+) -> C::Methods<Message> {
+    C::methods(Message {
         to: Object::new(C::NAME, id),
-        key: key.to_owned(),
-        reply: reply.to_owned(),
+        delivery: delivery.into(),
     })
 }
 
@@ -140,14 +137,7 @@ pub struct Functions {
 /// The target of [`message`].
 pub struct Message {
     to: Object,
-    due: Due,
-}
-
-/// The target of [`request`].
-pub struct Request {
-    to: Object,
-    key: String,
-    reply: String,
+    delivery: Delivery,
 }
 
 /// The target of [`timer`].
@@ -185,15 +175,7 @@ impl Target for Message {
     type Output<R, E> = ();
 
     fn invoke<R, E>(&self, method: &str, arguments: impl Serialize) {
-        self.to.send(self.due, method, arguments);
-    }
-}
-
-impl Target for Request {
-    type Output<R, E> = ();
-
-    fn invoke<R, E>(&self, method: &str, arguments: impl Serialize) {
-        self.to.request(&self.key, &self.reply, method, arguments);
+        self.to.send(self.delivery.clone(), method, arguments);
     }
 }
 

@@ -1,6 +1,6 @@
 //! The configuration and the secrets of the class.
 
-use crate::IS_COMPONENT;
+use crate::{IS_COMPONENT, access};
 
 mod bindings {
     wit_bindgen::generate!({
@@ -29,10 +29,12 @@ mod bindings {
 ///
 /// # Panics
 /// If the host cannot read the configuration. This ends the call.
+#[track_caller]
 pub fn config(name: &str) -> Option<String> {
     if !IS_COMPONENT {
         return std::env::var(name).ok();
     }
+    access::note("configuration value", name);
     let value = bindings::wasi::config::store::get(name);
     value.unwrap_or_else(|error| panic!("cannot read {name} of the configuration: {error}"))
 }

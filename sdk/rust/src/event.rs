@@ -1,10 +1,12 @@
-//! Events that a method publishes.
+//! Events that a method or task emits.
 
 use serde::Serialize;
 
-use crate::{IS_COMPONENT, bindings, storage};
+use crate::bindings::oprc::odgm::{events, tasks};
+use crate::{IS_COMPONENT, storage, task};
 
-/// Publishes an event with the changes of this method. The value is sent as JSON.
+/// Emits an event of this object, with a value as JSON. Clients get that of a method when its
+/// changes are committed, and that of a [task](crate::task) while it runs.
 ///
 /// # Panics
 /// If the value has no JSON form. This ends the call.
@@ -13,7 +15,9 @@ pub fn emit(topic: &str, value: &impl Serialize) {
 }
 
 pub(crate) fn emit_bytes(topic: &str, payload: &[u8]) {
-    if IS_COMPONENT {
-        bindings::oprc::odgm::events::emit(topic, payload);
+    if task::current().is_some() {
+        tasks::publish(topic, payload);
+    } else if IS_COMPONENT {
+        events::emit(topic, payload);
     }
 }

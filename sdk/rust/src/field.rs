@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::storage;
+use crate::{access, storage};
 
 /// A field of the current object, with a value of type `T`.
 ///
@@ -29,6 +29,7 @@ impl<T: Serialize + DeserializeOwned> Field<T> {
     ///
     /// A default that could be a random value or a time is stored, so that each read of the object
     /// gets the same one. Zeros, empty values and constant texts without digits are not stored.
+    #[track_caller]
     pub fn get(&self) -> T
     where
         T: Default,
@@ -37,24 +38,32 @@ impl<T: Serialize + DeserializeOwned> Field<T> {
     }
 
     /// Returns the value, or none if the field does not exist.
+    #[track_caller]
     pub fn find(&self) -> Option<T> {
+        access::note("field", self.key);
         storage::get(self.key).map(|json| storage::from_json(self.key, &json))
     }
 
     /// Sets the value. One that would not come back as it is, such as NaN, ends the call with an
     /// error that names the field.
+    #[track_caller]
     pub fn set(&self, value: &T) {
+        access::note("field", self.key);
         storage::store(self.key, value);
     }
 
     /// Deletes the field. Returns whether it existed.
+    #[track_caller]
     pub fn delete(&self) -> bool {
+        access::note("field", self.key);
         storage::delete(self.key)
     }
 
     /// Sets the time after which the field is deleted; none if it is to remain. The time stays if
     /// the field is written, or deleted and created again. In a unit test, this has no effect.
+    #[track_caller]
     pub fn expire(&self, after: Option<Duration>) {
+        access::note("field", self.key);
         storage::expire(self.key, after.map(storage::milliseconds));
     }
 }

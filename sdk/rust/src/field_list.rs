@@ -29,16 +29,19 @@ impl<T: Serialize + DeserializeOwned> FieldList<T> {
     }
 
     /// Returns the number of elements.
+    #[track_caller]
     pub fn len(&self) -> usize {
         self.positions().count()
     }
 
     /// Returns whether the list has no elements.
+    #[track_caller]
     pub fn is_empty(&self) -> bool {
         self.positions().is_empty()
     }
 
     /// Returns an element, or none if there is none with this index.
+    #[track_caller]
     pub fn get(&self, index: usize) -> Option<T> {
         self.elements.get(&self.positions().nth(index)?.to_string())
     }
@@ -47,6 +50,7 @@ impl<T: Serialize + DeserializeOwned> FieldList<T> {
     ///
     /// # Panics
     /// If there is none with this index. This ends the call.
+    #[track_caller]
     pub fn set(&self, index: usize, value: &T) {
         let Some(position) = self.positions().nth(index) else {
             let length = self.len();
@@ -56,6 +60,7 @@ impl<T: Serialize + DeserializeOwned> FieldList<T> {
     }
 
     /// Adds a last element.
+    #[track_caller]
     pub fn push_back(&self, value: &T) {
         let Range { start, end } = self.positions();
         self.elements.insert(&end.to_string(), value);
@@ -63,6 +68,7 @@ impl<T: Serialize + DeserializeOwned> FieldList<T> {
     }
 
     /// Adds a first element.
+    #[track_caller]
     pub fn push_front(&self, value: &T) {
         let Range { start, end } = self.positions();
         self.elements.insert(&(start - 1).to_string(), value);
@@ -70,27 +76,32 @@ impl<T: Serialize + DeserializeOwned> FieldList<T> {
     }
 
     /// Removes and returns the last element; none if the list is empty.
+    #[track_caller]
     pub fn pop_back(&self) -> Option<T> {
         self.pop(Range::next_back)
     }
 
     /// Removes and returns the first element; none if the list is empty.
+    #[track_caller]
     pub fn pop_front(&self) -> Option<T> {
         self.pop(Range::next)
     }
 
     /// Removes all elements.
+    #[track_caller]
     pub fn clear(&self) {
         self.elements.clear();
     }
 
     /// Returns the elements from the first to the last. It reads each one when it gets there, and
     /// skips removed ones.
+    #[track_caller]
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = T> {
         self.positions()
             .filter_map(|position| self.elements.get(&position.to_string()))
     }
 
+    #[track_caller]
     fn pop(&self, take: fn(&mut Range<i64>) -> Option<i64>) -> Option<T> {
         let mut positions = self.positions();
         let key = take(&mut positions)?.to_string();
@@ -100,6 +111,7 @@ impl<T: Serialize + DeserializeOwned> FieldList<T> {
         value
     }
 
+    #[track_caller]
     fn positions(&self) -> Range<i64> {
         let [start, end] = self.bounds.get(BOUNDS).unwrap_or_default();
         start..end

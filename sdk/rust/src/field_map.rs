@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::storage;
+use crate::{access, storage};
 
 const PAGE: u32 = 100;
 
@@ -27,22 +27,26 @@ impl<T: Serialize + DeserializeOwned> FieldMap<T> {
     }
 
     /// Returns the value of an entry, or none if the entry does not exist.
+    #[track_caller]
     pub fn get(&self, key: &str) -> Option<T> {
         let field = self.field(key);
         storage::get(&field).map(|json| storage::from_json(&field, &json))
     }
 
     /// Sets the value of an entry.
+    #[track_caller]
     pub fn insert(&self, key: &str, value: &T) {
         storage::store(&self.field(key), value);
     }
 
     /// Deletes an entry. Returns whether it existed.
+    #[track_caller]
     pub fn remove(&self, key: &str) -> bool {
         storage::delete(&self.field(key))
     }
 
     /// Deletes all entries.
+    #[track_caller]
     pub fn clear(&self) {
         let prefix = self.field("");
         let mut after = String::new();
@@ -59,16 +63,19 @@ impl<T: Serialize + DeserializeOwned> FieldMap<T> {
     }
 
     /// Sets the time after which an entry is deleted, like [`Field::expire`](crate::Field::expire).
+    #[track_caller]
     pub fn expire(&self, key: &str, after: Option<Duration>) {
         storage::expire(&self.field(key), after.map(storage::milliseconds));
     }
 
     /// Returns the entries, ordered by key.
+    #[track_caller]
     pub fn iter(&self) -> impl Iterator<Item = (String, T)> {
         self.starting_with("")
     }
 
     /// Returns the entries whose keys begin with `prefix`.
+    #[track_caller]
     pub fn starting_with(&self, prefix: &str) -> impl Iterator<Item = (String, T)> {
         let prefix = self.field(prefix);
         let name_len = self.name.len() + 1;
@@ -88,7 +95,10 @@ impl<T: Serialize + DeserializeOwned> FieldMap<T> {
         })
     }
 
+    /// Returns the key of the field of an entry, which the caller is about to use.
+    #[track_caller]
     fn field(&self, key: &str) -> String {
+        access::note("collection", self.name);
         format!("{}/{key}", self.name)
     }
 }

@@ -32,6 +32,7 @@ mod bindings {
     wit_bindgen::generate!({ path: "wit", world: "imports", generate_all });
 }
 
+mod access;
 mod bytes;
 mod class;
 mod config;
@@ -55,15 +56,14 @@ pub mod workflow;
 pub use bindings::oprc::odgm::context;
 pub use bytes::Bytes;
 pub use class::{
-    Class, Functions, Message, Request, Target, Timer, functions, message, remote, request, timer,
-    wit_name,
+    Class, Functions, Message, Target, Timer, functions, message, remote, timer, wit_name,
 };
 pub use config::config;
 pub use event::emit;
 pub use field::Field;
 pub use field_list::FieldList;
 pub use field_map::FieldMap;
-pub use object::{CallError, Due, Object, OrPropagate, cancel_timer, set_timer};
+pub use object::{CallError, Delivery, Due, Object, OrPropagate, Reply, cancel_timer, set_timer};
 pub use query::{Condition, FoundObject, Page, Query};
 /// Any JSON value.
 pub use serde_json::Value as Json;

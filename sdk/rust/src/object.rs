@@ -26,6 +26,51 @@ pub enum Due {
     At(SystemTime),
 }
 
+/// Asks for exactly one reply to a message, which has the form of that of a [task](crate::task).
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[must_use]
+pub struct Reply {
+    method: String,
+    key: Option<String>,
+}
+
+impl Reply {
+    /// This method of the sender gets the result or the failure.
+    pub fn to(method: impl Into<String>) -> Self {
+        Self {
+            method: method.into(),
+            key: None,
+        }
+    }
+
+    /// Sets the key that the reply carries. The default is the name of the called method.
+    pub fn key(mut self, key: impl Into<String>) -> Self {
+        self.key = Some(key.into());
+        self
+    }
+}
+
+/// How a message is sent. A [`Due`] and a [`Reply`] convert to it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Delivery {
+    /// At a time, without a reply.
+    Due(Due),
+    /// At once, with a reply.
+    Reply(Reply),
+}
+
+impl From<Due> for Delivery {
+    fn from(due: Due) -> Self {
+        Self::Due(due)
+    }
+}
+
+impl From<Reply> for Delivery {
+    fn from(reply: Reply) -> Self {
+        Self::Reply(reply)
+    }
+}
+
 /// The number of characters that an error quotes from the JSON parser. The parser can repeat a
 /// whole value of the called class.
 const PARSE_ERROR_CHARS_MAX: usize = 200;
@@ -139,26 +184,22 @@ impl Object {
         with_typed_error(method, result)
     }
 
-    /// Sends a durable message that gets exactly one reply, like a [task](crate::task): the method
-    /// `reply` of the sender gets `key`, and the result or the failure.
-    pub fn request(&self, key: &str, reply: &str, method: &str, arguments: impl Serialize) {
-        let payload = to_payload(method, &arguments);
-        if IS_COMPONENT {
-            messages::request(&self.0, method, &payload, reply, key);
-        }
-    }
-
     /// Sends a durable message: the method runs later, exactly once, if this method succeeds.
-    pub fn send(&self, due: Due, method: &str, arguments: impl Serialize) {
-        send(
-            &self.0,
-            method,
-            &to_payload(method, &arguments),
-            Options {
-                due: due.into(),
-                key: None,
-            },
-        );
+    /// `delivery` is a [`Due`] or a [`Reply`].
+    pub fn send(&self, delivery: impl Into<Delivery>, method: &str, arguments: impl Serialize) {
+        let payload = to_payload(method, &arguments);
+        match delivery.into() {
+            Delivery::Due(due) => {
+                let due = due.into();
+                send(&self.0, method, &payload, Options { due, key: None });
+            }
+            Delivery::Reply(reply) => {
+                let key = reply.key.as_deref().unwrap_or(method);
+                if IS_COMPONENT {
+                    messages::request(&self.0, method, &payload, &reply.method, key);
+                }
+            }
+        }
     }
 }
 

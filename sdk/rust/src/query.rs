@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 
 use crate::bindings::oprc::odgm::objects::{self, Operator};
 use crate::field::Field;
-use crate::{require_component, storage};
+use crate::{access, require_component, storage};
 
 /// A query for objects of a class. A class with many objects needs an index for it:
 /// `[[class.index]]` in its manifest.
@@ -185,8 +185,9 @@ impl Query {
     /// # Panics
     /// In a unit test. In a component, a query of many objects without a fitting index ends the
     /// call.
+    #[track_caller]
     pub fn find(&self, limit: u32) -> Page {
-        self.require_host();
+        self.prepare_read();
         let page = objects::find(&self.class, &self.query, limit);
         Page {
             objects: page.items.into_iter().map(FoundObject).collect(),
@@ -198,12 +199,15 @@ impl Query {
     ///
     /// # Panics
     /// Like [`Self::find`].
+    #[track_caller]
     pub fn count(&self) -> u64 {
-        self.require_host();
+        self.prepare_read();
         objects::count(&self.class, &self.query.conditions)
     }
 
-    fn require_host(&self) {
+    #[track_caller]
+    fn prepare_read(&self) {
+        access::note("objects of", &self.class);
         require_component(format_args!(
             "a unit test cannot find objects; replace the code that queries {}",
             self.class

@@ -2,31 +2,23 @@
 //! `connection` is the id of one connection; with none, the message is for all. In a task, they are
 //! sent at once, as its output.
 
-use crate::bindings::oprc::odgm::tasks;
 use crate::event::emit_bytes;
-use crate::{storage, task};
+use crate::storage;
 
 /// Sends a text message.
 pub fn send_text(connection: Option<&str>, text: &str) {
-    send(&topic("socket", connection), text.as_bytes());
+    emit_bytes(&topic("socket", connection), text.as_bytes());
 }
 
 /// Sends a binary message.
 pub fn send_binary(connection: Option<&str>, bytes: &[u8]) {
-    send(&topic("socket-binary", connection), bytes);
+    emit_bytes(&topic("socket-binary", connection), bytes);
 }
 
 /// Closes connections with the code 1008 and this reason.
 pub fn close(connection: Option<&str>, reason: &str) {
     let reason = storage::to_json("the reason", &reason);
-    send(&topic("socket-close", connection), &reason);
-}
-
-fn send(topic: &str, payload: &[u8]) {
-    match task::current() {
-        Some(_) => tasks::publish(topic, payload),
-        None => emit_bytes(topic, payload),
-    }
+    emit_bytes(&topic("socket-close", connection), &reason);
 }
 
 fn topic(name: &str, connection: Option<&str>) -> String {

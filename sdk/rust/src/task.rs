@@ -5,7 +5,7 @@
 //! use std::io::BufRead as _;
 //!
 //! use oprc_sdk::http::Request;
-//! use oprc_sdk::task::{self, Task};
+//! use oprc_sdk::task::Task;
 //!
 //! oprc_sdk::class! {
 //!     struct Chat {
@@ -23,7 +23,7 @@
 //!     let mut answer = String::new();
 //!     for line in response.body.lines() {
 //!         let line = line.map_err(|error| error.to_string())?;
-//!         task::publish("token", &line);
+//!         oprc_sdk::emit("token", &line);
 //!         answer += &line;
 //!     }
 //!     Ok(answer)
@@ -42,11 +42,11 @@
 
 use serde::Serialize;
 
+use crate::IS_COMPONENT;
 use crate::bindings::oprc::odgm::tasks;
 pub use crate::bindings::oprc::odgm::tasks::Task as Running;
 use crate::class::{Class, Target};
 use crate::object::to_payload;
-use crate::{IS_COMPONENT, storage};
 
 /// The options of a task that is not started yet.
 #[derive(Debug, Clone, Default)]
@@ -105,19 +105,8 @@ pub fn cancel(key: &str) {
     }
 }
 
-/// The task that this code runs in; none in any other call, and in a unit test.
+/// The task that this code runs in; none in any other call, and in a unit test. Its `id` is the
+/// same in all attempts, so idempotency keys can be made from it.
 pub fn current() -> Option<Running> {
     IS_COMPONENT.then(tasks::current).flatten()
-}
-
-/// In a task: appends a value, as JSON, to the events of the task's object. Clients get it while
-/// the task runs.
-///
-/// # Panics
-/// If the value has no JSON form. This ends the attempt.
-pub fn publish(topic: &str, value: &impl Serialize) {
-    let payload = storage::to_json(topic, value);
-    if IS_COMPONENT {
-        tasks::publish(topic, &payload);
-    }
 }

@@ -361,7 +361,8 @@ impl<'s> TestWorkflow<'s> {
         }
     }
 
-    /// Returns `pending`, `running`, `done` or `failed`. A workflow that waits is `running`.
+    /// Returns `pending`, `running`, `paused`, `done` or `failed`. A workflow that waits is
+    /// `running`.
     pub fn state(&self) -> String {
         let invocation = self.send("GET", "");
         invocation["state"].as_str().unwrap_or_default().to_owned()
@@ -378,9 +379,15 @@ impl<'s> TestWorkflow<'s> {
     /// If it has failed, or its result is not an `R`.
     ///
     /// # Panics
-    /// If it does not end within 30 seconds.
+    /// If it is paused, or does not end within 30 seconds.
     pub fn result<R: DeserializeOwned>(&self) -> Result<R, CallError> {
         let invocation = self.send("GET", &format!("?wait={}s", WAIT_TIME.as_secs()));
+        assert!(
+            invocation["state"] != "paused",
+            "the workflow {} is paused: {}",
+            self.method,
+            invocation["problem"]
+        );
         assert!(
             matches!(invocation["state"].as_str(), Some("done" | "failed")),
             "the workflow {} has not ended; send its signal, or advance the clock: {invocation}",

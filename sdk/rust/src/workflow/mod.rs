@@ -37,22 +37,34 @@
 //! ```
 //!
 //! **Each wait ends the turn.** Later the method runs again from its beginning, in the newest code,
-//! and the steps that have ended return their recorded results. So give each step its own name, and
-//! use fields, the time and random numbers only in [`Flow::step`]. A change outside a step fails
-//! the next wait. HTTP requests belong in a [task](Flow::task).
+//! and the steps that have ended return their recorded results. So each step has its own name. The
+//! clock and the system's random numbers are replayed too. Fields and the configuration belong in
+//! [`Flow::step`]: a use outside a step pauses the workflow at its next wait, and names the line.
+//! HTTP requests belong in a [task](Flow::task).
+//!
+//! A replay that does not reach the same steps with the same arguments pauses before it sends
+//! anything. New code declares its changes with [`Flow::patched`], [`Flow::removed`] and
+//! [`Flow::renamed`]. A replay skips the bodies of local steps, so they must pass on what they
+//! compute as their value. That includes the state of a generator such as `rand::rng()`, and the
+//! order of a `HashMap`: outside steps, use `getrandom` or `uuid`, and a `BTreeMap`.
 
+mod steps;
+
+use std::borrow::Borrow;
 use std::cell::RefCell;
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use self::steps::{Kind, Steps, flush_output};
 use crate::bindings::oprc::odgm::types::Failure;
-use crate::bindings::oprc::odgm::workflows::{self, Completion};
+use crate::bindings::oprc::odgm::workflows;
 use crate::class::{Class, Target};
 use crate::object::{self, Due, Object, to_payload};
-use crate::{IS_COMPONENT, abort, require_component, storage};
+use crate::{IS_COMPONENT, access, require_component, storage};
 
 /// Runs the body of a workflow, and returns its value. If the body returns the failure of a step,
 /// the workflow ends with that. A method with an error of its own returns it as `Ok(Err(error))`.
@@ -65,12 +77,19 @@ pub fn run<T>(body: impl FnOnce(&Flow) -> Result<T, StepError>) -> T {
         "a unit test cannot run a workflow; start it on a `testing::TestServer`"
     ));
     let flow = Flow {
-        ended: RefCell::default(),
+        steps: RefCell::default(),
     };
-    body(&flow).unwrap_or_else(|error| {
+    access::set_outside_step(true);
+    let result = body(&flow);
+    access::set_outside_step(false);
+    flush_output();
+
+    let value = result.unwrap_or_else(|error| {
         workflows::propagate(&error.step);
         unreachable!("`propagate` ends the turn")
-    })
+    });
+    flow.steps.borrow_mut().finish();
+    value
 }
 
 /// In any method: sends a signal to all workflows of this object. Each keeps it until it waits for
@@ -84,8 +103,8 @@ pub fn signal_one(id: &str, name: &str, value: &impl Serialize) {
     send_signal(Some(id), name, value);
 }
 
-/// In any method: cancels all workflows of this object. The steps that they wait for fail, and
-/// later ones work as usual.
+/// In any method: cancels all workflows of this object, with their tasks and children. The steps
+/// that they wait for fail, except [compensations](Flow::compensate). Later ones work as usual.
 pub fn cancel() {
     if IS_COMPONENT {
         workflows::cancel(None);
@@ -108,11 +127,10 @@ fn send_signal(id: Option<&str>, name: &str, value: &impl Serialize) {
 
 /// Begins the steps of a workflow.
 ///
-/// A result that does not have the declared type ends the turn like a panic. The workflow can then
-/// go on in corrected code.
+/// A result that does not have the declared type pauses the workflow, which can then go on in
+/// corrected code.
 pub struct Flow {
-    /// The steps that have ended before the code waited for them, in that order.
-    ended: RefCell<Vec<Completion>>,
+    steps: RefCell<Steps>,
 }
 
 impl Flow {
@@ -124,10 +142,22 @@ impl Flow {
     /// Runs `body` once, which can read and change this object. Later turns get its value without
     /// running it.
     ///
-    /// Its changes also stay if that value is an `Err`.
-    pub fn step<T: Serialize + DeserializeOwned>(&self, name: &str, body: impl FnOnce() -> T) -> T {
+    /// Its changes also stay if that value is an `Err`. It is an `Fn`, because a replay would lose
+    /// its assignments to the variables of the workflow:
+    ///
+    /// ```compile_fail,E0594
+    /// # oprc_sdk::workflow::run(|flow| {
+    /// let mut total = 0;
+    /// flow.step("sum", || total = 100); // right: `let total = flow.step("sum", || 100);`
+    /// # Ok(total) });
+    /// ```
+    pub fn step<T: Serialize + DeserializeOwned>(&self, name: &str, body: impl Fn() -> T) -> T {
+        flush_output();
         let json = workflows::begin_step(name).unwrap_or_else(|| {
+            access::set_outside_step(false);
             let json = storage::to_json(&format!("the result of the step `{name}`"), &body());
+            access::set_outside_step(true);
+            flush_output();
             workflows::end_step(&json);
             json
         });
@@ -155,7 +185,7 @@ impl Flow {
         arguments: impl Serialize,
     ) -> Step<'_, R> {
         workflows::call(name, &to.0, method, &to_payload(method, &arguments));
-        self.begun(name)
+        self.begun(name, Kind::Work)
     }
 
     /// Returns the functions of this object's class `C`, which begin a step that runs them as a
@@ -171,7 +201,7 @@ impl Flow {
     /// Begins a step that ends at a time. Unlike `std::thread::sleep`, it leaves the object free.
     pub fn sleep(&self, name: &str, until: Due) -> Step<'_, ()> {
         workflows::sleep(name, until.into());
-        self.begun(name)
+        self.begun(name, Kind::Wait)
     }
 
     /// Begins a step that takes the oldest [`signal`] with its name. Without one, it fails after
@@ -193,11 +223,13 @@ impl Flow {
         timeout: Option<Duration>,
     ) -> Step<'_, T> {
         workflows::await_signal(name, signal, timeout.map(storage::milliseconds));
-        self.begun(name)
+        self.begun(name, Kind::Wait)
     }
 
-    /// Waits for the first of these steps, and drops the others. [`Step::map`] gives their results
-    /// one type.
+    /// Waits for the first of these steps. [`Step::map`] gives their results one type.
+    ///
+    /// The losers take no signal. With references, as in `flow.race([&answer, &deadline])`, the
+    /// code can wait for them again. A loser that is dropped is [abandoned](Step::abandon).
     ///
     /// # Errors
     /// If that step has failed.
@@ -206,38 +238,73 @@ impl Flow {
     /// If there are no steps.
     pub fn race<'f, T>(
         &'f self,
-        steps: impl IntoIterator<Item = Step<'f, T>>,
+        steps: impl IntoIterator<Item = impl Borrow<Step<'f, T>>>,
     ) -> Result<T, StepError> {
-        let mut steps = Vec::from_iter(steps);
+        let held = Vec::from_iter(steps);
+        let steps: Vec<&Step<'f, T>> = held.iter().map(Borrow::borrow).collect();
         assert!(!steps.is_empty(), "a race needs at least one step");
-        let (winner, Completion { step, outcome }) = self.first_end(&steps);
-        let read = steps.remove(winner).read;
-        drop(steps);
-        match outcome {
-            Ok(json) => Ok(read(&step, &json)),
-            Err(failure) => Err(StepError { step, failure }),
+
+        let names: Vec<_> = steps.iter().map(|step| &*step.handle.name).collect();
+        let (winner, end) = self.steps.borrow_mut().race(&names);
+        match &end.outcome {
+            Ok(json) => Ok((steps[winner].read)(&end.step, json)),
+            Err(failure) => Err(StepError {
+                step: end.step.clone(),
+                failure: failure.clone(),
+                _live: Arc::clone(&self.steps.borrow().live_errors),
+            }),
         }
     }
 
-    /// Takes the earliest end of one of `steps`, and returns it with the index of its step.
-    fn first_end<T>(&self, steps: &[Step<'_, T>]) -> (usize, Completion) {
-        let mut ended = self.ended.borrow_mut();
-        let mut at = 0;
-        loop {
-            if at == ended.len() {
-                ended.push(workflows::next());
-            }
-            if let Some(index) = steps.iter().position(|step| step.begun.0 == ended[at].step) {
-                return (index, ended.remove(at));
-            }
-            at += 1;
-        }
+    /// Runs `body`, whose steps undo something. A cancellation of the workflow waits for them.
+    ///
+    /// Calls and tasks are shielded in this way by themselves, if they begin while a [`StepError`]
+    /// exists, or if the last wait has failed.
+    pub fn compensate<T>(&self, body: impl FnOnce() -> T) -> T {
+        self.steps.borrow_mut().compensations += 1;
+        let value = body();
+        self.steps.borrow_mut().compensations -= 1;
+        value
     }
 
-    fn begun<T: DeserializeOwned>(&self, name: &str) -> Step<'_, T> {
+    /// Returns whether this workflow takes the new path of the change with this name: false if it
+    /// has passed this place in older code.
+    #[must_use]
+    pub fn patched(&self, name: &str) -> bool {
+        workflows::patched(name)
+    }
+
+    /// Stands where older code had the step `name`. If this workflow has begun it, it is abandoned.
+    pub fn removed(&self, name: &str) {
+        flush_output();
+        workflows::removed(name);
+    }
+
+    /// Stands before the step `new`. If this workflow has begun the step `old`, `new` continues it
+    /// or gets its result.
+    pub fn renamed(&self, old: &str, new: &str) {
+        workflows::renamed(old, new);
+    }
+
+    /// Forgets all steps, and runs the method again with `arguments`, a tuple such as `(3, "red")`,
+    /// or `()`. The workflow keeps its id, its caller and its waiting signals.
+    pub fn continue_as_new(&self, arguments: impl Serialize) -> ! {
+        let payload = to_payload("the arguments of `continue_as_new`", &arguments);
+        self.steps.borrow_mut().finish();
+        flush_output();
+        workflows::continue_as_new(&payload);
+        unreachable!("`continue_as_new` ends the turn")
+    }
+
+    fn begun<T: DeserializeOwned>(&self, name: &str, kind: Kind) -> Step<'_, T> {
+        self.steps.borrow_mut().begin(name, kind);
         Step {
-            flow: self,
-            begun: Begun(name.to_owned()),
+            handle: Handle {
+                flow: self,
+                name: name.to_owned(),
+                attempts: None,
+                timeout_ms: None,
+            },
             read: Box::new(|name, json| parse("result", name, json)),
         }
     }
@@ -245,25 +312,34 @@ impl Flow {
 
 /// A step that has begun. To run several at once, begin them all before you wait for one.
 ///
-/// Dropping it abandons the step: its task is cancelled, and it takes no signal from then on. A
-/// call goes on.
-#[must_use = "a step is abandoned unless you `wait` for it"]
+/// The workflow must wait for it, race it or abandon it. Otherwise it pauses at its return, unless
+/// another step has failed meanwhile.
+#[must_use = "`wait` for a step, or `abandon` it"]
 pub struct Step<'f, T> {
-    flow: &'f Flow,
-    begun: Begun,
+    handle: Handle<'f>,
     read: ReadResult<'f, T>,
 }
 
 /// Makes a result from the name of its step and its JSON.
-type ReadResult<'f, T> = Box<dyn FnOnce(&str, &[u8]) -> T + 'f>;
+type ReadResult<'f, T> = Box<dyn Fn(&str, &[u8]) -> T + 'f>;
 
-/// The name of a step, which is abandoned with this value. That has no effect if the step has
-/// ended.
-struct Begun(String);
+/// The part of a [`Step`] that does not depend on the type of its result.
+struct Handle<'f> {
+    flow: &'f Flow,
+    name: String,
+    attempts: Option<u32>,
+    timeout_ms: Option<u64>,
+}
 
-impl Drop for Begun {
+impl Handle<'_> {
+    fn apply_limits(&self) {
+        workflows::limit(&self.name, self.attempts, self.timeout_ms);
+    }
+}
+
+impl Drop for Handle<'_> {
     fn drop(&mut self) {
-        workflows::abandon(&self.0);
+        self.flow.steps.borrow_mut().release(&self.name);
     }
 }
 
@@ -273,25 +349,48 @@ impl<'f, T: 'f> Step<'f, T> {
     /// # Errors
     /// If the step has failed or timed out, or the workflow is cancelled.
     pub fn wait(self) -> Result<T, StepError> {
-        self.flow.race([self])
+        self.handle.flow.race([self])
+    }
+
+    /// For a call or task: pauses the workflow after this number of failed attempts, from 1.
+    pub fn attempts(mut self, attempts: u32) -> Self {
+        self.handle.attempts = Some(attempts);
+        self.handle.apply_limits();
+        self
+    }
+
+    /// For a call or task: stops it after this time, over all attempts. It then fails with
+    /// `timeout`, unless it has succeeded.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.handle.timeout_ms = Some(storage::milliseconds(timeout));
+        self.handle.apply_limits();
+        self
+    }
+
+    /// Gives up the step. Its task or child workflow is cancelled, and it takes no signal. The call
+    /// of a method still gets its first attempt.
+    pub fn abandon(self) {
+        let Handle { flow, name, .. } = &self.handle;
+        flow.steps.borrow_mut().abandon(name);
     }
 
     /// The same step with a converted result.
-    pub fn map<U>(self, convert: impl FnOnce(T) -> U + 'f) -> Step<'f, U> {
-        let Self { flow, begun, read } = self;
+    pub fn map<U>(self, convert: impl Fn(T) -> U + 'f) -> Step<'f, U> {
+        let Self { handle, read } = self;
         Step {
-            flow,
-            begun,
-            read: Box::new(|name, json| convert(read(name, json))),
+            handle,
+            read: Box::new(move |name, json| convert(read(name, json))),
         }
     }
 }
 
-/// Why a step has no result.
+/// Why a step has no result. While it exists, new calls and tasks are
+/// [compensations](Flow::compensate).
 #[derive(Debug, Clone)]
 pub struct StepError {
     step: String,
     failure: Failure,
+    _live: Arc<()>,
 }
 
 impl StepError {
@@ -300,14 +399,14 @@ impl StepError {
         &self.step
     }
 
-    /// `function-error` for the own error of a method or task, `cancelled`, `timeout`, or the code
-    /// of a problem such as `trap`.
+    /// `function-error` for the own error of a method or task, `cancelled` or `timeout`. After any
+    /// other failure the host repeats the step.
     pub fn code(&self) -> &str {
         &self.failure.code
     }
 
-    /// The own error of the method or task; none after any other failure. One that is no `E` ends
-    /// the turn.
+    /// The own error of the method or task; none after any other failure. One that is no `E`
+    /// pauses the workflow.
     pub fn method_error<E: DeserializeOwned>(&self) -> Option<E> {
         let json = self.failure.error.as_ref()?;
         Some(parse("error", &self.step, json.as_bytes()))
@@ -358,12 +457,15 @@ impl<'f> Target for TaskStep<'f> {
         arguments: impl Serialize,
     ) -> Step<'f, R> {
         workflows::run_task(&self.name, function, &to_payload(function, &arguments));
-        self.flow.begun(&self.name)
+        self.flow.begun(&self.name, Kind::Work)
     }
 }
 
 /// Parses the result or the error of a step. Another type is no [`StepError`]: compensation would
 /// take a call that has succeeded for one that has failed.
 fn parse<T: DeserializeOwned>(part: &str, step: &str, json: &[u8]) -> T {
-    object::parse(part, &format!("the step `{step}`"), json).unwrap_or_else(|detail| abort(&detail))
+    object::parse(part, &format!("the step `{step}`"), json).unwrap_or_else(|detail| {
+        workflows::reject_value(step, &detail);
+        unreachable!("`reject_value` ends the turn")
+    })
 }

@@ -33,25 +33,44 @@ pub(super) fn outgoing(
         _ => MessageKind::Plain,
     };
 
-    let (kind, key, workflow, reply) = match message.purpose.clone() {
-        Purpose::Send => (call, None, None, None),
-        Purpose::Request(reply) => (call, None, None, Some(reply)),
-        Purpose::Task(key, reply) => (MessageKind::Task, key, None, reply),
-        Purpose::CancelTask(key) => (MessageKind::CancelTask, Some(key), None, None),
-        Purpose::Signal(name, to) => (MessageKind::Signal, Some(name.to_string()), to, None),
-        Purpose::CancelWorkflow(id) => (MessageKind::CancelWorkflow, None, id, None),
-    };
-
+    let purpose = message.purpose.clone();
     let mut outgoing = address(catalog, message, partition);
     let message = &mut outgoing.message;
     message.from_class = snapshot.class.to_string();
     message.from_object = snapshot.object.to_string();
+
+    let reply_to = |reply| reply_address(catalog, snapshot, reply).map(Box::new);
+    let kind = match purpose {
+        Purpose::Send => call,
+        Purpose::Request(reply) => {
+            message.reply_to = Some(reply_to(reply)?);
+            call
+        }
+        Purpose::Task(key, reply) => {
+            message.key = key.unwrap_or_default();
+            message.reply_to = reply.map(reply_to).transpose()?;
+            MessageKind::Task
+        }
+        Purpose::CancelTask(key) => {
+            message.key = key;
+            MessageKind::CancelTask
+        }
+        Purpose::Signal(name, workflow) => {
+            message.key = name.to_string();
+            message.workflow = workflow.map(|id| id.to_string());
+            MessageKind::Signal
+        }
+        Purpose::CancelWorkflow(workflow) => {
+            message.workflow = workflow.map(|id| id.to_string());
+            MessageKind::CancelWorkflow
+        }
+        Purpose::CancelChild(workflow, step) => {
+            message.workflow = Some(workflow);
+            message.step = step;
+            MessageKind::CancelChild
+        }
+    };
     message.set_kind(kind);
-    message.key = key.unwrap_or_default();
-    message.workflow = workflow.map(|id| id.to_string());
-    if let Some(reply) = reply {
-        message.reply_to = Some(Box::new(reply_address(catalog, snapshot, reply)?));
-    }
 
     match kind {
         MessageKind::Task if sender.settings.kind_of(&message.method) != MethodKind::Task => {
@@ -70,8 +89,21 @@ fn reply_address(
     snapshot: &TurnSnapshot,
     reply: ReplyTo,
 ) -> Result<ReplyAddress, Problem> {
-    let (method, workflow, key) = match reply {
-        ReplyTo::Step { workflow, step } => (String::new(), Some(workflow), step),
+    let partition = snapshot.location.partition.id();
+    match reply {
+        ReplyTo::Step {
+            workflow,
+            name,
+            number,
+            earlier_attempts,
+        } => Ok(ReplyAddress {
+            partition,
+            method: String::new(),
+            workflow: Some(workflow),
+            key: name,
+            step: number,
+            earlier_attempts,
+        }),
         ReplyTo::Method(method, key) => {
             let name = &snapshot.class;
             let object = &snapshot.object;
@@ -85,19 +117,14 @@ fn reply_address(
                 let detail = format!("class {name} has no method `{method}` for the reply");
                 return Err(Problem::new(Code::Invalid, detail));
             }
-            (
+            Ok(ReplyAddress {
+                partition,
                 method,
-                None,
-                key.map(|key| key.to_string()).unwrap_or_default(),
-            )
+                key: key.map(|key| key.to_string()).unwrap_or_default(),
+                ..ReplyAddress::default()
+            })
         }
-    };
-    Ok(ReplyAddress {
-        partition: snapshot.location.partition.id(),
-        method,
-        workflow,
-        key,
-    })
+    }
 }
 
 /// Checks that the workflows that get a signal have capacity for it. Commits in flight are not

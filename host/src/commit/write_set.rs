@@ -3,9 +3,9 @@
 
 use bytes::Bytes;
 use oprc_odgm::{
-    Change, CommitOutcome, Head, LockChange, Message, MessageEffects, OutgoingMessage,
-    ReleasedCall, SettleAction, SettleMessage, StoredResult, Suspension, TimerTotals,
-    is_time_record, shortened_problem,
+    Change, CommitOutcome, Head, LockChange, Message, MessageEffects, OutgoingMessage, Progress,
+    ReleasedCall, SettleAction, SettleMessage, StoredResult, TimerTotals, is_time_record,
+    shortened_problem,
 };
 use oprc_types::catalog::{Class, ClassAccess, ClassUse};
 use oprc_types::error::{Code, Problem};
@@ -13,7 +13,7 @@ use oprc_types::limits::{
     OBJECT_TIMERS_BYTES_MAX, OBJECT_TIMERS_MAX, RELEASED_ARGUMENTS_BYTES_MAX,
 };
 use oprc_types::wire::{Emitted, TurnEffects};
-use oprc_wasm::{CallOutput, GuestMessage};
+use oprc_wasm::{CallOutput, GuestMessage, Purpose};
 
 use super::expiry_timer::FieldTimes;
 use super::outgoing::outgoing;
@@ -81,7 +81,7 @@ impl<'a> WriteSetBuilder<'a> {
     ///
     /// # Errors
     /// Those of [`Self::of_changes`]; `payload-too-large` for the reply.
-    pub(crate) fn of_finished(
+    fn of_finished(
         self,
         call: &MethodCall<'_>,
         changes: BufferedChanges,
@@ -100,6 +100,31 @@ impl<'a> WriteSetBuilder<'a> {
         Ok(set)
     }
 
+    /// The write set of the last turn of a workflow. Its reply is never one after which a parent
+    /// would start it again.
+    ///
+    /// # Errors
+    /// Those of [`Self::of_finished`].
+    pub(crate) fn of_ended_workflow(
+        self,
+        call: &MethodCall<'_>,
+        changes: BufferedChanges,
+        result: &Result<CallOutput, Problem>,
+        progress: Progress,
+    ) -> Result<WriteSet, Problem> {
+        let mut set = self.of_finished(call, changes, result)?;
+        if let Some(settle) = &mut set.messages.settle {
+            if let (Some(reply), Some(end), Err(problem)) =
+                (&mut settle.outcome, &progress.end, result)
+            {
+                replies::check_error_size(problem)?;
+                reply.kind = end.outcome.kind;
+            }
+            settle.progress = Some(Box::new(progress));
+        }
+        Ok(set)
+    }
+
     /// The write set of a turn after which its workflow waits.
     ///
     /// # Errors
@@ -107,12 +132,12 @@ impl<'a> WriteSetBuilder<'a> {
     pub(crate) fn of_suspended(
         self,
         changes: BufferedChanges,
-        suspension: Suspension,
+        progress: Progress,
     ) -> Result<WriteSet, Problem> {
         let mut set = self.of_changes(changes, Vec::new(), &mut ReadBudget::default())?;
         if let Some(settle) = &mut set.messages.settle {
             settle.set_action(SettleAction::Suspend);
-            settle.suspension = Some(Box::new(suspension));
+            settle.progress = Some(Box::new(progress));
         }
         Ok(set)
     }
@@ -248,8 +273,11 @@ impl<'a> WriteSetBuilder<'a> {
             }
             let object = message.object.as_ref();
             message.method = catalog.exported_name(&message.class, object, &message.method);
-            catalog.check_use(from, access, &message.class, ClassUse::Call)?;
-            catalog.check_public_for(from, access, &message.class, object, &message.method)?;
+            // A workflow may always cancel what it has started.
+            if !matches!(message.purpose, Purpose::CancelChild(..)) {
+                catalog.check_use(from, access, &message.class, ClassUse::Call)?;
+                catalog.check_public_for(from, access, &message.class, object, &message.method)?;
+            }
 
             let mut outgoing = outgoing(&catalog, self.class, self.snapshot, message)?;
             outgoing.message.depth = depth;

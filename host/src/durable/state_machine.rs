@@ -491,7 +491,7 @@ impl LazyTurn {
 }
 
 /// 244 random bits.
-fn random_seed() -> [u8; 32] {
+pub(crate) fn random_seed() -> [u8; 32] {
     let halves = [Uuid::new_v4(), Uuid::new_v4()];
     std::array::from_fn(|n| halves[n / 16].as_bytes()[n % 16])
 }

@@ -17,6 +17,7 @@ pub(crate) mod reservation;
 pub(crate) mod run_outcome;
 mod state_upgrade;
 mod turn_executor;
+mod workflow_turn;
 
 pub(crate) use read_only::run_read_only;
 pub(crate) use turn_executor::TurnExecutor;

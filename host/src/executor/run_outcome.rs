@@ -15,12 +15,11 @@ use crate::durable::state_machine::{DurableTurn, TurnState};
 use crate::guest::external_access::RunMode;
 use crate::guest::method_access::MethodAccess;
 use crate::guest::runner::reply;
-use crate::guest::standing_effects::{after_commit, allow_retry, with_effects};
+use crate::guest::standing_effects::{allow_retry, with_effects};
 use crate::problems::{checked, is_outcome, is_undecided, is_unfinished};
 use crate::turn::request::{MethodCall, TurnRequest};
 use crate::turn::retry_policy::RetryPolicy;
 use crate::turn::snapshot::TurnSnapshot;
-use crate::workflows::replay::TurnEnd;
 
 /// How a run of a turn has ended. Nothing of it is committed yet.
 #[allow(clippy::large_enum_variant, reason = "almost every run completes")]
@@ -192,52 +191,6 @@ impl RunOutcome {
             write_set,
             mode,
             lease: run.lease,
-        })
-    }
-
-    /// The outcome of a turn of a workflow. It has had no effects, so it is complete.
-    pub(super) fn of_workflow(
-        class: &LoadedClass,
-        request: &TurnRequest<'_>,
-        call: &MethodCall<'_>,
-        run: MethodAccess,
-        result: Result<CallOutput, Problem>,
-    ) -> Self {
-        let Some(workflow) = run.workflow else {
-            return Self::of_method(class, request, call, run, result);
-        };
-        let snapshot = run.snapshot;
-        let mut changes = run.changes;
-        let builder = WriteSetBuilder::new(&class.class, &snapshot, call.source);
-
-        let planned = workflow
-            .finish(class.class.id, result)
-            .and_then(|(end, messages)| {
-                for message in messages {
-                    changes.messages.send(message, &snapshot.location.limits)?;
-                }
-                Ok(match end {
-                    TurnEnd::Suspended(suspension) => (
-                        builder.of_suspended(changes, suspension)?,
-                        Ok(CallOutput::NONE),
-                    ),
-                    TurnEnd::Finished(result) => {
-                        let result = result.map_err(after_commit);
-                        (builder.of_finished(call, changes, &result)?, result)
-                    }
-                })
-            });
-        let (mut write_set, result) =
-            planned.unwrap_or_else(|problem| (builder.of_failure(call, &problem), Err(problem)));
-
-        let reply = result.map(|output| StoredResult::Invoked(reply(class, output)));
-        write_set.store_outcome(request, &snapshot, reply.as_ref());
-        Self::Completed(CompletedRun {
-            snapshot,
-            reply,
-            write_set: (!write_set.is_empty()).then_some(write_set),
-            mode: RunMode::Plain,
-            lease: None,
         })
     }
 

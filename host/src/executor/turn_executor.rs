@@ -13,7 +13,6 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::poll_immediate;
 use oprc_mesh::Mesh;
 use oprc_odgm::{Odgm, Rejection};
@@ -23,13 +22,13 @@ use oprc_types::catalog::{CallTarget, Class, MethodKind};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
 use oprc_types::wire::{AwaitObject, WriteObject};
-use oprc_wasm::{CallOutput, Callee};
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::task::TaskTracker;
 
 use super::output_starts::OutputStarts;
 use super::run_outcome::{CompletedRun, RunOutcome};
 use super::state_upgrade::upgrade_state;
+use super::workflow_turn::run_workflow;
 use crate::atomic::transaction_scope::Transactions;
 use crate::commit::external_write::{write_set_of_expiry, write_set_of_write};
 use crate::commit::proposal::{CommitResult, Participants, commit_together};
@@ -55,7 +54,6 @@ use crate::turn::output_gate::is_current;
 use crate::turn::request::{MethodCall, TurnBody, TurnRequest, TurnSource, readonly_changed};
 use crate::turn::snapshot::TurnSnapshot;
 use crate::turn::span_attributes::partition;
-use crate::workflows::replay::Replay;
 
 /// After this many attempts the caller has to retry.
 const ATTEMPTS_MAX: u32 = 16;
@@ -447,7 +445,7 @@ impl TurnExecutor {
             ResolvedBody::Method(class, call)
                 if call.kind(&class.class.settings) == MethodKind::Workflow =>
             {
-                return Box::pin(self.run_workflow(class, request, call, snapshot)).await;
+                return Box::pin(run_workflow(&self.guests, class, request, call, snapshot)).await;
             }
             ResolvedBody::Method(class, call) => {
                 let mode = if call.is_read() {
@@ -490,33 +488,6 @@ impl TurnExecutor {
             failpoint("before-commit");
         }
         outcome
-    }
-
-    /// Runs the next turn of a workflow, once.
-    async fn run_workflow(
-        &self,
-        class: &LoadedClass,
-        request: &TurnRequest<'_>,
-        call: &MethodCall<'_>,
-        snapshot: TurnSnapshot,
-    ) -> RunOutcome {
-        let replay = match read_workflow(class, call, &snapshot) {
-            Ok(replay) => replay,
-            Err(problem) => return RunOutcome::of_write(request, snapshot, Err(problem)),
-        };
-
-        let mut run =
-            MethodAccess::new(self.guests.objects.clone(), snapshot, RunMode::Plain, false);
-        let mut result = Ok(CallOutput::NONE);
-        if !run.workflow.insert(Box::new(replay)).is_over() {
-            (result, run) = self
-                .guests
-                .call(class, call_context(class, call), run)
-                .await;
-        }
-
-        failpoint("before-commit");
-        RunOutcome::of_workflow(class, request, call, run, result)
     }
 
     /// Commits what a run wrote, or confirms that what it read is current. A failed run needs this
@@ -700,34 +671,6 @@ impl TurnExecutor {
             Rejection::Settled => Err(already_settled()),
         }
     }
-}
-
-/// Reads the journal of the workflow whose message `call` delivers. It is complete, because the
-/// commit of the turn before has made the message ready under this key.
-fn read_workflow(
-    class: &LoadedClass,
-    call: &MethodCall<'_>,
-    snapshot: &TurnSnapshot,
-) -> Result<Replay, Problem> {
-    let partition = &snapshot.location.partition;
-    let ready = partition
-        .messages()
-        .ready_message(call.source.delivery().unwrap_or_default().ready)?;
-    let id = ready.ok_or_else(already_settled)?.message.id;
-    let own = Callee {
-        class: class.name.clone(),
-        object: Some(snapshot.object.clone()),
-        method: call.method.clone(),
-        payload: Bytes::new(),
-    };
-    let entries = partition.messages().journal(&id)?;
-    Ok(Replay::new(
-        id,
-        own,
-        snapshot.location.revision,
-        snapshot.now_ms(),
-        entries,
-    ))
 }
 
 /// Awaits `future`, and drops `value` as soon as that has to wait.

@@ -72,10 +72,17 @@ impl MethodAccess {
         }
     }
 
+    /// A workflow must not depend on what it reads outside its steps.
+    fn note_read(&mut self, operation: &str, subject: &str) {
+        if let Some(workflow) = &mut self.workflow {
+            workflow.note_access(&|| format!("{operation}({subject})"));
+        }
+    }
+
     /// Checks that the run may change `subject`, which is a key, a topic or a method.
     fn check_writable(&mut self, operation: &str, subject: &str) -> Result<(), Problem> {
         if let Some(workflow) = self.workflow.as_mut().filter(|_| !self.is_upgrading) {
-            workflow.note_change(|| format!("{operation}({subject})"));
+            workflow.note_change(&|| format!("{operation}({subject})"));
         }
         if self.is_upgrading || !self.external.reads_only {
             return Ok(());
@@ -108,6 +115,7 @@ impl ObjectAccess for MethodAccess {
     }
 
     fn get(&mut self, key: &FieldKey) -> Result<Option<Bytes>, Problem> {
+        self.note_read("get", key.as_str());
         let fields = self.tentative.as_deref().unwrap_or(&self.changes.fields);
         match fields.get(key) {
             Lookup::Buffered(value) => Ok(value),
@@ -155,6 +163,7 @@ impl ObjectAccess for MethodAccess {
         after: &'a str,
         limit: usize,
     ) -> BoxFuture<'a, Result<(Vec<Field>, bool), Problem>> {
+        self.note_read("list", prefix);
         Box::pin(async move {
             let limit = limit.min(PAGE_ITEMS_MAX);
             let mut found = Vec::new();
@@ -272,7 +281,11 @@ impl ObjectAccess for MethodAccess {
         let durable = self.external.mode.durable();
         let journal = durable.and_then(|turn| turn.journal.get());
         let tentative = self.tentative.as_deref().map_or(0, WriteBuffer::bytes);
-        self.changes.memory_bytes() + tentative + journal.map_or(0, |journal| journal.bytes())
+        let steps = self.workflow.as_deref().map_or(0, Replay::buffered_bytes);
+        self.changes.memory_bytes()
+            + tentative
+            + steps
+            + journal.map_or(0, |journal| journal.bytes())
     }
 
     fn instance_reuse(&self) -> InstanceReuse {

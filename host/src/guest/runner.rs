@@ -85,6 +85,17 @@ impl GuestRunner {
         (result, access)
     }
 
+    /// Adds a failure to the logs of a class that the host has found after a run.
+    pub(crate) fn log_failure(
+        &self,
+        problem: &Problem,
+        mut context: CallContext,
+        access: &dyn ObjectAccess,
+    ) {
+        context.log.logs = Some(self.logs.clone());
+        oprc_wasm::log_failure(problem, &context, access);
+    }
+
     /// Drives a run to its end, with its span and the host's logs.
     async fn schedule<T: Send + 'static, A: ObjectAccess, F>(
         &self,

@@ -27,12 +27,17 @@ pub(crate) fn returned(result: Option<&Bytes>, form: PayloadForm) -> Result<Outc
 /// The reply of a run that has failed for good. The method's own error is not cut, because the
 /// sender parses it.
 pub(crate) fn failed(problem: &Problem) -> Outcome {
-    // The error is passed on as a string, whose escapes can double it.
-    let too_large = check_size(problem.error.len(), NESTED_RESULT_BYTES_MAX / 4).err();
+    let too_large = check_error_size(problem).err();
     Outcome::failed(too_large.unwrap_or_else(|| Problem {
         error: problem.error.clone(),
         ..shortened_problem(problem)
     }))
+}
+
+/// Checks that a reply can carry a method's own error. That is passed on as a string, whose escapes
+/// can double it.
+pub(crate) fn check_error_size(problem: &Problem) -> Result<(), Problem> {
+    check_size(problem.error.len(), NESTED_RESULT_BYTES_MAX / 4)
 }
 
 fn check_size(bytes: usize, bytes_max: usize) -> Result<(), Problem> {

@@ -1,76 +1,176 @@
 //! Reads the entries of a journal as steps, and as the inputs that no step has taken yet.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use oprc_odgm::{JournalEntry, JournalEvent, StepEnd, StepStart};
-use oprc_types::wire::{Outcome, OutcomeKind};
+use oprc_odgm::{JournalEntry, JournalEvent, RunStart, SentAttempt, StepEnd, StepStart};
+use oprc_types::error::{Code, Problem};
+use oprc_types::wire::{Outcome, OutcomeKind, StepKind};
 
-/// The history of a workflow. A *position* is an index of `entries`.
+/// The place of an entry in its journal. Deleted entries leave gaps.
+pub(super) type Position = u64;
+
+/// The history of a workflow since its method has last begun as new.
 #[derive(Default)]
-pub(crate) struct Journal {
-    pub(crate) entries: Vec<JournalEntry>,
+pub(super) struct Journal {
+    pub(super) entries: BTreeMap<Position, JournalEntry>,
+    /// The beginning of the method, and its time.
+    pub(super) start: Option<(RunStart, u64)>,
     /// In the order in which they have begun.
-    pub(crate) steps: Vec<Step>,
+    pub(super) steps: Vec<Step>,
     by_name: HashMap<String, usize>,
-    /// The positions of the signals that no step has taken.
-    pub(crate) signals: BTreeSet<usize>,
-    /// The position of the cancellation, until a step has failed with it.
-    pub(super) cancellation: Option<usize>,
+    pub(super) patches: HashMap<String, bool>,
+    /// The signals that no step has taken.
+    pub(super) signals: BTreeSet<Position>,
+    /// The cancellation, until a step has failed with it.
+    pub(super) cancellation: Option<Position>,
     /// The workflow is to end without another run of its code.
     pub(super) is_terminated: bool,
+    /// The entries of attempts that later ones have replaced.
+    pub(super) obsolete: Vec<Position>,
 }
 
 /// A step that has begun.
-pub(crate) struct Step {
-    pub(crate) name: String,
-    pub(crate) start: StepStart,
-    pub(crate) begun_ms: u64,
-    /// The position of the reply to its call or task.
-    pub(super) reply: Option<usize>,
-    /// The position of its end.
-    pub(crate) end: Option<usize>,
+#[derive(Default)]
+pub(super) struct Step {
+    pub(super) name: String,
+    pub(super) start: StepStart,
+    pub(super) begun_ms: u64,
+    /// The last attempt of its call or task. Its number is 0 before the first one.
+    pub(super) attempt: SentAttempt,
+    /// The entry of that attempt.
+    pub(super) sent: Option<Position>,
+    pub(super) state: AttemptState,
+    /// The last reply that was no answer.
+    pub(super) accident: Option<Position>,
+    /// An operator has asked for another attempt.
+    pub(super) is_retry_requested: bool,
+    /// The cancellation of the attempt is sent.
+    pub(super) is_stopping: bool,
+    pub(super) end: Option<Position>,
+}
+
+/// What has become of the last attempt of a call or task.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum AttemptState {
+    #[default]
+    Unsent,
+    Running,
+    /// It has this reply, which the workflow's code may get.
+    Answered(Position),
+    /// It has this reply, which is [no answer](is_answer).
+    Failed(Position),
+}
+
+/// Whether a reply is a result, a method's own error, a timeout or a cancellation. Anything else is
+/// an accident, which another attempt may not have.
+pub(super) fn is_answer(reply: &Outcome) -> bool {
+    let code = reply.problem.as_deref().map(Problem::kind);
+    match reply.kind() {
+        OutcomeKind::Returned | OutcomeKind::Cancelled | OutcomeKind::TimedOut => true,
+        OutcomeKind::Failed => code == Some(Code::FunctionError),
+        OutcomeKind::Stuck => false,
+    }
+}
+
+impl Step {
+    /// Whether it is a call or a task.
+    pub(super) fn has_attempts(&self) -> bool {
+        matches!(self.start.kind(), StepKind::Call | StepKind::Task)
+    }
 }
 
 impl Journal {
-    pub(crate) fn new(entries: Vec<JournalEntry>) -> Self {
+    pub(super) fn new(entries: Vec<(Position, JournalEntry)>) -> Self {
         let mut journal = Self::default();
-        for entry in entries {
-            journal.push(entry);
+        for (position, entry) in &entries {
+            journal.interpret(*position, entry);
         }
+        journal.entries = entries.into_iter().collect();
         journal
     }
 
-    pub(super) fn push(&mut self, entry: JournalEntry) {
-        let position = self.entries.len();
-        match (&entry.event, self.find(&entry.name)) {
-            (Some(JournalEvent::Begun(start)), _) => {
+    /// The position after the last entry.
+    pub(super) fn end(&self) -> Position {
+        let last = self.entries.last_key_value();
+        last.map_or(0, |(position, _)| position + 1)
+    }
+
+    /// Appends an entry. Inputs can arrive before it is committed, and then it gets a later
+    /// position. So entries refer only to inputs by their positions.
+    pub(super) fn push(&mut self, entry: JournalEntry) -> Position {
+        let position = self.end();
+        self.interpret(position, &entry);
+        self.entries.insert(position, entry);
+        position
+    }
+
+    fn interpret(&mut self, position: Position, entry: &JournalEntry) {
+        match &entry.event {
+            Some(JournalEvent::Started(start)) => self.start = Some((start.clone(), entry.at_ms)),
+            Some(JournalEvent::Begun(start)) if self.index_of(entry.step).is_none() => {
                 self.by_name.insert(entry.name.clone(), self.steps.len());
                 self.steps.push(Step {
                     name: entry.name.clone(),
                     start: start.clone(),
                     begun_ms: entry.at_ms,
-                    reply: None,
-                    end: None,
+                    ..Step::default()
                 });
             }
-            (Some(JournalEvent::Ended(end)), Some(step)) => {
-                self.steps[step].end = Some(position);
-                if let Some(input) = end.input.map(|input| input as usize) {
+            Some(JournalEvent::Patched(is_new)) => {
+                self.patches.insert(entry.name.clone(), *is_new);
+            }
+            Some(JournalEvent::Signal(_)) => {
+                self.signals.insert(position);
+            }
+            Some(JournalEvent::Cancel(terminates)) => {
+                self.cancellation = Some(position);
+                self.is_terminated |= terminates;
+            }
+            Some(JournalEvent::Retry(())) => {
+                for step in &mut self.steps {
+                    step.is_retry_requested = step.accident.is_some();
+                }
+            }
+            Some(event) => self.update_step(entry.step, position, event),
+            None => {}
+        }
+    }
+
+    fn update_step(&mut self, number: u64, position: Position, event: &JournalEvent) {
+        // A reply can come after the workflow has continued as new.
+        let Some(at) = self.index_of(number) else {
+            return;
+        };
+
+        let step = &mut self.steps[at];
+        match event {
+            JournalEvent::Begun(corrected) => step.start.clone_from(corrected),
+            JournalEvent::Sent(attempt) => {
+                self.obsolete.extend(step.sent.replace(position));
+                step.attempt.clone_from(attempt);
+                step.state = AttemptState::Running;
+                step.is_retry_requested = false;
+                step.is_stopping = false;
+            }
+            JournalEvent::Reply(reply) if is_answer(reply) => {
+                step.state = AttemptState::Answered(position);
+            }
+            JournalEvent::Reply(reply) => {
+                self.obsolete.extend(step.accident.replace(position));
+                step.state = AttemptState::Failed(position);
+                // The operator has not seen these effects.
+                step.is_retry_requested &= reply.kind() != OutcomeKind::Stuck;
+            }
+            JournalEvent::Stopping(()) => step.is_stopping = true,
+            JournalEvent::Ended(end) => {
+                step.end = Some(position);
+                if let Some(input) = end.input {
                     self.signals.remove(&input);
                     self.cancellation.take_if(|position| *position == input);
                 }
             }
-            (Some(JournalEvent::Reply(_)), Some(step)) => self.steps[step].reply = Some(position),
-            (Some(JournalEvent::Signal(_)), _) => {
-                self.signals.insert(position);
-            }
-            (Some(JournalEvent::Cancel(terminates)), _) => {
-                self.cancellation = Some(position);
-                self.is_terminated |= terminates;
-            }
             _ => {}
         }
-        self.entries.push(entry);
     }
 
     /// The index of the step with this name.
@@ -78,13 +178,24 @@ impl Journal {
         self.by_name.get(name).copied()
     }
 
+    /// The number by which entries and messages refer to the step with this index.
+    pub(super) fn number_of(&self, at: usize) -> u64 {
+        let earlier = self.start.as_ref().map(|(start, _)| start.earlier_steps);
+        earlier.unwrap_or_default() + at as u64 + 1
+    }
+
+    fn index_of(&self, number: u64) -> Option<usize> {
+        let at = number.checked_sub(self.number_of(0))? as usize;
+        (at < self.steps.len()).then_some(at)
+    }
+
+    pub(super) fn time_of(&self, position: Position) -> u64 {
+        self.entries[&position].at_ms
+    }
+
     /// The outcome in the entry at `position`, which is an input or the end of a step.
-    pub(crate) fn outcome_at(&self, position: usize) -> Outcome {
-        match self
-            .entries
-            .get(position)
-            .and_then(|entry| entry.event.as_ref())
-        {
+    pub(super) fn outcome_at(&self, position: Position) -> Outcome {
+        match &self.entries[&position].event {
             Some(JournalEvent::Ended(end)) => self.outcome_of(end),
             Some(JournalEvent::Reply(outcome)) => outcome.clone(),
             Some(JournalEvent::Signal(payload)) => Outcome::returned(payload.clone()),
@@ -94,8 +205,27 @@ impl Journal {
 
     pub(super) fn outcome_of(&self, end: &StepEnd) -> Outcome {
         match end.input {
-            Some(input) => self.outcome_at(input as usize),
+            Some(input) => self.outcome_at(input),
             None => end.outcome.clone().unwrap_or_default(),
         }
+    }
+
+    /// The problem of the last attempt of a step that has failed by accident.
+    pub(super) fn last_problem(&self, step: &Step) -> Option<Problem> {
+        Some(*self.outcome_at(step.accident?).problem?)
+    }
+
+    /// The size that counts for the limit of a workflow. Waiting signals and accidents have limits
+    /// of their own, so that they cannot stop it.
+    pub(super) fn counted_bytes(&self) -> u64 {
+        let counted = self
+            .entries
+            .iter()
+            .filter(|(position, entry)| match &entry.event {
+                Some(JournalEvent::Signal(_)) => !self.signals.contains(position),
+                Some(JournalEvent::Reply(reply)) => is_answer(reply),
+                _ => true,
+            });
+        counted.map(|(_, entry)| entry.bytes()).sum()
     }
 }

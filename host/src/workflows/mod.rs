@@ -1,10 +1,14 @@
 //! The steps of workflows. Pure.
 //!
 //! The partition stores a workflow's message and its journal, and delivers the message whenever a
-//! step may be able to end. Each delivery is an ordinary turn. Its guest runs the method from the
-//! beginning, and [`replay`] answers it from the [`journal`].
+//! step may be able to go on. Each delivery is an ordinary turn. Its guest runs the method from the
+//! beginning, and [`replay`] compares it with the [`journal`]. Beyond the journal's end, the
+//! [`scheduler`] decides how steps end, and sends their attempts.
 
-pub(crate) mod journal;
+mod arguments;
+mod journal;
 pub(crate) mod replay;
+pub(crate) mod scheduler;
 #[cfg(test)]
 mod tests;
+pub(crate) mod timeline;

@@ -1,94 +1,113 @@
-//! One turn of a workflow: repeats the recorded steps for the guest, and decides how further ones
-//! end.
+//! One turn of a workflow: answers its guest from the journal, and checks that it does the same as
+//! before.
 //!
-//! A step ends in one of these ways. Its end is recorded, so every later turn sees the same
-//! outcomes in the same order.
-//!
-//! | Step | ends with | A cancellation |
-//! | --- | --- | --- |
-//! | local | its value, in the turn that begins it | does not affect it |
-//! | call | the reply | waits for its reply if it is sent, and ends it unless it has succeeded |
-//! | task | the reply | ends it, unless its result is there |
-//! | sleep, signal | its time, or a signal | ends it, unless that came first |
-//!
-//! So a call that fails with `cancelled` has not succeeded, and compensation knows what to undo.
+//! A turn sends only with its commit. So if a check fails, nothing has left the workflow.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use bytes::Bytes;
-use oprc_odgm::{JournalEntry, JournalEvent, StepEnd, StepStart, Suspension, step_task_key};
-use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassId, FieldKey};
-use oprc_types::limits::{WORKFLOW_BYTES_MAX, WORKFLOW_STEPS_MAX};
-use oprc_types::wire::{Outcome, OutcomeKind, StepKind};
-use oprc_wasm::{
-    CallOutput, Callee, GuestMessage, NOTHING_WRITTEN, Purpose, ReplyTo, Wait, WorkflowSteps,
+use oprc_odgm::{
+    JournalEntry, JournalEvent, Progress, RunStart, StepStart, WorkflowEnd, shortened_problem,
 };
+use oprc_types::error::{Code, Problem};
+use oprc_types::id::FieldKey;
+use oprc_types::limits::{MIB_U64, WORKFLOW_BYTES_MAX, WORKFLOW_STEPS_MAX};
+use oprc_types::wire::{Outcome, OutcomeKind, StepKind};
+use oprc_wasm::journal::{WorkflowEnvironment, hash_parts};
+use oprc_wasm::{CallOutput, Callee, GuestMessage, NOTHING_WRITTEN, Wait, WorkflowSteps};
+use sha2::Digest as _;
 
-use super::journal::Journal;
+use super::arguments;
+use super::journal::{AttemptState, Journal};
+use super::scheduler::{Scheduler, TurnContext, with_outcome};
 use crate::invocations::cancelled;
+
+/// After this number of new waits, a turn ends even if further steps could. So a backlog of signals
+/// or replies does not exceed its limits.
+const TURN_WAITS_MAX: usize = 100;
+/// The same for the size of its new entries.
+const TURN_BYTES_MAX: u64 = MIB_U64;
 
 /// One turn of a workflow. Steps are referred to by their index in the journal.
 pub(crate) struct Replay {
-    id: String,
-    /// The workflow's own object and method.
-    own: Callee,
-    /// The revision of the class whose code runs.
-    revision: u64,
-    now_ms: u64,
-    journal: Journal,
-    /// The entries of the journal that are committed.
-    read_entries: usize,
-    /// The steps that the guest has come to in this turn.
-    reached: BTreeSet<usize>,
-    /// Those of them whose ends it has not been given.
-    awaited: BTreeSet<usize>,
-    /// What the turn sends for each step: its start, or the cancellation of its task.
-    messages: BTreeMap<usize, GuestMessage>,
-    /// The first change that the guest has made outside a step.
-    loose_change: Option<String>,
+    scheduler: Scheduler,
+    environment: WorkflowEnvironment,
+    /// The recorded steps that the guest has not come to in this turn.
+    unreached: BTreeSet<usize>,
+    /// The steps whose ends it has got.
+    passed: HashSet<usize>,
+    /// The recorded steps that it has renamed, by their new names.
+    renamed: HashMap<String, usize>,
+    /// The new names of those steps.
+    names: HashMap<usize, String>,
+    /// The first use of its object outside a step.
+    loose_access: Option<String>,
+    /// It has changed its object outside a step.
+    has_loose_change: bool,
+    /// The waits that the journal had no end for.
+    new_waits: usize,
+    /// The size of the arguments that are kept for attempts.
+    argument_bytes: usize,
     phase: Phase,
 }
 
+#[derive(Clone)]
 enum Phase {
     BetweenSteps,
     InStep(usize),
     Suspended,
+    /// The next turn is due at once.
+    Yielded,
+    /// The method begins as new, with this payload.
+    Continued(Bytes),
     /// The workflow ends with this failure.
-    Failed(Box<Problem>),
+    Failed(OutcomeKind, Box<Problem>),
 }
 
 /// What a turn of a workflow commits besides its changes.
-pub(crate) enum TurnEnd {
-    Suspended(Suspension),
-    Finished(Result<CallOutput, Problem>),
+pub(crate) struct TurnEnd {
+    pub(crate) progress: Progress,
+    pub(crate) messages: Vec<GuestMessage>,
+    /// Set if the workflow has ended.
+    pub(crate) result: Option<Result<CallOutput, Problem>>,
 }
 
 impl Replay {
-    pub(crate) fn new(
-        id: String,
-        own: Callee,
-        revision: u64,
-        now_ms: u64,
-        entries: Vec<JournalEntry>,
-    ) -> Self {
-        let journal = Journal::new(entries);
-        // Without steps there is nothing to compensate.
-        let is_over =
-            journal.is_terminated || (journal.cancellation.is_some() && journal.steps.is_empty());
+    pub(crate) fn new(context: TurnContext, entries: Vec<(u64, JournalEntry)>) -> Self {
+        let mut scheduler = Scheduler::new(context, Journal::new(entries));
+        let now_ms = scheduler.context.now_ms;
+        let has_run = scheduler.journal.start.is_some();
+        let (start, started_ms) = scheduler.journal.start.clone().unwrap_or_else(|| {
+            let start = RunStart {
+                seed: seed(&scheduler.context, "first run"),
+                ..RunStart::default()
+            };
+            scheduler.record(None, "", JournalEvent::Started(start.clone()));
+            (start, now_ms)
+        });
+
+        let Scheduler {
+            journal, context, ..
+        } = &scheduler;
+        let environment =
+            WorkflowEnvironment::new(start.seed, started_ms, &seed(context, "steps"), now_ms);
+        environment.set_replaying(!journal.steps.is_empty());
+
+        // Before its first run there is nothing to compensate.
+        let is_over = journal.is_terminated || (journal.cancellation.is_some() && !has_run);
         Self {
-            id,
-            own,
-            revision,
-            now_ms,
-            read_entries: journal.entries.len(),
-            reached: (0..journal.steps.len()).filter(|_| is_over).collect(),
-            journal,
-            awaited: BTreeSet::new(),
-            messages: BTreeMap::new(),
-            loose_change: None,
+            unreached: (0..journal.steps.len()).filter(|_| !is_over).collect(),
+            scheduler,
+            environment,
+            passed: HashSet::new(),
+            names: HashMap::new(),
+            renamed: HashMap::new(),
+            loose_access: None,
+            has_loose_change: false,
+            new_waits: 0,
+            argument_bytes: 0,
             phase: if is_over {
-                Phase::Failed(cancelled().into())
+                Phase::Failed(OutcomeKind::Cancelled, cancelled().into())
             } else {
                 Phase::BetweenSteps
             },
@@ -97,267 +116,339 @@ impl Replay {
 
     /// Whether the workflow ends without a run of its guest.
     pub(crate) fn is_over(&self) -> bool {
-        matches!(self.phase, Phase::Failed(_))
+        matches!(self.phase, Phase::Failed(..))
+    }
+
+    /// The payload of the method, if the workflow has continued as new.
+    pub(crate) fn payload(&self) -> Option<Bytes> {
+        let (start, _) = self.scheduler.journal.start.as_ref()?;
+        start.payload.clone()
+    }
+
+    /// The memory that the guest has made the turn use.
+    pub(crate) fn buffered_bytes(&self) -> usize {
+        self.argument_bytes + self.scheduler.new_bytes as usize
     }
 
     /// Notes that the guest writes, emits or sends. Outside a step that is allowed only if no wait
     /// follows.
-    pub(crate) fn note_change(&mut self, describe: impl FnOnce() -> String) {
-        if matches!(self.phase, Phase::BetweenSteps) {
-            self.loose_change.get_or_insert_with(describe);
-        }
+    pub(crate) fn note_change(&mut self, describe: &dyn Fn() -> String) {
+        self.note_access(describe);
+        self.has_loose_change |= matches!(self.phase, Phase::BetweenSteps);
     }
 
-    /// Ends the turn after its guest has ended with `result`. `class` is the number of the class.
-    /// Also returns what to send.
+    /// Ends the turn after its guest has ended with `result`.
     ///
     /// # Errors
     /// The turn has failed, and must commit nothing.
     pub(crate) fn finish(
         mut self,
-        class: ClassId,
         result: Result<CallOutput, Problem>,
-    ) -> Result<(TurnEnd, Vec<GuestMessage>), Problem> {
-        let result = match result {
-            Err(problem) if problem.kind() != Code::FunctionError => return Err(problem),
-            result => result,
+    ) -> Result<TurnEnd, Problem> {
+        let (kind, result) = match (self.phase.clone(), result) {
+            (_, Err(problem)) if problem.kind() != Code::FunctionError => return Err(problem),
+            (Phase::Suspended | Phase::Yielded, _) => return self.suspend(),
+            (Phase::Failed(kind, problem), _) => (kind, Err(*problem)),
+            (_, Err(problem)) => (OutcomeKind::Failed, Err(problem)),
+            (_, Ok(output)) => (OutcomeKind::Returned, Ok(output)),
         };
+
         self.check_path()?;
-        let end = match self.phase {
-            Phase::Suspended => TurnEnd::Suspended(self.suspension(class)?),
-            Phase::Failed(problem) => TurnEnd::Finished(Err(*problem)),
-            Phase::BetweenSteps | Phase::InStep(_) => TurnEnd::Finished(result),
-        };
-        if matches!(end, TurnEnd::Finished(_)) {
-            // The partition cancels the tasks of a finished workflow.
-            self.messages
-                .retain(|_, message| matches!(message.purpose, Purpose::Request(_)));
+        if result.is_ok() {
+            self.check_all_awaited()?;
         }
-        Ok((end, self.messages.into_values().collect()))
-    }
-
-    /// Checks that the guest has come to all steps that the same code has begun before. New code
-    /// may leave out old steps.
-    fn check_path(&self) -> Result<(), Problem> {
-        let mut steps = self.journal.steps.iter().enumerate();
-        let missed = steps
-            .find(|(at, step)| step.start.revision == self.revision && !self.reached.contains(at));
-        let Some((_, step)) = missed else {
-            return Ok(());
-        };
-        let detail = format!(
-            "the workflow has taken another path than before, and did not come to its step `{}` again",
-            step.name
-        );
-        let hint = "decide by the results of steps only: read state, the time and random numbers in a step";
-        Err(Problem::new(Code::NondeterministicReplay, detail).hint(hint))
-    }
-
-    fn suspension(&self, class: ClassId) -> Result<Suspension, Problem> {
-        let entries = &self.journal.entries;
-        // Signals that no step has taken are limited when they are sent, so that they cannot stop
-        // the workflow.
-        let own = (0..entries.len()).filter(|position| !self.journal.signals.contains(position));
-        let bytes: u64 = own.map(|position| entries[position].bytes()).sum();
-        if bytes > WORKFLOW_BYTES_MAX {
-            return Err(too_long(&format!(
-                "{WORKFLOW_BYTES_MAX} bytes of steps and results"
-            )));
+        if !self.finish_compensation()? {
+            return self.suspend();
         }
-        let awaited = || self.awaited.iter().map(|at| &self.journal.steps[*at]);
-        let due_ms = awaited().filter_map(|step| step.start.due_ms).min();
-        Ok(Suspension {
-            class,
-            read_entries: self.read_entries as u64,
-            entries: entries[self.read_entries..].to_vec(),
-            // No time ends a step after a cancellation.
-            due_ms: due_ms.filter(|_| self.journal.cancellation.is_none()),
-            step: awaited()
-                .next()
-                .map(|step| step.name.clone())
-                .unwrap_or_default(),
+        for at in 0..self.scheduler.journal.steps.len() {
+            self.scheduler.abandon(at);
+        }
+        if let Phase::Continued(payload) = self.phase.clone() {
+            return Ok(self.begin_as_new(payload));
+        }
+
+        // No turn replays the journal any more, so only the size of this commit matters.
+        if self.scheduler.new_bytes > WORKFLOW_BYTES_MAX {
+            return Err(too_large());
+        }
+        let problem = result.as_ref().err().map(shortened_problem);
+        let end = WorkflowEnd {
+            outcome: Outcome {
+                problem: problem.map(Box::new),
+                ..Outcome::of(kind)
+            },
+            signals: self.scheduler.journal.signals.iter().copied().collect(),
+            retention_ms: self.scheduler.context.retention_ms,
+        };
+        Ok(TurnEnd {
+            progress: Progress {
+                end: Some(end),
+                ..self.scheduler.progress()
+            },
+            messages: self.scheduler.messages,
+            result: Some(result),
         })
     }
 
-    /// Finds or begins a step. Returns it, and whether it is new.
-    fn reach(
-        &mut self,
-        name: &FieldKey,
-        kind: StepKind,
-        target: String,
-        due_ms: Option<u64>,
-    ) -> Result<(usize, bool), Problem> {
-        self.check_between_steps()?;
-        let found = self.journal.find(name.as_str());
-        let at = found.unwrap_or(self.journal.steps.len());
-        if !self.reached.insert(at) {
-            return Err(
-                invalid(format!("the workflow has two steps named `{name}`"))
-                    .hint("give each step its own name; in a loop, add the number of the round"),
-            );
+    fn suspend(mut self) -> Result<TurnEnd, Problem> {
+        let mut progress = self.scheduler.suspend();
+        if self.scheduler.journal.counted_bytes() > WORKFLOW_BYTES_MAX {
+            return Err(too_large());
         }
-        if let Some(before) = self.journal.steps.get(at).map(|step| step.start.kind()) {
-            if before == kind {
-                return Ok((at, false));
-            }
-            let detail = format!(
-                "`{name}` has begun as a {}, and is now a {}",
-                before.as_str(),
-                kind.as_str()
-            );
-            return Err(invalid(detail).hint("give the new step another name"));
+        if matches!(self.phase, Phase::Yielded) {
+            progress.due_ms = Some(self.scheduler.context.now_ms);
         }
-        if at == WORKFLOW_STEPS_MAX {
-            return Err(too_long(&format!("{WORKFLOW_STEPS_MAX} steps")));
-        }
-        let start = StepStart {
-            kind: kind as i32,
-            target,
-            due_ms,
-            revision: self.revision,
+        Ok(TurnEnd {
+            progress,
+            messages: self.scheduler.messages,
+            result: None,
+        })
+    }
+
+    /// Keeps only the waiting signals and the cancellation. The new run gets that even if the old
+    /// one has handled it, because a workflow cannot be cancelled twice.
+    fn begin_as_new(self, payload: Bytes) -> TurnEnd {
+        let mut progress = self.scheduler.progress();
+        let Scheduler {
+            context,
+            journal,
+            messages,
+            ..
+        } = self.scheduler;
+
+        let obsolete = journal
+            .entries
+            .range(..progress.read_until)
+            .filter(|(position, entry)| {
+                !journal.signals.contains(position)
+                    && !matches!(entry.event, Some(JournalEvent::Cancel(_)))
+            });
+        progress.obsolete = obsolete.map(|(position, _)| *position).collect();
+
+        let start = RunStart {
+            seed: seed(&context, "next run"),
+            payload: Some(payload),
+            earlier_steps: journal.number_of(journal.steps.len()) - 1,
         };
-        self.record(name.to_string(), JournalEvent::Begun(start));
-        Ok((at, true))
+        progress.entries = vec![JournalEntry {
+            at_ms: context.now_ms,
+            event: Some(JournalEvent::Started(start)),
+            ..JournalEntry::default()
+        }];
+        progress.due_ms = Some(context.now_ms);
+        TurnEnd {
+            progress,
+            messages,
+            result: None,
+        }
+    }
+
+    /// Waits only for the shielded steps of a guest that has ended. Returns whether none is left.
+    /// Otherwise a later turn replays the guest to the same end.
+    fn finish_compensation(&mut self) -> Result<bool, Problem> {
+        for (at, open) in &mut self.scheduler.open {
+            open.is_set_aside |= !self.scheduler.shielded.contains(at);
+        }
+        for _ in 0..self.scheduler.awaited().count() {
+            self.scheduler.decide();
+        }
+
+        let Some(waiting) = self.scheduler.awaited().next() else {
+            return Ok(true);
+        };
+        if self.has_loose_change {
+            self.check_no_loose_access(waiting)?;
+        }
+        Ok(false)
+    }
+
+    /// Checks that the guest has come to all recorded steps.
+    fn check_path(&self) -> Result<(), Problem> {
+        let Some(missed) = self.unreached.first() else {
+            return Ok(());
+        };
+        let name = self.name_of(*missed);
+        let detail = format!("the workflow has not come to its step `{name}` again");
+        let hint = "deploy code that reaches the step, or that declares the change with flow.patched, \
+                    flow.renamed or flow.removed; then retry the workflow";
+        Err(Problem::new(Code::NondeterministicReplay, detail).hint(hint))
+    }
+
+    fn check_all_awaited(&self) -> Result<(), Problem> {
+        let ended = self.scheduler.undelivered.iter().map(|(_, at)| *at);
+        let mut pending = ended.chain(self.scheduler.awaited());
+        let Some(at) = pending.find(|at| !self.scheduler.shielded.contains(at)) else {
+            return Ok(());
+        };
+        let name = self.name_of(at);
+        Err(invalid(format!(
+            "the workflow has ended without waiting for its step `{name}`"
+        ))
+        .hint("wait for each step, or abandon it; for the first of several, use flow.race"))
+    }
+
+    fn check_no_loose_access(&self, waiting: usize) -> Result<(), Problem> {
+        let Some(access) = &self.loose_access else {
+            return Ok(());
+        };
+        let name = self.name_of(waiting);
+        let detail =
+            format!("the workflow used {access} outside a step, and then waited for `{name}`");
+        let hint = "the code before a wait runs again after it, on a changed object: \
+                    move this into flow.step, and return from it what the workflow needs";
+        Err(invalid(detail).hint(hint))
     }
 
     fn check_between_steps(&self) -> Result<(), Problem> {
         let Phase::InStep(at) = self.phase else {
             return Ok(());
         };
-        let name = &self.journal.steps[at].name;
+        let name = self.name_of(at);
         Err(invalid(format!("the step `{name}` uses another step")).hint("steps cannot be nested"))
     }
 
-    fn record(&mut self, name: String, event: JournalEvent) {
-        self.journal.push(JournalEntry {
-            at_ms: self.now_ms,
-            name,
-            event: Some(event),
-        });
+    fn name_of(&self, at: usize) -> &str {
+        self.names
+            .get(&at)
+            .unwrap_or(&self.scheduler.journal.steps[at].name)
     }
 
-    fn end(&mut self, at: usize, end: StepEnd) {
-        self.record(
-            self.journal.steps[at].name.clone(),
-            JournalEvent::Ended(end),
-        );
-    }
-
-    /// Ends a step early. Its task is cancelled, and a call that is not sent yet stays so.
-    fn interrupt(&mut self, at: usize, end: StepEnd) {
-        let step = &self.journal.steps[at];
-        let is_sent = self.messages.remove(&at).is_none();
-        if is_sent && step.start.kind() == StepKind::Task && step.reply.is_none() {
-            let cancel = Purpose::CancelTask(step_task_key(&self.id, &step.name));
-            self.messages
-                .insert(at, GuestMessage::new(self.own.clone(), cancel));
-        }
-        self.end(at, end);
-    }
-
-    /// Records the next ends of awaited steps, if any can end now. None of them has ended so far.
-    fn decide(&mut self) {
-        let Journal {
-            steps,
-            cancellation,
-            ..
-        } = &self.journal;
-        let possible = self
-            .awaited
-            .iter()
-            .filter_map(|at| Some((*at, self.possible_end(*at)?)));
-        // A cancellation replaces failures. Otherwise it would hit the compensation for them.
-        let possible = possible.filter(|(_, (_, end))| {
-            cancellation.is_none() || self.journal.outcome_of(end).kind() == OutcomeKind::Returned
-        });
-        if let Some((at, (_, end))) = possible.min_by_key(|(_, (moment, _))| *moment) {
-            return self.end(at, end);
-        }
-        // It ends all awaited steps together, because the guest may look at only one of them.
-        let is_on_its_way = |at: &usize| {
-            let is_sent = !self.messages.contains_key(at);
-            steps[*at].start.kind() == StepKind::Call && is_sent && steps[*at].reply.is_none()
-        };
-        if let Some(cancellation) = *cancellation
-            && !self.awaited.iter().any(is_on_its_way)
-        {
-            for at in self.awaited.clone() {
-                self.interrupt(at, with_input(cancellation));
-            }
-        }
-    }
-
-    /// How a step can end now without being cancelled, and since when.
-    fn possible_end(&self, at: usize) -> Option<(Moment, StepEnd)> {
-        let Journal {
-            entries,
-            steps,
-            signals,
-            cancellation,
-            ..
-        } = &self.journal;
-        let moment = |position: usize| (entries[position].at_ms, position);
-        let start = &steps[at].start;
-        if let Some(reply) = steps[at].reply {
-            return Some((moment(reply), with_input(reply)));
-        }
-        let is_signal = start.kind() == StepKind::Signal;
-        let signal = signals
-            .iter()
-            .find(|signal| is_signal && entries[**signal].name == start.target);
-        let by_signal = signal.map(|signal| (moment(*signal), with_input(*signal)));
-        let by_time = start
-            .due_ms
-            .filter(|due_ms| *due_ms <= self.now_ms)
-            .map(|due_ms| {
-                let kind = if is_signal {
-                    OutcomeKind::TimedOut
-                } else {
-                    OutcomeKind::Returned
-                };
-                ((due_ms, usize::MAX), with_outcome(Outcome::of(kind)))
-            });
-        let first = by_signal
-            .into_iter()
-            .chain(by_time)
-            .min_by_key(|(since, _)| *since);
-        first.filter(|(since, _)| {
-            cancellation.is_none_or(|cancellation| *since < moment(cancellation))
-        })
-    }
-
-    /// The position of the first end of an awaited step, and that step.
-    fn first_end(&self) -> Option<(usize, usize)> {
-        let steps = &self.journal.steps;
-        self.awaited
-            .iter()
-            .filter_map(|at| Some((steps[*at].end?, *at)))
-            .min()
+    fn find(&self, name: &FieldKey) -> Option<usize> {
+        let renamed = self.renamed.get(name.as_str()).copied();
+        renamed.or_else(|| self.scheduler.journal.find(name.as_str()))
     }
 
     fn reached_step(&self, name: &FieldKey) -> Result<usize, Problem> {
-        let found = self.journal.find(name.as_str());
-        let reached = found.filter(|at| self.reached.contains(at));
+        self.check_between_steps()?;
+        let reached = self.find(name).filter(|at| !self.unreached.contains(at));
         reached.ok_or_else(|| invalid(format!("the workflow has not begun a step `{name}`")))
+    }
+
+    /// Finds or begins a step.
+    fn reach(&mut self, name: &FieldKey, start: StepStart) -> Result<usize, Problem> {
+        self.check_between_steps()?;
+        let Some(at) = self.find(name) else {
+            let at = self.scheduler.journal.steps.len();
+            if at == WORKFLOW_STEPS_MAX {
+                return Err(too_long(&format!("{WORKFLOW_STEPS_MAX} steps")));
+            }
+            self.scheduler
+                .record(Some(at), name.as_str(), JournalEvent::Begun(start));
+            return Ok(at);
+        };
+
+        self.mark_reached(at, name)?;
+        self.compare(at, start)?;
+        Ok(at)
+    }
+
+    fn mark_reached(&mut self, at: usize, name: &FieldKey) -> Result<(), Problem> {
+        if self.unreached.remove(&at) {
+            return Ok(());
+        }
+        Err(
+            invalid(format!("the workflow has two steps named `{name}`"))
+                .hint("give each step its own name; in a loop, add the number of the round"),
+        )
+    }
+
+    /// Checks that a recorded step still does the same. One that has not succeeded can be
+    /// corrected, if its code has renamed it or an operator has retried it.
+    fn compare(&mut self, at: usize, start: StepStart) -> Result<(), Problem> {
+        let step = &self.scheduler.journal.steps[at];
+        let before = &step.start;
+        let name = self.name_of(at);
+        if before.kind != start.kind {
+            let detail = format!(
+                "`{name}` has begun as a {}, and is now a {}",
+                before.kind().as_str(),
+                start.kind().as_str()
+            );
+            let hint = "give the new step another name, and choose between them with flow.patched";
+            return Err(Problem::new(Code::NondeterministicReplay, detail).hint(hint));
+        }
+        if before.target == start.target && before.arguments == start.arguments {
+            return Ok(());
+        }
+
+        let is_renamed = self.names.contains_key(&at);
+        let has_failed = step.end.is_none() && matches!(step.state, AttemptState::Failed(_));
+        let is_unsent = step.end.is_none() && step.state == AttemptState::Unsent;
+        if (has_failed && (is_renamed || step.is_retry_requested)) || (is_unsent && is_renamed) {
+            let corrected = StepStart {
+                due_ms: before.due_ms,
+                ..start
+            };
+            self.scheduler
+                .record(Some(at), "", JournalEvent::Begun(corrected));
+            return Ok(());
+        }
+        if is_renamed {
+            return Ok(());
+        }
+
+        let detail = if before.target == start.target {
+            format!("the step `{name}` has other arguments than before")
+        } else {
+            format!(
+                "the step `{name}` was for {}, and is now for {}",
+                before.target, start.target
+            )
+        };
+        let hint = if has_failed {
+            "the step has not succeeded: if the change is intended, retry the workflow"
+        } else {
+            "if the change is intended, give the step a new name and declare it with flow.renamed; \
+             then retry the workflow"
+        };
+        Err(Problem::new(Code::NondeterministicReplay, detail).hint(hint))
+    }
+
+    /// Moves the guest's clocks and random numbers past a wait that has ended.
+    fn pass(&mut self, at: usize) {
+        let journal = &self.scheduler.journal;
+        let step = &journal.steps[at];
+        if let Some(end) = step.end
+            && step.start.kind() != StepKind::Local
+            && self.passed.insert(at)
+        {
+            self.environment
+                .pass_wait(journal.number_of(at), journal.time_of(end));
+        }
     }
 }
 
-/// Orders inputs and times: milliseconds since the Unix epoch, and then the position in the
-/// journal.
-type Moment = (u64, usize);
-
 impl WorkflowSteps for Replay {
     fn id(&self) -> &str {
-        &self.id
+        &self.scheduler.context.id
+    }
+
+    fn environment(&self) -> WorkflowEnvironment {
+        self.environment.clone()
+    }
+
+    fn enter(&mut self) {
+        if self.unreached.len() == self.scheduler.journal.steps.len() {
+            self.loose_access.take_if(|_| !self.has_loose_change);
+            self.environment.enter();
+        }
+    }
+
+    fn note_access(&mut self, describe: &dyn Fn() -> String) {
+        if matches!(self.phase, Phase::BetweenSteps) {
+            self.loose_access.get_or_insert_with(describe);
+        }
     }
 
     fn begin_step(&mut self, name: &FieldKey) -> Result<Option<Bytes>, Problem> {
-        let (at, is_new) = self.reach(name, StepKind::Local, String::new(), None)?;
-        if is_new {
-            self.phase = Phase::InStep(at);
+        let at = self.reach(name, start_of(StepKind::Local))?;
+        let journal = &self.scheduler.journal;
+        if let Some(end) = journal.steps[at].end {
+            return Ok(Some(journal.outcome_at(end).value));
         }
-        let end = self.journal.steps[at].end;
-        Ok(end.map(|end| self.journal.outcome_at(end).value))
+        self.phase = Phase::InStep(at);
+        self.environment.set_in_step(true);
+        Ok(None)
     }
 
     fn end_step(&mut self, value: Bytes) -> Result<(), Problem> {
@@ -367,116 +458,207 @@ impl WorkflowSteps for Replay {
             ));
         };
         self.phase = Phase::BetweenSteps;
-        self.end(at, with_outcome(Outcome::returned(value)));
+        self.environment.set_in_step(false);
+        self.scheduler
+            .end(at, with_outcome(Outcome::returned(value)));
         Ok(())
     }
 
     fn begin_wait(&mut self, name: &FieldKey, wait: Wait) -> Result<(), Problem> {
-        let (kind, target, due_ms) = match &wait {
-            Wait::Call(callee) => (StepKind::Call, callee.to_string(), None),
-            Wait::Task(callee) => (StepKind::Task, callee.to_string(), None),
-            Wait::Sleep(due_ms) => (StepKind::Sleep, String::new(), Some(*due_ms)),
-            Wait::Signal(signal, due_ms) => (StepKind::Signal, signal.to_string(), *due_ms),
-        };
-        let (at, is_new) = self.reach(name, kind, target, due_ms)?;
-        self.awaited.insert(at);
-        let reply = ReplyTo::Step {
-            workflow: self.id.clone(),
-            step: name.to_string(),
-        };
-        let message = match wait {
-            Wait::Call(callee) if is_new => GuestMessage::new(callee, Purpose::Request(reply)),
-            Wait::Task(callee) if is_new => {
-                let key = step_task_key(&self.id, name.as_str());
-                GuestMessage::new(callee, Purpose::Task(Some(key), Some(reply)))
-            }
-            _ => return Ok(()),
-        };
-        self.messages.insert(at, message);
+        let at = self.reach(name, start_of_wait(&wait))?;
+        self.scheduler.set_awaited(at, true);
+
+        let state = self.scheduler.journal.steps[at].state;
+        if let Wait::Call(callee) | Wait::Task(callee) = wait
+            && let AttemptState::Unsent | AttemptState::Failed(_) = state
+            && let Some(open) = self.scheduler.open.get_mut(&at)
+        {
+            self.argument_bytes += callee.payload.len();
+            open.callee = Some(callee);
+        }
+        Ok(())
+    }
+
+    fn limit(
+        &mut self,
+        name: &FieldKey,
+        attempts: Option<u32>,
+        timeout_ms: Option<u64>,
+    ) -> Result<(), Problem> {
+        let at = self.reached_step(name)?;
+        if !self.scheduler.journal.steps[at].has_attempts() {
+            return Err(invalid(format!(
+                "the step `{name}` has limits, but is no call or task"
+            )));
+        }
+        if attempts == Some(0) {
+            return Err(invalid(format!(
+                "the step `{name}` has 0 attempts; it needs at least 1"
+            )));
+        }
+
+        if let Some(open) = self.scheduler.open.get_mut(&at) {
+            open.attempts = attempts.or(open.attempts);
+            open.timeout_ms = timeout_ms.or(open.timeout_ms);
+        }
+        Ok(())
+    }
+
+    fn shield(&mut self, name: &FieldKey) -> Result<(), Problem> {
+        let at = self.reached_step(name)?;
+        self.scheduler.shielded.insert(at);
         Ok(())
     }
 
     fn next(&mut self) -> Result<Option<(String, Outcome)>, Problem> {
         self.check_between_steps()?;
-        let Some(waiting) = self.awaited.first() else {
+        let recorded = self.scheduler.undelivered.first().map(|(_, at)| *at);
+        let Some(waiting) = recorded.or_else(|| self.scheduler.awaited().next()) else {
             return Err(invalid("the workflow waits, but for none of its steps")
                 .hint("wait only for the steps of the workflow; do other work in a task"));
         };
-        if let Some(change) = &self.loose_change {
-            let name = &self.journal.steps[*waiting].name;
-            return Err(invalid(format!(
-                "the workflow used {change} outside a step, and then waited for `{name}`"
-            ))
-            .hint("the code before a wait runs again after it: move the change into a step"));
+        self.check_no_loose_access(waiting)?;
+
+        if recorded.is_none() {
+            self.check_path()?;
+            self.environment.set_replaying(false);
+            if self.new_waits == TURN_WAITS_MAX || self.scheduler.new_bytes > TURN_BYTES_MAX {
+                self.phase = Phase::Yielded;
+                return Ok(None);
+            }
+            self.new_waits += 1;
+            self.scheduler.decide();
         }
-        if self.first_end().is_none() {
-            self.decide();
-        }
-        let Some((end, at)) = self.first_end() else {
+
+        let Some((end, at)) = self.scheduler.undelivered.pop_first() else {
             self.phase = Phase::Suspended;
             return Ok(None);
         };
-        self.awaited.remove(&at);
-        Ok(Some((
-            self.journal.steps[at].name.clone(),
-            self.journal.outcome_at(end),
-        )))
+        self.pass(at);
+        let outcome = self.scheduler.journal.outcome_at(end);
+        Ok(Some((self.name_of(at).to_owned(), outcome)))
+    }
+
+    fn set_awaited(&mut self, name: &FieldKey, is_awaited: bool) -> Result<(), Problem> {
+        let at = self.reached_step(name)?;
+        self.scheduler.set_awaited(at, is_awaited);
+        Ok(())
     }
 
     fn abandon(&mut self, name: &FieldKey) -> Result<(), Problem> {
         let at = self.reached_step(name)?;
-        let step = &self.journal.steps[at];
-        if self.awaited.remove(&at) && step.end.is_none() {
-            let end = with_outcome(Outcome::of(OutcomeKind::Cancelled));
-            match step.start.kind() {
-                StepKind::Call => self.end(at, end),
-                _ => self.interrupt(at, end),
-            }
+        self.scheduler.abandon(at);
+        Ok(())
+    }
+
+    fn patched(&mut self, name: &FieldKey) -> Result<bool, Problem> {
+        if let Some(is_new) = self.scheduler.journal.patches.get(name.as_str()) {
+            return Ok(*is_new);
+        }
+        let is_new = !self.environment.is_replaying();
+        self.scheduler
+            .record(None, name.as_str(), JournalEvent::Patched(is_new));
+        Ok(is_new)
+    }
+
+    fn removed(&mut self, name: &FieldKey) -> Result<(), Problem> {
+        self.check_between_steps()?;
+        let Some(at) = self.find(name) else {
+            return Ok(());
+        };
+        self.mark_reached(at, name)?;
+
+        // If the last turn has waited only for this step, the code after it has never run.
+        let was_awaited = self.scheduler.journal.steps[at].end.is_none();
+        if was_awaited && self.unreached.is_empty() && self.scheduler.undelivered.is_empty() {
+            self.environment.set_replaying(false);
+        }
+        self.scheduler.abandon(at);
+        self.pass(at);
+        Ok(())
+    }
+
+    fn renamed(&mut self, old: &FieldKey, new: &FieldKey) -> Result<(), Problem> {
+        self.check_between_steps()?;
+        if let Some(at) = self.find(old).filter(|at| self.unreached.contains(at)) {
+            self.renamed.insert(new.to_string(), at);
+            self.names.insert(at, new.to_string());
         }
         Ok(())
     }
 
+    fn continue_as_new(&mut self, payload: Bytes) -> Result<(), Problem> {
+        self.check_between_steps()?;
+        self.phase = Phase::Continued(payload);
+        Ok(())
+    }
+
     fn propagate(&mut self, name: &FieldKey) -> Result<(), Problem> {
-        let end = self.journal.steps[self.reached_step(name)?].end;
-        let outcome = end
-            .map(|end| self.journal.outcome_at(end))
-            .unwrap_or_default();
+        let journal = &self.scheduler.journal;
+        let end = journal.steps[self.reached_step(name)?].end;
+        let outcome = end.map(|end| journal.outcome_at(end)).unwrap_or_default();
         let Some(failure) = outcome.failure() else {
             return Err(invalid(format!("the step `{name}` has not failed")));
         };
+
         let reason = failure.detail.trim_end_matches(NOTHING_WRITTEN);
         let detail = format!("the step `{name}` failed: {reason}");
-        // Not the step's own code, which could tell the caller that the workflow has not run.
-        let problem = match failure.error {
-            _ if outcome.kind() == OutcomeKind::Cancelled => cancelled(),
-            Some(error) => Problem {
-                error: error.to_owned(),
+        let problem = match outcome.kind() {
+            OutcomeKind::Cancelled => cancelled(),
+            // The code of a timeout would tell the caller that the workflow may still end.
+            OutcomeKind::TimedOut => Problem::new(
+                Code::Trap,
+                format!("{detail}; the workflow has not handled this timeout"),
+            ),
+            _ => Problem {
+                error: failure.error.unwrap_or_default().to_owned(),
                 ..Problem::new(Code::FunctionError, detail)
             },
-            None => Problem::new(
-                Code::Trap,
-                format!(
-                    "{detail}; the workflow has not handled this {}",
-                    failure.code
-                ),
-            ),
         };
-        self.phase = Phase::Failed(problem.on("invoke", &self.own).into());
+        let problem = problem.on("invoke", &self.scheduler.context.own);
+        self.phase = Phase::Failed(outcome.kind(), problem.into());
         Ok(())
     }
 }
 
-fn with_input(position: usize) -> StepEnd {
-    StepEnd {
-        input: Some(position as u64),
-        outcome: None,
+/// Derives independent seeds from the entropy of a turn.
+fn seed(context: &TurnContext, purpose: &str) -> Bytes {
+    Bytes::copy_from_slice(&hash_parts(&[&context.entropy, purpose.as_bytes()]).finalize())
+}
+
+fn start_of(kind: StepKind) -> StepStart {
+    StepStart {
+        kind: kind as i32,
+        ..StepStart::default()
     }
 }
 
-fn with_outcome(outcome: Outcome) -> StepEnd {
-    StepEnd {
-        input: None,
-        outcome: Some(outcome),
+fn start_of_wait(wait: &Wait) -> StepStart {
+    let calling = |kind, callee: &Callee| StepStart {
+        target: callee.to_string(),
+        arguments: arguments::digest(&callee.payload),
+        ..start_of(kind)
+    };
+    match wait {
+        Wait::Call(callee) => StepStart {
+            class: callee.class.to_string(),
+            object: callee
+                .object
+                .as_ref()
+                .map(ToString::to_string)
+                .unwrap_or_default(),
+            ..calling(StepKind::Call, callee)
+        },
+        Wait::Task(callee) => calling(StepKind::Task, callee),
+        Wait::Sleep(due_ms) => StepStart {
+            due_ms: Some(*due_ms),
+            ..start_of(StepKind::Sleep)
+        },
+        Wait::Signal(signal, due_ms) => StepStart {
+            target: signal.to_string(),
+            due_ms: *due_ms,
+            ..start_of(StepKind::Signal)
+        },
     }
 }
 
@@ -484,10 +666,14 @@ fn invalid(detail: impl Into<String>) -> Problem {
     Problem::new(Code::Invalid, detail)
 }
 
+fn too_large() -> Problem {
+    too_long(&format!("{WORKFLOW_BYTES_MAX} bytes of steps and results"))
+}
+
 fn too_long(limit: &str) -> Problem {
     Problem::new(
         Code::WriteLimit,
         format!("the workflow has more than {limit}"),
     )
-    .hint("let it end, and continue in a new one that it starts with a message")
+    .hint("let it continue as new, which forgets its steps, or give parts to child workflows")
 }

@@ -2,55 +2,94 @@
 
 #![allow(clippy::unwrap_used)]
 
-use oprc_odgm::{JournalEntry, JournalEvent};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use oprc_odgm::{JournalEntry, JournalEvent, Progress};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, FieldKey, MethodName};
 use oprc_types::limits::WORKFLOW_STEPS_MAX;
-use oprc_types::wire::Outcome;
+use oprc_types::wire::{Outcome, OutcomeKind};
 use oprc_wasm::{CallOutput, Callee, Purpose, Wait, WorkflowSteps as _};
 
-use super::replay::{Replay, TurnEnd};
+use super::replay::Replay;
+use super::scheduler::TurnContext;
 use crate::tests::test_class;
 
+/// Stands for the partition. Steps have 3 attempts, with pauses of 10 and 20 ms.
 #[derive(Default)]
 struct Workflow {
-    entries: Vec<JournalEntry>,
+    entries: BTreeMap<u64, JournalEntry>,
+    positions: u64,
     sent: Vec<Purpose>,
-    revision: u64,
+    /// That of the last turn.
+    progress: Progress,
     now_ms: u64,
 }
 
 impl Workflow {
     fn replay(&self) -> Replay {
-        Replay::new(
-            "w".into(),
-            callee(),
-            self.revision,
-            self.now_ms,
-            self.entries.clone(),
-        )
+        let context = TurnContext {
+            id: "w".into(),
+            own: callee(),
+            class: ClassId(1),
+            now_ms: self.now_ms,
+            entropy: [0; 32],
+            attempts: 3,
+            backoff: |earlier| Duration::from_millis(10 << earlier),
+            retention_ms: 0,
+        };
+        Replay::new(context, self.entries.clone().into_iter().collect())
     }
 
     /// Runs and commits a turn. Returns what `guest` has returned.
     fn turn<T>(&mut self, guest: impl Fn(&mut Replay) -> Option<T>) -> Option<T> {
         let mut replay = self.replay();
         let result = guest(&mut replay);
-        let (end, messages) = replay.finish(ClassId(1), Ok(CallOutput::NONE)).unwrap();
+        let end = replay.finish(Ok(CallOutput::NONE)).unwrap();
         self.sent
-            .extend(messages.into_iter().map(|message| message.purpose));
-        if let TurnEnd::Suspended(suspension) = end {
-            self.entries.extend(suspension.entries);
+            .extend(end.messages.into_iter().map(|message| message.purpose));
+        for position in &end.progress.obsolete {
+            self.entries.remove(position).unwrap();
         }
+        for entry in &end.progress.entries {
+            self.append(entry.clone());
+        }
+        self.progress = end.progress;
         result
+    }
+
+    fn append(&mut self, entry: JournalEntry) {
+        self.entries.insert(self.positions, entry);
+        self.positions += 1;
     }
 
     fn input(&mut self, at_ms: u64, name: &str, event: JournalEvent) {
         self.now_ms = at_ms;
-        self.entries.push(JournalEntry {
+        self.append(JournalEntry {
             at_ms,
             name: name.into(),
+            step: 0,
             event: Some(event),
         });
+    }
+
+    fn reply(&mut self, step: u64, outcome: Outcome) {
+        self.append(JournalEntry {
+            at_ms: self.now_ms,
+            name: String::new(),
+            step,
+            event: Some(JournalEvent::Reply(outcome)),
+        });
+    }
+
+    fn cancel(&mut self) {
+        self.input(self.now_ms + 1, "", JournalEvent::Cancel(false));
+    }
+
+    fn sent_attempts(&self) -> usize {
+        let is_attempt = |sent: &&Purpose| matches!(sent, Purpose::Task(..) | Purpose::Request(_));
+        self.sent.iter().filter(is_attempt).count()
     }
 }
 
@@ -71,8 +110,23 @@ fn signal(due_ms: Option<u64>) -> Wait {
     Wait::Signal(key("go"), due_ms)
 }
 
-fn success() -> JournalEvent {
-    JournalEvent::Reply(Outcome::returned("ok".into()))
+fn task(payload: &'static str) -> Wait {
+    Wait::Task(Callee {
+        payload: payload.into(),
+        ..callee()
+    })
+}
+
+fn success() -> Outcome {
+    Outcome::returned("ok".into())
+}
+
+fn accident() -> Outcome {
+    Outcome::failed(Problem::new(Code::Trap, "it broke"))
+}
+
+fn stopped() -> Outcome {
+    Outcome::of(OutcomeKind::Cancelled)
 }
 
 /// The next end, as `step=value` or `step=code`.
@@ -103,23 +157,91 @@ fn late_turn_decides_between_signal_and_timeout_by_their_times() {
 }
 
 #[test]
-fn loser_of_a_race_takes_no_signal_and_the_winner_stays_the_same() {
+fn loser_of_a_race_takes_no_signal_and_stays_usable() {
     let guest = |flow: &mut Replay| {
         flow.begin_wait(&key("a"), signal(None)).unwrap();
         let winner = wait(flow, "b", Wait::Sleep(5))?;
-        flow.abandon(&key("a")).unwrap();
-        Some([
-            winner,
-            wait(flow, "c", signal(None))?,
-            wait(flow, "d", signal(None))?,
-        ])
+        flow.set_awaited(&key("a"), false).unwrap();
+        let later = wait(flow, "c", signal(None))?;
+        flow.set_awaited(&key("a"), true).unwrap();
+        Some([winner, later, next(flow)?])
     };
     let mut workflow = Workflow::default();
     workflow.turn(guest);
     workflow.input(6, "go", JournalEvent::Signal("1".into()));
     assert_eq!(workflow.turn(guest), None);
     workflow.input(7, "go", JournalEvent::Signal("2".into()));
-    assert_eq!(workflow.turn(guest).unwrap(), ["b=", "c=1", "d=2"]);
+    assert_eq!(workflow.turn(guest).unwrap(), ["b=", "c=1", "a=2"]);
+}
+
+#[test]
+fn accidents_back_off_and_pause_and_a_retry_begins_the_count_again() {
+    let guest = |flow: &mut Replay| wait(flow, "a", task(""));
+    let mut workflow = Workflow::default();
+    for _ in 0..3 {
+        for pause_ms in [Some(10), Some(20), None] {
+            workflow.turn(guest);
+            workflow.reply(1, accident());
+            assert_eq!(workflow.turn(guest), None);
+
+            let due_ms = pause_ms.map(|ms| workflow.now_ms + ms);
+            assert_eq!(workflow.progress.due_ms, due_ms);
+            assert_eq!(
+                workflow.progress.failure.take().unwrap().retry_at_ms,
+                due_ms
+            );
+            workflow.now_ms += 100;
+        }
+        workflow.turn(guest);
+        workflow.input(workflow.now_ms, "", JournalEvent::Retry(()));
+    }
+    assert_eq!(workflow.sent_attempts(), 9);
+
+    workflow.turn(guest);
+    // The start, the step, its last accident and attempt, and the retries.
+    assert_eq!(workflow.entries.len(), 7);
+    workflow.reply(1, success());
+    assert_eq!(workflow.turn(guest).unwrap(), "a=ok");
+}
+
+#[test]
+fn attempt_with_effects_is_not_repeated_without_an_operator() {
+    let guest = |flow: &mut Replay| wait(flow, "a", Wait::Call(callee()));
+    let mut workflow = Workflow::default();
+    workflow.turn(guest);
+    let mut stuck = accident();
+    stuck.set_kind(OutcomeKind::Stuck);
+    workflow.reply(1, stuck);
+    workflow.now_ms = 999;
+    workflow.turn(guest);
+    assert_eq!(workflow.sent_attempts(), 1);
+    assert!(workflow.progress.failure.unwrap().has_effects);
+}
+
+#[test]
+fn timeout_stops_the_attempt_and_yields_to_its_result() {
+    let guest = |flow: &mut Replay| {
+        flow.begin_wait(&key("a"), task("")).unwrap();
+        flow.limit(&key("a"), None, Some(50)).unwrap();
+        next(flow)
+    };
+    for (reply, expected) in [
+        (stopped(), "a=timeout"),
+        (accident(), "a=timeout"),
+        (success(), "a=ok"),
+    ] {
+        let mut workflow = Workflow::default();
+        workflow.turn(guest);
+        assert_eq!(workflow.progress.due_ms, Some(50));
+        workflow.now_ms = 50;
+        assert_eq!(workflow.turn(guest), None);
+        assert_eq!(workflow.turn(guest), None);
+        assert_eq!(workflow.progress.due_ms, None);
+
+        workflow.reply(1, reply);
+        assert_eq!(workflow.turn(guest).unwrap(), expected);
+        assert_eq!(workflow.sent[1..], [Purpose::CancelTask("w/a".into())]);
+    }
 }
 
 #[test]
@@ -131,35 +253,37 @@ fn cancellation_waits_for_a_call_and_fails_one_that_has_no_effect() {
     let after = |reply| {
         let mut workflow = Workflow::default();
         workflow.turn(guest);
-        workflow.input(1, "", JournalEvent::Cancel(false));
+        workflow.cancel();
         assert_eq!(workflow.turn(guest), None);
-        workflow.input(2, "a", reply);
+        assert_eq!(workflow.sent[1..], [Purpose::CancelChild("w".into(), 1)]);
+        workflow.reply(1, reply);
         workflow
     };
     let mut workflow = after(success());
     assert_eq!(workflow.turn(guest).unwrap(), ["a=ok", "b=cancelled"]);
-    assert_eq!(workflow.sent.len(), 1);
+    assert_eq!(workflow.sent_attempts(), 1);
 
-    let failure = Outcome::failed(Problem::new(Code::Trap, "it broke"));
-    let mut workflow = after(JournalEvent::Reply(failure));
+    let mut workflow = after(accident());
     workflow.turn(guest);
-    workflow.input(3, "b", success());
+    workflow.reply(2, success());
     assert_eq!(workflow.turn(guest).unwrap(), ["a=cancelled", "b=ok"]);
 }
 
 #[test]
-fn cancellation_stops_a_task_once_and_spares_later_steps() {
+fn deadline_fires_while_a_cancellation_waits_for_a_child() {
     let guest = |flow: &mut Replay| {
-        let first = wait(flow, "a", Wait::Task(callee()))?;
-        Some([first, wait(flow, "undo", Wait::Sleep(9))?])
+        flow.begin_wait(&key("limit"), Wait::Sleep(99)).unwrap();
+        let first = wait(flow, "child", Wait::Call(callee()))?;
+        flow.set_awaited(&key("child"), false).unwrap();
+        Some(first)
     };
     let mut workflow = Workflow::default();
     workflow.turn(guest);
-    workflow.input(1, "", JournalEvent::Cancel(false));
-    assert_eq!(workflow.turn(guest), None);
-    workflow.input(9, "a", success());
-    assert_eq!(workflow.turn(guest).unwrap(), ["a=cancelled", "undo="]);
-    assert_eq!(workflow.sent[1..], [Purpose::CancelTask("w/a".into())]);
+    workflow.cancel();
+    workflow.turn(guest);
+    assert_eq!(workflow.progress.due_ms, Some(99));
+    workflow.now_ms = 99;
+    assert_eq!(workflow.turn(guest).unwrap(), "limit=");
 }
 
 #[test]
@@ -167,13 +291,13 @@ fn step_in_the_background_does_not_use_up_the_cancellation() {
     let guest = |flow: &mut Replay| {
         flow.begin_wait(&key("limit"), Wait::Sleep(99)).unwrap();
         let first = wait(flow, "a", Wait::Call(callee()))?;
-        Some([first, wait(flow, "b", Wait::Task(callee()))?, next(flow)?])
+        Some([first, wait(flow, "b", task(""))?, next(flow)?])
     };
     let mut workflow = Workflow::default();
     workflow.turn(guest);
-    workflow.input(1, "", JournalEvent::Cancel(false));
+    workflow.cancel();
     workflow.turn(guest);
-    workflow.input(2, "a", success());
+    workflow.reply(2, success());
     assert_eq!(
         workflow.turn(guest).unwrap(),
         ["a=ok", "limit=cancelled", "b=cancelled"]
@@ -181,22 +305,139 @@ fn step_in_the_background_does_not_use_up_the_cancellation() {
 }
 
 #[test]
-fn only_new_code_may_leave_out_a_step() {
+fn shielded_step_is_retried_during_a_cancellation_which_hits_the_next_wait() {
+    let guest = |flow: &mut Replay| {
+        flow.begin_wait(&key("refund"), task("")).unwrap();
+        flow.shield(&key("refund")).unwrap();
+        Some([next(flow)?, wait(flow, "b", task(""))?])
+    };
     let mut workflow = Workflow::default();
-    workflow.turn(|flow| wait(flow, "a", signal(None)));
-    let problem = workflow
-        .replay()
-        .finish(ClassId(1), Ok(CallOutput::NONE))
-        .err()
-        .unwrap();
-    assert!(problem.kind() == Code::NondeterministicReplay && problem.detail.contains("`a`"));
-    workflow.revision += 1;
-    assert_eq!(workflow.turn(|_| Some(())), Some(()));
-    let other_kind = workflow.replay().begin_step(&key("a")).unwrap_err();
-    assert_eq!(
-        other_kind.detail,
-        "`a` has begun as a signal, and is now a step"
+    workflow.turn(guest);
+    workflow.reply(1, accident());
+    workflow.now_ms = 50;
+    workflow.cancel();
+    assert_eq!(workflow.turn(guest), None);
+    workflow.reply(1, success());
+    assert_eq!(workflow.turn(guest).unwrap(), ["refund=ok", "b=cancelled"]);
+    assert_eq!(workflow.sent.len(), 2);
+}
+
+#[test]
+fn end_waits_for_a_shielded_step_and_refuses_another_one() {
+    let guest = |flow: &mut Replay| {
+        flow.begin_wait(&key("refund"), task("")).unwrap();
+        flow.shield(&key("refund")).ok()
+    };
+    let mut workflow = Workflow::default();
+    workflow.turn(guest);
+    assert!(workflow.progress.end.is_none());
+    workflow.reply(1, success());
+    workflow.turn(guest);
+    assert!(workflow.progress.end.is_some());
+
+    let mut replay = Workflow::default().replay();
+    replay.begin_wait(&key("mail"), task("")).unwrap();
+    let problem = replay.finish(Ok(CallOutput::NONE)).err().unwrap();
+    assert!(
+        problem
+            .detail
+            .contains("without waiting for its step `mail`")
     );
+}
+
+/// A workflow that has finished the task `charge`, and waits for the signal `go`.
+fn charged() -> Workflow {
+    let guest = |flow: &mut Replay| {
+        wait(flow, "charge", task(r#"{"a":1,"b":2}"#))?;
+        wait(flow, "go", signal(None))
+    };
+    let mut workflow = Workflow::default();
+    workflow.turn(guest);
+    workflow.reply(1, success());
+    workflow.turn(guest);
+    workflow
+}
+
+#[test]
+fn replay_must_reach_each_step_with_its_arguments() {
+    let workflow = charged();
+    let begin = |wait| workflow.replay().begin_wait(&key("charge"), wait).err();
+    assert_eq!(begin(task(r#"{"b": 2, "a": 1}"#)), None);
+
+    let mut other_name = workflow.replay();
+    other_name.begin_wait(&key("pay"), task("")).unwrap();
+    for problem in [
+        begin(task(r#"{"a":9,"b":2}"#)),
+        begin(signal(None)),
+        other_name.next().err(),
+        workflow.replay().finish(Ok(CallOutput::NONE)).err(),
+    ] {
+        let problem = problem.unwrap();
+        assert_eq!(problem.kind(), Code::NondeterministicReplay);
+        assert!(problem.detail.contains("`charge`"), "{}", problem.detail);
+    }
+}
+
+#[test]
+fn declared_changes_continue_without_another_charge() {
+    let mut workflow = charged();
+    let result = workflow.turn(|flow| {
+        let early = flow.patched(&key("early")).unwrap();
+        flow.renamed(&key("charge"), &key("pay")).unwrap();
+        let paid = wait(flow, "pay", task("[]"))?;
+        flow.removed(&key("go")).unwrap();
+        Some((early, paid, flow.patched(&key("late")).unwrap()))
+    });
+    assert_eq!(result.unwrap(), (false, "pay=ok".into(), true));
+    assert_eq!(workflow.sent_attempts(), 1);
+}
+
+#[test]
+fn failed_step_takes_corrected_arguments_only_with_a_retry() {
+    let mut workflow = Workflow::default();
+    workflow.turn(|flow| wait(flow, "a", task("1")));
+    workflow.reply(1, accident());
+    assert!(workflow.replay().begin_wait(&key("a"), task("2")).is_err());
+
+    let corrected = |flow: &mut Replay| wait(flow, "a", task("2"));
+    workflow.input(1, "", JournalEvent::Retry(()));
+    workflow.turn(corrected);
+    workflow.reply(1, success());
+    assert_eq!(workflow.turn(corrected).unwrap(), "a=ok");
+}
+
+#[test]
+fn new_run_keeps_waiting_signals_and_ignores_replies_for_the_old_one() {
+    let guest = |flow: &mut Replay| {
+        flow.begin_wait(&key("a"), Wait::Call(callee())).unwrap();
+        let first = wait(flow, "b", signal(None))?;
+        flow.abandon(&key("a")).unwrap();
+        flow.continue_as_new("[2]".into()).unwrap();
+        Some(first)
+    };
+    let mut workflow = Workflow::default();
+    workflow.turn(guest);
+    workflow.input(1, "go", JournalEvent::Signal("1".into()));
+    workflow.input(2, "go", JournalEvent::Signal("2".into()));
+    assert_eq!(workflow.turn(guest).unwrap(), "b=1");
+    assert_eq!(workflow.replay().payload().unwrap(), "[2]");
+    assert_eq!(workflow.turn(guest).unwrap(), "b=2");
+    assert_eq!(workflow.entries.len(), 1);
+
+    assert_eq!(workflow.turn(guest), None);
+    workflow.reply(1, success());
+    assert_eq!(workflow.turn(guest), None);
+}
+
+#[test]
+fn backlog_is_spread_over_turns() {
+    let guest = |flow: &mut Replay| {
+        (0..150).try_for_each(|n| wait(flow, &n.to_string(), Wait::Sleep(0)).map(drop))
+    };
+    let mut workflow = Workflow::default();
+    assert_eq!(workflow.turn(guest), None);
+    assert_eq!(workflow.progress.due_ms, Some(0));
+    assert_eq!(workflow.turn(guest), Some(()));
 }
 
 #[test]

@@ -9,7 +9,7 @@ use oprc_types::catalog::{ClassAccess, ClassLimits, MethodKind};
 use oprc_types::egress::EgressPolicy;
 use oprc_types::error::Problem;
 use oprc_types::id::{ClassId, ClassName, MethodName};
-use oprc_types::limits::{LIMIT_SETTINGS, NESTED_CALL_MS_MAX};
+use oprc_types::limits::{LIMIT_SETTINGS, NESTED_CALL_MS_MAX, WORKFLOW_CPU_FACTOR};
 use oprc_types::text::SharedText;
 use oprc_types::wire::{Header, PayloadForm, TurnAge, WaitingCaller};
 use tokio::time::Instant;
@@ -136,10 +136,22 @@ impl CallContext {
         Self { is_replay, ..self }
     }
 
+    /// Returns how much processor time the run may use.
+    pub(crate) fn cpu_time(&self) -> Duration {
+        let cpu = Duration::from_millis(self.limits.cpu_ms);
+        if self.kind == MethodKind::Workflow {
+            return cpu * WORKFLOW_CPU_FACTOR;
+        }
+        cpu
+    }
+
     /// Returns how long the run may take. A replay gets a quarter more than `wall_ms`, so that a
-    /// turn near its limit can finish.
+    /// turn near its limit can finish. A workflow gets twice its processor time in addition.
     pub(crate) fn wall_time(&self) -> Duration {
         let wall = Duration::from_millis(self.limits.wall_ms);
+        if self.kind == MethodKind::Workflow {
+            return wall + self.cpu_time() * 2;
+        }
         if !self.is_replay {
             return wall;
         }

@@ -7,6 +7,7 @@ use oprc_types::wire::{Emitted, Outcome, TaskRun};
 use tokio::sync::mpsc;
 
 use super::messages::Callee;
+use crate::journal::WorkflowEnvironment;
 
 /// One run of a task.
 pub struct TaskContext {
@@ -33,12 +34,30 @@ pub enum Wait {
 /// An error ends the run.
 pub trait WorkflowSteps {
     fn id(&self) -> &str;
+    /// The clocks and random numbers of the guest.
+    fn environment(&self) -> WorkflowEnvironment;
+    fn enter(&mut self);
+    fn note_access(&mut self, describe: &dyn Fn() -> String);
     fn begin_step(&mut self, name: &FieldKey) -> Result<Option<Bytes>, Problem>;
     fn end_step(&mut self, value: Bytes) -> Result<(), Problem>;
     fn begin_wait(&mut self, name: &FieldKey, wait: Wait) -> Result<(), Problem>;
+    fn limit(
+        &mut self,
+        name: &FieldKey,
+        attempts: Option<u32>,
+        timeout_ms: Option<u64>,
+    ) -> Result<(), Problem>;
+    fn shield(&mut self, name: &FieldKey) -> Result<(), Problem>;
     /// The name and the outcome of the next step that ends. After `None`, the guest must not go on.
     fn next(&mut self) -> Result<Option<(String, Outcome)>, Problem>;
     fn abandon(&mut self, name: &FieldKey) -> Result<(), Problem>;
+    /// `resume` and `set-aside`.
+    fn set_awaited(&mut self, name: &FieldKey, is_awaited: bool) -> Result<(), Problem>;
+    fn patched(&mut self, name: &FieldKey) -> Result<bool, Problem>;
+    fn removed(&mut self, name: &FieldKey) -> Result<(), Problem>;
+    fn renamed(&mut self, old: &FieldKey, new: &FieldKey) -> Result<(), Problem>;
+    /// Afterwards the guest must not go on.
+    fn continue_as_new(&mut self, payload: Bytes) -> Result<(), Problem>;
     /// Afterwards the guest must not go on.
     fn propagate(&mut self, name: &FieldKey) -> Result<(), Problem>;
 }

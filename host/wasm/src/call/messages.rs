@@ -38,6 +38,8 @@ pub enum Purpose {
     Signal(FieldKey, Option<FieldKey>),
     /// With the id of the workflow; `None` for all.
     CancelWorkflow(Option<FieldKey>),
+    /// Goes to the object that a step has called. With the id of the workflow, and the step's number.
+    CancelChild(String, u64),
 }
 
 /// Where in the sender a reply goes.
@@ -47,7 +49,9 @@ pub enum ReplyTo {
     Method(MethodName, Option<FieldKey>),
     Step {
         workflow: String,
-        step: String,
+        name: String,
+        number: u64,
+        earlier_attempts: u32,
     },
 }
 

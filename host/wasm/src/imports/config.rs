@@ -50,6 +50,7 @@ impl StoreData {
 
 impl store::Host for StoreData {
     fn get(&mut self, key: String) -> wasmtime::Result<Result<Option<String>, store::Error>> {
+        self.note_live_read(&|| format!("config({key:.256})"));
         let config = self.config()?;
         Ok(Ok(config
             .iter()
@@ -58,6 +59,7 @@ impl store::Host for StoreData {
     }
 
     fn get_all(&mut self) -> wasmtime::Result<Result<Vec<(String, String)>, store::Error>> {
+        self.note_live_read(&|| "the configuration".to_owned());
         Ok(Ok(self.config()?.to_vec()))
     }
 }

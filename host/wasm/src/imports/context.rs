@@ -85,6 +85,7 @@ impl context::Host for StoreData {
     }
 
     fn version(&mut self) -> wasmtime::Result<u64> {
+        self.note_live_read(&|| "the version of its object".to_owned());
         Ok(self.access.object().map_or(0, |_| self.access.version()))
     }
 }

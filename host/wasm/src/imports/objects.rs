@@ -107,6 +107,7 @@ impl objects::Host for StoreData {
 
 impl StoreData {
     async fn read(&mut self, class: &ClassName, read: ObjectRead) -> Result<Answer, Problem> {
+        self.note_live_read(&|| format!("objects of the class {class}"));
         let answer = self.access.read(&self.call, class, read, self.deadline);
         answer.await
     }

@@ -1,7 +1,7 @@
 //! Implements `oprc:odgm/workflows`. The host's [`WorkflowSteps`] decides; this file checks the
 //! arguments.
 
-use oprc_types::error::Problem;
+use oprc_types::error::{Code, Problem};
 use oprc_types::limits::{FIELD_VALUE_BYTES_MAX, OUTPUT_PIECE_BYTES_MAX};
 use wasmtime::Result;
 
@@ -10,11 +10,24 @@ use super::bindings::oprc::odgm::workflows::{Completion, Due, Failure, Host, Obj
 use super::messages::{due_ms, send_to_jobs};
 use crate::call::{Purpose, TurnOver, Wait, WorkflowSteps};
 use crate::error::misuse;
-use crate::instance::StoreData;
+use crate::instance::{StoreData, payload_bytes_max};
+
+/// The length of a guest's text in an error. The rest is dropped.
+const TEXT_CHARS_MAX: usize = 1_000;
 
 impl Host for StoreData {
     fn id(&mut self) -> Result<String> {
         Ok(steps(self, "workflows.id")?.id().to_owned())
+    }
+
+    fn enter(&mut self) -> Result<()> {
+        steps(self, "workflows.enter")?.enter();
+        Ok(())
+    }
+
+    fn note_access(&mut self, description: String) -> Result<()> {
+        self.note_live_read(&|| format!("{description:.TEXT_CHARS_MAX$}"));
+        Ok(())
     }
 
     fn begin_step(&mut self, name: String) -> Result<Option<Vec<u8>>> {
@@ -68,6 +81,16 @@ impl Host for StoreData {
         begin_wait(self, &name, wait, operation)
     }
 
+    fn limit(&mut self, name: String, attempts: Option<u32>, timeout: Option<u64>) -> Result<()> {
+        let operation = "workflows.limit";
+        Ok(steps(self, operation)?.limit(&field_key(&name, operation)?, attempts, timeout)?)
+    }
+
+    fn shield(&mut self, name: String) -> Result<()> {
+        let operation = "workflows.shield";
+        Ok(steps(self, operation)?.shield(&field_key(&name, operation)?)?)
+    }
+
     fn next(&mut self) -> Result<Completion> {
         let (step, outcome) = steps(self, "workflows.next")?.next()?.ok_or(TurnOver)?;
         let outcome = match outcome.failure() {
@@ -81,9 +104,58 @@ impl Host for StoreData {
         Ok(Completion { step, outcome })
     }
 
+    fn set_aside(&mut self, name: String) -> Result<()> {
+        let operation = "workflows.set-aside";
+        Ok(steps(self, operation)?.set_awaited(&field_key(&name, operation)?, false)?)
+    }
+
+    fn resume(&mut self, name: String) -> Result<()> {
+        let operation = "workflows.resume";
+        Ok(steps(self, operation)?.set_awaited(&field_key(&name, operation)?, true)?)
+    }
+
     fn abandon(&mut self, name: String) -> Result<()> {
         let operation = "workflows.abandon";
         Ok(steps(self, operation)?.abandon(&field_key(&name, operation)?)?)
+    }
+
+    fn patched(&mut self, name: String) -> Result<bool> {
+        let operation = "workflows.patched";
+        Ok(steps(self, operation)?.patched(&field_key(&name, operation)?)?)
+    }
+
+    fn removed(&mut self, name: String) -> Result<()> {
+        let operation = "workflows.removed";
+        Ok(steps(self, operation)?.removed(&field_key(&name, operation)?)?)
+    }
+
+    fn renamed(&mut self, old: String, new: String) -> Result<()> {
+        let operation = "workflows.renamed";
+        let old = field_key(&old, operation)?;
+        let new = field_key(&new, operation)?;
+        Ok(steps(self, operation)?.renamed(&old, &new)?)
+    }
+
+    fn reject_value(&mut self, name: String, detail: String) -> Result<()> {
+        let operation = "workflows.reject-value";
+        steps(self, operation)?;
+        let name = field_key(&name, operation)?;
+        let detail = format!(
+            "the value of the step `{name}` does not fit this code: {detail:.TEXT_CHARS_MAX$}"
+        );
+        let hint = "deploy code that accepts the value, or that keeps the old step with flow.patched; \
+                    then retry the workflow";
+        Err(Problem::new(Code::NondeterministicReplay, detail)
+            .hint(hint)
+            .into())
+    }
+
+    fn continue_as_new(&mut self, payload: Vec<u8>) -> Result<()> {
+        let operation = "workflows.continue-as-new";
+        let bytes_max = payload_bytes_max(&self.call).min(FIELD_VALUE_BYTES_MAX);
+        check_payload(&payload, bytes_max, operation)?;
+        steps(self, operation)?.continue_as_new(payload.into())?;
+        Err(TurnOver.into())
     }
 
     fn propagate(&mut self, name: String) -> Result<()> {

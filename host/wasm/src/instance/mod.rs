@@ -16,6 +16,7 @@ pub(crate) use run::{
     InstanceRun, RunResources, RunResult, check_request, check_result_size, payload_bytes_max,
 };
 pub use run::{is_queue_timeout, is_slow_request};
+pub use stdio::log_failure;
 #[cfg(test)]
 pub(crate) use store_data::HANDLES_MAX;
 pub(crate) use store_data::{FreshInstanceNeeded, StoreData, arguments_bytes_max};

@@ -20,6 +20,7 @@ use wasmtime_wasi::p2::{OutputStream, Pollable, StreamError, StreamResult};
 use super::panic_report::PanicReport;
 use crate::call::{CallContext, ObjectAccess};
 use crate::error::misuse;
+use crate::journal::WorkflowEnvironment;
 use crate::logs::{GuestLogger, LogSource};
 
 /// Longer lines are split.
@@ -55,7 +56,7 @@ pub(crate) fn guest_logger(call: &CallContext, access: &dyn ObjectAccess) -> Gue
 
 /// Stores why a run has failed, for readers of the class's logs. Ignores problems that neither the
 /// guest nor its arguments have caused, such as a conflict after which the host retries the turn.
-pub(crate) fn log_failure(problem: &Problem, call: &CallContext, access: &dyn ObjectAccess) {
+pub fn log_failure(problem: &Problem, call: &CallContext, access: &dyn ObjectAccess) {
     let text = match problem.kind() {
         Code::FunctionError => &format!(
             "the function returned the error {:.LINE_BYTES_MAX$}",
@@ -69,6 +70,7 @@ pub(crate) fn log_failure(problem: &Problem, call: &CallContext, access: &dyn Ob
         | Code::CallTimeout
         | Code::Denied
         | Code::Invalid
+        | Code::NondeterministicReplay
         | Code::PayloadTooLarge => &problem.detail,
         _ => return,
     };
@@ -91,18 +93,26 @@ struct LineWriter {
     /// The log of the process already reports that the rest is dropped.
     is_truncated: bool,
     panic: PanicReport,
+    /// The lines that a workflow repeats are dropped.
+    workflow: Option<WorkflowEnvironment>,
 }
 
 impl GuestOutput {
     /// Creates a stream without output.
-    pub(crate) fn new(logger: GuestLogger, stream: LogStream) -> Self {
-        Self(Arc::new(Mutex::new(LineWriter::new(logger, stream))))
+    pub(crate) fn new(
+        logger: GuestLogger,
+        stream: LogStream,
+        workflow: Option<WorkflowEnvironment>,
+    ) -> Self {
+        Self(Arc::new(Mutex::new(LineWriter::new(
+            logger, stream, workflow,
+        ))))
     }
 
     /// Logs the unfinished line, and gives the stream to the turn of `logger`.
     pub(crate) fn begin_turn(&self, logger: GuestLogger) {
         let mut writer = self.0.lock();
-        *writer = LineWriter::new(logger, writer.stream);
+        *writer = LineWriter::new(logger, writer.stream, None);
     }
 
     /// Returns the message and location of the Rust panic that this turn has printed, if any.
@@ -116,7 +126,7 @@ impl GuestOutput {
 }
 
 impl LineWriter {
-    fn new(logger: GuestLogger, stream: LogStream) -> Self {
+    fn new(logger: GuestLogger, stream: LogStream, workflow: Option<WorkflowEnvironment>) -> Self {
         Self {
             logger,
             stream,
@@ -125,6 +135,7 @@ impl LineWriter {
             lines_left: TURN_LINES_MAX,
             is_truncated: false,
             panic: PanicReport::default(),
+            workflow,
         }
     }
 
@@ -149,8 +160,16 @@ impl LineWriter {
         }
         let line = std::mem::take(&mut self.line);
         let text = String::from_utf8_lossy(&line);
-        self.logger.store(self.stream, &text, "");
         self.panic.read_line(&text);
+        if self
+            .workflow
+            .as_ref()
+            .is_some_and(WorkflowEnvironment::is_replaying)
+        {
+            return;
+        }
+
+        self.logger.store(self.stream, &text, "");
         if self.lines_left > 0 && line.len() <= self.bytes_left {
             self.lines_left -= 1;
             self.bytes_left -= line.len();
@@ -285,7 +304,7 @@ mod tests {
             class: "C".into(),
             ..LogSource::default()
         });
-        let output = GuestOutput::new(GuestLogger { source, context }, LogStream::Stdout);
+        let output = GuestOutput::new(GuestLogger { source, context }, LogStream::Stdout, None);
         let lines = b"0123456789012345678901234567890123456789012345678\n".repeat(20_000);
         for _ in 0..100 {
             output.append(&lines);
@@ -323,7 +342,7 @@ mod tests {
             source: Arc::new(LogSource::default()),
             context: GuestLogContext::default(),
         };
-        let mut output = GuestOutput::new(logger, LogStream::Stdout);
+        let mut output = GuestOutput::new(logger, LogStream::Stdout, None);
         let allowed = output.check_write().unwrap();
         assert!(output.write(vec![b'\n'; allowed].into()).is_ok());
         let Err(StreamError::Trap(error)) = output.write(vec![b'\n'; allowed + 1].into()) else {

@@ -23,7 +23,7 @@ use crate::call::{CallContext, Callee, NoAccess, ObjectAccess};
 use crate::http::{
     AsyncRequests, GeneratedUuids, HttpClient, HttpState, OpenRequest, OutgoingRequests,
 };
-use crate::journal::{EventOrder, MonotonicClock, WallClock};
+use crate::journal::{EventOrder, MonotonicClock, WallClock, WorkflowEnvironment};
 use crate::limits::{CallPermit, ExecutionTime, MemoryLimiter, TICK, mark_preempted};
 
 /// Handles of resources that the instances of one turn may hold at the same time. The memory
@@ -142,12 +142,13 @@ pub(crate) fn new_store(engine: &Engine, data: StoreData) -> Store<StoreData> {
 impl WasiView for StoreData {
     fn ctx(&mut self) -> WasiCtxView<'_> {
         let ctx = self.wasi.get_or_insert_with(|| {
+            let workflow = self.access.workflow().map(|steps| steps.environment());
             let output = self.output.get_or_insert_with(|| {
                 let logger = guest_logger(&self.call, &*self.access);
                 [LogStream::Stdout, LogStream::Stderr]
-                    .map(|stream| GuestOutput::new(logger.clone(), stream))
+                    .map(|stream| GuestOutput::new(logger.clone(), stream, workflow.clone()))
             });
-            Box::new(wasi_ctx(output.clone(), &*self.access))
+            Box::new(wasi_ctx(output.clone(), &*self.access, workflow.as_ref()))
         });
         let table = &mut self.table;
         WasiCtxView { ctx, table }
@@ -241,6 +242,13 @@ impl StoreData {
         has_only_standard_streams && self.memory.has_capacity_for_reuse()
     }
 
+    /// In a workflow, notes that the guest reads something that can differ in its next replay.
+    pub(crate) fn note_live_read(&mut self, describe: &dyn Fn() -> String) {
+        if let Some(steps) = self.access.workflow() {
+            steps.note_access(describe);
+        }
+    }
+
     /// Checks that the run may do something outside its object.
     pub(crate) fn check_effect(&self) -> Result<(), FreshInstanceNeeded> {
         if self.ends_before_effect {
@@ -328,7 +336,11 @@ impl StoreData {
 /// Creates a context with clocks, random numbers and output; without arguments, files or network. A
 /// turn that may have to run again gets its clocks and random numbers from its journal.
 /// `imports/config.rs` has the environment.
-fn wasi_ctx([stdout, stderr]: [GuestOutput; 2], access: &dyn ObjectAccess) -> WasiCtx {
+fn wasi_ctx(
+    [stdout, stderr]: [GuestOutput; 2],
+    access: &dyn ObjectAccess,
+    workflow: Option<&WorkflowEnvironment>,
+) -> WasiCtx {
     let mut wasi = WasiCtx::builder();
     wasi.stdout(stdout)
         .stderr(stderr)
@@ -336,7 +348,9 @@ fn wasi_ctx([stdout, stderr]: [GuestOutput; 2], access: &dyn ObjectAccess) -> Wa
         .allow_tcp(false)
         .allow_udp(false)
         .allow_ip_name_lookup(false);
-    if let Some(journal) = access.journal() {
+    if let Some(workflow) = workflow {
+        workflow.install(&mut wasi);
+    } else if let Some(journal) = access.journal() {
         let seed = journal.seed();
         // The insecure seed folds the two halves together, so it does not reveal the secure one.
         // This derivation must not change: it decides the order of a guest's hash maps, so a replay

@@ -3,7 +3,8 @@
 //! A turn that calls others may have to be finished after a failure, by another host and hours
 //! later. This replay must do the same as the first run. Fields, arguments and code are the same
 //! anyway. The [`Journal`] adds the rest: random numbers, clocks, the configuration, the answers of
-//! others, HTTP responses, and the order in which these became ready.
+//! others, HTTP responses, and the order in which these became ready. The replays of a workflow
+//! need less: a [`WorkflowEnvironment`].
 
 mod clocks;
 mod effect_list;
@@ -15,6 +16,7 @@ mod response_journal;
 mod response_journal_tests;
 mod response_record;
 mod turn_journal;
+mod workflow_environment;
 
 pub(crate) use self::clocks::{MonotonicClock, WallClock};
 pub use self::effect_list::{EffectList, PendingEffect, without_secrets};
@@ -22,4 +24,5 @@ pub use self::record::{Answer, OptionalBytes};
 pub(crate) use self::response_journal::{NextRequest, ResponseJournal, ResponseRecorder};
 pub(crate) use self::response_record::{BodyComparison, BodyHasher, ResponseRecord};
 pub use self::turn_journal::{Asked, Clock, Journal, Question, hash_parts, stored_effects};
+pub use self::workflow_environment::WorkflowEnvironment;
 pub(crate) use event_order::{Event, EventOrder};

@@ -6,7 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
+use oprc_types::catalog::MethodKind;
 use oprc_types::error::{Code, Problem};
+use oprc_types::limits::WORKFLOW_CPU_FACTOR;
 use tokio::task::coop::unconstrained;
 
 use super::epoch_ticker::TICK;
@@ -76,11 +78,16 @@ impl ExecutionTime {
     pub(crate) fn check(&self, call: &CallContext) -> Result<(), Problem> {
         let prefix = call.limit_prefix();
         let cpu_ms = call.limits.cpu_ms;
-        if self.used() <= Duration::from_millis(cpu_ms) {
+        if self.used() <= call.cpu_time() {
             return Ok(());
         }
-        let detail =
-            format!("the function exceeded its processor time of {prefix}cpu_ms = {cpu_ms}");
+        let detail = if call.kind == MethodKind::Workflow {
+            format!(
+                "the workflow and its replay exceeded {WORKFLOW_CPU_FACTOR} times cpu_ms = {cpu_ms}"
+            )
+        } else {
+            format!("the function exceeded its processor time of {prefix}cpu_ms = {cpu_ms}")
+        };
         let hint = format!("raise {prefix}cpu_ms in the manifest, or do less in one call");
         Err(Problem::new(Code::CpuLimit, detail).hint(hint))
     }

@@ -260,6 +260,9 @@ impl LoadedComponent {
                 .upgrade(store, instance, matches!(plan, CallPlan::Upgrade))
                 .await?;
         }
+        if let Some(steps) = store.data_mut().access.workflow() {
+            steps.enter();
+        }
         let guest = Guest {
             store,
             instance,

@@ -127,6 +127,12 @@ pub struct StepStart {
     /// A digest of the arguments of a call or task.
     #[prost(fixed64, tag = "5")]
     pub arguments: u64,
+    /// The class that a call is for. Its cancellation goes there, also without a run of the code.
+    #[prost(string, tag = "6")]
+    pub class: String,
+    /// The object that it is for.
+    #[prost(string, tag = "7")]
+    pub object: String,
 }
 
 /// How a step has ended: with an input, or with an outcome of its own.
@@ -183,6 +189,9 @@ pub struct StepFailure {
     /// When the next one is due, or has begun. `None` if the step is paused.
     #[prost(uint64, optional, tag = "3")]
     pub retry_at_ms: Option<u64>,
+    /// It is paused because another attempt could repeat effects.
+    #[prost(bool, tag = "4")]
+    pub has_effects: bool,
 }
 
 /// How a workflow has ended.

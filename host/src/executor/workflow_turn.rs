@@ -1,0 +1,177 @@
+//! One turn of a workflow: reads its journal, runs its guest, and plans its commit. The turn has no
+//! effects before that, so it is always complete.
+
+use bytes::Bytes;
+use oprc_odgm::{MessageKind, Progress, StoredResult};
+use oprc_telemetry::failpoint::failpoint;
+use oprc_types::catalog::ClassLimits;
+use oprc_types::error::{Code, Problem};
+use oprc_types::limits::{MEMORY_MIB, WORKFLOW_EXTRA_MEMORY_MIB, WORKFLOW_STEPS_MAX};
+use oprc_wasm::{CallContext, CallOutput, Callee};
+
+use super::run_outcome::{CompletedRun, RunOutcome};
+use crate::changes::buffered_changes::BufferedChanges;
+use crate::commit::write_set::{WriteSet, WriteSetBuilder};
+use crate::components::class_registry::LoadedClass;
+use crate::durable::state_machine::random_seed;
+use crate::guest::external_access::RunMode;
+use crate::guest::method_access::MethodAccess;
+use crate::guest::runner::{GuestRunner, call_context, reply};
+use crate::guest::standing_effects::after_commit;
+use crate::problems::already_settled;
+use crate::turn::idempotency::client_retention_ms;
+use crate::turn::request::{MethodCall, TurnRequest, payload_form};
+use crate::turn::retry_policy::{backoff, workflow_attempts};
+use crate::turn::snapshot::TurnSnapshot;
+use crate::workflows::replay::{Replay, TurnEnd};
+use crate::workflows::scheduler::TurnContext;
+
+/// The write set of a turn, and its result.
+type Plan = (WriteSet, Result<CallOutput, Problem>);
+
+/// Runs the next turn of a workflow, once.
+pub(super) async fn run_workflow(
+    guests: &GuestRunner,
+    class: &LoadedClass,
+    request: &TurnRequest<'_>,
+    call: &MethodCall<'_>,
+    snapshot: TurnSnapshot,
+) -> RunOutcome {
+    let replay = match read_workflow(class, call, &snapshot) {
+        Ok(replay) => replay,
+        Err(problem) => return RunOutcome::of_write(request, snapshot, Err(problem)),
+    };
+
+    let context = guest_context(class, call, &replay);
+    let mut run = MethodAccess::new(guests.objects.clone(), snapshot, RunMode::Plain, false);
+    let mut result = Ok(CallOutput::NONE);
+    if !run.workflow.insert(Box::new(replay)).is_over() {
+        (result, run) = guests.call(class, context, run).await;
+    }
+    failpoint("before-commit");
+
+    let Some(replay) = run.workflow.take() else {
+        return RunOutcome::of_method(class, request, call, run, result);
+    };
+    let is_logged = result.is_err();
+    let changes = std::mem::take(&mut run.changes);
+    let builder = WriteSetBuilder::new(&class.class, &run.snapshot, call.source);
+    let (mut write_set, result) = replay
+        .finish(result.map_err(as_committed))
+        .and_then(|end| plan_commit(builder, call, changes, end))
+        .unwrap_or_else(|problem| plan_failure(builder, call, problem));
+    if let Err(problem) = &result
+        && !is_logged
+    {
+        guests.log_failure(problem, call_context(class, call), &run);
+    }
+
+    let reply = result.map(|output| StoredResult::Invoked(reply(class, output)));
+    write_set.store_outcome(request, &run.snapshot, reply.as_ref());
+    RunOutcome::Completed(CompletedRun {
+        snapshot: run.snapshot,
+        reply,
+        write_set: (!write_set.is_empty()).then_some(write_set),
+        mode: RunMode::Plain,
+        lease: None,
+    })
+}
+
+/// Reads the journal of the workflow whose message `call` delivers. It is complete, because the
+/// commit of the turn before has made the message ready under this key.
+fn read_workflow(
+    class: &LoadedClass,
+    call: &MethodCall<'_>,
+    snapshot: &TurnSnapshot,
+) -> Result<Replay, Problem> {
+    let messages = snapshot.location.partition.messages();
+    let ready = messages.ready_message(call.source.delivery().unwrap_or_default().ready)?;
+    let id = ready.ok_or_else(already_settled)?.message.id;
+    let entries = messages.journal(&id)?;
+
+    let context = TurnContext {
+        id,
+        own: Callee {
+            class: class.name.clone(),
+            object: Some(snapshot.object.clone()),
+            method: call.method.clone(),
+            payload: Bytes::new(),
+        },
+        class: class.class.id,
+        now_ms: snapshot.now_ms(),
+        entropy: random_seed(),
+        attempts: workflow_attempts(&class.class.settings),
+        backoff,
+        retention_ms: client_retention_ms(&snapshot.location.limits),
+    };
+    Ok(Replay::new(context, entries))
+}
+
+fn guest_context(class: &LoadedClass, call: &MethodCall<'_>, replay: &Replay) -> CallContext {
+    let mut context = call_context(class, call);
+    let memory_mib = context.limits.memory_mib + WORKFLOW_EXTRA_MEMORY_MIB;
+    context.limits.memory_mib = memory_mib.min(MEMORY_MIB.cap);
+    if let Some(payload) = replay.payload() {
+        context.form = payload_form(&payload);
+        context.payload = payload;
+    }
+    context
+}
+
+/// A workflow's own error commits its changes, unlike that of other methods.
+fn as_committed(problem: Problem) -> Problem {
+    match problem.kind() {
+        Code::FunctionError => after_commit(problem),
+        _ => problem,
+    }
+}
+
+fn plan_commit(
+    builder: WriteSetBuilder<'_>,
+    call: &MethodCall<'_>,
+    mut changes: BufferedChanges,
+    end: TurnEnd,
+) -> Result<Plan, Problem> {
+    // One turn may send an attempt and its cancellation for each step.
+    let own = builder.snapshot.location.limits;
+    let limits = ClassLimits {
+        messages_max: own.messages_max + 2 * WORKFLOW_STEPS_MAX as u64,
+        ..own
+    };
+    for message in end.messages {
+        changes.messages.send(message, &limits)?;
+    }
+
+    let Some(result) = end.result else {
+        return Ok((
+            builder.of_suspended(changes, end.progress)?,
+            Ok(CallOutput::NONE),
+        ));
+    };
+    Ok((
+        builder.of_ended_workflow(call, changes, &result, end.progress)?,
+        result,
+    ))
+}
+
+/// A workflow whose code fails in its first turn has begun nevertheless. So it keeps its signals,
+/// does not block the next messages of its sender, and is retried and paused like any other. An
+/// outside caller gets the failure instead, as for all its calls.
+fn plan_failure(builder: WriteSetBuilder<'_>, call: &MethodCall<'_>, problem: Problem) -> Plan {
+    let is_first = call.source.kind() != Some(MessageKind::ResumedWorkflow);
+    let has_run = matches!(
+        problem.kind(),
+        Code::Trap | Code::CpuLimit | Code::MemoryLimit | Code::WallLimit | Code::WriteLimit
+    );
+    if is_first && has_run && !call.invoke.is_from_outside {
+        let progress = Progress {
+            class: builder.class.id,
+            due_ms: Some(builder.snapshot.now_ms()),
+            ..Progress::default()
+        };
+        if let Ok(write_set) = builder.of_suspended(BufferedChanges::default(), progress) {
+            return (write_set, Ok(CallOutput::NONE));
+        }
+    }
+    (builder.of_failure(call, &problem), Err(problem))
+}

@@ -1,0 +1,50 @@
+//! A journal as operators see it.
+
+use oprc_odgm::JournalEntry;
+use oprc_types::error::Problem;
+use oprc_types::wire::{Outcome, StepKind};
+
+use super::journal::{Journal, Step};
+
+/// A step that has begun. Times are in milliseconds since the Unix epoch.
+pub(crate) struct StepSummary {
+    pub(crate) name: String,
+    pub(crate) kind: StepKind,
+    /// The callee, or the name of the signal.
+    pub(crate) target: String,
+    pub(crate) begun_ms: u64,
+    /// The end of a sleep, or the timeout of a signal.
+    pub(crate) due_ms: Option<u64>,
+    pub(crate) ended: Option<(u64, Outcome)>,
+    /// The attempts of its call or task that have begun.
+    pub(crate) attempts: u32,
+    /// The problem of the last one that has failed by accident.
+    pub(crate) last_problem: Option<Problem>,
+}
+
+/// The steps, in the order in which they have begun.
+pub(crate) fn steps(entries: &[(u64, JournalEntry)]) -> Vec<StepSummary> {
+    let journal = Journal::new(entries.to_vec());
+    let summary = |step: &Step| StepSummary {
+        name: step.name.clone(),
+        kind: step.start.kind(),
+        target: step.start.target.clone(),
+        begun_ms: step.begun_ms,
+        due_ms: step.start.due_ms,
+        ended: step
+            .end
+            .map(|end| (journal.time_of(end), journal.outcome_at(end))),
+        attempts: step.attempt.number,
+        last_problem: journal.last_problem(step),
+    };
+    journal.steps.iter().map(summary).collect()
+}
+
+/// The signals that no step has taken, oldest first.
+pub(crate) fn waiting_signals(entries: &[(u64, JournalEntry)]) -> Vec<JournalEntry> {
+    let journal = Journal::new(entries.to_vec());
+    let signals = journal.signals.iter();
+    signals
+        .map(|position| journal.entries[position].clone())
+        .collect()
+}

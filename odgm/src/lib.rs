@@ -74,9 +74,9 @@ pub use partition::{Cancellation, READY_HORIZON};
 pub use raft::{AwakeGuard, ReplayedLogs, RestoredGroup};
 pub use records::{
     AsyncInvocation, BeginLock, Change, ChangeDeadLetters, Commit, CommitOutcome, CommitReply,
-    DeadLetterAction, DeadLetterKey, DeadLetterRecord, EXPIRY_TIMER, EnqueueResult, Head,
-    InvocationFailure, JobAddress, JobRecord, JournalEntry, JournalEvent, LockChange, LockTotals,
-    Message, MessageEffects, MessageKind, NewInputs, ObjectLock, OutgoingMessage,
+    DeadLetterAction, DeadLetterKey, DeadLetterRecord, EXPIRY_TIMER, EndState, EnqueueResult, Head,
+    InvocationFailure, JobAddress, JobEnd, JobRecord, JournalEntry, JournalEvent, LockChange,
+    LockTotals, Message, MessageEffects, MessageKind, NewInputs, ObjectLock, OutgoingMessage,
     PendingInvocation, PlannedOutcome, Progress, ReadyKey, Rejection, ReleasedCall, ReplaceTurn,
     ReplyAddress, RunStart, SentAttempt, SettleAction, SettleMessage, StepEnd, StepFailure,
     StepStart, StoredOutcome, StoredResult, TimerTotals, WorkflowEnd, field_timer,

@@ -23,8 +23,8 @@ use crate::cluster::stall_monitor::monitor_stalls;
 use crate::config::OdgmConfig;
 use crate::error::{OdgmError, StorageFault, blocking};
 use crate::leader_tasks::{
-    RelayContext, expire_outcomes, fire_timers, maintain_indexes, purge_classes, relay_messages,
-    run_schedules, while_leading,
+    RelayContext, expire_outcomes, expire_workflows, fire_timers, maintain_indexes, purge_classes,
+    relay_messages, run_schedules, while_leading,
 };
 use crate::node::Odgm;
 use crate::objects::garbage_collector;
@@ -357,6 +357,7 @@ fn spawn_relays(odgm: &Odgm) {
                 relay_messages(&context, &partition),
                 fire_timers(&partition),
                 expire_outcomes(&partition),
+                expire_workflows(&partition),
                 run_schedules(&partition, &context.catalog),
                 purge_classes(&partition, &context.catalog),
                 maintain_indexes(&partition, &context.catalog),

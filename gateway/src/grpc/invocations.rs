@@ -181,6 +181,7 @@ fn invocation_message(id: &AsyncInvocationId, invocation: Invocation) -> pb::Inv
         InvocationState::Running => pb::InvocationState::Running,
         InvocationState::Done => pb::InvocationState::Done,
         InvocationState::Failed => pb::InvocationState::Failed,
+        InvocationState::Paused => pb::InvocationState::Paused,
     };
     let problem = invocation.problem.as_ref();
     pb::Invocation {
@@ -188,6 +189,7 @@ fn invocation_message(id: &AsyncInvocationId, invocation: Invocation) -> pb::Inv
         state: state as i32,
         problem: problem.map(|problem| problem_message(problem, &id.invocation)),
         attempts: invocation.attempts,
+        next_attempt_ms: invocation.next_attempt_ms,
         result: invocation.invoked.map(call_result),
     }
 }

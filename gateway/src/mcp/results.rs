@@ -55,8 +55,9 @@ pub(super) fn outcome(invocation: &Invocation) -> Option<CallToolResult> {
         (InvocationState::Pending | InvocationState::Running, _) => None,
         (InvocationState::Done, Some(invoked)) => Some(success(invoked)),
         (InvocationState::Done, None) => Some(without_result(&problem.detail)),
-        (InvocationState::Failed, _) => {
-            let retry = if invocation.attempts > 0 {
+        (InvocationState::Failed | InvocationState::Paused, _) => {
+            let is_paused = invocation.state() == InvocationState::Paused;
+            let retry = if is_paused || invocation.attempts > 0 {
                 "do not start the workflow again: an operator can continue this one"
             } else {
                 "the workflow has ended; any steps that it finished have taken effect"

@@ -94,6 +94,8 @@ pub(super) struct StoredDelivery {
     is_from_outside: bool,
     #[prost(bool, tag = "8")]
     has_reply: bool,
+    #[prost(bool, tag = "9")]
+    is_step: bool,
 }
 
 impl LockRecord {
@@ -215,6 +217,7 @@ impl LockRecord {
             ready: stored.ready,
             attempts: stored.attempts,
             has_reply: stored.has_reply,
+            is_step: stored.is_step,
             ..Delivery::default()
         };
         match stored.revived {
@@ -239,6 +242,7 @@ impl StoredDelivery {
             ready: delivery.ready,
             attempts: delivery.attempts,
             has_reply: delivery.has_reply,
+            is_step: delivery.is_step,
             triggers: source.trigger_depth(),
             ..Self::default()
         };
@@ -274,6 +278,7 @@ mod tests {
             },
             attempts: 4,
             has_reply: true,
+            is_step: true,
             ..Delivery::default()
         };
         for source in [

@@ -10,7 +10,7 @@ use oprc_odgm::{
 use oprc_telemetry::trace::{KeyValue, Span, SpanKind};
 use oprc_types::catalog::{CallTarget, CatalogView, Class, ClassSettings, MethodKind};
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassName, FieldKey, MethodName, ObjectId, PartitionId};
+use oprc_types::id::{ClassId, ClassName, FieldKey, MethodName, ObjectId, PartitionId};
 use oprc_types::wire::{Invoke, Invoked, Outcome, PayloadForm, TurnEffects};
 use tokio::time::Instant;
 
@@ -62,6 +62,9 @@ pub(super) async fn deliver(
     if message.class_number.is_some() && is_for_purged_class(turns, message) {
         return Ok(DeliveryOutcome::Ran); // settles it without a run
     }
+    if message.kind() == MessageKind::CancelChild {
+        return route_cancellation(turns, partition_id, message);
+    }
     let sender = Span::from_traceparent(&message.traceparent);
     let name = || run_name(&message.class, &message.method);
     let span = if message.delayed {
@@ -71,9 +74,9 @@ pub(super) async fn deliver(
     };
     let object = Some(message.object.as_str()).filter(|object| !object.is_empty());
     let asked = message.async_invocation.as_ref();
-    let invocation = asked.map_or(&message.id, |asked| &asked.invocation);
+    let invocation = &message.invocation_id();
     describe(&span, &message.class, object, &message.method, invocation);
-    let attempt = i64::from(ready.attempts) + 1;
+    let attempt = i64::from(message.earlier_attempts().unwrap_or(ready.attempts)) + 1;
     span.set(|| {
         [
             KeyValue::new("oprc.attempt", attempt),
@@ -117,7 +120,7 @@ async fn run_message(
     let name = ClassName::parse(&message.class)?;
     let method = MethodName::parse(&message.method)?;
     let object = receiver(message)?;
-    let invocation = invocation(message);
+    let invocation = message.invocation_id();
     let class = resolve_receiver(turns, message).await?;
     check_receiver(turns, message, class.class.id)?;
     // The receiver has asked for a reply, and has accepted a workflow at its first turn.
@@ -135,6 +138,9 @@ async fn run_message(
         check_trigger_depth(message, class.class.settings.limits.call_depth)
     };
     if !is_accepted && let Err(problem) = check_allowed() {
+        if message.earlier_attempts().is_some() {
+            return Err(problem); // nothing has run, so the workflow may try again
+        }
         return Ok(DeliveryOutcome::Rejected(problem, None));
     }
     let invoke = Invoke {
@@ -186,7 +192,7 @@ pub(super) async fn resolve_receiver(
     message: &Message,
 ) -> Result<LoadedClass, Problem> {
     let object = deciding_object(message)?;
-    let invocation = invocation(message);
+    let invocation = message.invocation_id();
     let target = CallTarget::new(object.as_ref(), &invocation);
     turns
         .classes
@@ -257,14 +263,28 @@ async fn delete_expired_field(
     Ok(DeliveryOutcome::Settled)
 }
 
-/// The id of the call that a message is run as. It changes when a dead letter is retried: then the
-/// nested calls of earlier attempts do not answer those of the new ones. A job keeps its id.
-fn invocation(message: &Message) -> String {
-    match (&message.async_invocation, message.dead_letter_retries) {
-        (Some(asked), _) => asked.invocation.clone(),
-        (None, revived) if revived == 0 || message.job().is_some() => message.id.clone(),
-        (None, revived) => format!("{}+{revived}", message.id),
-    }
+/// Forwards the cancellation of a child workflow, or lets it take effect here. It needs no code, so
+/// it also reaches the workflow of a class that is removed.
+///
+/// # Errors
+/// `unavailable` if this host does not know the receiver yet.
+fn route_cancellation(
+    turns: &TurnExecutor,
+    partition: PartitionId,
+    message: &Message,
+) -> Result<DeliveryOutcome, Problem> {
+    let name = ClassName::parse(&message.class)?;
+    let object = ObjectId::parse(&message.object)?;
+    let class = turns.guests.objects.stored_versions(&name).pop();
+    check_receiver(
+        turns,
+        message,
+        class.as_ref().map_or(ClassId::NONE, |class| class.id),
+    )?;
+
+    let owner = class.and_then(|class| turns.locator.partition_id_of(&class, &name, &object));
+    let other = owner.filter(|owner| *owner != partition);
+    Ok(other.map_or(DeliveryOutcome::Ran, DeliveryOutcome::Moved))
 }
 
 /// What becomes of a message whose run failed. `None` if the failure has nothing to do with the
@@ -309,7 +329,7 @@ pub(super) fn blocking_turn(turns: &TurnExecutor, message: &Message) -> Option<B
         .partition
         .locking_invocation(location.class, &object)?;
     let key = LockKey::at(&location, &name, &object);
-    if holder == invocation(message) {
+    if holder == message.invocation_id() {
         // A new leader may not have found the turn yet.
         return Some(BlockingTurn::Own(turns.durable.unfinished.finish(key)));
     }
@@ -325,7 +345,7 @@ pub(super) fn receiver_settings<'v>(
     message: &Message,
 ) -> Option<&'v ClassSettings> {
     let object = deciding_object(message).ok()?;
-    let invocation = invocation(message);
+    let invocation = message.invocation_id();
     let target = CallTarget::new(object.as_ref(), &invocation);
     Some(&catalog.class(&message.class)?.serving(target).settings)
 }

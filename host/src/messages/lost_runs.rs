@@ -9,7 +9,7 @@
 //! | none, and the message became ready in this term | runs it |
 //! | below [`ISOLATED_FROM`] | counts the run, and runs it |
 //! | below [`LOST_RUNS_MAX`] | does the same, but for one such message at a time, so that a crash counts only for its cause |
-//! | [`LOST_RUNS_MAX`] | makes it a dead letter |
+//! | [`LOST_RUNS_MAX`] | makes it a dead letter, or pauses its workflow |
 //!
 //! Lost runs are counted apart from failed attempts. A new attempt gives nested calls new ids, and
 //! a class with a single attempt must not lose messages in an ordinary crash.
@@ -49,11 +49,11 @@ impl Isolation {
     }
 }
 
-/// Whether an earlier leader may have died of this message. An expiry runs no guest, so it is never
-/// a suspect.
+/// Whether an earlier leader may have died of this message. An expiry or a cancellation runs no
+/// guest, so it is never a suspect.
 pub(super) fn is_suspect(ready: &ReadyMessage, leading_since_ms: u64) -> bool {
     let is_inherited = ready.lost_runs > 0 || ready.key.at_ms <= leading_since_ms;
-    is_inherited && !ready.message.is_expiry() && ready.message.expired_field().is_none()
+    is_inherited && ready.message.is_call()
 }
 
 /// The log entry that sets the count of a message.

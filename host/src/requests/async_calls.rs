@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_odgm::{
-    AsyncInvocation, CommitOutcome, EnqueueResult, JobAddress, Message, MessageKind, Partition,
-    PendingInvocation, StoredOutcome, StoredResult,
+    AsyncInvocation, CommitOutcome, EnqueueResult, JobAddress, JobRecord, Message, MessageKind,
+    Partition, PendingInvocation, StepFailure, StoredOutcome, StoredResult,
 };
 use oprc_telemetry::trace::Span;
 use oprc_types::catalog::{CATALOG_PARTITION, CallTarget, MethodKind};
@@ -154,7 +154,7 @@ fn overloaded(location: &InvocationLocation) -> Problem {
 }
 
 /// Reads the state of an invocation. If the request says so, cancels the invocation first, or waits
-/// until it is decided, or until the host begins to stop (`ending`).
+/// until it is decided or paused, or until the host begins to stop (`ending`).
 ///
 /// # Errors
 /// `not-found` if the invocation never existed or has expired; `not-leader`, `no-quorum`;
@@ -187,11 +187,11 @@ pub(crate) async fn read_invocation(
     loop {
         let changed = waiting.changed.notified(); // before the read, so that no change is missed
         let invocation = read_now().await?;
-        let is_decided = matches!(
+        let ends_wait = matches!(
             invocation.state(),
-            InvocationState::Done | InvocationState::Failed
+            InvocationState::Done | InvocationState::Failed | InvocationState::Paused
         );
-        if is_decided || Instant::now() >= until || ending.is_cancelled() {
+        if ends_wait || Instant::now() >= until || ending.is_cancelled() {
             return Ok(invocation);
         }
         tokio::select! {
@@ -232,13 +232,9 @@ async fn cancel(
         return Ok(());
     };
     if let Some(name) = &pending.workflow {
-        let workflow = JobAddress {
-            class: key.class,
-            kind: JobKind::Workflow,
-            object: &key.object,
-            name,
-        };
-        return partition.cancel_jobs(&[workflow], false).await;
+        return partition
+            .cancel_jobs(&[location.workflow(name)], false)
+            .await;
     }
     let catalog = turns.locator.catalog();
     let class = find_class(&catalog, &location.class)?;
@@ -291,6 +287,16 @@ impl InvocationLocation {
         })
     }
 
+    /// The address of the workflow with this id, which the invocation runs.
+    fn workflow<'a>(&'a self, name: &'a str) -> JobAddress<'a> {
+        JobAddress {
+            class: self.key.class,
+            kind: JobKind::Workflow,
+            object: &self.key.object,
+            name,
+        }
+    }
+
     /// Reads what is stored of the invocation. `fingerprint` is the call's fingerprint, or its
     /// beginning.
     ///
@@ -312,7 +318,14 @@ impl InvocationLocation {
         Ok(match (outcome, pending) {
             (Some(outcome), _) if is_same(&outcome.outcome.fingerprint) => Some(decided(outcome)),
             (None, Some(pending)) if is_same(&pending.fingerprint) => {
-                Some(undecided(pending, running.is_running(key)))
+                let job = match &pending.workflow {
+                    Some(name) => self.partition.messages().job(self.workflow(name))?,
+                    None => None,
+                };
+                Some(match job.as_ref().and_then(JobRecord::failure) {
+                    Some(failure) => failing_workflow(pending, failure),
+                    None => undecided(pending, running.is_running(key)),
+                })
             }
             (None, None) => None,
             _ => return Err(other_call(&key.invocation)),
@@ -330,7 +343,23 @@ fn in_state(state: InvocationState, fingerprint: &[u8]) -> Invocation {
     }
 }
 
+/// The invocation of a workflow whose turn or step has had a failed attempt.
+fn failing_workflow(pending: PendingInvocation, failure: &StepFailure) -> Invocation {
+    let state = match failure.retry_at_ms {
+        Some(_) => InvocationState::Pending,
+        None => InvocationState::Paused,
+    };
+    Invocation {
+        problem: Some(failure.problem.clone()),
+        attempts: failure.attempts,
+        next_attempt_ms: failure.retry_at_ms,
+        workflow: pending.workflow,
+        ..in_state(state, &pending.fingerprint)
+    }
+}
+
 fn undecided(pending: PendingInvocation, is_running: bool) -> Invocation {
+    let ready_ms = pending.failure.as_ref().map(|last| last.ready.at_ms);
     let (state, attempts, problem) = match (pending.dead, pending.failure) {
         (Some(dead), _) => {
             let attempts = dead.attempts;
@@ -347,6 +376,7 @@ fn undecided(pending: PendingInvocation, is_running: bool) -> Invocation {
     Invocation {
         problem,
         attempts,
+        next_attempt_ms: ready_ms.filter(|_| state == InvocationState::Pending),
         workflow: pending.workflow,
         ..in_state(state, &pending.fingerprint)
     }

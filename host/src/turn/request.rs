@@ -94,6 +94,8 @@ pub(crate) struct Delivery {
     pub(crate) kind: MessageKind,
     /// The sender gets a reply.
     pub(crate) has_reply: bool,
+    /// The message is one attempt of a step. Its workflow decides about the next one.
+    pub(crate) is_step: bool,
 }
 
 impl MethodCall<'_> {
@@ -263,12 +265,14 @@ impl<'a> TurnRequest<'a> {
 impl TurnSource {
     /// The source of a call that delivers `message`.
     pub(crate) fn of_message(message: &ReadyMessage) -> Self {
+        let of_step = message.message.earlier_attempts();
         let delivery = Delivery {
             ready: message.key,
-            attempts: message.attempts,
+            attempts: of_step.unwrap_or(message.attempts),
             waiting_since_ms: message.waiting_since_ms,
             kind: message.message.kind(),
             has_reply: message.message.reply_to.is_some(),
+            is_step: of_step.is_some(),
         };
         let message = &message.message;
         match &message.async_invocation {

@@ -8,15 +8,20 @@
 //! | a failure of the cluster, or overload | it runs again; only an unfinished turn has the deadline for that |
 //!
 //! After the last attempt or the deadline, the work becomes a dead letter, unless its class
-//! [pauses](RetryPolicy::pauses).
+//! [pauses](RetryPolicy::pauses). A workflow that has begun is always paused instead.
+//!
+//! The message of a step is one attempt. The partition turns its retry into a reply that lets the
+//! workflow try again, and its dead letter into one that pauses the step.
 
 use std::time::Duration;
 
 use oprc_odgm::{MessageKind, ReadyKey, SettleAction, SettleMessage, shortened_problem};
 use oprc_types::catalog::{ClassLimits, ClassSettings, StuckTurnPolicy};
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::limits::{MESSAGE_ATTEMPTS_DEFAULT, NESTED_CALL_RETENTION_MS};
-use oprc_types::wire::TurnEffects;
+use oprc_types::limits::{
+    MESSAGE_ATTEMPTS_DEFAULT, NESTED_CALL_RETENTION_MS, WORKFLOW_ATTEMPTS_DEFAULT,
+};
+use oprc_types::wire::{OutcomeKind, TurnEffects};
 use oprc_wasm::is_slow_request;
 use tokio::time::Instant;
 
@@ -60,8 +65,9 @@ pub(crate) struct RetryPolicy {
 
 impl RetryPolicy {
     /// The policy for the messages and asynchronous calls of a class.
-    fn of_messages(settings: &ClassSettings) -> Self {
+    fn of_messages(settings: &ClassSettings, kind: MessageKind) -> Self {
         let attempts = match settings.message_attempts {
+            _ if kind == MessageKind::ResumedWorkflow => workflow_attempts(settings),
             0 => MESSAGE_ATTEMPTS_DEFAULT,
             attempts => attempts,
         };
@@ -82,6 +88,14 @@ impl RetryPolicy {
     /// Whether the attempt after `failed` earlier ones is the last.
     pub(crate) fn is_last_attempt(self, failed: u32) -> bool {
         failed + 1 >= self.attempts
+    }
+}
+
+/// The attempts of a turn or step of a workflow before it pauses, unless the step sets its own.
+pub(crate) fn workflow_attempts(settings: &ClassSettings) -> u32 {
+    match settings.message_attempts {
+        0 => WORKFLOW_ATTEMPTS_DEFAULT,
+        attempts => attempts,
     }
 }
 
@@ -134,12 +148,23 @@ pub(crate) fn decide_retry(
         waiting_since_ms,
         kind,
         has_reply,
+        is_step,
     } = source.delivery()?;
-    let policy = RetryPolicy::of_messages(settings);
+    let policy = RetryPolicy::of_messages(settings, kind);
     if is_final(problem, source) {
         // The failure is the outcome of the invocation, or the reply.
+        let mut reply = replies::failed(problem);
+        // The method has answered, so it must not run again because its error is too large.
+        if is_step
+            && reply
+                .problem
+                .as_ref()
+                .is_some_and(|sent| sent.code != problem.code)
+        {
+            reply.set_kind(OutcomeKind::Stuck);
+        }
         return Some(SettleMessage {
-            outcome: has_reply.then(|| replies::failed(problem)),
+            outcome: has_reply.then_some(reply),
             ..settle(ready, SettleAction::Consumed)
         });
     }
@@ -148,12 +173,9 @@ pub(crate) fn decide_retry(
         problem: Some(shortened_problem(problem)),
         ..settle(ready, SettleAction::Dead)
     };
-    // the state of an asynchronous invocation or of a job shows why it waits
-    let is_invocation = matches!(source, TurnSource::AsyncInvocation { .. });
-    let shown = (is_invocation || kind != MessageKind::Plain).then(|| shortened_problem(problem));
     let retry = |action, pause_ms| SettleMessage {
         retry_at_ms: now_ms + pause_ms,
-        problem: shown.clone(),
+        problem: Some(shortened_problem(problem)),
         ..settle(ready, action)
     };
 
@@ -184,7 +206,10 @@ pub(crate) fn decide_retry(
         }
         // another attempt would repeat nested calls that took effect
         Code::NondeterministicReplay => Some(dead()),
-        _ if policy.is_last_attempt(attempts) || is_slow_request(problem) => Some(dead()),
+        // each replay of the same code would end the same way
+        Code::Invalid | Code::WriteLimit if kind == MessageKind::ResumedWorkflow => Some(dead()),
+        _ if is_slow_request(problem) => Some(dead()),
+        _ if !is_step && policy.is_last_attempt(attempts) => Some(dead()),
         _ => Some(retry(SettleAction::Retry, backoff_ms(attempts))),
     }
 }
@@ -195,13 +220,17 @@ pub(crate) fn decide_retry(
 ///
 /// The call of an outside caller gets one attempt, so that it neither blocks the object's queue nor
 /// leaves dead letters. No failed turn ends a workflow that has begun: a deployment can repair it,
-/// and it may have something to compensate.
+/// and it may have something to compensate. For the same reason, only the method's own error ends a
+/// step.
 pub(crate) fn is_final(problem: &Problem, source: TurnSource) -> bool {
     let is_from_outside = match source {
         _ if source.kind() == Some(MessageKind::ResumedWorkflow) => return false,
         TurnSource::AsyncInvocation {
             is_from_outside, ..
         } => is_from_outside,
+        TurnSource::Message { delivery, .. } if delivery.is_step => {
+            return problem.kind() == Code::FunctionError;
+        }
         _ if source.has_reply() => false,
         _ => return false,
     };

@@ -8,6 +8,7 @@
 //! | [`relay`] | delivers the outboxes to other partitions, until each message is accepted |
 //! | [`timers`], [`schedules`] | send the messages that are due |
 //! | [`outcome_expiry`] | moves the clock of stored outcomes while no commit does |
+//! | [`workflow_expiry`] | deletes ended workflows after their retention |
 //! | [`index_builder`] | defines indexes, and adds the existing objects to them |
 //! | [`purge`] | deletes the data of purged classes |
 
@@ -18,6 +19,7 @@ mod relay;
 mod schedules;
 mod supervisor;
 mod timers;
+mod workflow_expiry;
 
 pub(crate) use self::index_builder::maintain_indexes;
 pub(crate) use self::outcome_expiry::expire_outcomes;
@@ -26,3 +28,4 @@ pub(crate) use self::relay::{RelayContext, relay_messages};
 pub(crate) use self::schedules::{has_due_schedule, run_schedules};
 pub(crate) use self::supervisor::while_leading;
 pub(crate) use self::timers::fire_timers;
+pub(crate) use self::workflow_expiry::expire_workflows;

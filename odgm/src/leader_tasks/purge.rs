@@ -13,11 +13,14 @@ use oprc_types::wire::JobKind;
 
 use crate::catalog::SharedCatalog;
 use crate::messaging::keys;
+use crate::messaging::keys::KeyParts as _;
 use crate::partition::handle::Partition;
 use crate::purge::{
     classes_with, dead_letter_owners, locked_objects, timers_of_classes, unpurged_classes,
 };
-use crate::records::{ChangeDeadLetters, DeadLetterAction, JobAddress, PurgeClass, ReadyKey};
+use crate::records::{
+    ChangeDeadLetters, DeadLetterAction, JobAddress, JobRecord, PurgeClass, ReadyKey,
+};
 use crate::storage::PageRange;
 
 /// Interval at which the leader searches again. A turn that began before the purge may have
@@ -73,6 +76,9 @@ async fn purge_all(
     for class in catalog.purged(classes_with(state, keys::JOB)?) {
         end_jobs(partition, class, JobKind::Workflow).await?;
         end_jobs(partition, class, JobKind::Task).await?;
+    }
+    for class in catalog.purged(classes_with(state, keys::ENDED_WORKFLOW)?) {
+        delete_ended_workflows(partition, class).await?;
     }
     let classes = BTreeSet::from_iter(catalog.purged(state.run_search(unpurged_classes).await?));
     if !classes.is_empty() {
@@ -196,5 +202,28 @@ async fn end_jobs(partition: &Partition, class: ClassId, kind: JobKind) -> Resul
         });
         let jobs: Vec<_> = jobs.collect();
         partition.cancel_jobs(&jobs, true).await?;
+    }
+}
+
+/// Deletes the ended workflows of a purged class.
+async fn delete_ended_workflows(partition: &Partition, class: ClassId) -> Result<(), Problem> {
+    let prefix = keys::ENDED_WORKFLOW.class(class);
+    let mut after = Vec::new();
+    loop {
+        let range = PageRange {
+            after: &after,
+            items: JOBS_PER_ENTRY,
+            bytes: BYTES_PER_ENTRY,
+        };
+        let page = partition.messages().page::<JobRecord>(&prefix, range)?;
+        let mut expiries = Vec::new();
+        for (position, job) in page.items {
+            after = position;
+            expiries.extend(job.end.map(|end| end.expiry));
+        }
+        partition.forget_workflows(&expiries).await?;
+        if !page.more {
+            return Ok(());
+        }
     }
 }

@@ -19,6 +19,12 @@
 //! | `09 04, class number, object` | number and size of the asynchronous calls that wait for the object |
 //! | `09 05, class number, kind, object, name` | a task or a workflow |
 //! | `09 06, workflow, position` | an entry in the journal of a workflow |
+//! | `09 07, workflow` | the positions of these entries |
+//! | `09 08, workflow` | nothing: the workflow is paused |
+//! | `09 09, workflow, step` | names the child workflow that this step has started |
+//! | `09 0a, class number, state, object, workflow` | a workflow that has ended |
+//! | `09 0b, time, index, nth` | names an ended workflow that is deleted at this time |
+//! | `09 0c, message` | why the message waits for another attempt |
 //! | `0a 00, to partition` | bounds of the outbox for this partition |
 //! | `0a 01, from partition` | high-water mark: number of the last message accepted from this partition |
 //! | `0b, class, index, nth` | a dead letter |
@@ -33,7 +39,7 @@ use oprc_types::id::{ClassId, ClassName, PartitionId};
 use oprc_types::wire::JobKind;
 
 use crate::error::OdgmError;
-use crate::records::{DeadLetterKey, JobAddress, Message, ReadyKey};
+use crate::records::{DeadLetterKey, EndState, JobAddress, Message, ReadyKey};
 use crate::storage::key_encoding::{push_text, take_text};
 
 pub(super) const CLOCK: Kind = Kind(&[0x04]);
@@ -53,6 +59,12 @@ pub(crate) const INVOCATION: Kind = Kind(&[0x09, 0x03]);
 pub(super) const QUEUED_INVOCATIONS: Kind = Kind(&[0x09, 0x04]);
 pub(crate) const JOB: Kind = Kind(&[0x09, 0x05]);
 pub(super) const JOURNAL: Kind = Kind(&[0x09, 0x06]);
+pub(super) const JOURNAL_INDEX: Kind = Kind(&[0x09, 0x07]);
+pub(super) const PAUSED_WORKFLOW: Kind = Kind(&[0x09, 0x08]);
+pub(super) const CHILD_WORKFLOW: Kind = Kind(&[0x09, 0x09]);
+pub(crate) const ENDED_WORKFLOW: Kind = Kind(&[0x09, 0x0a]);
+pub(super) const WORKFLOW_EXPIRY: Kind = Kind(&[0x09, 0x0b]);
+pub(super) const FAILURE: Kind = Kind(&[0x09, 0x0c]);
 pub(super) const OUTBOX: Kind = Kind(&[0x0a, 0x00]);
 pub(crate) const HIGH_WATER_MARK: Kind = Kind(&[0x0a, 0x01]);
 
@@ -159,6 +171,23 @@ pub(crate) fn jobs(class: ClassId, kind: JobKind) -> Vec<u8> {
 /// A task or a workflow.
 pub(crate) fn job(job: JobAddress<'_>) -> Vec<u8> {
     jobs(job.class, job.kind).text(job.object).raw(job.name)
+}
+
+/// An entry in the journal of a workflow.
+pub(super) fn journal_entry(workflow: &str, position: u64) -> Vec<u8> {
+    JOURNAL.text(workflow).number(position)
+}
+
+/// The prefix of the workflows of a class that have ended in this state.
+pub(super) fn ended_workflows(class: ClassId, state: EndState) -> Vec<u8> {
+    ENDED_WORKFLOW.class(class).raw([state as u8])
+}
+
+/// A workflow that has ended.
+pub(super) fn ended_workflow(job: JobAddress<'_>, state: EndState) -> Vec<u8> {
+    ended_workflows(job.class, state)
+        .text(job.object)
+        .raw(job.name)
 }
 
 /// A dead letter.

@@ -3,6 +3,7 @@
 
 use oprc_types::limits::MIB;
 
+use super::apply::NEVER_MS;
 use super::reads::Messages;
 use crate::error::OdgmError;
 use crate::messaging::keys;
@@ -27,6 +28,8 @@ pub(crate) struct QueueDepths {
     pub(crate) outbox: u64,
     pub(crate) timers: u64,
     pub(crate) dead: u64,
+    /// Workflows that wait for an operator.
+    pub(crate) paused: u64,
 }
 
 impl QueueDepths {
@@ -38,16 +41,17 @@ impl QueueDepths {
             outbox: self.outbox + other.outbox,
             timers: self.timers + other.timers,
             dead: self.dead + other.dead,
+            paused: self.paused + other.paused,
         }
     }
 
     /// How many records were read to find these numbers.
     pub(crate) fn counted(&self) -> u64 {
-        self.inbox + self.timers + self.dead
+        self.inbox + self.timers + self.dead + self.paused
     }
 
-    /// Counts the messages of a partition. `limit` bounds the inbox, the timers and the dead
-    /// letters, each on its own.
+    /// Counts the messages of a partition. `limit` bounds the inbox, the timers, the dead letters
+    /// and the paused workflows, each on its own.
     pub(crate) fn count(stored: Messages<'_>, limit: u64, now_ms: u64) -> Result<Self, OdgmError> {
         let scan = |kind: keys::Kind| stored.prefix(kind.0).uncached();
         let count = |kind| {
@@ -60,6 +64,7 @@ impl QueueDepths {
             outbox: outboxes.sum::<Result<_, _>>()?,
             timers: count(keys::TIMER)?,
             dead: count(keys::DEAD_LETTER)?,
+            paused: count(keys::PAUSED_WORKFLOW)?,
             ..Self::default()
         };
         // The queues are visited in the order in which they are ready, so waiting workflows cannot
@@ -73,7 +78,7 @@ impl QueueDepths {
             let ready: ReadyRecord = decode(value)?;
             // The run of a task counts as lost from its start until it is settled.
             let is_running = ready.lost_runs > 0;
-            let is_waiting = at_ms > now_ms && ready.attempts == 0;
+            let is_waiting = at_ms == NEVER_MS || (at_ms > now_ms && ready.attempts == 0);
             if ready.job.is_some() && (is_running || is_waiting) {
                 skipped += 1;
                 continue;
@@ -150,7 +155,8 @@ mod tests {
                 ready_ms: Some(first.at_ms),
                 outbox: 4,
                 timers: 5,
-                dead: 0
+                dead: 0,
+                paused: 0
             }
         );
         message_entry(&state, 2, 2_000, |messages| {

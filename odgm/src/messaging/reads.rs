@@ -12,8 +12,9 @@ use super::keys;
 use super::keys::KeyParts as _;
 use crate::error::OdgmError;
 use crate::records::{
-    DeadLetterKey, DeadLetterRecord, JobAddress, JobRecord, JournalEntry, Message, OutboxRecord,
-    PendingInvocation, ReadyKey, ReadyRecord, TimerRecord,
+    DeadLetterKey, DeadLetterRecord, EndState, InvocationFailure, JobAddress, JobRecord,
+    JournalEntry, JournalIndex, Message, OutboxRecord, PendingInvocation, ReadyKey, ReadyRecord,
+    TimerRecord,
 };
 use crate::storage::scan::decode;
 use crate::storage::{PageRange, RecordPage, ReplicaState, Wakeups, scan};
@@ -269,10 +270,53 @@ impl<'s> Messages<'s> {
         self.page(&keys::jobs(class, kind).text(object), range)
     }
 
-    /// The journal of the workflow with this id; empty if it has ended.
-    pub fn journal(self, workflow: &str) -> Result<Vec<JournalEntry>, OdgmError> {
-        let entries = self.prefix(&keys::JOURNAL.text(workflow));
-        entries.values().collect()
+    /// A workflow that has ended, until its retention is over.
+    pub fn ended_workflow(self, job: JobAddress<'_>) -> Result<Option<JobRecord>, OdgmError> {
+        let read = |state| self.get(&keys::ended_workflow(job, state)).transpose();
+        EndState::ALL.into_iter().find_map(read).transpose()
+    }
+
+    /// Like [`Self::jobs`], for the workflows that have ended in this state.
+    pub fn ended_workflows(
+        self,
+        class: ClassId,
+        state: EndState,
+        object: Option<&str>,
+        range: PageRange<'_>,
+    ) -> Result<RecordPage<JobRecord>, OdgmError> {
+        self.page(&keys::ended_workflows(class, state).text(object), range)
+    }
+
+    /// The first `limit` expiries of ended workflows in a range of keys.
+    pub(crate) fn workflow_expiries(
+        self,
+        range: Range<ReadyKey>,
+        limit: usize,
+    ) -> Result<Vec<ReadyKey>, OdgmError> {
+        let [start, end] = [range.start, range.end].map(|at| keys::WORKFLOW_EXPIRY.at(at));
+        let expiries = self.range(&start, &end).map(|key, _| keys::parse_at(key));
+        expiries.take(limit).collect()
+    }
+
+    /// The journal of the workflow with this id, with the position of each entry. It remains as
+    /// long as the record of the workflow.
+    pub fn journal(self, workflow: &str) -> Result<Vec<(u64, JournalEntry)>, OdgmError> {
+        let index: Option<JournalIndex> = self.get(&keys::JOURNAL_INDEX.raw(workflow))?;
+        let mut entries = Vec::new();
+        for range in index.unwrap_or_default().ranges() {
+            let [start, end] = [range.start, range.end].map(|at| keys::journal_entry(workflow, at));
+            let mut records = self.range(&start, &end);
+            while let Some((mut key, value)) = records.next_record()? {
+                let position = u64::from_be_bytes(keys::take_last(&mut key)?);
+                entries.push((position, decode(value)?));
+            }
+        }
+        Ok(entries)
+    }
+
+    /// The last failure of a queued message that gets another attempt.
+    pub fn backing_off(self, message: &Message) -> Result<Option<InvocationFailure>, OdgmError> {
+        self.get(&keys::FAILURE.raw(&message.id))
     }
 
     /// The first timers in a range of keys: up to `items` and `bytes`, but at least one.

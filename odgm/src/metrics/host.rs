@@ -329,6 +329,11 @@ impl Odgm {
             "oprc_odgm_dead_letters",
             "Messages that have used up their attempts.",
             total.dead,
+        )?;
+        encoder.gauge(
+            "oprc_odgm_paused_workflows",
+            "Workflows that wait for an operator to retry them.",
+            total.paused,
         )
     }
 }

@@ -188,15 +188,16 @@ fn large_result_bytes(commit: &Commit) -> usize {
     if_above(SMALL_RESULT_BYTES_MAX, bytes)
 }
 
-/// The size of values, events, a suspension, and problems unless they are small. A settled message
-/// only moves, or its reply takes its place.
+/// The size of values, events, a workflow's progress, and problems unless they are small. A settled
+/// message only moves, or its reply or the end of its workflow takes its place.
 fn data_bytes(commit: &Commit) -> usize {
     let settle = commit.settle.as_ref();
+    let progress = settle.and_then(|settle| settle.progress.as_ref());
     let problem_bytes = optional_bytes(settle.and_then(|settle| settle.problem.as_ref()))
         + optional_bytes(commit.released.as_ref().map(|call| &call.problem));
     list_bytes(commit.writes.iter().filter(|write| write.value.is_some()))
         + list_bytes(&commit.emitted)
-        + optional_bytes(settle.and_then(|settle| settle.suspension.as_ref()))
+        + optional_bytes(progress.filter(|progress| progress.end.is_none()))
         + if_above(SMALL_PROBLEM_BYTES_MAX, problem_bytes)
 }
 

@@ -21,7 +21,7 @@ use crate::objects::CommittedState as _;
 use crate::raft::{Command, Reply};
 use crate::records::{
     AcceptMessages, Change, ChangeDeadLetters, Commit, CommitOutcome, CommitReply,
-    EnqueueInvocation, EnqueueResult, JobAddress, Message, MessageCommand, MessageKind,
+    EnqueueInvocation, EnqueueResult, JobAddress, KeyList, Message, MessageCommand, MessageKind,
     MessageOperation, MessageReply, OutgoingMessage, PartitionMessages, PurgeQueues, ReadyKey,
     Rejection, SettleAction, SettleMessage, SharedOperation, StoredOutcome,
 };
@@ -34,6 +34,8 @@ const ATTEMPTS_MAX: usize = 16;
 const DEAD_LETTER_BYTES_PER_ENTRY: usize = MIB;
 /// Delivery queues that a purge examines for one entry.
 const QUEUES_PER_ENTRY: usize = 1_024;
+/// Messages whose back-off one entry ends. Every replica decodes them.
+const RETRIES_PER_ENTRY: usize = 16;
 /// How far [`Partition::ready_entries`] looks ahead.
 pub const READY_HORIZON: Duration = Duration::from_secs(10);
 
@@ -394,14 +396,75 @@ impl Partition {
         jobs: &[JobAddress<'_>],
         terminates: bool,
     ) -> Result<(), Problem> {
-        let cancellation = |job: &JobAddress<'_>| {
-            let kind = match job.kind {
-                JobKind::Task => MessageKind::CancelTask,
-                JobKind::Workflow if terminates => MessageKind::TerminateWorkflow,
-                JobKind::Workflow => MessageKind::CancelWorkflow,
+        let kind = |job| match job {
+            JobKind::Task => MessageKind::CancelTask,
+            JobKind::Workflow if terminates => MessageKind::TerminateWorkflow,
+            JobKind::Workflow => MessageKind::CancelWorkflow,
+        };
+        self.send_to_jobs(jobs, kind).await
+    }
+
+    /// Lets workflows and their failed steps run now, with all their attempts.
+    ///
+    /// # Errors
+    /// Those of [`Partition::commit`].
+    pub async fn retry_workflows(&self, workflows: &[JobAddress<'_>]) -> Result<(), Problem> {
+        self.send_to_jobs(workflows, |_| MessageKind::RetryWorkflow)
+            .await
+    }
+
+    /// Ends the back-off of ready messages. Returns how many of them were not due yet.
+    ///
+    /// # Errors
+    /// Those of [`Self::change_dead_letters`].
+    pub async fn run_now(&self, keys: Vec<ReadyKey>) -> Result<u64, Problem> {
+        let mut total = 0;
+        for keys in keys.chunks(RETRIES_PER_ENTRY) {
+            let list = KeyList {
+                keys: keys.to_vec(),
             };
+            total += self.change_messages(MessageOperation::RunNow(list)).await?;
+        }
+        Ok(total)
+    }
+
+    /// Deletes the records and journals of ended workflows. Returns how many there were.
+    ///
+    /// # Errors
+    /// Those of [`Self::change_dead_letters`].
+    pub async fn purge_ended_workflows(
+        &self,
+        workflows: &[JobAddress<'_>],
+    ) -> Result<u64, Problem> {
+        let mut expiries = Vec::new();
+        for workflow in workflows {
+            let record = self.messages().ended_workflow(*workflow)?;
+            expiries.extend(record.and_then(|job| job.end).map(|end| end.expiry));
+        }
+        self.forget_workflows(&expiries).await?;
+        Ok(expiries.len() as u64)
+    }
+
+    /// Deletes the ended workflows with these expiries, with several entries if they are large.
+    pub(crate) async fn forget_workflows(&self, mut expiries: &[ReadyKey]) -> Result<(), Problem> {
+        while !expiries.is_empty() {
+            let keys = expiries.to_vec();
+            let forget = MessageOperation::ForgetWorkflows(KeyList { keys });
+            let handled = self.change_messages(forget).await?;
+            expiries = &expiries[handled as usize..];
+        }
+        Ok(())
+    }
+
+    /// Commits a message without content for each job.
+    async fn send_to_jobs(
+        &self,
+        jobs: &[JobAddress<'_>],
+        kind: impl Fn(JobKind) -> MessageKind,
+    ) -> Result<(), Problem> {
+        let request = |job: &JobAddress<'_>| {
             let message = Message {
-                kind: kind as i32,
+                kind: kind(job.kind) as i32,
                 class_number: Some(job.class),
                 object: job.object.to_owned(),
                 key: job.name.to_owned(),
@@ -415,7 +478,7 @@ impl Partition {
         };
         let record = Commit {
             term: self.leader_term()?,
-            sends: jobs.iter().map(cancellation).collect(),
+            sends: jobs.iter().map(request).collect(),
             ..Commit::default()
         };
         self.commit_messages(record).await.map(drop)

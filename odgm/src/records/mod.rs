@@ -35,17 +35,17 @@ pub use self::locks::{
     BeginLock, LockChange, LockTotals, NewInputs, ObjectLock, PlannedOutcome, ReplaceTurn,
 };
 pub(crate) use self::messaging::{
-    AcceptMessages, EnqueueInvocation, FireTimers, MessageCommand, MessageOperation, MessageReply,
-    OutboxRecord, PurgeQueues, QueueRecord, ReadyRecord, RunSchedule, TimerRecord, Totals,
-    TrimOutbox,
+    AcceptMessages, EnqueueInvocation, FireTimers, JobReference, JournalIndex, KeyList,
+    MessageCommand, MessageOperation, MessageReply, OutboxRecord, PurgeQueues, QueueRecord,
+    ReadyRecord, RunSchedule, TimerRecord, Totals, TrimOutbox,
 };
 pub use self::messaging::{
     AsyncInvocation, ChangeDeadLetters, DeadLetterAction, DeadLetterKey, DeadLetterRecord,
-    EXPIRY_TIMER, EnqueueResult, InvocationFailure, JobAddress, JobRecord, JournalEntry,
-    JournalEvent, Message, MessageEffects, MessageKind, OutgoingMessage, PendingInvocation,
-    Progress, ReadyKey, ReleasedCall, ReplyAddress, RunStart, SentAttempt, SettleAction,
-    SettleMessage, StepEnd, StepFailure, StepStart, TimerTotals, WorkflowEnd, field_timer,
-    shortened_problem, step_task_key,
+    EXPIRY_TIMER, EndState, EnqueueResult, InvocationFailure, JobAddress, JobEnd, JobRecord,
+    JournalEntry, JournalEvent, Message, MessageEffects, MessageKind, OutgoingMessage,
+    PendingInvocation, Progress, ReadyKey, ReleasedCall, ReplyAddress, RunStart, SentAttempt,
+    SettleAction, SettleMessage, StepEnd, StepFailure, StepStart, TimerTotals, WorkflowEnd,
+    field_timer, shortened_problem, step_task_key,
 };
 pub(crate) use self::object::{ObjectRecord, SMALL_BYTES_MAX, TIME_PREFIX};
 pub(crate) use self::outcomes::StoredOutcomeRecord;

@@ -189,9 +189,12 @@ fn apply_messages(messages: &mut MessageTransaction<'_>, commit: &Commit) -> Res
         messaging::send_parked_timers(messages, commit.class, &commit.object)?;
     }
 
-    for outgoing in &commit.sends {
-        messaging::send(messages, commit.class, outgoing)?;
-    }
+    messaging::send_all(
+        messages,
+        commit.class,
+        &commit.sends,
+        commit.settle.as_ref(),
+    )?;
     if let Some(released) = &commit.released {
         messaging::add_released(messages, released)?;
     }

@@ -53,6 +53,8 @@ pub enum InvocationState {
     Done = 2,
     /// It failed and is not retried.
     Failed = 3,
+    /// Its workflow has a problem, and continues when an operator retries it.
+    Paused = 4,
 }
 
 impl InvocationState {
@@ -63,6 +65,7 @@ impl InvocationState {
             Self::Running => "running",
             Self::Done => "done",
             Self::Failed => "failed",
+            Self::Paused => "paused",
         }
     }
 }
@@ -81,11 +84,10 @@ pub struct Invocation {
     /// which `problem` then says.
     #[prost(message, optional, tag = "3")]
     pub invoked: Option<Invoked>,
-    /// The error. For a pending call, that of the last attempt.
+    /// The error. For a pending or paused call, that of the last attempt.
     #[prost(message, optional, tag = "4")]
     pub problem: Option<Problem>,
-    /// For a pending call or a dead letter, the number of failed attempts. A dead letter has no
-    /// more unless an operator requests one. 0 otherwise.
+    /// For a pending or paused call or a dead letter, the number of failed attempts; 0 otherwise.
     #[prost(uint32, tag = "5")]
     pub attempts: u32,
     /// For [`Submit`]: the call had been accepted before.
@@ -94,6 +96,9 @@ pub struct Invocation {
     /// The id of the workflow that the call runs, until that ends or is a dead letter.
     #[prost(string, optional, tag = "7")]
     pub workflow: Option<String>,
+    /// When the attempt after a failed one is due, in milliseconds since the Unix epoch.
+    #[prost(uint64, optional, tag = "8")]
+    pub next_attempt_ms: Option<u64>,
 }
 
 /// Length of [`Invocation::fingerprint`].

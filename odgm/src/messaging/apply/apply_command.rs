@@ -1,7 +1,10 @@
 //! Applies the log entries that change messages without a turn.
 
 use super::transaction::MessageTransaction;
-use super::{dead_letters, delivery_queues, invocation_index, outbox, replies, schedules, timers};
+use super::{
+    backoff, dead_letters, delivery_queues, ended_workflows, invocation_index, outbox, replies,
+    schedules, timers,
+};
 use crate::error::OdgmError;
 use crate::messaging::keys;
 use crate::records::{
@@ -37,6 +40,11 @@ pub(crate) fn apply_command(
             purged.len() as u64
         }
         MessageOperation::ChangeDeadLetters(change) => dead_letters::change(messages, change)?,
+        MessageOperation::RunNow(list) => {
+            let run_now = |key: &_| backoff::run_now(messages, *key).map(u64::from);
+            list.keys.iter().map(run_now).sum::<Result<u64, _>>()?
+        }
+        MessageOperation::ForgetWorkflows(list) => ended_workflows::forget(messages, &list.keys)?,
         MessageOperation::RunSchedule(run) => schedules::run(messages, run)?,
         MessageOperation::Enqueue(call) => {
             return enqueue_invocation(messages, call).map(MessageReply::Enqueued);

@@ -27,11 +27,8 @@ pub(crate) fn add_released(
     Ok(())
 }
 
-/// Stores a dead letter, and returns its key.
-pub(super) fn add(
-    messages: &mut MessageTransaction<'_>,
-    mut letter: DeadLetterRecord,
-) -> DeadLetterKey {
+/// Stores a dead letter.
+pub(super) fn add(messages: &mut MessageTransaction<'_>, mut letter: DeadLetterRecord) {
     let ReadyKey { index, nth, .. } = messages.new_key(0);
     let key = DeadLetterKey { index, nth };
     messages.put(keys::dead_letter(&letter.message.class, key), &letter);
@@ -44,7 +41,6 @@ pub(super) fn add(
         ..PendingInvocation::default()
     };
     invocation_index::add(messages, &message, call);
-    key
 }
 
 /// Retries or deletes dead letters. Returns how many it has changed. Those of synchronous calls are

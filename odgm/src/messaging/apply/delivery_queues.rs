@@ -128,6 +128,9 @@ fn remove_first(
 ) -> Result<Option<ReadyRecord>, OdgmError> {
     invocation_index::remove(messages, message)?;
     count(messages, message, -1)?;
+    if ready.has_failure {
+        messages.delete(keys::FAILURE.raw(&message.id));
+    }
     messages.delete(keys::queued_message(&ready.queue, ready.number));
     let key = keys::QUEUE.raw(&ready.queue);
     let mut bounds: QueueRecord = messages.get(&key)?.unwrap_or_default();

@@ -33,6 +33,8 @@ fn with_reply(mut outgoing: OutgoingMessage, workflow: Option<String>) -> Outgoi
         method: "done".into(),
         key: workflow.as_ref().map_or("", |_| "charge").into(),
         workflow,
+        step: 7,
+        earlier_attempts: 0,
     }));
     outgoing
 }
@@ -72,15 +74,15 @@ fn take_replies(partition: &mut TestPartition) -> Vec<OutcomeKind> {
 }
 
 /// Lets the first ready message wait, with one more entry.
-fn suspend(partition: &mut TestPartition, read_entries: u64) {
-    let suspension = Suspension {
+fn suspend(partition: &mut TestPartition, read_until: u64) {
+    let progress = Progress {
         class: ClassId(1),
-        read_entries,
+        read_until,
         entries: vec![JournalEntry::default()],
-        ..Suspension::default()
+        ..Progress::default()
     };
     let settle = SettleMessage {
-        suspension: Some(Box::new(suspension)),
+        progress: Some(Box::new(progress)),
         ..settlement(first(partition), SettleAction::Suspend)
     };
     partition.settle(1, &settle);

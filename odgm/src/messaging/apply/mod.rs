@@ -4,14 +4,18 @@
 mod apply_command;
 #[cfg(test)]
 mod async_invocation_tests;
+mod backoff;
 mod dead_letters;
 mod delivery_queues;
+mod ended_workflows;
 #[cfg(test)]
 mod fuzz_tests;
+mod handover;
 mod invocation_index;
 mod job_index;
 #[cfg(test)]
 mod job_tests;
+mod journal;
 mod outbox;
 #[cfg(test)]
 mod recovery_tests;
@@ -32,16 +36,18 @@ mod transaction;
 mod workflows;
 
 pub(crate) use self::apply_command::apply_command;
+pub use self::backoff::NEVER_MS;
 pub(crate) use self::dead_letters::add_released;
 pub(crate) use self::delivery_queues::is_ready;
 pub(crate) use self::invocation_index::mark_cancelled;
 pub(crate) use self::schedules::purge as purge_schedules;
-pub(crate) use self::send::{cancel_all, send};
+#[cfg(test)]
+pub(crate) use self::send::send;
+pub(crate) use self::send::{cancel_all, send_all};
 pub(crate) use self::settlement::{settle, settle_purged};
 pub(crate) use self::timers::{
     cancel as cancel_timer, has_timer, purge as purge_timers, send_parked as send_parked_timers,
 };
 pub(crate) use self::transaction::{MessageStore, MessageTransaction, Record, Records};
-pub use self::workflows::NEVER_MS;
 #[cfg(test)]
 use crate::records::*;

@@ -33,8 +33,6 @@ pub(super) fn finish(
         return Ok(());
     };
 
-    // The text becomes part of the state, so all builds must have the same one.
-    let deleted = || Outcome::failed(Problem::new(Code::Conflict, "the message was deleted"));
     let job = message.job();
     let mut reply = Message {
         from_class: message.class.clone(),
@@ -48,7 +46,8 @@ pub(super) fn finish(
             .filter(|_| to.key.is_empty())
             .map_or(&*to.key, |job| job.name)
             .to_owned(),
-        outcome: Some(outcome.unwrap_or_else(deleted)),
+        outcome: Some(outcome.unwrap_or_else(|| deleted(message))),
+        step: to.step,
         depth: message.depth,
         traceparent: message.traceparent.clone(),
         ..Message::default()
@@ -56,6 +55,17 @@ pub(super) fn finish(
 
     messages.assign_id(&mut reply)?;
     outbox::route(messages, &reply, to.partition)
+}
+
+/// The reply to a message that is deleted without a run. A step is cancelled, because its workflow
+/// would answer a failure with the next attempt.
+fn deleted(message: &Message) -> Outcome {
+    // The text becomes part of the state, so all builds must have the same one.
+    let mut outcome = Outcome::failed(Problem::new(Code::Conflict, "the message was deleted"));
+    if message.sending_step().is_some() {
+        outcome.set_kind(OutcomeKind::Cancelled);
+    }
+    outcome
 }
 
 /// Cancels a task, if it is unfinished. Its host stops it when it finds that the message is no

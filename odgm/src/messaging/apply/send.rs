@@ -2,22 +2,49 @@
 
 use oprc_types::id::ClassId;
 
+use super::handover::Handover;
 use super::transaction::MessageTransaction;
 use super::{job_index, outbox, replies, timers, workflows};
 use crate::error::OdgmError;
 use crate::messaging::keys;
 use crate::messaging::keys::KeyParts as _;
-use crate::records::{JournalEvent, Message, MessageKind, OutgoingMessage, ReadyKey, Totals};
+use crate::records::{
+    JournalEvent, Message, MessageKind, OutgoingMessage, ReadyKey, SettleMessage, Totals,
+};
 
-/// Sends a message of a commit, or stores it as a timer. `class` is the number of the sender's
-/// class.
+/// Sends the messages of a commit, or stores them as timers. `class` is the number of the sender's
+/// class, and `settle` is what the commit does next.
 ///
 /// # Errors
-/// The kind of the message is unknown to this build, or a stored record cannot be read.
+/// The kind of a message is unknown to this build, or a stored record cannot be read.
+pub(crate) fn send_all(
+    messages: &mut MessageTransaction<'_>,
+    class: ClassId,
+    sends: &[OutgoingMessage],
+    settle: Option<&SettleMessage>,
+) -> Result<(), OdgmError> {
+    let mut handover = Handover::of(messages, settle)?;
+    for outgoing in sends {
+        send_one(messages, class, outgoing, handover.as_mut())?;
+    }
+    Ok(())
+}
+
+/// Sends the only message of a commit.
+#[cfg(test)]
 pub(crate) fn send(
     messages: &mut MessageTransaction<'_>,
     class: ClassId,
     outgoing: &OutgoingMessage,
+) -> Result<(), OdgmError> {
+    send_one(messages, class, outgoing, None)
+}
+
+fn send_one(
+    messages: &mut MessageTransaction<'_>,
+    class: ClassId,
+    outgoing: &OutgoingMessage,
+    handover: Option<&mut Handover<'_>>,
 ) -> Result<(), OdgmError> {
     let message = &outgoing.message;
     let kind = MessageKind::try_from(message.kind)
@@ -28,24 +55,35 @@ pub(crate) fn send(
         MessageKind::Signal => add_input(JournalEvent::Signal(message.payload.clone())),
         MessageKind::CancelWorkflow => add_input(JournalEvent::Cancel(false)),
         MessageKind::TerminateWorkflow => add_input(JournalEvent::Cancel(true)),
+        MessageKind::RetryWorkflow => add_input(JournalEvent::Retry(())),
         MessageKind::CancelTask => {
             let class = message.class_number.unwrap_or(class);
             replies::cancel_task(messages, class, &message.object, &message.key)
         }
+        MessageKind::CancelChild => {
+            // The call is still in this partition if its class was deployed after it was sent. So
+            // the cancellation queues up here first, and is forwarded behind it.
+            let mut outgoing = outgoing.clone();
+            outgoing.to_partition = messages.partition;
+            send_call(messages, class, &mut outgoing)
+        }
         MessageKind::Task => {
             replies::cancel_task(messages, class, &message.from_object, &message.key)?;
-            send_call(messages, class, outgoing.clone())
+            send_call(messages, class, &mut outgoing.clone())
         }
         MessageKind::Plain | MessageKind::Workflow | MessageKind::ResumedWorkflow => {
-            send_call(messages, class, outgoing.clone())
+            let mut sent = outgoing.clone();
+            send_call(messages, class, &mut sent)?;
+            handover.map_or(Ok(()), |handover| handover.offer(messages, &sent.message))
         }
     }
 }
 
+/// Gives a message its id, and routes it or stores it as a timer.
 fn send_call(
     messages: &mut MessageTransaction<'_>,
     class: ClassId,
-    mut outgoing: OutgoingMessage,
+    outgoing: &mut OutgoingMessage,
 ) -> Result<(), OdgmError> {
     outgoing.message.sender_number = Some(class);
     let key = messages.assign_id(&mut outgoing.message)?;
@@ -64,8 +102,7 @@ fn send_call(
     // A workflow that an object starts on itself gets the signals that follow, also while it waits
     // behind timers.
     let message = &outgoing.message;
-    let is_own = message.class_number == Some(class) && message.object == message.from_object;
-    if is_due && is_own && outgoing.key.is_none() {
+    if is_due && message.is_to_sender() && outgoing.key.is_none() {
         job_index::add(messages, message)?;
     }
 
@@ -73,7 +110,7 @@ fn send_call(
         at_ms: outgoing.due_ms.max(now_ms),
         ..key
     };
-    timers::set(messages, class, at, outgoing)
+    timers::set(messages, class, at, outgoing.clone())
 }
 
 /// Cancels all timers, tasks and workflows of an object, because it is deleted.

@@ -1,18 +1,19 @@
 //! Settles ready messages: decides what happens to a message after its turn.
 
 use oprc_types::error::{Code, Problem};
-use oprc_types::wire::{Outcome, TurnEffects};
+use oprc_types::wire::{Outcome, OutcomeKind, TurnEffects};
 
+use super::backoff::NEVER_MS;
 use super::transaction::MessageTransaction;
 use super::{
-    dead_letters, delivery_queues, invocation_index, job_index, outbox, replies, workflows,
+    backoff, dead_letters, delivery_queues, invocation_index, job_index, outbox, replies, workflows,
 };
 use crate::error::OdgmError;
 use crate::messaging::keys;
 use crate::messaging::keys::KeyParts as _;
 use crate::records::{
-    DeadLetterRecord, InvocationFailure, JobRecord, Message, MessageKind, PendingInvocation,
-    ReadyKey, ReadyRecord, SettleAction, SettleMessage,
+    DeadLetterRecord, JobRecord, Message, MessageKind, ReadyKey, ReadyRecord, SettleAction,
+    SettleMessage,
 };
 
 /// Settles a ready message. A message that was settled before does not change.
@@ -39,53 +40,83 @@ pub(crate) fn settle(
             messages.update(ready.job, |job: &mut JobRecord| job.runs += 1)
         }
         SettleAction::Suspend => {
-            let missing = || OdgmError::corrupt("a commit in the log", "it has no suspension");
-            let suspension = settle.suspension.as_ref().ok_or_else(missing)?;
-            workflows::suspend(messages, ready, suspension)
+            let missing = || OdgmError::corrupt("a commit in the log", "it has no progress");
+            let progress = settle.progress.as_ref().ok_or_else(missing)?;
+            workflows::suspend(messages, ready, progress)
         }
-        SettleAction::Retry => {
+        SettleAction::Retry | SettleAction::Dead => {
             ready.attempts += 1;
             ready.waiting_since_ms = None;
-            run_again(messages, settle, ready)
-        }
-        SettleAction::Postpone => run_again(messages, settle, ready),
-        SettleAction::Consumed | SettleAction::Forward | SettleAction::Dead => {
             let message = delivery_queues::first(messages, &ready)?;
-            let is_cancelled = invocation_index::remove(messages, &message)?;
-            delivery_queues::pop(messages, &ready, &message)?;
-
-            if action == SettleAction::Consumed {
-                replies::finish(messages, &message, settle.outcome.clone())
-            } else if is_cancelled {
-                // The mark would not stay with the call, so it could still run.
-                replies::finish(messages, &message, None)
-            } else if action == SettleAction::Forward {
-                job_index::remove(messages, &message)?;
-                outbox::route(messages, &message, settle.to_partition)
+            if action == SettleAction::Retry && message.earlier_attempts().is_none() {
+                run_again(messages, &message, ready, settle.retry_at_ms, settle)
+            } else if message.kind() == MessageKind::ResumedWorkflow {
+                run_again(messages, &message, ready, NEVER_MS, settle)
             } else {
-                give_up(messages, message, &ready, settle)
+                leave_queue(messages, message, &ready, settle)
             }
         }
+        SettleAction::Postpone => {
+            let message = delivery_queues::first(messages, &ready)?;
+            run_again(messages, &message, ready, settle.retry_at_ms, settle)
+        }
+        SettleAction::Consumed | SettleAction::Forward => {
+            let message = delivery_queues::first(messages, &ready)?;
+            leave_queue(messages, message, &ready, settle)
+        }
+    }
+}
+
+/// Settles a message that does not run in this partition again.
+fn leave_queue(
+    messages: &mut MessageTransaction<'_>,
+    mut message: Message,
+    ready: &ReadyRecord,
+    settle: &SettleMessage,
+) -> Result<(), OdgmError> {
+    let is_cancelled = invocation_index::remove(messages, &message)?;
+    delivery_queues::pop(messages, ready, &message)?;
+
+    match settle.action() {
+        SettleAction::Consumed if message.kind() == MessageKind::CancelChild => {
+            workflows::cancel_child(messages, &message)
+        }
+        SettleAction::Consumed => {
+            if let Some(progress) = &settle.progress {
+                workflows::end(messages, &mut message, progress)?;
+            }
+            replies::finish(messages, &message, settle.outcome.clone())
+        }
+        // The mark would not stay with the call, so it could still run.
+        _ if is_cancelled => replies::finish(messages, &message, None),
+        SettleAction::Forward => {
+            job_index::remove(messages, &message)?;
+            outbox::route(messages, &message, settle.to_partition)
+        }
+        _ => give_up(messages, message, ready, settle),
     }
 }
 
 /// Ends the attempts of a message that has left its queue.
 ///
-/// A sender that gets a reply handles the failure, so only effects that stand need a dead letter. A
-/// workflow that has begun is not over: it keeps its journal, and replies when its dead letter is
-/// finished or deleted.
+/// A sender that gets a reply handles the failure, so only effects that stand need a dead letter.
+/// That of a step only lists them: no one but its workflow may repeat a step.
 fn give_up(
     messages: &mut MessageTransaction<'_>,
     mut message: Message,
     ready: &ReadyRecord,
     settle: &SettleMessage,
 ) -> Result<(), OdgmError> {
-    if message.kind() != MessageKind::ResumedWorkflow {
-        let failure = settle.problem.clone().map(Outcome::failed);
-        replies::finish(messages, &message, failure)?;
-        if message.reply_to.take().is_some() && settle.effects.is_none() {
-            return Ok(());
-        }
+    let is_step = message.sending_step().is_some();
+    let problem = settle.problem.clone().unwrap_or_default();
+    let mut failure = Outcome::failed(problem.clone());
+    if is_step && settle.action() == SettleAction::Dead {
+        failure.set_kind(OutcomeKind::Stuck);
+    }
+    job_index::keep_runs(messages, &message)?;
+    replies::finish(messages, &message, Some(failure))?;
+    if message.reply_to.take().is_some() && settle.effects.is_none() {
+        return Ok(());
     }
 
     if message.kind() == MessageKind::Task {
@@ -93,19 +124,14 @@ fn give_up(
     }
     let letter = DeadLetterRecord {
         message,
-        attempts: ready.attempts + 1,
-        problem: settle.problem.clone().unwrap_or_default(),
+        attempts: ready.attempts,
+        problem,
         failed_at_ms: messages.now_ms()?,
         effects: settle.effects.clone(),
-        is_synchronous: false,
+        is_synchronous: is_step,
     };
-    let letter = dead_letters::add(messages, letter);
-
-    messages.update(ready.job.clone(), |job: &mut JobRecord| {
-        job.ready = None;
-        job.dead = Some(letter);
-        job.problem.clone_from(&settle.problem);
-    })
+    dead_letters::add(messages, letter);
+    Ok(())
 }
 
 /// Makes a dead letter of a message whose durable turn ends with the purge of its class. Otherwise
@@ -139,31 +165,20 @@ pub(crate) fn settle_purged(
     settle(messages, &dead)
 }
 
+/// Lets a message run again at `at_ms`, or at once if its run may have missed a request.
 fn run_again(
     messages: &mut MessageTransaction<'_>,
-    settle: &SettleMessage,
+    message: &Message,
     mut ready: ReadyRecord,
+    mut at_ms: u64,
+    settle: &SettleMessage,
 ) -> Result<(), OdgmError> {
+    if let Some(key) = job_index::key_of(message)
+        && let Some(job) = messages.get::<JobRecord>(&key)?
+        && job.has_new_request
+    {
+        at_ms = 0;
+    }
     ready.waiting_since_ms = settle.waiting_since_ms.or(ready.waiting_since_ms);
-    let key = delivery_queues::put_ready(messages, settle.retry_at_ms, &ready)?;
-
-    let Some(problem) = settle.problem.clone() else {
-        return Ok(());
-    };
-    let message = delivery_queues::first(messages, &ready)?;
-    messages.update(job_index::key_of(&message), |job: &mut JobRecord| {
-        job.problem = Some(problem.clone());
-    })?;
-
-    let failure = InvocationFailure {
-        ready: key,
-        attempts: ready.attempts,
-        problem,
-    };
-    let key = invocation_index::key_of(&message);
-    messages.update(key, |call: &mut PendingInvocation| {
-        if call.message == message.id {
-            call.failure = Some(failure);
-        }
-    })
+    backoff::run_at(messages, message, ready, at_ms, settle.problem.clone())
 }

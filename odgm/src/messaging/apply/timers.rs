@@ -54,7 +54,9 @@ pub(crate) fn cancel(
     };
     let parked = keys::PARKED_TIMER.class(class).text(object).at(at);
     for key in [keys::TIMER.at(at), parked] {
-        if let Some(timer) = messages.get(&key)? {
+        if let Some(timer) = messages.get::<TimerRecord>(&key)? {
+            // A workflow may have been handed signals.
+            job_index::remove(messages, &timer.outgoing.message)?;
             return remove(messages, key, &timer).map(|()| true);
         }
     }

@@ -17,7 +17,10 @@ pub(crate) struct MessageCommand {
     #[prost(uint64, tag = "2")]
     pub(crate) now_ms: u64,
     /// `None` if this build does not know the operation.
-    #[prost(oneof = "MessageOperation", tags = "10, 11, 12, 13, 14, 15, 16, 17")]
+    #[prost(
+        oneof = "MessageOperation",
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19"
+    )]
     pub(crate) operation: Option<MessageOperation>,
 }
 
@@ -52,6 +55,19 @@ pub(crate) enum MessageOperation {
     /// Delete waiting messages.
     #[prost(message, tag = "17")]
     PurgeQueues(PurgeQueues),
+    /// End the back-off of ready messages.
+    #[prost(message, tag = "18")]
+    RunNow(KeyList),
+    /// Delete ended workflows, by the keys of their expiries.
+    #[prost(message, tag = "19")]
+    ForgetWorkflows(KeyList),
+}
+
+/// The records that an operation changes. Keys without a record are ignored.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct KeyList {
+    #[prost(message, repeated, tag = "1")]
+    pub(crate) keys: Vec<ReadyKey>,
 }
 
 /// Messages from another partition's outbox.

@@ -19,8 +19,7 @@ const PROBLEM_TEXT_BYTES_MAX: usize = 4096;
 /// A durable call of a method or function.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Message {
-    /// Unique in the cluster; assigned when the sender's commit is applied. The call uses it as its
-    /// invocation id.
+    /// Unique in the cluster; assigned when the sender's commit is applied.
     #[prost(string, tag = "1")]
     pub id: String,
     /// The sender's class; empty for a client's asynchronous call.
@@ -120,7 +119,8 @@ pub enum MessageKind {
     /// An operator's request for the next attempt of a workflow and of its failed steps.
     RetryWorkflow = 8,
     /// The cancellation of the receiver's workflow that a step of the sender's `workflow` has
-    /// started. It follows that call to the receiver's partition, and takes effect there.
+    /// started. Unlike the others it is queued behind that call, and takes effect when it is
+    /// consumed.
     CancelChild = 9,
 }
 
@@ -129,7 +129,7 @@ impl MessageKind {
     pub fn is_cancellation(self) -> bool {
         matches!(
             self,
-            Self::CancelTask | Self::CancelWorkflow | Self::TerminateWorkflow
+            Self::CancelTask | Self::CancelWorkflow | Self::TerminateWorkflow | Self::CancelChild
         )
     }
 }
@@ -176,6 +176,45 @@ impl Message {
         })
     }
 
+    /// The id of the workflow and the number of the step that has sent the message, if any.
+    pub(crate) fn sending_step(&self) -> Option<(&str, u64)> {
+        let reply = self.reply_to.as_ref()?;
+        Some((reply.workflow.as_deref()?, reply.step))
+    }
+
+    /// If the message is one attempt of a step, the number of attempts before it. A child workflow
+    /// that has begun has attempts of its own.
+    pub fn earlier_attempts(&self) -> Option<u32> {
+        let reply = self.reply_to.as_ref()?;
+        let is_attempt = reply.workflow.is_some() && self.kind() != MessageKind::ResumedWorkflow;
+        is_attempt.then_some(reply.earlier_attempts)
+    }
+
+    /// The id of the call that the message runs as. All attempts of a step have the same one, and
+    /// so the same idempotency keys.
+    ///
+    /// It changes when a dead letter is retried: then the nested calls of earlier attempts do not
+    /// answer those of the new ones. A job keeps its id.
+    pub fn invocation_id(&self) -> String {
+        if let Some(call) = &self.async_invocation {
+            return call.invocation.clone();
+        }
+        match (self.kind(), self.sending_step()) {
+            (MessageKind::Plain | MessageKind::Task, Some((workflow, step))) => {
+                format!("{workflow}.s{step}")
+            }
+            (MessageKind::Plain, None) if self.dead_letter_retries > 0 => {
+                format!("{}+{}", self.id, self.dead_letter_retries)
+            }
+            _ => self.id.clone(),
+        }
+    }
+
+    /// Whether an object has sent it to itself.
+    pub(crate) fn is_to_sender(&self) -> bool {
+        self.class_number == self.sender_number && self.object == self.from_object
+    }
+
     /// Whether it has a delivery queue to itself, because it takes long.
     pub(crate) fn has_own_queue(&self) -> bool {
         matches!(
@@ -202,7 +241,7 @@ impl Message {
 
     /// Whether it calls a method or function. The other messages cancel a job, or delete an object
     /// or a field that has expired.
-    pub(crate) fn is_call(&self) -> bool {
+    pub fn is_call(&self) -> bool {
         !self.is_expiry() && self.expired_field().is_none() && !self.kind().is_cancellation()
     }
 
@@ -379,8 +418,7 @@ pub struct SettleMessage {
     /// When to run it again, for [`SettleAction::Retry`] and [`SettleAction::Postpone`].
     #[prost(uint64, tag = "3")]
     pub retry_at_ms: u64,
-    /// The error of the last attempt, for [`SettleAction::Dead`] and for an asynchronous call that
-    /// runs again.
+    /// The error of the last attempt.
     #[prost(message, optional, tag = "4")]
     pub problem: Option<Problem>,
     /// The receiver's partition, for [`SettleAction::Forward`].
@@ -448,9 +486,11 @@ fn shortened_text(text: &str) -> String {
 pub enum SettleAction {
     /// The turn took effect. The message is deleted.
     Consumed = 0,
-    /// The turn failed. The message runs again later, and the attempt is counted.
+    /// The turn failed. The message runs again later, and the attempt is counted. The attempt of a
+    /// step ends instead, and its workflow decides about the next one.
     Retry = 1,
-    /// The message has used up its attempts and becomes a dead letter.
+    /// The message has used up its attempts and becomes a dead letter. A workflow that has begun
+    /// is paused instead, and so is a step.
     Dead = 2,
     /// The receiver is in another partition. The message is sent there.
     Forward = 3,

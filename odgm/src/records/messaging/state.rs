@@ -1,14 +1,16 @@
 //! The records of messages in a partition's state. Their keys are in [`crate::messaging::keys`].
 //! Tags never change.
 
+use std::collections::BTreeMap;
 use std::iter;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use oprc_types::error::Problem;
 use oprc_types::id::ClassId;
-use oprc_types::wire::TurnEffects;
+use oprc_types::wire::{Outcome, OutcomeKind, TurnEffects};
 
+use super::jobs::StepFailure;
 use super::message::{Message, OutgoingMessage, ReadyKey};
 
 /// A message that is not due yet.
@@ -152,10 +154,12 @@ pub(crate) struct ReadyRecord {
     /// The key of the message's [`JobRecord`], if the message has the queue to itself.
     #[prost(bytes = "vec", optional, tag = "6")]
     pub(crate) job: Option<Vec<u8>>,
+    /// An [`InvocationFailure`] is stored under the id of the message.
+    #[prost(bool, tag = "7")]
+    pub(crate) has_failure: bool,
 }
 
-/// An unfinished task or workflow. Its message is in a delivery queue or, for a workflow, can be a
-/// dead letter.
+/// An unfinished task or workflow, or a workflow that has ended recently.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct JobRecord {
     /// The id of its object.
@@ -170,23 +174,20 @@ pub struct JobRecord {
     /// When its message was sent.
     #[prost(uint64, tag = "4")]
     pub sent_ms: u64,
-    /// The key under which its message is ready. `None` for a dead letter, and before the first
-    /// wait of a workflow.
+    /// The key under which its message is ready. `None` before the first turn of a workflow has
+    /// ended, and after the last.
     #[prost(message, optional, tag = "5")]
     pub ready: Option<ReadyKey>,
-    /// The runs of a task that have begun.
+    /// The runs of a task that have begun, with those of earlier attempts of its step.
     #[prost(uint32, tag = "6")]
     pub runs: u32,
-    /// Why its last run has failed.
-    #[prost(message, optional, tag = "7")]
-    pub problem: Option<Problem>,
-    /// Set if the workflow is a dead letter. A retry of the letter continues it.
-    #[prost(message, optional, tag = "8")]
-    pub dead: Option<DeadLetterKey>,
-    /// The length of a workflow's journal.
-    #[prost(uint64, tag = "9")]
-    pub entries: u64,
-    /// The size of that journal.
+    /// Set if its last run has failed.
+    #[prost(message, optional, tag = "14")]
+    pub own_failure: Option<StepFailure>,
+    /// The failed attempts of the step that a workflow waits for.
+    #[prost(message, optional, tag = "15")]
+    pub step_failure: Option<StepFailure>,
+    /// The size of a workflow's journal.
     #[prost(uint64, tag = "10")]
     pub bytes: u64,
     /// The name of the first step that it waits for. For the task of a workflow, the name of its
@@ -196,6 +197,80 @@ pub struct JobRecord {
     /// Its journal has a cancellation.
     #[prost(bool, tag = "13")]
     pub is_cancelled: bool,
+    /// Set if the workflow has ended.
+    #[prost(message, optional, tag = "16")]
+    pub end: Option<JobEnd>,
+    /// A cancellation or a retry has come while a turn may have been running. If that turn fails,
+    /// the next one follows at once.
+    #[prost(bool, tag = "17")]
+    pub has_new_request: bool,
+    /// By step, the runs of a workflow's failed tasks that have had more runs than attempts.
+    #[prost(btree_map = "uint64, uint32", tag = "18")]
+    pub task_runs: BTreeMap<u64, u32>,
+}
+
+impl JobRecord {
+    /// What keeps it from going on: the failure of its last run, or else that of a step.
+    pub fn failure(&self) -> Option<&StepFailure> {
+        self.own_failure.as_ref().or(self.step_failure.as_ref())
+    }
+
+    /// Whether its failure gets no further attempt unless an operator asks for one.
+    pub fn is_paused(&self) -> bool {
+        self.failure()
+            .is_some_and(|failure| failure.retry_at_ms.is_none())
+    }
+}
+
+/// The end of a workflow.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct JobEnd {
+    /// When it happened, by the partition's clock.
+    #[prost(uint64, tag = "1")]
+    pub at_ms: u64,
+    /// Without the result.
+    #[prost(message, required, tag = "2")]
+    pub outcome: Outcome,
+    /// Has the time at which the record and the journal are deleted.
+    #[prost(message, required, tag = "3")]
+    pub expiry: ReadyKey,
+}
+
+impl JobEnd {
+    /// The state under which the workflow is listed.
+    pub fn state(&self) -> EndState {
+        match self.outcome.kind() {
+            OutcomeKind::Returned => EndState::Done,
+            OutcomeKind::Cancelled => EndState::Cancelled,
+            OutcomeKind::Failed | OutcomeKind::TimedOut | OutcomeKind::Stuck => EndState::Failed,
+        }
+    }
+}
+
+/// How a workflow has ended. The numbers are part of keys on disks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum EndState {
+    /// It has returned a result.
+    Done = 0,
+    /// It has ended with an error.
+    Failed = 1,
+    /// A cancellation has ended it.
+    Cancelled = 2,
+}
+
+impl EndState {
+    /// All states.
+    pub const ALL: [Self; 3] = [Self::Done, Self::Failed, Self::Cancelled];
+}
+
+/// Names a workflow: the child of a step, or one that expires.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct JobReference {
+    /// The key of its [`JobRecord`].
+    #[prost(bytes = "vec", tag = "1")]
+    pub(crate) job: Vec<u8>,
+    #[prost(message, required, tag = "2")]
+    pub(crate) class: ClassId,
 }
 
 /// An accepted asynchronous call without an outcome. Its message is in a delivery queue or among
@@ -219,7 +294,8 @@ pub struct PendingInvocation {
     /// The class of that letter.
     #[prost(string, tag = "5")]
     pub(crate) class: String,
-    /// The last failed attempt, if the call waits for another one.
+    /// The last failed attempt, if the call waits for another one. A workflow that has begun has
+    /// it in its [`JobRecord`] instead.
     #[prost(message, optional, tag = "6")]
     pub failure: Option<InvocationFailure>,
     /// The call must not run, even if its stored outcome has expired. It only waits to leave its
@@ -231,7 +307,7 @@ pub struct PendingInvocation {
     pub workflow: Option<String>,
 }
 
-/// Why an asynchronous call waits for another attempt.
+/// Why a message or an asynchronous call waits for another attempt.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct InvocationFailure {
     /// The key under which the call is ready.
@@ -263,7 +339,7 @@ pub struct DeadLetterRecord {
     /// Present if a durable turn was released.
     #[prost(message, optional, tag = "5")]
     pub effects: Option<TurnEffects>,
-    /// `message` describes a synchronous call. It is never delivered.
+    /// `message` describes a synchronous call or the attempt of a step. It is never delivered.
     #[prost(bool, tag = "6")]
     pub is_synchronous: bool,
 }

@@ -177,6 +177,13 @@ groups:
           summary: "Messages on {{ $labels.instance }} became dead letters"
           description: "`oprc call dead-letters ls CLASS` lists them with their last errors."
 
+      - alert: OprcWorkflowPaused
+        expr: sum(oprc_odgm_paused_workflows) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Workflows are paused"
+          description: "`oprc work ls CLASS --state paused` lists them with their last errors. After a fix, `oprc work retry CLASS` continues them."
+
       - alert: OprcTurnNotFinished
         expr: max by (instance) (oprc_odgm_object_locks_oldest_seconds) > 120
         for: 1m

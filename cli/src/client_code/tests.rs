@@ -269,11 +269,13 @@ async fn retries_have_the_same_idempotency_key() {
 }
 
 #[tokio::test]
-async fn result_of_a_workflow_is_awaited_through_failed_attempts() {
+async fn result_of_a_workflow_is_awaited_through_failed_attempts_and_again_after_a_pause() {
+    let paused = r#"{ "id": "w", "state": "paused", "problem": { "code": "trap" } }"#;
     let retried = r#"{ "id": "w", "state": "pending", "problem": { "code": "trap" } }"#;
     let (client, _) = serve(vec![
         (StatusCode::ACCEPTED, r#"{ "id": "w", "state": "pending" }"#),
         (StatusCode::OK, retried),
+        (StatusCode::OK, paused),
         UNAVAILABLE,
         (
             StatusCode::OK,
@@ -282,6 +284,7 @@ async fn result_of_a_workflow_is_awaited_through_failed_attempts() {
     ])
     .await;
     let workflow = client.object("alice").ship().await.unwrap();
+    assert_eq!(workflow.result().await.unwrap_err().code, "paused");
     assert_eq!(workflow.result().await.unwrap(), 7);
 }
 

@@ -189,7 +189,7 @@ fn invocation_message(id: &AsyncInvocationId, invocation: Invocation) -> pb::Inv
         state: state as i32,
         problem: problem.map(|problem| problem_message(problem, &id.invocation)),
         attempts: invocation.attempts,
-        next_attempt_ms: invocation.next_attempt_ms,
+        due_at_ms: invocation.next_attempt_ms,
         result: invocation.invoked.map(call_result),
     }
 }

@@ -5,13 +5,15 @@
 //! working -> completed    the workflow has a result or an error
 //!         -> cancelled    it was cancelled, and has not caught that
 //! ```
+//!
+//! A paused workflow is still working, because MCP lets no task leave the other states.
 
 use std::time::{Duration, UNIX_EPOCH};
 
 use oprc_types::catalog::Class;
 use oprc_types::clock::now_ms;
 use oprc_types::error::Code;
-use oprc_types::wire::Invocation;
+use oprc_types::wire::{Invocation, InvocationState};
 use rmcp::model::{DetailedTask, Task, TaskPayload, TaskStatus, object};
 use serde_json::json;
 
@@ -79,7 +81,11 @@ impl TaskId {
         let is_cancelled = problem.is_some_and(|problem| {
             problem.kind() == Code::Conflict && problem.detail == CANCELLED_DETAIL
         });
-        let payload = match results::outcome(invocation) {
+        let is_paused = invocation.state() == InvocationState::Paused;
+        if is_paused && let Some(message) = &mut task.status_message {
+            message.insert_str(0, "paused until an operator retries it: ");
+        }
+        let payload = match results::outcome(invocation).filter(|_| !is_paused) {
             None => TaskPayload::Working,
             Some(_) if is_cancelled => TaskPayload::Cancelled,
             Some(result) => TaskPayload::Completed {

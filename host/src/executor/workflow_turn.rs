@@ -20,7 +20,7 @@ use crate::guest::runner::{GuestRunner, call_context, reply};
 use crate::guest::standing_effects::after_commit;
 use crate::problems::already_settled;
 use crate::turn::idempotency::client_retention_ms;
-use crate::turn::request::{MethodCall, TurnRequest, payload_form};
+use crate::turn::request::{MethodCall, TurnRequest, TurnSource, payload_form};
 use crate::turn::retry_policy::{backoff, workflow_attempts};
 use crate::turn::snapshot::TurnSnapshot;
 use crate::workflows::replay::{Replay, TurnEnd};
@@ -163,7 +163,10 @@ fn plan_failure(builder: WriteSetBuilder<'_>, call: &MethodCall<'_>, problem: Pr
         problem.kind(),
         Code::Trap | Code::CpuLimit | Code::MemoryLimit | Code::WallLimit | Code::WriteLimit
     );
-    if is_first && has_run && !call.invoke.is_from_outside {
+    // A caller can correct invalid arguments. Without one, only the pause tells anyone.
+    let has_caller = call.source.has_reply() || !matches!(call.source, TurnSource::Message { .. });
+    let has_begun = has_run || (problem.kind() == Code::Invalid && !has_caller);
+    if is_first && has_begun && !call.invoke.is_from_outside {
         let progress = Progress {
             class: builder.class.id,
             due_ms: Some(builder.snapshot.now_ms()),

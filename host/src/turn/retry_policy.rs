@@ -155,12 +155,7 @@ pub(crate) fn decide_retry(
         // The failure is the outcome of the invocation, or the reply.
         let mut reply = replies::failed(problem);
         // The method has answered, so it must not run again because its error is too large.
-        if is_step
-            && reply
-                .problem
-                .as_ref()
-                .is_some_and(|sent| sent.code != problem.code)
-        {
+        if is_step && replies::check_error_size(problem).is_err() {
             reply.set_kind(OutcomeKind::Stuck);
         }
         return Some(SettleMessage {

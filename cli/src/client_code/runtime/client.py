@@ -217,10 +217,13 @@ class WorkflowCall(Generic[_T]):
     def result(self) -> _T:
         """Waits for its end, without a time limit.
 
-        Raises `CallError` if it has failed; its finished steps stand.
+        Raises `CallError` if it has failed; its finished steps stand. With the code `paused` it
+        has not ended: wait again after an operator has retried it.
         """
         while True:
             call = self._target._request("GET", f"invocations/{self.id}?wait=5s")
+            if call["state"] == "paused":
+                raise CallError("paused", call["problem"]["detail"], True, None)
             if call["state"] in ("done", "failed"):
                 break
         if problem := call.get("problem"):

@@ -101,10 +101,15 @@ pub struct WorkflowCall<T> {
 
 impl<T: DeserializeOwned> WorkflowCall<T> {
     /// Waits for its end, without a time limit. If it has failed, its finished steps stand.
+    /// With the code `paused` it has not ended: wait again after an operator has retried it.
     pub async fn result(&self) -> Result<T, CallError> {
         let path = format!("{}?wait=5s", self.id);
         loop {
             let call: InvocationDocument = self.target.send_retrying(&path, None, true).await?;
+            if call.state == "paused" {
+                let detail = call.problem.map_or_else(String::new, |last| last.detail);
+                return Err(CallError::new("paused", detail, true, None));
+            }
             if call.state == "done" || call.state == "failed" {
                 let unexpected = |error: serde_json::Error| CallError::new("unexpected-response", error.to_string(), true, None);
                 let Some(problem) = call.problem else { return serde_json::from_str(call.result.get()).map_err(unexpected) };

@@ -51,7 +51,8 @@ export interface WorkflowCall<T> {
   readonly id: string;
   /**
    * Waits for its end, without a time limit. Throws a `CallError` if it has failed; its finished
-   * steps stand.
+   * steps stand. With the code `paused` it has not ended: wait again after an operator has retried
+   * it.
    */
   result(): Promise<T>;
   /** Cancels it. It runs on while it compensates, and decides its result itself. */
@@ -135,6 +136,9 @@ export class MyClass {
       let call = started;
       while (call.state !== "done" && call.state !== "failed") {
         call = (await this.#request("GET", `${location}?wait=5s`)) as Invocation;
+        if (call.state === "paused" && call.problem) {
+          throw new CallError("paused", call.problem.detail, true);
+        }
       }
       if (!call.problem) return resultOf(call.result ?? null, rules);
       const { code, detail, error } = call.problem;

@@ -23,7 +23,8 @@ pub(super) async fn show(client: &Client, id: &str, wait: Option<Duration>) -> R
         let request = client.get(&["invocations", id]).query("wait", [wait]);
         let response = request.send().await?;
         let call: InvocationDocument = parse_json(&response.body)?;
-        if matches!(call.state.as_str(), "done" | "failed") || Instant::now() >= deadline {
+        let has_stopped = matches!(call.state.as_str(), "done" | "failed" | "paused");
+        if has_stopped || Instant::now() >= deadline {
             break (call, response);
         }
     };
@@ -39,6 +40,10 @@ pub(super) async fn show(client: &Client, id: &str, wait: Option<Duration>) -> R
     let problem = call.problem.as_deref().map_or("", RawValue::get);
     match (Problem::parse(problem.as_bytes()), call.attempts) {
         (Some(problem), _) if call.state == "failed" => {
+            return Err(Failure::Problem(Box::new(problem)));
+        }
+        (Some(problem), _) if call.state == "paused" => {
+            client.note("note: the workflow has not ended; `oprc work retry` continues it");
             return Err(Failure::Problem(Box::new(problem)));
         }
         (Some(last), Some(n)) => client.note(&format!("note: {n} attempts have failed: {last}")),

@@ -213,7 +213,7 @@ pub struct InvocationDocument {
     /// The id for `GET /api/v1/invocations/{id}`.
     pub id: String,
     /// `pending` until the call runs and between attempts, or `running`. `done` and `failed` are
-    /// final.
+    /// final. A workflow is `paused` from its last attempt until an operator retries it.
     pub state: String,
     /// The object's version after the call.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -223,15 +223,17 @@ pub struct InvocationDocument {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Value>)]
     pub result: Option<ResultDocument>,
-    /// The error of a failed call, or of the last attempt of a pending one. Also present if the
-    /// result was too large to store.
+    /// The error of a failed call, or of the last attempt of a pending or paused one. Also present
+    /// if the result was too large to store.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<ProblemDocument>, nullable = false)]
     pub problem: Option<Box<RawValue>>,
-    /// The number of failed attempts of a pending call, or of one that failed because it used them
-    /// up.
+    /// The number of failed attempts of a pending call, or of one that has used them up.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub attempts: Option<u32>,
+    /// When the attempt after a failed one is due, in milliseconds since the Unix epoch.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub due_at_ms: Option<u64>,
     /// The id of the workflow that the call runs, until the call has finished. The response that
     /// accepts the call can lack it.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -252,6 +254,7 @@ impl InvocationDocument {
             result: invoked.and_then(ResultDocument::new),
             problem: invocation.problem.as_ref().and_then(problem_document),
             attempts: Some(invocation.attempts).filter(|attempts| *attempts > 0),
+            due_at_ms: invocation.next_attempt_ms,
             workflow: invocation.workflow.clone(),
         }
     }

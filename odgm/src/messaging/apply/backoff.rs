@@ -39,6 +39,7 @@ pub(super) fn run_at(
                 attempts: ready.attempts,
                 problem,
                 retry_at_ms: (at_ms < NEVER_MS).then_some(key.at_ms),
+                has_effects: false,
             });
         })?;
     }

@@ -4,17 +4,6 @@
 
 pub use crate::admin::api_keys::{CreateKeyRequest, KeyDocument, LimitsDocument, TokenDocument};
 pub use crate::admin::audit_log::AuditRecordDocument;
-pub use crate::admin::backlog::calls::{CallSenderDocument, ListedCallDocument, PurgedCount};
-pub use crate::admin::backlog::dead_letters::{
-    DeadLetterCount, DeadLetterDocument, DeadLetterProblemDocument, PayloadDocument, SenderDocument,
-};
-pub use crate::admin::backlog::job_documents::{
-    JobDocument, SignalDocument, StepDocument, TimelineDocument,
-};
-pub use crate::admin::backlog::object_locks::{
-    ObjectLockDocument, ObjectLockProblemDocument, WaitingCallerDocument,
-};
-pub use crate::admin::backlog::turn_effects::{TurnEffectDocument, TurnEffectsDocument};
 pub use crate::admin::classes::config::{SecretDocument, ValueDocument};
 pub use crate::admin::classes::documents::{
     CanaryDocument, ClassDocument, ClassSummary, McpDocument, MethodDocument, ParamDocument,
@@ -37,6 +26,10 @@ pub use crate::admin::cluster::verify::{
 pub use crate::admin::deploy::preview::{DeploymentPreview, ProjectPlan, SettingChange};
 pub use crate::admin::deploy::result::{DeployResult, ProjectResult};
 pub use crate::admin::deploy::status::DeploymentDocument;
+pub use crate::admin::work::documents::{
+    PartyDocument, PayloadDocument, SignalDocument, StepDocument, TurnEffectDocument,
+    TurnEffectsDocument, WorkCount, WorkDocument, WorkProblemDocument,
+};
 pub use crate::http::page::Listing;
 pub use crate::logs::line::LogLineDocument;
 pub use crate::logs::recent::LogLineList;
@@ -45,4 +38,3 @@ pub use crate::rest::objects::count::ObjectCount;
 pub use crate::rest::objects::fields::{FieldDocument, FieldListing};
 pub use crate::rest::objects::json::{FieldValue, ObjectDocument};
 pub use crate::rest::objects::listing::ObjectSummary;
-pub use crate::rest::objects::timers::TimerDocument;

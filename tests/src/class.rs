@@ -154,6 +154,34 @@ impl Class {
             == 1
     }
 
+    /// The work that a query such as `kind=task&object=a` selects, from all pages.
+    ///
+    /// # Panics
+    /// If a request fails.
+    pub async fn work(&self, filter: &str) -> Vec<Value> {
+        let mut items = Vec::new();
+        let mut cursor = String::new();
+        loop {
+            let path = format!("{}/work?{filter}{cursor}", self.path());
+            let page = self.http.get(path).send().await.ok().json();
+            items.extend_from_slice(page["items"].as_array().expect("items"));
+            match page["next"].as_str() {
+                Some(next) => cursor = format!("&cursor={next}"),
+                None => return items,
+            }
+        }
+    }
+
+    /// Retries the work that a query selects, and returns the number of items.
+    ///
+    /// # Panics
+    /// If the request fails.
+    pub async fn retry_work(&self, filter: &str) -> u64 {
+        let path = format!("{}/work/retry?{filter}", self.path());
+        let reply = self.http.post(path).send().await.ok().json();
+        reply["count"].as_u64().expect("a count")
+    }
+
     fn manifest(&self, rest: &str) -> String {
         format!("[class]\nname = \"{}\"\n{rest}\n", self.name)
     }

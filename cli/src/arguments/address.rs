@@ -144,22 +144,6 @@ pub(crate) struct OfClass {
     pub(crate) class: ClassName,
 }
 
-/// The only argument of a command about an object.
-#[derive(Debug, Args)]
-pub(crate) struct OfObject {
-    /// The object
-    #[arg(value_name = "CLASS/ID")]
-    pub(crate) address: ObjectAddress,
-}
-
-/// The only argument of a command about an object, or about all objects of a class.
-#[derive(Debug, Args)]
-pub(crate) struct OfAddress {
-    /// An object, or a class for all its objects
-    #[arg(value_name = "CLASS[/ID]")]
-    pub(crate) address: Address,
-}
-
 /// The segments of the API path of something below a class.
 pub(crate) fn class_path<'a>(class: &'a ClassName, below: &[&'a str]) -> Vec<&'a str> {
     [&["classes", class.as_str()], below].concat()

@@ -136,7 +136,7 @@ mod tests {
         for (line, tip) in [
             ("oprc doctor", "`oprc cluster doctor`"),
             ("oprc verify", "`oprc backup verify`"),
-            ("oprc class timers ls A/b", "`oprc call timers`"),
+            ("oprc class retry A/b", "`oprc work retry`"),
             ("oprc up --logs 2", "set logs in [tuning]"),
             ("oprc gateway --idle-timeout=2s", "OPRC_IDLE_TIMEOUT"),
             ("oprc classes", "'class'"),

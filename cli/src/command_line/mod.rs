@@ -33,6 +33,7 @@ use crate::commands::objects::rm::{self, RmArgs};
 use crate::commands::objects::set::{self, SetArgs};
 use crate::commands::objects::watch::{self, WatchArgs};
 use crate::commands::test_server::{self, TestServerArgs, TestServerProcessArgs};
+use crate::commands::work::{self, WorkCommand};
 use crate::failure::Result;
 use crate::server::command::{ServerCommand, ServerSettings};
 use crate::server::version::VERSION;
@@ -113,8 +114,10 @@ enum Command {
     Status(ClientArgs),
     /// Inspect, configure, upgrade and roll back the deployed classes
     Class(RemoteGroup<ClassCommand>),
-    /// Inspect and cancel asynchronous calls, messages, timers, tasks and workflows
+    /// Wait for the result of an asynchronous call, or cancel it
     Call(RemoteGroup<CallCommand>),
+    /// Inspect, retry and cancel workflows, tasks, messages, timers and locks
+    Work(RemoteGroup<WorkCommand>),
     /// Check and repair a cluster, remove its hosts, and read its audit log
     #[command(subcommand)]
     Cluster(ClusterCommand),
@@ -204,6 +207,7 @@ impl Cli {
             Command::Status(client) => client.run(status::run).await,
             Command::Class(group) => group.run(class::run).await,
             Command::Call(group) => group.run(call::run).await,
+            Command::Work(group) => group.run(work::run).await,
             Command::Cluster(command) => cluster::run(command, &settings).await,
             Command::Backup(command) => backup::run(command).await,
             Command::Key(command) => key::run(command).await,

@@ -12,3 +12,4 @@ pub(crate) mod key;
 pub(crate) mod new;
 pub(crate) mod objects;
 pub(crate) mod test_server;
+pub(crate) mod work;

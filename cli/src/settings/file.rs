@@ -168,7 +168,7 @@ mod tests {
     fn keys_reach_the_commands_of_groups() {
         let file = "server = 'http://all'\n[cluster.audit]\nserver = 'http://one'";
         let server = |line| value(file, line, "server").unwrap();
-        assert_eq!(server("oprc call locks ls A"), "http://all");
+        assert_eq!(server("oprc work ls A"), "http://all");
         assert_eq!(server("oprc class ls --server http://flag"), "http://flag");
         assert_eq!(server("oprc cluster verify"), "http://all");
         assert_eq!(server("oprc cluster audit"), "http://one");

@@ -11,9 +11,9 @@ use crate::error::{Code, Execution, Problem};
 use crate::id::NodeId;
 use crate::limits::AUDIT_DETAILS_BYTES_MAX;
 use crate::wire::{
-    AuditedOperation, BackupRequest, BackupStep, ChangeConfig, ChangeDeadLetters, ChangeObjectLock,
-    ChangeSuspension, ClassDeployment, Deploy, Initiator, ObjectLockAction, Op, RemoveClass,
-    SetHost, TrustedReplica,
+    AuditedOperation, BackupRequest, BackupStep, ChangeConfig, ChangeSuspension, ChangeWork,
+    ClassDeployment, Deploy, Initiator, Op, RemoveClass, SetHost, TrustedReplica, WorkKind,
+    WorkState,
 };
 
 /// Describes an operation, once for each class if it has several. Returns nothing if the audit log
@@ -71,35 +71,13 @@ fn of_one_subject(op: &Op) -> Option<AuditedOperation> {
         Op::ChangeKey(change) => of_key(change)?,
         Op::ChangeConfig(change) => of_config(change),
         Op::ChangeSuspension(change) => of_suspension(change),
-        Op::ChangeDeadLetters(ChangeDeadLetters {
-            class,
-            letters,
-            purge,
-            ..
-        }) => {
-            let name = if *purge {
-                "purge-dead-letters"
-            } else {
-                "retry-dead-letters"
-            };
-            of_class(name, class, json!({ "count": letters.len() }))
-        }
-        Op::PurgeInbox(purge) => of_class("purge-inbox", &purge.class, json!({})),
-        Op::ChangeObjectLock(change) => of_object_lock(change),
+        Op::ChangeWork(change) => of_work(change),
         Op::ReadInvocation(read) if read.cancel => AuditedOperation {
             object: read.object.clone().unwrap_or_default(),
             ..of_class(
                 "cancel-call",
                 &read.class,
                 json!({ "invocation": read.invocation }),
-            )
-        },
-        Op::CancelJob(job) => AuditedOperation {
-            object: job.object.clone(),
-            ..of_class(
-                &format!("cancel-{}", job.kind().as_str()),
-                &job.class,
-                json!({ "id": job.name, "force": job.force }),
             )
         },
         Op::VerifyReplicas(begin) => {
@@ -261,18 +239,29 @@ fn of_suspension(change: &ChangeSuspension) -> AuditedOperation {
     of_class(name, &change.class, json!({ "method": change.method }))
 }
 
-fn of_object_lock(change: &ChangeObjectLock) -> AuditedOperation {
-    let name = match change.action() {
-        ObjectLockAction::Retry | ObjectLockAction::RetryLatest => "retry-lock",
-        ObjectLockAction::Release => "release-lock",
+/// Several ids are only counted, because a record has no space for all that a request may name.
+fn of_work(change: &ChangeWork) -> AuditedOperation {
+    let filter = &change.filter;
+    let kinds: Vec<_> = filter.kinds().map(WorkKind::as_str).collect();
+    let states: Vec<_> = filter.states().map(WorkState::as_str).collect();
+    let (id, count) = match &filter.ids[..] {
+        [id] => (Some(id), None),
+        ids => (None, Some(ids.len())),
     };
     let details = json!({
-        "latest": change.action() == ObjectLockAction::RetryLatest,
+        "kind": kinds,
+        "state": states,
+        "id": id,
+        "count": count,
+        "force": change.force,
+        "latest": change.uses_latest,
         "repeat_calls": change.repeats_calls,
+        "queued": change.empties_queues,
     });
+    let name = format!("{}-work", change.verb().as_str());
     AuditedOperation {
-        object: change.object.clone(),
-        ..of_class(name, &change.class, details)
+        object: filter.object.clone().unwrap_or_default(),
+        ..of_class(&name, &filter.class, details)
     }
 }
 

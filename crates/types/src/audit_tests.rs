@@ -7,7 +7,9 @@ use crate::access::{ApiKey, RotateKey, Token};
 use crate::catalog::{ConfigEntry, ConfigValue};
 use crate::id::GroupId;
 use crate::limits::{CONFIG_NAME_BYTES_MAX, CONFIG_VALUES_MAX};
-use crate::wire::{BeginVerification, PauseCommits, Promotion, ReadStatus, Rollback};
+use crate::wire::{
+    BeginVerification, PauseCommits, Promotion, ReadStatus, Rollback, WorkFilter, WorkVerb,
+};
 
 fn described(op: &Op) -> AuditedOperation {
     let initiator = Initiator {
@@ -104,16 +106,23 @@ fn class_changes() -> Vec<Case> {
 }
 
 fn repairs_and_host_changes() -> Vec<Case> {
-    let letters = ChangeDeadLetters {
-        class: "A".into(),
-        purge: true,
-        ..ChangeDeadLetters::default()
+    let purge = ChangeWork {
+        filter: WorkFilter {
+            class: "A".into(),
+            ..WorkFilter::default()
+        },
+        verb: WorkVerb::Purge as i32,
+        ..ChangeWork::default()
     };
-    let change_lock = ChangeObjectLock {
-        class: "A".into(),
-        object: "b".into(),
-        action: ObjectLockAction::RetryLatest as i32,
-        repeats_calls: false,
+    let retry = ChangeWork {
+        filter: WorkFilter {
+            object: Some("b".into()),
+            kinds: vec![WorkKind::Lock as i32],
+            ..purge.filter.clone()
+        },
+        verb: WorkVerb::Retry as i32,
+        uses_latest: true,
+        ..ChangeWork::default()
     };
     let trusted = Some(TrustedReplica {
         group: GroupId(3),
@@ -130,17 +139,12 @@ fn repairs_and_host_changes() -> Vec<Case> {
         (host(NodeState::Draining), "drain-host", "ab", ""),
         (host(NodeState::Live), "undrain-host", "ab", ""),
         (host(NodeState::Removed), "remove-host", "ab", ""),
+        (Op::ChangeWork(purge), "purge-work", "A", ""),
         (
-            Op::ChangeDeadLetters(letters),
-            "purge-dead-letters",
-            "A",
-            "",
-        ),
-        (
-            Op::ChangeObjectLock(change_lock),
-            "retry-lock",
+            Op::ChangeWork(retry),
+            "retry-work",
             "A/b",
-            r#"{"latest":true}"#,
+            r#"{"kind":["lock"],"latest":true}"#,
         ),
         (
             Op::VerifyReplicas(BeginVerification::default()),

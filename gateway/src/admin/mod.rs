@@ -5,9 +5,9 @@
 
 pub(crate) mod api_keys;
 pub(crate) mod audit_log;
-pub(crate) mod backlog;
 pub(crate) mod classes;
 pub(crate) mod cluster;
 pub(crate) mod deploy;
 mod requests;
 mod text;
+pub(crate) mod work;

@@ -25,6 +25,14 @@ pub(crate) struct PageParams {
 const _: () = assert!(PAGE_ITEMS_MAX == 1_000 && PAGE_ITEMS_DEFAULT == 100);
 
 impl PageParams {
+    /// Selects the first `limit` items.
+    pub(crate) fn first(limit: usize) -> Self {
+        Self {
+            limit: Some(limit),
+            cursor: None,
+        }
+    }
+
     /// The maximum number of items on the page.
     ///
     /// # Errors

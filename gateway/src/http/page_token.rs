@@ -17,21 +17,11 @@ pub(crate) enum ListingKind {
     Object = 2,
     Field = 3,
     Version = 4,
-    DeadLetter = 5,
-    ObjectLock = 6,
     AuditRecord = 7,
-    Timer = 8,
     /// Objects that a query has found. The cursor has a position in an index in place of a name.
     Query = 9,
-    /// This and the following ones have a partition and a position there in place of a name.
-    ClassInbox = 10,
-    ObjectInbox = 11,
-    Mailbox = 12,
-    Outcome = 13,
-    ClassTask = 14,
-    ObjectTask = 15,
-    ClassWorkflow = 16,
-    ObjectWorkflow = 17,
+    /// The cursor has a partition and a position there in place of a name.
+    Work = 10,
 }
 
 /// Returns the cursor for the items after `last`.

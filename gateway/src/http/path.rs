@@ -100,8 +100,7 @@ impl Segment for FieldKey {
     }
 }
 
-/// The key of a task. That of a step begins with the id of its workflow, so it can be longer than a
-/// [`FieldKey`].
+/// The id of an item of work.
 impl Segment for String {
     fn from_text(text: &str) -> Result<Self> {
         Ok(unescape(text).into_owned())

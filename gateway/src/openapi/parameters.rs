@@ -14,12 +14,10 @@ pub(super) fn in_path(name: &str) -> Value {
             FIELD_KEY_PATTERN,
             "The field's key, up to 256 bytes of UTF-8. Write a slash as %2F.",
         ),
-        "timer" => (
-            FIELD_KEY_PATTERN,
-            "The timer's name, as in the guest's call of `send`.",
+        "work" => (
+            ".+",
+            "The id of the item, as in the listing. Write a slash as %2F.",
         ),
-        "task" => (".+", "The task's key. Write a slash as %2F."),
-        "workflow" => (FIELD_KEY_PATTERN, "The workflow's id."),
         "name" => (NAME_PATTERN, "The key's name."),
         "invocation" => (
             "^[A-Za-z0-9_-]+$",

@@ -14,10 +14,10 @@ use oprc_types::limits::FIELD_VALUE_BYTES_MAX;
 use utoipa_axum::routes;
 
 use self::table::{AppState, Table};
-use crate::admin::backlog::{calls, dead_letters, jobs, object_locks};
 use crate::admin::classes::{catalog, config, statistics, suspension};
 use crate::admin::cluster::{archive, backup, hosts, resize, status, verify};
 use crate::admin::deploy::{self, project, versions};
+use crate::admin::work::handlers as work;
 use crate::admin::{api_keys, audit_log};
 use crate::events::{self, Hubs};
 use crate::http::operation::Scope::{self, Admin, AnyInClass, Authenticated, Metrics, Public};
@@ -25,7 +25,7 @@ use crate::layers::Layers;
 use crate::limits::Load;
 use crate::rest::calls::{asynchronous, invoke, readonly};
 use crate::rest::class_http::serve;
-use crate::rest::objects::{count, fields, query, timers, whole};
+use crate::rest::objects::{count, fields, query, whole};
 use crate::rest::{console, probes};
 use crate::state::GatewayState;
 use crate::{grpc, logs, mcp, openapi, web_socket};
@@ -56,7 +56,7 @@ pub(crate) fn gateway_document() -> serde_json::Value {
 
 fn rest_routes() -> Table {
     let groups = [
-        calls, objects, streams, classes, backlog, cluster, keys, health,
+        calls, objects, streams, classes, work, cluster, keys, health,
     ];
     groups
         .into_iter()
@@ -102,8 +102,6 @@ fn objects(table: Table) -> Table {
         .route("write field", WRITE, routes!(fields::write))
         .with_body(Some(FIELD_VALUE_BYTES_MAX))
         .route("delete field", WRITE, routes!(fields::delete))
-        .route("list timers", READ, routes!(timers::list))
-        .route("cancel timer", WRITE, routes!(timers::cancel))
 }
 
 fn streams(table: Table) -> Table {
@@ -167,29 +165,14 @@ fn classes(table: Table) -> Table {
         .route("read logs", DEPLOY, routes!(logs::recent::read))
 }
 
-fn backlog(table: Table) -> Table {
+fn work(table: Table) -> Table {
     table
-        .group("objects", Load::Admin)
-        .route("list calls", READ, routes!(calls::inbox))
-        .route("list calls", READ, routes!(calls::mailbox))
-        .route("list calls", READ, routes!(calls::outcomes))
-        .route("list tasks", READ, routes!(jobs::tasks))
-        .route("cancel task", Admin, routes!(jobs::cancel_task))
-        .route("list workflows", READ, routes!(jobs::workflows))
-        .route("read workflow", READ, routes!(jobs::show))
-        .route("cancel workflow", Admin, routes!(jobs::cancel_workflow))
         .group("classes", Load::Admin)
-        .route("list calls", READ, routes!(calls::class_inbox))
-        .route("list tasks", READ, routes!(jobs::class_tasks))
-        .route("list workflows", READ, routes!(jobs::class_workflows))
-        .route("purge inbox", Admin, routes!(calls::purge_inbox))
-        .route("list dead letters", READ, routes!(dead_letters::list))
-        .route("change dead letters", Admin, routes!(dead_letters::retry))
-        .route("change dead letters", Admin, routes!(dead_letters::purge))
-        .route("list durable turns", READ, routes!(object_locks::list))
-        .route("read durable turn", READ, routes!(object_locks::show))
-        .route("change durable turn", Admin, routes!(object_locks::retry))
-        .route("change durable turn", Admin, routes!(object_locks::release))
+        .route("list work", READ, routes!(work::list))
+        .route("read work", READ, routes!(work::show))
+        .route("cancel work", Authenticated, routes!(work::cancel))
+        .route("retry work", Admin, routes!(work::retry))
+        .route("purge work", Admin, routes!(work::purge))
 }
 
 fn cluster(table: Table) -> Table {

@@ -97,11 +97,7 @@ async fn operation_that_cannot_be_recorded_does_not_begin() {
         "{refused}"
     );
     let received = server.host.received.lock().unwrap();
-    assert!(
-        !received
-            .iter()
-            .any(|op| matches!(op, Op::ChangeDeadLetters(_)))
-    );
+    assert!(!received.iter().any(|op| matches!(op, Op::ChangeWork(_))));
 }
 
 #[tokio::test]

@@ -48,7 +48,7 @@ impl RecoveryQueue {
         );
         Err(Problem::not_run(Code::Overloaded, detail)
             .retry_after_ms(1_000)
-            .hint(format!("see `oprc call locks ls {name}`")))
+            .hint(format!("see `oprc work ls {name}`")))
     }
 
     /// Adds an unfinished turn of a class.

@@ -248,7 +248,7 @@ impl UnfinishedTurn {
         // into a shell.
         let detail = format!(
             "{name}/{object} is held by an earlier call that cannot be finished{problem}; an operator must retry or \
-             release it: see `oprc call locks ls {name}`"
+             release it: see `oprc work ls {name}`"
         );
         // Callers must not try again by themselves.
         Problem::not_run(Code::Unavailable, detail).retry_after_ms(DEADLINE_MS_MAX)
@@ -432,8 +432,7 @@ mod unfinished_turns_tests {
             (Code::Unavailable, Execution::NotRun)
         );
         assert!(
-            problem.detail.contains("too slow")
-                && problem.detail.ends_with("see `oprc call locks ls C`")
+            problem.detail.contains("too slow") && problem.detail.ends_with("see `oprc work ls C`")
         );
         turns.retry(key(), true);
         assert!(unfinished.done().now_or_never().is_none());

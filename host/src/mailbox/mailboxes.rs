@@ -17,7 +17,7 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, MethodName, ObjectId};
 use oprc_types::limits::MAILBOX_CALLS_MAX;
 use oprc_types::text::SharedText;
-use oprc_types::wire::{InvocationState, Invoke, ListedCall, TurnAge, WaitingCaller};
+use oprc_types::wire::{Invoke, TurnAge, WaitingCaller, Work, WorkKind, WorkState};
 use parking_lot::Mutex;
 
 use super::commit_pipeline::CommitPipeline;
@@ -400,21 +400,23 @@ impl MailboxCall {
     }
 
     /// The call as it is now, without its position and its object.
-    pub(crate) fn listed(&self) -> ListedCall {
+    pub(crate) fn listed(&self) -> Work {
         let has_turn = self.has_turn.load(Ordering::Relaxed);
         let state = if has_turn {
-            InvocationState::Running
+            WorkState::Running
         } else {
-            InvocationState::Pending
+            WorkState::Pending
         };
-        ListedCall {
+        Work {
+            id: self.invocation.to_string(),
+            kind: WorkKind::Turn as i32,
             invocation: self.invocation.to_string(),
             method: self.method.as_ref().map(ToString::to_string),
             caller: self.caller.clone(),
             sender: self.sender.clone(),
             state: state as i32,
             since_ms: Some(self.arrived_ms),
-            ..ListedCall::default()
+            ..Work::default()
         }
     }
 }

@@ -5,12 +5,8 @@ use oprc_odgm::Message;
 use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassId;
-use tokio::time::Instant;
 
 use crate::executor::TurnExecutor;
-
-/// Records with their positions, and whether more follow.
-type Page<K, T> = (Vec<(K, T)>, bool);
 
 /// Whether the message was sent to a class that was purged since.
 pub(crate) fn is_for_purged_class(turns: &TurnExecutor, message: &Message) -> bool {
@@ -52,36 +48,6 @@ fn is_for_successor(message: &Message, successor: Option<&Class>) -> bool {
         && message.expired_field().is_none()
         && message.from_class != message.class
         && successor.is_some_and(|class| class.deployed_at_ms < message.sent_ms)
-}
-
-/// Reads a page without the records of purged classes. It is empty only at the end of the listing.
-///
-/// `read` returns the page after a position, or the first requested page for `None`.
-///
-/// # Errors
-/// Those of `read`; `overloaded` if it finds only such records until the deadline.
-pub(crate) async fn visible_page<K, T>(
-    turns: &TurnExecutor,
-    deadline: Instant,
-    message: fn(&T) -> &Message,
-    read: impl Fn(Option<&K>) -> Result<Page<K, T>, Problem>,
-) -> Result<Page<K, T>, Problem> {
-    let mut after: Option<K> = None;
-    loop {
-        let (items, more) = read(after.as_ref())?;
-        let (mut hidden, visible): (Vec<_>, Vec<_>) = items
-            .into_iter()
-            .partition(|(_, item)| is_for_purged_class(turns, message(item)));
-        if !visible.is_empty() || !more {
-            return Ok((visible, more));
-        }
-        after = hidden.pop().map(|(position, _)| position);
-        if Instant::now() >= deadline {
-            let detail = "the messages of a purged class with this name are still being deleted";
-            return Err(Problem::new(Code::Overloaded, detail));
-        }
-        tokio::task::yield_now().await;
-    }
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use oprc_odgm::{Commit, ObjectLock};
 use oprc_types::catalog::CallTarget;
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::wire::{ObjectLockState, ObjectLockStatus};
+use oprc_types::wire::{TurnEffects, Work, WorkKind, WorkState};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::replays::StoredTurn;
@@ -31,51 +31,51 @@ pub(crate) fn status(
     turns: &TurnExecutor,
     key: &LockKey,
     lock: &ObjectLock,
-) -> Result<ObjectLockStatus, Problem> {
+) -> Result<Work, Problem> {
     let call = LockRecord::read(&lock.turn)?;
     let unfinished = turns.durable.unfinished.get(key);
     let runs = unfinished.map(|turn| turn.runs()).unwrap_or_default();
     let mailbox = turns.mailboxes.guard(key.class, &key.object);
     let is_calling = mailbox.pipeline().calling_turn.is_calling();
     let state = match runs.state {
-        RecoveryState::Paused => ObjectLockState::Stuck,
-        RecoveryState::Waiting if !is_calling => ObjectLockState::Waiting,
-        RecoveryState::Waiting | RecoveryState::Running => ObjectLockState::Running,
+        RecoveryState::Paused => WorkState::Paused,
+        RecoveryState::Waiting if !is_calling => WorkState::Retrying,
+        RecoveryState::Waiting | RecoveryState::Running => WorkState::Running,
     };
 
-    Ok(ObjectLockStatus {
-        object: key.object.as_str().to_owned(),
-        delivers_message: call.source().delivery().is_some(),
-        method: call.invoke.method.to_string(),
+    Ok(Work {
+        id: lock.invocation.clone(),
+        kind: WorkKind::Lock as i32,
+        state: state as i32,
+        object: Some(key.object.to_string()),
+        method: Some(call.invoke.method.to_string()),
         invocation: lock.invocation.clone(),
         caller: call.invoke.caller,
-        calling: call.invoke.chain.into_iter().next_back(),
-        class_version: call.class.version,
-        begun_ms: lock.begun_ms,
-        failed_runs: runs.failed,
+        sender: call.invoke.chain.into_iter().next_back(),
+        class_version: Some(call.class.version),
+        since_ms: Some(lock.begun_ms),
+        attempts: runs.failed,
         problem: runs.problem,
-        state: state as i32,
-        effects: None,
+        ..Work::default()
     })
 }
 
 impl StoredTurn<'_> {
-    /// Like [`status`], with the effects of the turn. A change that waits for an atomic method has
-    /// none.
-    ///
-    /// # Errors
-    /// Those of [`status`].
-    pub(crate) fn status_with_effects(&self) -> Result<ObjectLockStatus, Problem> {
-        let turns = self.turns;
-        let partition = self.partition;
-        let key = self.key;
-        let lock = &self.lock;
+    /// The [`status`] of the turn.
+    pub(crate) fn status(&self) -> Result<Work, Problem> {
+        status(self.turns, self.key, &self.lock)
+    }
+
+    /// Whether the turn runs the call with this id.
+    pub(crate) fn is_of_call(&self, invocation: &str) -> bool {
+        self.lock.invocation == invocation
+    }
+
+    /// The effects of the turn. A change that waits for an atomic method has none.
+    pub(crate) fn known_effects(&self) -> Option<TurnEffects> {
+        let effects = &self.turns.durable.effects;
         let is_turn = self.record.transaction.is_none();
-        let effects = is_turn.then(|| turns.durable.effects.find(partition, key, lock).read());
-        Ok(ObjectLockStatus {
-            effects,
-            ..status(turns, key, lock)?
-        })
+        is_turn.then(|| effects.find(self.partition, self.key, &self.lock).read())
     }
 
     /// Runs the turn again now. With `repeats_calls` it may make calls again whose outcomes the
@@ -206,7 +206,7 @@ impl StoredTurn<'_> {
         let detail = "the called objects may have dropped the outcomes of the turn's calls, so that another run would \
                   make them twice";
         Err(Problem::not_run(Code::Conflict, detail).hint(
-            "check the called objects; then release the turn, or retry it with `--repeat-calls`",
+            "check the called objects; then cancel the lock, or retry it with `--repeat-calls`",
         ))
     }
 }

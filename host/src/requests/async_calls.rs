@@ -215,7 +215,7 @@ fn not_found(reason: &str) -> Problem {
 /// # Errors
 /// `not-leader`, `no-quorum`, `overloaded`; `unavailable` if its turn has called others and must be
 /// finished first.
-async fn cancel(
+pub(super) async fn cancel(
     turns: &TurnExecutor,
     running: &RunningInvocations,
     location: &InvocationLocation,
@@ -253,10 +253,10 @@ async fn cancel(
 }
 
 /// The partition that stores an invocation, and its key there.
-struct InvocationLocation {
-    partition: Arc<Partition>,
-    class: ClassName,
-    key: InvocationKey,
+pub(super) struct InvocationLocation {
+    pub(super) partition: Arc<Partition>,
+    pub(super) class: ClassName,
+    pub(super) key: InvocationKey,
 }
 
 impl InvocationLocation {

@@ -3,17 +3,13 @@
 
 pub(crate) mod administration;
 pub(crate) mod async_calls;
-pub(crate) mod call_listings;
 pub(crate) mod cancel_call;
 mod checks;
 pub(crate) mod class_http;
-pub(crate) mod dead_letters;
 pub(crate) mod invoke;
-pub(crate) mod jobs;
-pub(crate) mod object_locks;
 pub(crate) mod query_objects;
 pub(crate) mod read_object;
 pub(crate) mod response_streams;
-pub(crate) mod timers;
 pub(crate) mod uploads;
+pub(crate) mod work;
 pub(crate) mod write_object;

@@ -11,10 +11,9 @@ use oprc_types::audit::describe;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, NodeId};
 use oprc_types::wire::{
-    Answer, BeginUpload, CancelJob, CatalogRead, ClassStatistics, ClassVersions, CountObjects,
-    Empty, Initiator, Invoke, ListCalls, LogPage, NodeStatus, Op, Operation as _, ReadCatalog,
-    ReadLogs, ReadResponseHead, ReadStatistics, ReadWorkflow, TransactionRequest, TransactionStep,
-    answer_to,
+    Answer, BeginUpload, CatalogRead, ClassStatistics, ClassVersions, CountObjects, Empty,
+    Initiator, Invoke, LogPage, NodeStatus, Op, Operation as _, ReadCatalog, ReadLogs,
+    ReadResponseHead, ReadStatistics, TransactionRequest, TransactionStep, answer_to,
 };
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -27,7 +26,6 @@ use crate::executor::reservation::await_object;
 use crate::invocations::RunningInvocations;
 use crate::requests::administration::{change_catalog, read_config, unknown_change};
 use crate::requests::async_calls::{read_invocation, submit};
-use crate::requests::call_listings::purge_inbox;
 use crate::requests::cancel_call::cancel_call;
 use crate::requests::class_http::{begin_upload, handle_http};
 use crate::requests::invoke::{callee, invoke};
@@ -35,8 +33,8 @@ use crate::requests::query_objects::{count_objects, query_objects};
 use crate::requests::read_object::{list_fields, list_objects, read_field, read_object};
 use crate::requests::response_streams::ResponseStreams;
 use crate::requests::uploads::Uploads;
+use crate::requests::work;
 use crate::requests::write_object::write_object;
-use crate::requests::{call_listings, dead_letters, jobs, object_locks, timers};
 
 /// Serves the operations that other nodes, and this one, send to the host.
 pub(crate) struct Server {
@@ -141,13 +139,6 @@ impl Server {
             Op::ReadEvents(read) => {
                 answer_to(&read)(read_events(turns, &read, deadline, ending).await?)
             }
-            Op::ListDeadLetters(list) => {
-                answer_to(&list)(dead_letters::list(turns, &list, deadline).await?)
-            }
-            Op::ChangeDeadLetters(change) => {
-                answer_to(&change)(dead_letters::change(turns, &change).await?)
-            }
-            Op::PurgeInbox(purge) => answer_to(&purge)(purge_inbox(turns, &purge, deadline).await?),
             Op::Submit(request) => {
                 answer_to(&request)(submit(turns, running, request, deadline).await?)
             }
@@ -175,23 +166,11 @@ impl Server {
             Op::CancelCall(request) => {
                 answer_to(&request)(cancel_call(turns, request, deadline).await?)
             }
-            Op::ListObjectLocks(list) => answer_to(&list)(object_locks::list(turns, &list).await?),
-            Op::ChangeObjectLock(change) => answer_to(&change)(Box::new(
-                object_locks::change(turns, &change, deadline).await?,
-            )),
-            Op::ListCalls(list) => {
-                answer_to(&list)(call_listings::list(turns, running, &list, deadline).await?)
+            Op::ListWork(list) => {
+                answer_to(&list)(work::list(turns, running, &list, deadline).await?)
             }
-            Op::ListJobs(list) => answer_to(&list)(jobs::list(turns, &list, deadline).await?),
-            Op::ReadWorkflow(job) => {
-                ReadWorkflow::wrap_answer(Box::new(jobs::timeline(turns, &job, deadline).await?))
-            }
-            Op::CancelJob(job) => {
-                CancelJob::wrap_answer(jobs::cancel(turns, &job, deadline).await?)
-            }
-            Op::ListTimers(list) => answer_to(&list)(timers::list(turns, &list, deadline).await?),
-            Op::CancelTimer(cancel) => {
-                answer_to(&cancel)(timers::cancel(turns, &cancel, deadline).await?)
+            Op::ChangeWork(change) => {
+                answer_to(&change)(work::change(turns, running, &change, deadline).await?)
             }
             Op::Transaction(request) => {
                 answer_to(&request)(run_step(turns, request, deadline).await?)
@@ -321,25 +300,8 @@ fn subject_of(op: &Op) -> (&'static str, String) {
         Op::ReadStatus(_) => ("read", "the status".to_owned()),
         Op::ReadEvents(read) => ("watch", read.class.clone()),
         Op::ReadLogs(read) => ("read logs of", read.class.clone()),
-        Op::ListDeadLetters(list) => ("list dead letters of", list.class.clone()),
-        Op::PurgeInbox(purge) => ("purge the inbox of", purge.class.clone()),
-        Op::ChangeDeadLetters(change) => ("change dead letters of", change.class.clone()),
-        Op::ListObjectLocks(list) => ("list durable turns of", list.class.clone()),
-        Op::ChangeObjectLock(change) => (
-            "change the durable turn of",
-            object(&change.class, &change.object),
-        ),
-        Op::ListCalls(ListCalls {
-            class,
-            object: Some(id),
-            ..
-        }) => ("list calls of", object(class, id)),
-        Op::ListCalls(list) => ("list calls of", list.class.clone()),
-        Op::ListJobs(list) => ("list jobs of", list.class.clone()),
-        Op::ReadWorkflow(job) => ("read a workflow of", object(&job.class, &job.object)),
-        Op::CancelJob(job) => ("cancel a job of", object(&job.class, &job.object)),
-        Op::ListTimers(list) => ("list timers of", object(&list.class, &list.object)),
-        Op::CancelTimer(cancel) => ("cancel a timer of", object(&cancel.class, &cancel.object)),
+        Op::ListWork(list) => ("list work of", list.filter.class.clone()),
+        Op::ChangeWork(change) => ("change work of", change.filter.class.clone()),
         Op::SetHost(set) => ("change host", NodeId(set.node).to_string()),
         Op::VerifyReplicas(_) => ("verify", "the replicas".to_owned()),
         Op::Backup(_) => ("back up", "the cluster".to_owned()),

@@ -10,14 +10,15 @@ use oprc_types::catalog::{Class, ClassSettings, StuckTurnPolicy};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, Digest, ObjectId};
 use oprc_types::wire::{
-    ChangeObjectLock, FieldWrite, Invoke, ListObjectLocks, ObjectLockAction, ObjectLockState,
-    ObjectLockStatus, Tag, Transaction, WriteMode, WriteObject, Written,
+    ChangeWork, FieldWrite, Invoke, ListWork, Tag, Transaction, Work, WorkFilter, WorkKind,
+    WorkState, WorkVerb, WriteMode, WriteObject, Written,
 };
 use prost::Message as _;
 
 use super::test_host::{COMPONENT, TestHost, deploy, deploy_revision, new_revision, soon};
+use crate::invocations::RunningInvocations;
 use crate::requests::invoke::invoke;
-use crate::requests::object_locks;
+use crate::requests::work;
 use crate::requests::write_object::write_object;
 
 /// The stored form of a durable turn. Its tags never change.
@@ -146,29 +147,49 @@ impl LockedObject {
         Self { host, partition }
     }
 
-    async fn list(&self) -> Vec<ObjectLockStatus> {
-        let partition = self.partition.id();
-        let list = ListObjectLocks {
+    fn filter() -> WorkFilter {
+        WorkFilter {
             class: "C".into(),
-            partition,
-            limit: 10,
-            ..ListObjectLocks::default()
-        };
-        object_locks::list(&self.host.turns, &list)
-            .await
-            .unwrap()
-            .items
+            object: Some("o".into()),
+            kinds: vec![WorkKind::Lock as i32],
+            ..WorkFilter::default()
+        }
     }
 
-    async fn change(&self, action: ObjectLockAction) -> Result<ObjectLockStatus, Problem> {
-        let object = "o".into();
-        let change = ChangeObjectLock {
-            class: "C".into(),
-            object,
-            action: action as i32,
-            ..ChangeObjectLock::default()
+    async fn list(&self) -> Vec<Work> {
+        let list = ListWork {
+            filter: Self::filter(),
+            partition: self.partition.id(),
+            limit: 10,
+            ..ListWork::default()
         };
-        object_locks::change(&self.host.turns, &change, soon()).await
+        let running = RunningInvocations::default();
+        let page = work::list(&self.host.turns, &running, &list, soon()).await;
+        page.unwrap().items
+    }
+
+    async fn change(
+        &self,
+        verb: WorkVerb,
+        set_options: fn(&mut ChangeWork),
+    ) -> Result<u64, Problem> {
+        let mut change = ChangeWork {
+            filter: Self::filter(),
+            partition: self.partition.id(),
+            verb: verb as i32,
+            ..ChangeWork::default()
+        };
+        set_options(&mut change);
+        let running = RunningInvocations::default();
+        let changed = Box::pin(work::change(&self.host.turns, &running, &change, soon())).await?;
+        Ok(changed.count)
+    }
+
+    /// Returns the number of released turns.
+    async fn release(&self) -> u64 {
+        self.change(WorkVerb::Cancel, |change| change.force = true)
+            .await
+            .unwrap()
     }
 
     async fn write(&self) -> Result<Written, Problem> {
@@ -192,13 +213,7 @@ impl LockedObject {
         assert!(problem.kind() == code && problem.replayed, "{problem}");
         assert!(self.list().await.is_empty());
         self.write().await.unwrap();
-        assert_eq!(
-            self.change(ObjectLockAction::Release)
-                .await
-                .unwrap_err()
-                .kind(),
-            Code::NotFound
-        );
+        assert_eq!(self.release().await, 0);
     }
 }
 
@@ -212,16 +227,14 @@ async fn turn_whose_code_is_lost_can_be_released() {
     .await;
     let listed = locked.list().await;
     assert_eq!(listed.len(), 1);
+    assert_eq!((listed[0].object(), listed[0].method()), ("o", "other"));
     assert_eq!(
-        (listed[0].object.as_str(), listed[0].method.as_str()),
-        ("o", "other")
-    );
-    assert_eq!(
-        (listed[0].invocation.as_str(), listed[0].class_version),
+        (listed[0].invocation.as_str(), listed[0].class_version()),
         ("k", 99)
     );
-    let released = locked.change(ObjectLockAction::Release).await.unwrap();
-    assert_eq!(released.invocation, "k");
+    let unforced = locked.change(WorkVerb::Cancel, |_| {}).await.unwrap_err();
+    assert_eq!(unforced.kind(), Code::Conflict);
+    assert_eq!(locked.release().await, 1);
     locked.check_ended(Code::Conflict).await;
     locked.host.odgm.shutdown().await;
 }
@@ -251,14 +264,11 @@ async fn stuck_turn_keeps_its_lock_until_an_operator_releases_it() {
     for _ in 0..2 {
         let rejected = locked.write().await.unwrap_err();
         assert_eq!(rejected.kind(), Code::Unavailable);
-        assert!(
-            rejected.detail.contains("oprc call locks ls C"),
-            "{rejected}"
-        );
+        assert!(rejected.detail.contains("oprc work ls C"), "{rejected}");
         let turn = locked.list().await.remove(0);
-        assert_eq!(turn.state(), ObjectLockState::Stuck);
+        assert_eq!(turn.state(), WorkState::Paused);
         assert_eq!(turn.problem.unwrap().kind(), Code::NondeterministicReplay);
-        locked.change(ObjectLockAction::Retry).await.unwrap(); // it fails alike
+        locked.change(WorkVerb::Retry, |_| {}).await.unwrap(); // it fails alike
     }
     // The latest version cannot finish the turn if its method no longer writes.
     let mut latest = deployed(&locked.host).settings;
@@ -267,14 +277,14 @@ async fn stuck_turn_keeps_its_lock_until_an_operator_releases_it() {
     deploy_revision(&locked.host.odgm, new_revision("C", digest, latest)).await;
     assert_eq!(
         locked
-            .change(ObjectLockAction::RetryLatest)
+            .change(WorkVerb::Retry, |change| change.uses_latest = true)
             .await
             .unwrap_err()
             .kind(),
         Code::Conflict
     );
     deploy(&locked.host.odgm, digest).await; // so that a repeated call gets the stored outcome
-    locked.change(ObjectLockAction::Release).await.unwrap();
+    assert_eq!(locked.release().await, 1);
     locked.check_ended(Code::Conflict).await;
     locked.host.odgm.shutdown().await;
 }

@@ -11,8 +11,8 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ClassName, Digest, FieldKey, MethodName, NodeId, ObjectId};
 use oprc_types::limits::MIB_U64;
 use oprc_types::wire::{
-    AuditedOperation, CallListing, FieldWrite, HandleHttp, Invoke, ListCalls, ListObjects,
-    ReadField, WriteObject,
+    AuditedOperation, FieldWrite, HandleHttp, Invoke, ListObjects, ListWork, ReadField, WorkFilter,
+    WriteObject,
 };
 use oprc_wasm::journal::Answer;
 use oprc_wasm::{BucketWrite, CallContext, Callee, KeyRange, ObjectAccess as _, ObjectRead};
@@ -21,11 +21,11 @@ use super::object_locks::partition_of;
 use super::test_host::{TestHost, deploy, soon};
 use crate::guest::function_access::FunctionAccess;
 use crate::invocations::RunningInvocations;
-use crate::requests::call_listings;
 use crate::requests::class_http::handle_http;
 use crate::requests::invoke::invoke;
 use crate::requests::read_object::{list_objects, read_field};
 use crate::requests::response_streams::ResponseStreams;
+use crate::requests::work;
 use crate::requests::write_object::write_object;
 use crate::turn::request::TurnRequest;
 
@@ -231,15 +231,17 @@ async fn listing_skips_pages_of_hidden_messages() {
     enqueue("old-2").await;
     replace_class(&host).await;
     enqueue("new").await;
-    let list = ListCalls {
-        class: "C".into(),
+    let list = ListWork {
+        filter: WorkFilter {
+            class: "C".into(),
+            ..WorkFilter::default()
+        },
         partition: partition.id(),
-        listing: CallListing::Inbox as i32,
         limit: 1,
-        ..ListCalls::default()
+        ..ListWork::default()
     };
     let running = RunningInvocations::default();
-    let page = call_listings::list(&host.turns, &running, &list, soon()).await;
+    let page = work::list(&host.turns, &running, &list, soon()).await;
     assert_eq!(page.unwrap().items[0].invocation, "new");
     host.odgm.shutdown().await;
 }

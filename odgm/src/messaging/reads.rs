@@ -236,6 +236,15 @@ impl<'s> Messages<'s> {
         })
     }
 
+    /// A dead letter of a class.
+    pub fn dead_letter(
+        self,
+        class: &str,
+        key: DeadLetterKey,
+    ) -> Result<Option<DeadLetterRecord>, OdgmError> {
+        self.get(&keys::dead_letter(class, key))
+    }
+
     /// The key of a class's newest dead letter. Those of later entries have greater keys.
     pub fn last_dead_letter(self, class: &str) -> Result<Option<DeadLetterKey>, OdgmError> {
         let letters = self.prefix(&keys::DEAD_LETTER.text(class)).reversed();

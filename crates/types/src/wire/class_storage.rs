@@ -93,7 +93,7 @@ impl StorageLimit {
                 "delete data of the class, raise its `storage_mib`, or give the host more disk space"
             }
             Self::Backlog => {
-                "wait, raise `backlog_max`, or list and purge the messages with `oprc call inbox CLASS`"
+                "wait, raise `backlog_max`, or delete the messages with `oprc work purge CLASS --queued`"
             }
             Self::Outcomes => "wait, raise `outcomes_max`, or lower `idempotency_retention_hours`",
         }

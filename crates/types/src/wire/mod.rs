@@ -7,13 +7,11 @@
 
 mod audit;
 mod backup;
-mod call_listings;
 mod calls;
 mod class_config;
 mod class_storage;
 mod classes;
 mod consistency;
-mod dead_letters;
 mod deployments;
 mod empty;
 mod envelope;
@@ -23,19 +21,18 @@ mod health;
 mod host_to_host;
 mod http;
 mod invocations;
-mod job_listings;
 mod jobs;
 mod nodes;
-mod object_locks;
 mod objects;
 mod operations;
 mod pairing;
 mod queries;
 mod statistics;
-mod timers;
 mod trace;
 mod transactions;
+mod turn_effects;
 mod verification;
+mod work;
 
 pub use audit::{AuditPage, AuditRecord, AuditedOperation, Initiator, ReadAuditLog};
 pub use backup::{
@@ -43,7 +40,6 @@ pub use backup::{
     KeptCatalog, KeptState, KeptStates, LogPosition, PauseCommits, PauseForRestorePoint,
     PinEntries, ReadEntries, ReadPiece, ReportStates, StatePiece,
 };
-pub use call_listings::{CallListing, CallPage, InboxPurged, ListCalls, ListedCall, PurgeInbox};
 pub use calls::{
     AwaitObject, CancelCall, CancelledCall, CancelledState, Header, Invoke, Invoked, PayloadForm,
     TurnAge, WaitingCaller,
@@ -56,10 +52,6 @@ pub use classes::{
     PutChunk, ReadChunk, RemoveClass, Revision, Rollback,
 };
 pub use consistency::Consistency;
-pub use dead_letters::{
-    ChangeDeadLetters, DeadLetter, DeadLetterId, DeadLetterPage, DeadLettersChanged,
-    ListDeadLetters,
-};
 pub use deployments::{
     DeployAnswer, DeploymentStart, DeploymentState, DeploymentStatus, ReadDeployment,
 };
@@ -80,18 +72,10 @@ pub use http::{
     ResponsePiece, ResponseRest, UploadState, WriteUpload,
 };
 pub use invocations::{FINGERPRINT_BYTES, Invocation, InvocationState, ReadInvocation, Submit};
-pub use job_listings::{
-    CancelJob, Job, JobPage, JobRequest, JobState, KeptSignal, ListJobs, ReadWorkflow, Timeline,
-    TimelineStep,
-};
 pub use jobs::{Failure, JobKind, Outcome, OutcomeKind, StepKind, TaskRun};
 pub use nodes::{
     CatalogRead, LeaderAnnouncement, Leadership, NodeStatus, ReadCatalog, ReadStatus,
     ReplicaStatus, SetHost, SplitGroup, StalledReplica,
-};
-pub use object_locks::{
-    ChangeObjectLock, EffectState, ListObjectLocks, ObjectLockAction, ObjectLockPage,
-    ObjectLockState, ObjectLockStatus, TurnEffect, TurnEffects,
 };
 pub use objects::{
     AwaitedWorkflow, Field, FieldPage, FieldRead, FieldWrite, ListFields, ListObjects, Object,
@@ -106,14 +90,18 @@ pub use queries::{
 pub use statistics::{
     CallInterval, ClassStatistics, DurationCount, ErrorCount, MethodStatistics, ReadStatistics,
 };
-pub use timers::{CancelTimer, ListTimers, Timer, TimerPage};
 pub use trace::Trace;
 pub use transactions::{
     Branch, BranchPrepared, CallInTransaction, CalledInTransaction, DrainPartition, FinishBranch,
     PrepareBranch, ReadDecision, Transaction, TransactionDecision, TransactionRequest,
     TransactionResult, TransactionStep, TransactionStepResult,
 };
+pub use turn_effects::{EffectState, TurnEffect, TurnEffects};
 pub use verification::{
     BeginVerification, BegunVerifications, ChecksumRead, QuarantinedReplica, ReadChecksum,
     ReplicaChecksum, SendState, TrustedReplica, Verification, VerificationResult,
+};
+pub use work::{
+    ChangeWork, KeptSignal, ListWork, Timeline, TimelineStep, Work, WorkChanged, WorkFilter,
+    WorkKind, WorkPage, WorkState, WorkVerb,
 };

@@ -3,7 +3,6 @@
 
 use super::audit::{AuditPage, AuditedOperation, ReadAuditLog};
 use super::backup::{BackupRequest, BackupResult};
-use super::call_listings::{CallPage, InboxPurged, ListCalls, PurgeInbox};
 use super::calls::{AwaitObject, CancelCall, CancelledCall, Invoke, Invoked};
 use super::class_config::{ChangeConfig, ConfigRead, ReadConfig};
 use super::classes::{
@@ -11,7 +10,6 @@ use super::classes::{
     DeploymentPlan, FetchComponent, ListVersions, PreviewDeployment, Promotion, PutChunk,
     ReadChunk, RemoveClass, Revision, Rollback,
 };
-use super::dead_letters::{ChangeDeadLetters, DeadLetterPage, DeadLettersChanged, ListDeadLetters};
 use super::deployments::{DeploymentStatus, ReadDeployment};
 use super::empty::Empty;
 use super::events::{EventPage, ReadEvents};
@@ -19,18 +17,16 @@ use super::guest_logs::{LogPage, ReadLogs};
 use super::host_to_host::{PeerRequest, PeerResponse};
 use super::http::{HandleHttp, HttpResponse, ReadResponse, ResponsePiece, WriteUpload};
 use super::invocations::{Invocation, ReadInvocation, Submit};
-use super::job_listings::{JobPage, JobRequest, ListJobs, Timeline};
 use super::nodes::{CatalogRead, NodeStatus, ReadCatalog, ReadStatus, SetHost, SplitGroup};
-use super::object_locks::{ChangeObjectLock, ListObjectLocks, ObjectLockPage, ObjectLockStatus};
 use super::objects::{
     FieldPage, FieldRead, ListFields, ListObjects, Object, ObjectAddress, ObjectPage, ReadField,
     WriteObject, Written,
 };
 use super::queries::{QueryCount, QueryObjects, QueryPage};
 use super::statistics::{ClassStatistics, ReadStatistics};
-use super::timers::{CancelTimer, ListTimers, TimerPage};
 use super::transactions::{TransactionRequest, TransactionResult};
 use super::verification::{BeginVerification, BegunVerifications};
+use super::work::{ChangeWork, ListWork, WorkChanged, WorkPage};
 use crate::access::ChangeKey;
 use crate::limits::{DEADLINE_MS_MAX, DEPLOY_MS_MAX};
 
@@ -94,15 +90,6 @@ pub enum Op {
     /// Read events of a class's objects in one partition.
     #[prost(message, tag = "44")]
     ReadEvents(ReadEvents),
-    /// List one page of the dead letters of a class in one partition.
-    #[prost(message, tag = "34")]
-    ListDeadLetters(ListDeadLetters),
-    /// Retry or delete dead letters.
-    #[prost(message, tag = "35")]
-    ChangeDeadLetters(ChangeDeadLetters),
-    /// Delete waiting messages.
-    #[prost(message, tag = "36")]
-    PurgeInbox(PurgeInbox),
     /// Accept an asynchronous call.
     #[prost(message, tag = "50")]
     Submit(Submit),
@@ -124,12 +111,6 @@ pub enum Op {
     /// Cancel a nested call.
     #[prost(message, tag = "80")]
     CancelCall(CancelCall),
-    /// List turns that have locked objects of a class.
-    #[prost(message, tag = "81")]
-    ListObjectLocks(ListObjectLocks),
-    /// Retry or release the turn that has locked an object.
-    #[prost(message, tag = "82")]
-    ChangeObjectLock(ChangeObjectLock),
     /// A step of the transaction of an atomic method.
     #[prost(message, tag = "83")]
     Transaction(TransactionRequest),
@@ -153,12 +134,6 @@ pub enum Op {
     /// Read one page of the audit log.
     #[prost(message, tag = "92")]
     ReadAuditLog(ReadAuditLog),
-    /// List one page of an object's timers.
-    #[prost(message, tag = "93")]
-    ListTimers(ListTimers),
-    /// Cancel a timer of an object.
-    #[prost(message, tag = "94")]
-    CancelTimer(CancelTimer),
     /// A step of a backup.
     #[prost(message, tag = "95")]
     Backup(BackupRequest),
@@ -187,18 +162,12 @@ pub enum Op {
     /// Make a class read-only or quarantine a method, or end that.
     #[prost(message, tag = "103")]
     ChangeSuspension(ChangeSuspension),
-    /// List one page of an inbox, of a mailbox, or of an object's stored outcomes.
+    /// List one page of the work of a class in one partition.
     #[prost(message, tag = "110")]
-    ListCalls(ListCalls),
-    /// List one page of unfinished tasks or workflows.
+    ListWork(ListWork),
+    /// Retry, cancel or purge work.
     #[prost(message, tag = "111")]
-    ListJobs(ListJobs),
-    /// Read a workflow with its steps.
-    #[prost(message, tag = "112")]
-    ReadWorkflow(JobRequest),
-    /// Cancel a task or a workflow.
-    #[prost(message, tag = "113")]
-    CancelJob(JobRequest),
+    ChangeWork(ChangeWork),
     /// Read the state of a deployment that this host runs.
     #[prost(message, tag = "160")]
     ReadDeployment(ReadDeployment),
@@ -312,15 +281,6 @@ pub enum Answer {
     /// Of [`Op::ReadEvents`].
     #[prost(message, tag = "44")]
     Events(EventPage),
-    /// Of [`Op::ListDeadLetters`].
-    #[prost(message, tag = "34")]
-    DeadLetters(DeadLetterPage),
-    /// Of [`Op::ChangeDeadLetters`].
-    #[prost(message, tag = "35")]
-    DeadLettersChanged(DeadLettersChanged),
-    /// Of [`Op::PurgeInbox`].
-    #[prost(message, tag = "36")]
-    InboxPurged(InboxPurged),
     /// Of [`Op::Submit`]: the call is durable.
     #[prost(message, tag = "50")]
     Submitted(Invocation),
@@ -336,12 +296,6 @@ pub enum Answer {
     /// Of [`Op::CancelCall`].
     #[prost(message, tag = "80")]
     CallCancelled(CancelledCall),
-    /// Of [`Op::ListObjectLocks`].
-    #[prost(message, tag = "81")]
-    ObjectLocks(ObjectLockPage),
-    /// Of [`Op::ChangeObjectLock`]: the turn as it was before.
-    #[prost(message, tag = "82")]
-    ObjectLockChanged(Box<ObjectLockStatus>),
     /// Of [`Op::Transaction`].
     #[prost(message, tag = "83")]
     Transaction(TransactionResult),
@@ -360,12 +314,6 @@ pub enum Answer {
     /// Of [`Op::ReadAuditLog`].
     #[prost(message, tag = "92")]
     AuditLog(AuditPage),
-    /// Of [`Op::ListTimers`].
-    #[prost(message, tag = "93")]
-    Timers(TimerPage),
-    /// Of [`Op::CancelTimer`].
-    #[prost(message, tag = "94")]
-    TimerCancelled(Empty),
     /// Of [`Op::Backup`].
     #[prost(message, tag = "95")]
     Backup(BackupResult),
@@ -390,18 +338,12 @@ pub enum Answer {
     /// Of [`Op::ChangeSuspension`].
     #[prost(message, tag = "103")]
     SuspensionChanged(Revision),
-    /// Of [`Op::ListCalls`].
+    /// Of [`Op::ListWork`].
     #[prost(message, tag = "110")]
-    Calls(CallPage),
-    /// Of [`Op::ListJobs`].
+    Work(WorkPage),
+    /// Of [`Op::ChangeWork`].
     #[prost(message, tag = "111")]
-    Jobs(JobPage),
-    /// Of [`Op::ReadWorkflow`].
-    #[prost(message, tag = "112")]
-    Workflow(Box<Timeline>),
-    /// Of [`Op::CancelJob`].
-    #[prost(message, tag = "113")]
-    JobCancelled(Empty),
+    WorkChanged(WorkChanged),
     /// Of [`Op::ReadDeployment`], and of a deployment with [`Deploy::respond_async`].
     #[prost(message, tag = "160")]
     Deployment(Box<DeploymentStatus>),

@@ -83,7 +83,7 @@ impl Segment for AsyncInvocationId {
         let id = Self::from_base64(text).filter(|id| id.to_string() == text);
         id.ok_or_else(|| {
             ApiError::invalid("this is not the id of an asynchronous call").hint(
-                "use member `id` of the response to the call with Prefer: respond-async, or of `oprc call inbox CLASS --output json`",
+                "use member `id` of the response to the call with Prefer: respond-async; the ids of `oprc work ls` are for `oprc work`",
             )
         })
     }

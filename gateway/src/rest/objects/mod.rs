@@ -5,5 +5,4 @@ pub(crate) mod fields;
 pub(crate) mod json;
 pub(crate) mod listing;
 pub(crate) mod query;
-pub(crate) mod timers;
 pub(crate) mod whole;

@@ -15,10 +15,10 @@ use oprc_types::id::{Digest, GroupId, NodeId, PartitionId};
 use oprc_types::manifest::Manifest;
 use oprc_types::wire::{
     Answer, BeginVerification, BegunVerifications, CatalogRead, ChunkStored, ClassVersions,
-    Consistency, DeadLetterPage, DeadLettersChanged, Deploy, DeployedClasses, DeploymentPlan,
-    Emitted, Empty, Event, EventPage, HandleHttp, HttpResponse, InboxPurged, Invocation, Invoke,
-    Invoked, NodeStatus, ObjectLockPage, Op, PayloadForm, PutChunk, QueryCount, QueryPage,
-    ReadChecksum, ReadEvents, ReadLogs, ReplicaStatus, Revision, Tag, TimerPage,
+    Consistency, Deploy, DeployedClasses, DeploymentPlan, Emitted, Empty, Event, EventPage,
+    HandleHttp, HttpResponse, Invocation, Invoke, Invoked, NodeStatus, Op, PayloadForm, PutChunk,
+    QueryCount, QueryPage, ReadChecksum, ReadEvents, ReadLogs, ReplicaStatus, Revision, Tag, Work,
+    WorkChanged, WorkPage,
 };
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
@@ -373,13 +373,18 @@ impl FakeHost {
                 })
             }
             Op::CountObjects(_) => Answer::Counted(QueryCount::default()),
-            Op::ListTimers(_) => Answer::Timers(TimerPage::default()),
-            Op::CancelTimer(_) => Answer::TimerCancelled(Empty {}),
-            Op::ListDeadLetters(_) => Answer::DeadLetters(DeadLetterPage::default()),
-            Op::PurgeInbox(_) => Answer::InboxPurged(InboxPurged { count: 0 }),
-            Op::ChangeDeadLetters(_) => Answer::DeadLettersChanged(DeadLettersChanged { count: 2 }),
-            Op::ListObjectLocks(_) => Answer::ObjectLocks(ObjectLockPage::default()),
-            Op::ChangeObjectLock(_) => Answer::ObjectLockChanged(Box::default()),
+            Op::ListWork(list) => {
+                let named = |id: &String| Work {
+                    id: id.clone(),
+                    ..Work::default()
+                };
+                let items = list.filter.ids.iter().map(named).collect();
+                Answer::Work(WorkPage { items, more: false })
+            }
+            Op::ChangeWork(_) => Answer::WorkChanged(WorkChanged {
+                count: 2,
+                ..WorkChanged::default()
+            }),
             Op::ReadStatus(_) => Answer::Status(self.status()),
             Op::ReadEvents(read) => Answer::Events(self.read_events(&read).await),
             Op::Submit(_) => Answer::Submitted(Invocation {
@@ -402,11 +407,7 @@ impl FakeHost {
                     oprc_types::wire::UNKNOWN_OPERATION,
                 ));
             }
-            Op::ReadResponse(_)
-            | Op::ListCalls(_)
-            | Op::ListJobs(_)
-            | Op::ReadWorkflow(_)
-            | Op::CancelJob(_) => {
+            Op::ReadResponse(_) => {
                 return Err(Problem::new(
                     Code::NotFound,
                     "this host keeps no responses and no calls",

@@ -13,7 +13,7 @@ const SERVER: &str = "server";
 const HOSTS: &str = "hosts";
 pub(super) const PARTITIONS: &str = "partitions";
 const CLASSES: &str = "classes";
-const DEAD_LETTERS: &str = "dead letters";
+const STOPPED_WORK: &str = "stopped work";
 
 /// If `is_expected` is false, a server that does not answer is only a warning.
 pub(super) async fn check(args: &ClientArgs, is_expected: bool) -> Vec<Finding> {
@@ -42,9 +42,9 @@ pub(super) async fn check(args: &ClientArgs, is_expected: bool) -> Vec<Finding> 
         Ok(cluster) => findings.extend(cluster_findings(&cluster)),
         Err(failure) => findings.push(unreadable(HOSTS, &failure)),
     }
-    match classes_with_dead_letters(&client).await {
-        Ok(classes) => findings.push(dead_letters(&classes)),
-        Err(failure) => findings.push(unreadable(DEAD_LETTERS, &failure)),
+    match classes_with_stopped_work(&client).await {
+        Ok(classes) => findings.push(stopped_work(&classes)),
+        Err(failure) => findings.push(unreadable(STOPPED_WORK, &failure)),
     }
     findings
 }
@@ -141,10 +141,12 @@ pub(super) fn partition_errors(cluster: &ClusterDocument) -> Vec<Finding> {
     findings
 }
 
-async fn classes_with_dead_letters(client: &Client) -> Result<Vec<String>> {
+async fn classes_with_stopped_work(client: &Client) -> Result<Vec<String>> {
     let mut found = Vec::new();
     for class in class_names(client).await? {
-        let request = client.get(&["classes", &class, "dead-letters"]);
+        let request = client
+            .get(&["classes", &class, "work"])
+            .query("state", ["dead-letter", "paused"]);
         if !request.items::<IgnoredAny>(None, 1).await?.items.is_empty() {
             found.push(class);
         }
@@ -152,18 +154,17 @@ async fn classes_with_dead_letters(client: &Client) -> Result<Vec<String>> {
     Ok(found)
 }
 
-fn dead_letters(classes: &[String]) -> Finding {
+fn stopped_work(classes: &[String]) -> Finding {
     match classes {
-        [] => Finding::ok(DEAD_LETTERS, "there are none"),
+        [] => Finding::ok(STOPPED_WORK, "there is none"),
         [first, ..] => {
             let detail = format!(
-                "messages to these classes could not be delivered: {}",
+                "these classes have dead letters or paused work: {}",
                 classes.join(", ")
             );
-            let remedy = format!(
-                "oprc call dead-letters ls {first} shows why, and oprc call dead-letters retry {first} tries again"
-            );
-            Finding::warning(DEAD_LETTERS, detail).remedy(remedy)
+            let remedy =
+                format!("oprc work ls {first} shows why, and oprc work retry {first} tries again");
+            Finding::warning(STOPPED_WORK, detail).remedy(remedy)
         }
     }
 }
@@ -225,9 +226,9 @@ mod tests {
     }
 
     #[test]
-    fn dead_letters_are_a_warning() {
-        assert!(dead_letters(&[]).text().starts_with("ok "));
-        let text = dead_letters(&["Order".to_owned()]).text();
-        assert!(text.contains("oprc call dead-letters ls Order"), "{text}");
+    fn stopped_work_is_a_warning() {
+        assert!(stopped_work(&[]).text().starts_with("ok "));
+        let text = stopped_work(&["Order".to_owned()]).text();
+        assert!(text.contains("oprc work ls Order"), "{text}");
     }
 }

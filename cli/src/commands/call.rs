@@ -1,10 +1,12 @@
-//! `oprc call show` and `oprc call cancel`.
+//! `oprc call`: shows and cancels a client's own asynchronous call.
 
 use std::time::{Duration, Instant};
 
+use clap::Subcommand;
 use oprc_gateway::documents::InvocationDocument;
 use serde_json::value::RawValue;
 
+use crate::arguments::duration;
 use crate::client::{Client, parse_json};
 use crate::failure::{Failure, Result};
 use crate::problem::Problem;
@@ -13,9 +15,35 @@ use crate::terminal::output;
 /// Longest wait of one request; a longer one takes several requests.
 const REQUEST_WAIT_MAX: Duration = Duration::from_secs(30);
 
+#[derive(Debug, Subcommand)]
+pub(crate) enum CallCommand {
+    /// Show the state of an asynchronous call, or wait for its result
+    Show {
+        /// Id of the call, as `oprc invoke --async` prints it
+        id: String,
+        /// Wait up to this time for the result, such as 30s
+        #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+        wait: Option<Duration>,
+    },
+    /// Let an asynchronous call fail, so that those behind it can run
+    ///
+    /// A finished call does not change. A workflow compensates, and decides its outcome itself.
+    Cancel {
+        /// Id of the call, as `oprc invoke --async` prints it
+        id: String,
+    },
+}
+
+pub(crate) async fn run(client: &Client, command: CallCommand) -> Result<()> {
+    match command {
+        CallCommand::Show { id, wait } => show(client, &id, wait).await,
+        CallCommand::Cancel { id } => cancel(client, &id).await,
+    }
+}
+
 /// Prints the call. A failed call is an error, like that of a synchronous call. A successful call
 /// has a problem if its result was too large to be stored.
-pub(super) async fn show(client: &Client, id: &str, wait: Option<Duration>) -> Result<()> {
+async fn show(client: &Client, id: &str, wait: Option<Duration>) -> Result<()> {
     let deadline = Instant::now() + wait.unwrap_or_default();
     let (call, response) = loop {
         let left = deadline.saturating_duration_since(Instant::now());
@@ -30,9 +58,7 @@ pub(super) async fn show(client: &Client, id: &str, wait: Option<Duration>) -> R
     };
     client.show(&response, |call: InvocationDocument| call.state)?;
     if let Some(id) = &call.workflow {
-        client.note(&format!(
-            "its steps: oprc call workflows show CLASS/ID {id}"
-        ));
+        client.note(&format!("its steps: oprc work show CLASS {id}"));
     }
     if let Some(result) = call.result.filter(|_| !client.prints_json) {
         output::json(&result)?;
@@ -53,12 +79,12 @@ pub(super) async fn show(client: &Client, id: &str, wait: Option<Duration>) -> R
     Ok(())
 }
 
-pub(super) async fn cancel(client: &Client, id: &str) -> Result<()> {
+async fn cancel(client: &Client, id: &str) -> Result<()> {
     let text = |call: InvocationDocument| {
         if call.workflow.is_some() {
             client.note("note: the workflow is cancelled; it runs on while it compensates");
         } else if call.state == "failed" && call.attempts.is_some() {
-            client.note("note: it remains a dead letter; see `oprc call dead-letters`");
+            client.note("note: it remains a dead letter; see `oprc work ls CLASS`");
         }
         call.state
     };

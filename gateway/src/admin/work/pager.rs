@@ -1,6 +1,6 @@
 //! Fills a page of a listing from several partitions, in the order of their ids.
 //!
-//! The cursor is a partition and a position there, whose form depends on the listing. A page reads
+//! The cursor is a partition and a position there, which only the host interprets. A page reads
 //! each partition at most once, also if large items end the partition's answer early. This bounds
 //! the work of a request.
 
@@ -22,7 +22,6 @@ pub(super) struct PartitionRead {
 /// A page that is being filled. Call [`Self::next_read`] and [`Self::add`] in turn, then
 /// [`Self::finish`].
 pub(super) struct Pager<T> {
-    kind: ListingKind,
     limit: usize,
     /// The partitions that are left to read, the next one last.
     partitions: Vec<PartitionId>,
@@ -39,14 +38,10 @@ impl<T> Pager<T> {
     ///
     /// # Errors
     /// `invalid` for the limit or the cursor.
-    pub(super) fn new(
-        kind: ListingKind,
-        params: &PageParams,
-        mut partitions: Vec<PartitionId>,
-    ) -> Result<Self> {
+    pub(super) fn new(params: &PageParams, mut partitions: Vec<PartitionId>) -> Result<Self> {
         let mut last = (PartitionId::default(), Bytes::new());
         if let Some(cursor) = &params.cursor {
-            let bytes = page_token::decode_position(kind, cursor)?;
+            let bytes = page_token::decode_position(ListingKind::Work, cursor)?;
             let (partition, position) = bytes.split_first_chunk().ok_or_else(other_listing)?;
             last = (
                 PartitionId(u64::from_be_bytes(*partition)),
@@ -56,7 +51,6 @@ impl<T> Pager<T> {
         partitions.retain(|partition| *partition >= last.0);
         partitions.sort_unstable_by(|one, other| other.cmp(one));
         Ok(Self {
-            kind,
             limit: params.limit()?,
             partitions,
             last,
@@ -99,7 +93,7 @@ impl<T> Pager<T> {
         let (partition, position) = &self.last;
         let position = [&partition.0.to_be_bytes()[..], position].concat();
         let has_next = self.more && !self.items.is_empty();
-        let next = has_next.then(|| page_token::encode_position(self.kind, &position));
+        let next = has_next.then(|| page_token::encode_position(ListingKind::Work, &position));
         Listing::with_cursor(self.items, next)
     }
 }
@@ -117,7 +111,6 @@ mod tests {
     fn page(params: &str) -> Value {
         let params = query(params).unwrap();
         let mut pager = Pager::new(
-            ListingKind::ObjectLock,
             &params,
             vec![PartitionId(3), PartitionId(1), PartitionId(2)],
         )

@@ -1,0 +1,193 @@
+//! `oprc work`: lists, shows, cancels, retries and purges the work of a class.
+
+mod text;
+
+use clap::{Args, Subcommand};
+use oprc_gateway::documents::{WorkCount, WorkDocument};
+use oprc_types::wire::{WorkKind, WorkState};
+
+use crate::arguments::address::{Address, class_path};
+use crate::client::{Client, Request};
+use crate::failure::{Failure, Result};
+use crate::terminal::output::counted;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum WorkCommand {
+    /// List unfinished and failed work, with its last error and its next attempt
+    ///
+    /// Timers and turns are listed only for an object. So are the stored outcomes of calls, with
+    /// `--kind call --state done,failed`.
+    Ls(Filter),
+    /// Show one item, with the steps of a workflow or the effects of a lock
+    Show(OneItem),
+    /// Cancel a workflow, a task, an asynchronous call or a timer, or release a lock
+    Cancel {
+        #[command(flatten)]
+        item: OneItem,
+        /// End a workflow without compensation, or release a lock although its effects stand
+        #[arg(long)]
+        force: bool,
+    },
+    /// Continue paused work, skip back-offs, and deliver dead letters again
+    ///
+    /// The dead letter of a released lock is retried only by its id, and then repeats its effects.
+    Retry {
+        #[command(flatten)]
+        items: Items,
+        /// Continue a lock with the newest code of the class, not the code that began its turn
+        #[arg(long)]
+        latest: bool,
+        /// Let a lock make calls again whose outcomes the called objects no longer store
+        #[arg(long)]
+        repeat_calls: bool,
+    },
+    /// Delete dead letters and ended workflows
+    Purge {
+        #[command(flatten)]
+        items: Items,
+        /// Instead, delete all messages, tasks and asynchronous calls that wait for the class
+        #[arg(long)]
+        queued: bool,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Filter {
+    /// An object, or a class for all its objects
+    #[arg(value_name = "CLASS[/ID]")]
+    address: Address,
+    /// Only these kinds
+    #[arg(long, value_delimiter = ',', value_parser = WorkKind::ALL.map(WorkKind::as_str))]
+    kind: Vec<String>,
+    /// Only these states [default: all but done and cancelled]
+    #[arg(long, value_delimiter = ',', value_parser = WorkState::ALL.map(WorkState::as_str))]
+    state: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct OneItem {
+    #[command(flatten)]
+    filter: Filter,
+    /// The id, as ls prints it [default: the only workflow, or else the only item]
+    work: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Items {
+    #[command(flatten)]
+    filter: Filter,
+    /// Ids, as ls prints them [default: all that the command applies to]
+    work: Vec<String>,
+}
+
+pub(crate) async fn run(client: &Client, command: WorkCommand) -> Result<()> {
+    match command {
+        WorkCommand::Ls(filter) => {
+            filter
+                .get(client, &[])
+                .list("items", |items| text::table(&items))
+                .await
+        }
+        WorkCommand::Show(item) => show(client, item).await,
+        WorkCommand::Cancel { item, force } => {
+            if item.work.is_none() && item.filter.address.object.is_none() {
+                return Err(Failure::usage(
+                    "name the object, or add an id from `oprc work ls`",
+                ));
+            }
+            let (filter, id) = item.resolve(client).await?;
+            let request = filter.post(client, &[&id, "cancel"]);
+            request.switch("force", force).send().await?;
+            client.report(&format!("cancelled {id}"))
+        }
+        WorkCommand::Retry {
+            items,
+            latest,
+            repeat_calls,
+        } => {
+            let request = items
+                .post(client, "retry")
+                .switch("latest", latest)
+                .switch("repeat_calls", repeat_calls);
+            let text = |WorkCount { count }| format!("retried {}", counted(count, "item"));
+            request.show(text).await
+        }
+        WorkCommand::Purge { items, queued } => {
+            let request = items.post(client, "purge").switch("queued", queued);
+            let text = |WorkCount { count }| format!("deleted {}", counted(count, "item"));
+            request.show(text).await
+        }
+    }
+}
+
+async fn show(client: &Client, item: OneItem) -> Result<()> {
+    let (filter, id) = item.resolve(client).await?;
+    if !matches!(id.as_str(), "retry" | "purge") {
+        let request = filter.get(client, &[&id]);
+        return request.show(|work| text::description(&work)).await;
+    }
+
+    // The path of a timer or a task with such a name is that of the verb.
+    let request = filter.get(client, &[]).query("id", [&id]);
+    let work = only(request.items(None, 2).await?.items)?;
+    client.print(&work, &text::description(&work))
+}
+
+fn only(mut found: Vec<WorkDocument>) -> Result<WorkDocument> {
+    if found.len() > 1 {
+        let usage = "several items match; name the object, and an id from `oprc work ls`";
+        return Err(Failure::usage(usage));
+    }
+    let usage = "no work matches; `--state done,cancelled` finds workflows that have ended";
+    found.pop().ok_or_else(|| Failure::usage(usage))
+}
+
+impl Filter {
+    fn get<'c>(&self, client: &'c Client, below: &[&str]) -> Request<'c> {
+        self.add_to(client.get(&self.path(below)))
+    }
+
+    fn post<'c>(&self, client: &'c Client, below: &[&str]) -> Request<'c> {
+        self.add_to(client.post(&self.path(below)))
+    }
+
+    fn path<'a>(&'a self, below: &[&'a str]) -> Vec<&'a str> {
+        class_path(&self.address.class, &[&["work"], below].concat())
+    }
+
+    fn add_to<'c>(&self, request: Request<'c>) -> Request<'c> {
+        request
+            .query("object", &self.address.object)
+            .query("kind", &self.kind)
+            .query("state", &self.state)
+    }
+}
+
+impl OneItem {
+    /// Returns the id that the user has given or has left out, and a filter that finds it.
+    async fn resolve(self, client: &Client) -> Result<(Filter, String)> {
+        let mut filter = self.filter;
+        if let Some(id) = self.work {
+            return Ok((filter, id));
+        }
+
+        // A workflow comes first, because its steps are items too.
+        let mut found: Vec<WorkDocument> = Vec::new();
+        if filter.kind.is_empty() {
+            let workflows = filter.get(client, &[]).query("kind", ["workflow"]);
+            found = workflows.items(None, 2).await?.items;
+        }
+        if found.is_empty() {
+            found = filter.get(client, &[]).items(None, 2).await?.items;
+        }
+        let work = only(found)?;
+        filter.kind = vec![work.kind];
+        Ok((filter, work.id))
+    }
+}
+
+impl Items {
+    fn post<'c>(&self, client: &'c Client, verb: &str) -> Request<'c> {
+        self.filter.post(client, &[verb]).query("id", &self.work)
+    }
+}

@@ -322,7 +322,9 @@ impl WriteRequest {
                 precondition: etag::for_write(&conditions)?,
             };
             let written = whole::apply_write(context, &class, &object, write, &id).await?;
+            let deferred = whole::DeferredDeletion::of(&class, &object, &written);
             Ok(Some(pb::WriteResult {
+                deferred: deferred.map(|deletion| deletion.detail),
                 state: written.tag.map(object_state).transpose()?,
                 created: written.created,
                 replayed: written.replayed,

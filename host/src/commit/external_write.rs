@@ -10,6 +10,7 @@ use oprc_types::limits::KIB;
 use oprc_types::wire::{FieldWrite, Precondition, Tag, WriteMode, WriteObject};
 use prost::Message as _;
 
+use super::deletion;
 use super::expiry_timer::requested_timer;
 use super::write_set::{WriteSet, WriteSetBuilder, consume};
 use crate::changes::buffered_changes::FieldExpirations;
@@ -224,19 +225,32 @@ fn change(write: &WriteObject, snapshot: &TurnSnapshot) -> Result<Option<ObjectC
 }
 
 /// The write set of a write from outside. `None` if the object is already as the write wants it.
+/// The only write whose `source` is a message is a deletion that has waited for workflows.
 ///
 /// # Errors
 /// `version-mismatch` if the precondition fails; `not-found` if there is nothing to delete or to
-/// merge into; `write-limit`; those of [`check_state_version`], [`requested_timer`] and
-/// [`WriteSetBuilder::of_write`].
+/// merge into; `write-limit`; those of [`check_state_version`], [`requested_timer`],
+/// [`WriteSetBuilder::of_write`] and [`deletion::check_client_turn`].
 pub(crate) fn write_set_of_write(
     builder: WriteSetBuilder<'_>,
     write: &WriteObject,
+    source: TurnSource,
 ) -> Result<Option<WriteSet>, Problem> {
+    if source.delivery().is_some() {
+        return write_set_of_deletion(builder, source).map(Some);
+    }
+
     let snapshot = builder.snapshot;
     check_precondition(write.precondition.as_ref(), snapshot.tag())?;
     // before the reads, whose number it limits
     check_size(&write.fields, &snapshot.location.limits)?;
+
+    // An object without fields can have workflows too.
+    if write.mode() == WriteMode::Delete && deletion::must_wait(snapshot)? {
+        let mut write_set = WriteSet::unchanged();
+        write_set.messages.sends.push(deletion::mark(snapshot));
+        return Ok(Some(write_set));
+    }
 
     let mut change = match change(write, snapshot)? {
         Some(change) => change,
@@ -251,7 +265,27 @@ pub(crate) fn write_set_of_write(
         let timer = requested_timer(snapshot, at_ms)?;
         write_set.messages.sends.push(timer);
     }
+    deletion::check_client_turn(
+        builder.class,
+        snapshot,
+        &write_set.change,
+        &write_set.messages,
+    )?;
     Ok(Some(write_set))
+}
+
+/// The write set that settles the message of a deletion that has waited for workflows.
+fn write_set_of_deletion(
+    builder: WriteSetBuilder<'_>,
+    source: TurnSource,
+) -> Result<WriteSet, Problem> {
+    let mut change = ObjectChange::none();
+    if deletion::is_due(builder.snapshot)? {
+        change.change = Change::Delete;
+    }
+    let mut write_set = builder.of_write(change, FieldExpirations::default())?;
+    write_set.messages.settle = consume(source);
+    Ok(write_set)
 }
 
 /// The write set that settles the message of a field's timer. It deletes the field, unless that has

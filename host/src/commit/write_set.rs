@@ -15,6 +15,7 @@ use oprc_types::limits::{
 use oprc_types::wire::{Emitted, TurnEffects};
 use oprc_wasm::{CallOutput, GuestMessage, Purpose};
 
+use super::deletion;
 use super::expiry_timer::FieldTimes;
 use super::outgoing::outgoing;
 use super::triggers;
@@ -70,7 +71,12 @@ impl<'a> WriteSetBuilder<'a> {
         result: &Result<CallOutput, Problem>,
     ) -> Result<WriteSet, Problem> {
         let Err(problem) = result else {
-            return self.of_finished(call, changes, result);
+            let set = self.of_finished(call, changes, result)?;
+            // The calls of other objects and of tasks may be a part of a compensation.
+            if self.source == TurnSource::Caller && call.invoke.chain.is_empty() {
+                deletion::check_client_turn(self.class, self.snapshot, &set.change, &set.messages)?;
+            }
+            return Ok(set);
         };
         let events = Vec::from_iter(event_of(self.class, call, result));
         self.with_triggered(self.settling(problem), &events)
@@ -171,6 +177,10 @@ impl<'a> WriteSetBuilder<'a> {
         set.messages.cancels = cancelled;
         set.messages.settle = consume(self.source);
         self.send(&mut set, messages, false)?;
+        if set.change.change == Change::Delete && deletion::must_wait(self.snapshot)? {
+            set.change = ObjectChange::none();
+            set.messages.sends.push(deletion::mark(self.snapshot));
+        }
 
         let mut fired = self.apply_times(&mut set, changes.expirations, budget)?;
         fired.extend(events);

@@ -233,8 +233,11 @@ impl RunOutcome {
         snapshot: TurnSnapshot,
         planned: Result<Option<WriteSet>, Problem>,
     ) -> Self {
+        let mut sends = planned.iter().flatten().flat_map(|set| &set.messages.sends);
+        let is_deferred = sends.any(|sent| sent.message.is_deletion());
         let written = Written {
-            created: snapshot.head.is_none(),
+            created: snapshot.head.is_none() && !is_deferred,
+            is_deferred,
             ..Written::default()
         };
         let (reply, mut write_set) = match planned {

@@ -458,7 +458,7 @@ impl TurnExecutor {
                 return self.run_method(class, request, call, snapshot, mode).await;
             }
             ResolvedBody::Write(class, write) => {
-                write_set_of_write(builder(class.serving(target)), write)
+                write_set_of_write(builder(class.serving(target)), write, request.source)
             }
             ResolvedBody::FieldExpiry(class, key) => {
                 write_set_of_expiry(builder(class.serving(target)), key, request.source).map(Some)

@@ -14,9 +14,11 @@ use oprc_types::id::{ClassId, ClassName, FieldKey, MethodName, ObjectId, Partiti
 use oprc_types::wire::{Invoke, Invoked, Outcome, PayloadForm, TurnEffects};
 use tokio::time::Instant;
 
+use super::object_deletion::{delete_marked, is_late_workflow};
 use super::object_expiry::{class_is_removed, delete_expired};
 use super::purged_receivers::{check_receiver, is_for_purged_class};
 use super::tasks::run_attempt;
+use crate::commit::deletion::being_deleted;
 use crate::components::class_registry::LoadedClass;
 use crate::durable::registry::{LockKey, UnfinishedTurn};
 use crate::executor::{TurnExecutor, run_read_only};
@@ -65,6 +67,13 @@ pub(super) async fn deliver(
     if message.kind() == MessageKind::CancelChild {
         return route_cancellation(turns, partition_id, message);
     }
+    if message.kind() == MessageKind::Workflow {
+        let replica = turns.locator.partition(partition_id)?;
+        if is_late_workflow(&replica, message)? {
+            let problem = being_deleted(&message.class, &message.object);
+            return Ok(DeliveryOutcome::Rejected(problem, None));
+        }
+    }
     let sender = Span::from_traceparent(&message.traceparent);
     let name = || run_name(&message.class, &message.method);
     let span = if message.delayed {
@@ -110,6 +119,10 @@ async fn run_message(
     ready: &ReadyMessage,
 ) -> Result<DeliveryOutcome, Problem> {
     let message = &ready.message;
+    if message.is_deletion() {
+        delete_marked(turns, ready).await?;
+        return Ok(DeliveryOutcome::Settled);
+    }
     if message.is_expiry() {
         delete_expired(turns, message).await?;
         return Ok(DeliveryOutcome::Ran);

@@ -10,6 +10,7 @@ pub(crate) mod delivery_loop;
 mod delivery_tasks;
 mod delivery_window;
 mod lost_runs;
+mod object_deletion;
 mod object_expiry;
 pub(crate) mod purged_receivers;
 mod tasks;

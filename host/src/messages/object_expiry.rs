@@ -117,6 +117,6 @@ pub(super) fn class_is_removed() -> Problem {
 }
 
 /// The message stays, and is delivered again after the pause.
-fn postponed(detail: &str, pause_ms: u64) -> Problem {
+pub(super) fn postponed(detail: &str, pause_ms: u64) -> Problem {
     Problem::not_run(Code::Overloaded, detail).retry_after_ms(pause_ms)
 }

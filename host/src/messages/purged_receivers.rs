@@ -44,8 +44,7 @@ pub(super) fn check_receiver(
 fn is_for_successor(message: &Message, successor: Option<&Class>) -> bool {
     message.async_invocation.is_none()
         && message.outcome.is_none()
-        && !message.is_expiry()
-        && message.expired_field().is_none()
+        && !message.deletes_state()
         && message.from_class != message.class
         && successor.is_some_and(|class| class.deployed_at_ms < message.sent_ms)
 }

@@ -21,6 +21,7 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::checks::known_class;
+use crate::commit::deletion::being_deleted;
 use crate::components::class_registry::{LoadedClass, find_class};
 use crate::executor::TurnExecutor;
 use crate::guest::runner::check_kind;
@@ -37,7 +38,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// `not-found` for class or method, `payload-too-large`, `idempotency-mismatch`, `suspended`,
-/// `overloaded`, `disk-full`, `not-leader`, `no-quorum`.
+/// `overloaded`, `disk-full`, `not-leader`, `no-quorum`; `conflict` if the object is being deleted.
 pub(crate) async fn submit(
     turns: &TurnExecutor,
     running: &RunningInvocations,
@@ -72,6 +73,14 @@ pub(crate) async fn submit(
     // A call of a quarantined method is refused now. It would wait at the head of its queue, and
     // block the calls of other clients and methods.
     turns.locator.catalog().check_method(&class, &method)?;
+    let id = &location.key.object;
+    if !loaded.class.settings.workflows.is_empty()
+        && partition
+            .messages()
+            .is_being_deleted(location.key.class, id)?
+    {
+        return Err(being_deleted(class.as_str(), id));
+    }
     let accepted = || in_state(InvocationState::Pending, key.fingerprint());
     let mut message = message(&invoke, &key, location.key.class);
     if object.is_some() && loaded.class.settings.kind_of(method.as_str()) == MethodKind::Workflow {

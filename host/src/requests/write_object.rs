@@ -2,8 +2,8 @@
 
 use oprc_telemetry::trace::{Span, SpanKind};
 use oprc_types::error::Problem;
-use oprc_types::id::ObjectId;
-use oprc_types::wire::{WriteObject, Written};
+use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::wire::{AwaitedWorkflow, WriteMode, WriteObject, Written};
 use tokio::time::Instant;
 
 use super::checks::known_class;
@@ -11,6 +11,9 @@ use crate::commit::external_write::{check_before_queue, check_fields};
 use crate::executor::TurnExecutor;
 use crate::turn::request::TurnRequest;
 use crate::turn::span_attributes::describe;
+
+/// Workflows that the answer to a deferred deletion names.
+const AWAITED_WORKFLOWS_MAX: usize = 100;
 
 /// Changes an object's fields, or deletes the object.
 ///
@@ -29,8 +32,17 @@ pub(crate) async fn write_object(
         if let Some(deployed) = turns.locator.catalog().class(class.as_str()) {
             check_before_queue(&write, deployed)?;
         }
+        // Before the turn, whose cancellation wakes the paused ones.
+        let workflows = match write.mode() {
+            WriteMode::Delete => awaited_workflows(turns, &class, &object)?,
+            _ => Vec::new(),
+        };
         let request = TurnRequest::write(&class, &object, &write, deadline);
-        turns.execute(&request, None).await?.into_written()
+        let mut written = turns.execute(&request, None).await?.into_written()?;
+        if written.is_deferred {
+            written.workflows = workflows;
+        }
+        Ok::<_, Problem>(written)
     });
     let span = Span::current().child(SpanKind::Internal, || {
         format!("write {}", write.class).into()
@@ -46,4 +58,21 @@ pub(crate) async fn write_object(
         &write.invocation,
     );
     span.run(run).await
+}
+
+/// The workflows that a deletion of the object must wait for.
+fn awaited_workflows(
+    turns: &TurnExecutor,
+    class: &ClassName,
+    object: &ObjectId,
+) -> Result<Vec<AwaitedWorkflow>, Problem> {
+    let location = turns.locator.locate(class, object)?;
+    let messages = location.partition.messages();
+    let jobs = messages.first_workflows(location.class, object.as_str(), AWAITED_WORKFLOWS_MAX)?;
+    let workflows = jobs.into_iter().map(|job| AwaitedWorkflow {
+        is_paused: job.is_paused(),
+        id: job.name,
+        method: job.method,
+    });
+    Ok(workflows.collect())
 }

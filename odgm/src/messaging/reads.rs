@@ -12,9 +12,9 @@ use super::keys;
 use super::keys::KeyParts as _;
 use crate::error::OdgmError;
 use crate::records::{
-    DeadLetterKey, DeadLetterRecord, EndState, InvocationFailure, JobAddress, JobRecord,
-    JournalEntry, JournalIndex, Message, OutboxRecord, PendingInvocation, ReadyKey, ReadyRecord,
-    TimerRecord,
+    DELETION_TIMER, DeadLetterKey, DeadLetterRecord, EndState, InvocationFailure, JobAddress,
+    JobRecord, JournalEntry, JournalIndex, Message, OutboxRecord, PendingInvocation, ReadyKey,
+    ReadyRecord, TimerRecord,
 };
 use crate::storage::scan::decode;
 use crate::storage::{PageRange, RecordPage, ReplicaState, Wakeups, scan};
@@ -170,6 +170,35 @@ impl<'s> Messages<'s> {
     ) -> Result<usize, OdgmError> {
         let queues = self.prefix(&keys::QUEUE.text(class).text(object));
         queues.map(|_, _| Ok(1)).take(limit).sum()
+    }
+
+    /// Whether an object has sent itself messages that have not run yet.
+    pub fn has_own_messages(self, class: &str, object: &str) -> Result<bool, OdgmError> {
+        // In the order in which a message moves, so that it is seen in one of the two.
+        for kind in [keys::QUEUE_TIMERS, keys::QUEUE] {
+            let key = kind.text(class).text(object).text(class).text(object);
+            if self.get::<()>(&key)?.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Whether an object is marked for a deletion that waits for its workflows.
+    pub fn is_being_deleted(self, class: ClassId, object: &str) -> Result<bool, OdgmError> {
+        let key = keys::timer_name(class, object, DELETION_TIMER);
+        Ok(self.get::<ReadyKey>(&key)?.is_some())
+    }
+
+    /// Up to `limit` unfinished workflows of an object.
+    pub fn first_workflows(
+        self,
+        class: ClassId,
+        object: &str,
+        limit: usize,
+    ) -> Result<Vec<JobRecord>, OdgmError> {
+        let workflows = self.prefix(&keys::jobs(class, JobKind::Workflow).text(object));
+        workflows.values().take(limit).collect()
     }
 
     /// A page of the messages that wait for a class or for one of its objects, ordered by delivery

@@ -95,7 +95,8 @@ fn growth_without_lock(commit: &Commit) -> Option<Growth> {
         Change::Merge => !commit.writes.is_empty(),
         Change::Keep => false,
     };
-    if deletes_fields || !commit.cancels.is_empty() {
+    let marks_object = commit.sends.iter().any(|sent| sent.message.is_deletion());
+    if deletes_fields || marks_object || !commit.cancels.is_empty() {
         Some(Growth::Deletion)
     } else {
         Some(Growth::Data)
@@ -202,7 +203,10 @@ fn data_bytes(commit: &Commit) -> usize {
 }
 
 fn message_bytes(commit: &Commit) -> usize {
-    let sends = commit.sends.iter();
+    let sends = commit
+        .sends
+        .iter()
+        .filter(|sent| !sent.message.is_deletion());
     list_bytes(sends.filter(|sent| !sent.message.kind().is_cancellation()))
 }
 

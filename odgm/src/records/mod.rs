@@ -40,9 +40,9 @@ pub(crate) use self::messaging::{
     ReadyRecord, RunSchedule, TimerRecord, Totals, TrimOutbox,
 };
 pub use self::messaging::{
-    AsyncInvocation, ChangeDeadLetters, DeadLetterAction, DeadLetterKey, DeadLetterRecord,
-    EXPIRY_TIMER, EndState, EnqueueResult, InvocationFailure, JobAddress, JobEnd, JobRecord,
-    JournalEntry, JournalEvent, Message, MessageEffects, MessageKind, OutgoingMessage,
+    AsyncInvocation, ChangeDeadLetters, DELETION_TIMER, DeadLetterAction, DeadLetterKey,
+    DeadLetterRecord, EXPIRY_TIMER, EndState, EnqueueResult, InvocationFailure, JobAddress, JobEnd,
+    JobRecord, JournalEntry, JournalEvent, Message, MessageEffects, MessageKind, OutgoingMessage,
     PendingInvocation, Progress, ReadyKey, ReleasedCall, ReplyAddress, RunStart, SentAttempt,
     SettleAction, SettleMessage, StepEnd, StepFailure, StepStart, TimerTotals, WorkflowEnd,
     field_timer, shortened_problem, step_task_key,

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use oprc_types::id::FieldKey;
+use serde::Deserialize;
 
 use super::get::field_path;
 use crate::arguments::address::Address;
@@ -25,6 +26,12 @@ pub(crate) struct RmArgs {
     /// the scope admin
     #[arg(long, requires = "purge")]
     pub(crate) force: bool,
+}
+
+/// The answer to the deletion of an object that has workflows.
+#[derive(Deserialize)]
+struct DeferredDeletion {
+    detail: String,
 }
 
 pub(crate) async fn run(client: &Client, args: RmArgs) -> Result<()> {
@@ -52,6 +59,9 @@ pub(crate) async fn run(client: &Client, args: RmArgs) -> Result<()> {
     };
     let request = client.delete(&path).switch("purge", args.purge);
     let response = request.switch("force", args.force).send().await?;
+    if address.object.is_some() && response.status == 202 {
+        return client.show(&response, |DeferredDeletion { detail }| detail);
+    }
     if client.prints_json {
         return output::json_text(&response.body);
     }

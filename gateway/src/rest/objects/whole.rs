@@ -11,8 +11,8 @@ use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::id::{ClassId, ClassName, ObjectId};
 use oprc_types::limits::KIB;
 use oprc_types::wire::{
-    Consistency, FieldWrite, Object, ObjectAddress, Precondition, Tag, WriteMode, WriteObject,
-    Written,
+    AwaitedWorkflow, Consistency, FieldWrite, Object, ObjectAddress, Precondition, Tag, WriteMode,
+    WriteObject, Written,
 };
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -176,10 +176,58 @@ fn respond_with_version(
     id.add_headers(response.into_response(), written.replayed)
 }
 
+/// A deletion that takes effect when the object's workflows have ended.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct DeferredDeletion {
+    /// The ids of up to 100 workflows that it waits for.
+    workflows: Vec<String>,
+    /// The same for people, with a line for each workflow, and the remedy for a paused one.
+    pub(crate) detail: String,
+}
+
+impl DeferredDeletion {
+    /// `None` if the write has taken effect.
+    pub(crate) fn of(class: &ClassName, object: &ObjectId, written: &Written) -> Option<Self> {
+        if !written.is_deferred {
+            return None;
+        }
+
+        let address = format!("{class}/{object}");
+        let mut lines = vec![format!(
+            "{address} will be deleted when its cancelled workflows have ended"
+        )];
+        let mut workflows = Vec::new();
+        for AwaitedWorkflow {
+            id,
+            method,
+            is_paused,
+        } in &written.workflows
+        {
+            workflows.push(id.clone());
+            lines.push(if *is_paused {
+                format!(
+                    "{id} ({method}) is paused. If it stays so, fix the cause and run \
+                     `oprc work retry {address} {id}`, \
+                     or skip its compensation with `oprc work cancel {address} {id} --force`"
+                )
+            } else {
+                format!("{id} ({method}) has not ended yet")
+            });
+        }
+        let detail = lines.join("\n");
+        Some(Self { workflows, detail })
+    }
+}
+
 /// Delete an object
+///
+/// If the object has workflows, they are cancelled, and it is deleted when they have ended. The
+/// request need not be repeated. Until then, changes by clients are refused with 409.
 #[utoipa::path(delete, path = "/api/v1/classes/{class}/objects/{id}", operation_id = "deleteObject",
     params(WriteCondition, IdempotencyKey),
-    responses((status = 204, description = "The object was deleted.", headers(("Oprc-Invocation-Id"), ("Idempotency-Replayed")))))]
+    responses((status = 204, description = "The object was deleted.", headers(("Oprc-Invocation-Id"), ("Idempotency-Replayed"))),
+        (status = 202, description = "The deletion waits for workflows.", body = DeferredDeletion,
+            headers(("Oprc-Invocation-Id"), ("Idempotency-Replayed")))))]
 pub(crate) async fn delete(
     context: Context,
     Path((class, object)): ObjectPath,
@@ -194,7 +242,11 @@ pub(crate) async fn delete(
         precondition,
     };
     let written = apply_write(&context, &class, &object, write, &id).await?;
-    id.add_headers(StatusCode::NO_CONTENT.into_response(), written.replayed)
+    let response = match DeferredDeletion::of(&class, &object, &written) {
+        Some(deferred) => (StatusCode::ACCEPTED, Json(deferred)).into_response(),
+        None => StatusCode::NO_CONTENT.into_response(),
+    };
+    id.add_headers(response, written.replayed)
 }
 
 /// A change of an object and its precondition.

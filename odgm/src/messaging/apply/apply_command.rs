@@ -2,8 +2,8 @@
 
 use super::transaction::MessageTransaction;
 use super::{
-    backoff, dead_letters, delivery_queues, ended_workflows, invocation_index, outbox, replies,
-    schedules, timers,
+    backoff, dead_letters, deletion, delivery_queues, ended_workflows, invocation_index, outbox,
+    replies, schedules, timers,
 };
 use crate::error::OdgmError;
 use crate::messaging::keys;
@@ -36,6 +36,7 @@ pub(crate) fn apply_command(
             let purged = delivery_queues::purge(messages, purge)?;
             for message in &purged {
                 replies::finish(messages, message, None)?;
+                deletion::proceed(messages, message)?;
             }
             purged.len() as u64
         }

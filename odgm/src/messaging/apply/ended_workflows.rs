@@ -1,6 +1,7 @@
 //! Keeps the record and the journal of a workflow for a while after its end. They have keys of
 //! their own, so that they are not in the way of signals and of listings of unfinished work.
 
+use oprc_types::id::ClassId;
 use prost::Message as _;
 
 use super::journal;
@@ -9,7 +10,7 @@ use crate::error::OdgmError;
 use crate::messaging::keys;
 use crate::messaging::keys::KeyParts as _;
 use crate::records::{
-    JobAddress, JobEnd, JobRecord, JobReference, Progress, ReadyKey, WorkflowEnd,
+    EndState, JobAddress, JobEnd, JobRecord, JobReference, Progress, ReadyKey, WorkflowEnd,
 };
 
 /// One entry deletes no further workflow after journals of this size.
@@ -83,6 +84,37 @@ pub(super) fn forget(
         }
     }
     Ok(handled)
+}
+
+/// Deletes the ended workflows of an object. Those that are too much for one entry expire now.
+pub(super) fn forget_of_object(
+    messages: &mut MessageTransaction<'_>,
+    class: ClassId,
+    object: &str,
+) -> Result<(), OdgmError> {
+    let mut expiries = Vec::new();
+    for state in EndState::ALL {
+        for key in messages.keys(&keys::ended_workflows(class, state).text(object))? {
+            let end = messages.get::<JobRecord>(&key)?.and_then(|job| job.end);
+            expiries.extend(end.map(|end| end.expiry));
+        }
+    }
+    if expiries.is_empty() {
+        return Ok(());
+    }
+
+    let forgotten = forget(messages, &expiries)? as usize;
+    let at_ms = messages.now_ms()?;
+    for &expiry in &expiries[forgotten..] {
+        // The old key stays, because the record names it. It finds nothing when it is due.
+        if let Some(reference) = messages.get::<JobReference>(&keys::WORKFLOW_EXPIRY.at(expiry))? {
+            messages.put(
+                keys::WORKFLOW_EXPIRY.at(ReadyKey { at_ms, ..expiry }),
+                &reference,
+            );
+        }
+    }
+    Ok(())
 }
 
 /// What an ended workflow counts for its class, besides its journal.

@@ -189,11 +189,47 @@ fn workflow_is_cancelled_once_and_its_end_cancels_its_tasks() {
     assert_eq!(inputs(&partition, &id), [JournalEvent::Cancel(false)]);
     let step = own(MessageKind::Task, &step_task_key(&id, "charge"));
     partition.send(3, &with_reply(step, Some(id)));
-    partition.entry(3, |messages| cancel_all(messages, ClassId(1), "o").unwrap());
+    partition.send(3, &OutgoingMessage::deletion("S", "o", PARTITION));
     assert_eq!(partition.ready(3).len(), 2, "a deletion leaves the task");
     partition.settle(4, &returned(first(&partition)));
     assert_eq!(take_replies(&mut partition), [OutcomeKind::Returned]);
+    finish_deletion(&mut partition);
+}
+
+/// Runs the message of a deletion, which must be the only one, and must leave no record.
+fn finish_deletion(partition: &mut TestPartition) {
+    let [(key, _, message)] = &partition.ready_messages()[..] else {
+        panic!("{:?}", partition.ready(u64::MAX));
+    };
+    assert!(message.is_deletion());
+    partition.entry(9, |messages| cancel_all(messages, ClassId(1), "o").unwrap());
+    partition.settle(9, &settlement(*key, SettleAction::Consumed));
     assert_eq!(partition.record_count(), 0);
+}
+
+#[test]
+fn deletion_follows_the_last_workflow_and_nothing_comes_back_to_the_object() {
+    let (mut partition, id) = waiting_workflow();
+    partition.send(1, &own(MessageKind::Workflow, ""));
+    suspend(&mut partition, 0);
+    for _ in 0..2 {
+        partition.send(2, &OutgoingMessage::deletion("S", "o", PARTITION));
+    }
+    assert_eq!(inputs(&partition, &id), [JournalEvent::Cancel(false)]);
+    partition.send(3, &task("left behind"));
+    partition.send(3, &at(5, own(MessageKind::Workflow, "successor")));
+
+    for _ in 0..2 {
+        let ready = partition.ready_messages();
+        assert!(!ready.iter().any(|(.., message)| message.is_deletion()));
+        partition.settle(4, &returned(first(&partition)));
+    }
+    assert_eq!(take_replies(&mut partition), [OutcomeKind::Returned]);
+
+    partition.send(9, &task("late"));
+    partition.send(9, &own(MessageKind::Plain, "late"));
+    partition.fire_timers(9, 9);
+    finish_deletion(&mut partition);
 }
 
 #[test]

@@ -6,6 +6,7 @@ mod apply_command;
 mod async_invocation_tests;
 mod backoff;
 mod dead_letters;
+mod deletion;
 mod delivery_queues;
 mod ended_workflows;
 #[cfg(test)]
@@ -38,12 +39,13 @@ mod workflows;
 pub(crate) use self::apply_command::apply_command;
 pub use self::backoff::NEVER_MS;
 pub(crate) use self::dead_letters::add_released;
+pub(crate) use self::deletion::cancel_all;
 pub(crate) use self::delivery_queues::is_ready;
 pub(crate) use self::invocation_index::mark_cancelled;
 pub(crate) use self::schedules::purge as purge_schedules;
 #[cfg(test)]
 pub(crate) use self::send::send;
-pub(crate) use self::send::{cancel_all, send_all};
+pub(crate) use self::send::send_all;
 pub(crate) use self::settlement::{settle, settle_purged};
 pub(crate) use self::timers::{
     cancel as cancel_timer, has_timer, purge as purge_timers, send_parked as send_parked_timers,

@@ -4,13 +4,11 @@ use oprc_types::id::ClassId;
 
 use super::handover::Handover;
 use super::transaction::MessageTransaction;
-use super::{job_index, outbox, replies, timers, workflows};
+use super::{deletion, job_index, outbox, replies, timers, workflows};
 use crate::error::OdgmError;
 use crate::messaging::keys;
 use crate::messaging::keys::KeyParts as _;
-use crate::records::{
-    JournalEvent, Message, MessageKind, OutgoingMessage, ReadyKey, SettleMessage, Totals,
-};
+use crate::records::{JournalEvent, MessageKind, OutgoingMessage, ReadyKey, SettleMessage, Totals};
 
 /// Sends the messages of a commit, or stores them as timers. `class` is the number of the sender's
 /// class, and `settle` is what the commit does next.
@@ -50,6 +48,10 @@ fn send_one(
     let kind = MessageKind::try_from(message.kind)
         .map_err(|unknown| OdgmError::corrupt("a message in the log", unknown))?;
 
+    if message.is_deletion() {
+        return deletion::request(messages, class, outgoing);
+    }
+
     let mut add_input = |event| workflows::add_input(messages, message, &event);
     match kind {
         MessageKind::Signal => add_input(JournalEvent::Signal(message.payload.clone())),
@@ -86,6 +88,13 @@ fn send_call(
     outgoing: &mut OutgoingMessage,
 ) -> Result<(), OdgmError> {
     outgoing.message.sender_number = Some(class);
+    let message = &outgoing.message;
+    let is_own_call = message.is_to_sender() && message.is_call();
+    let comes_back = is_own_call || message.kind() == MessageKind::Task;
+    if comes_back && deletion::is_closing(messages, class, &message.from_object)? {
+        return Ok(());
+    }
+
     let key = messages.assign_id(&mut outgoing.message)?;
     let now_ms = key.at_ms;
     if let Some(name) = &outgoing.key {
@@ -106,25 +115,15 @@ fn send_call(
         job_index::add(messages, message)?;
     }
 
+    // A deletion finds timers by their names, and this one would create the object again. The
+    // control character hides the name from guests and clients.
+    if is_own_call && !is_due && outgoing.key.is_none() {
+        outgoing.key = Some(format!("\0own/{}", outgoing.message.id));
+    }
+
     let at = ReadyKey {
         at_ms: outgoing.due_ms.max(now_ms),
         ..key
     };
     timers::set(messages, class, at, outgoing.clone())
-}
-
-/// Cancels all timers, tasks and workflows of an object, because it is deleted.
-pub(crate) fn cancel_all(
-    messages: &mut MessageTransaction<'_>,
-    class: ClassId,
-    object: &str,
-) -> Result<(), OdgmError> {
-    timers::cancel_all(messages, class, object)?;
-    let to_all = Message {
-        class_number: Some(class),
-        object: object.to_owned(),
-        ..Message::default()
-    };
-    workflows::add_input(messages, &to_all, &JournalEvent::Cancel(false))?;
-    replies::drop_tasks(messages, class, object)
 }

@@ -6,7 +6,8 @@ use oprc_types::wire::{Outcome, OutcomeKind, TurnEffects};
 use super::backoff::NEVER_MS;
 use super::transaction::MessageTransaction;
 use super::{
-    backoff, dead_letters, delivery_queues, invocation_index, job_index, outbox, replies, workflows,
+    backoff, dead_letters, deletion, delivery_queues, invocation_index, job_index, outbox, replies,
+    workflows,
 };
 use crate::error::OdgmError;
 use crate::messaging::keys;
@@ -93,8 +94,9 @@ fn leave_queue(
             job_index::remove(messages, &message)?;
             outbox::route(messages, &message, settle.to_partition)
         }
-        _ => give_up(messages, message, ready, settle),
-    }
+        _ => give_up(messages, message.clone(), ready, settle),
+    }?;
+    deletion::proceed(messages, &message)
 }
 
 /// Ends the attempts of a message that has left its queue.

@@ -21,6 +21,13 @@ const FIELD_SENDER: &str = "$field-expiry";
 /// What listings show in place of a method.
 const FIELD_METHOD: &str = "expire-field";
 
+/// The name of the timer that marks an object whose deletion waits for its workflows.
+pub const DELETION_TIMER: &str = "\0deletion";
+/// The sender of its message, in place of a class.
+const DELETION_SENDER: &str = "$deletion";
+/// What listings show in place of a method.
+const DELETION_METHOD: &str = "delete";
+
 /// The name of the timer that deletes the field with this key.
 pub fn field_timer(key: &str) -> String {
     format!("{TIMER_PREFIX}{key}")
@@ -45,6 +52,16 @@ impl OutgoingMessage {
         }
     }
 
+    /// Marks an object in `partition` for deletion, and cancels its workflows. The partition sends
+    /// the message when they have ended.
+    pub fn deletion(class: &str, object: &str, partition: PartitionId) -> Self {
+        let mut timer = Self::expiry(class, object, partition, 0);
+        timer.message.from_class = DELETION_SENDER.into();
+        timer.message.method = DELETION_METHOD.into();
+        timer.key = Some(DELETION_TIMER.to_owned());
+        timer
+    }
+
     /// The timer of a field, for an object in `partition`. It replaces an earlier one.
     pub fn field_expiry(
         class: &str,
@@ -63,7 +80,17 @@ impl OutgoingMessage {
 }
 
 impl Message {
-    /// Whether the message deletes its receiver instead of calling a method.
+    /// Whether the message deletes its receiver or one of its fields, instead of calling a method.
+    pub fn deletes_state(&self) -> bool {
+        self.is_deletion() || self.is_expiry() || self.expired_field().is_some()
+    }
+
+    /// Whether the message deletes a receiver that has waited for its workflows.
+    pub fn is_deletion(&self) -> bool {
+        self.from_class == DELETION_SENDER
+    }
+
+    /// Whether the message deletes a receiver whose time is over.
     pub fn is_expiry(&self) -> bool {
         self.from_class == EXPIRY_SENDER
     }

@@ -211,7 +211,7 @@ impl Message {
     }
 
     /// Whether an object has sent it to itself.
-    pub(crate) fn is_to_sender(&self) -> bool {
+    pub fn is_to_sender(&self) -> bool {
         self.class_number == self.sender_number && self.object == self.from_object
     }
 
@@ -240,9 +240,9 @@ impl Message {
     }
 
     /// Whether it calls a method or function. The other messages cancel a job, or delete an object
-    /// or a field that has expired.
+    /// or a field.
     pub fn is_call(&self) -> bool {
-        !self.is_expiry() && self.expired_field().is_none() && !self.kind().is_cancellation()
+        !self.deletes_state() && !self.kind().is_cancellation()
     }
 
     /// The approximate size, for limits on batches.

@@ -174,7 +174,7 @@ groups:
         expr: sum by (instance) (increase(oprc_host_message_attempts_total{result="dead"}[15m])) > 0
         labels: { severity: warning }
         annotations:
-          summary: "Messages on {{ $labels.instance }} became dead letters"
+          summary: "Messages on {{ $labels.instance }} became dead letters, or paused their workflows"
           description: "`oprc call dead-letters ls CLASS` lists them with their last errors."
 
       - alert: OprcWorkflowPaused

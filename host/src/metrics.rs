@@ -31,7 +31,7 @@ pub(crate) enum AttemptResult {
     /// The message is retried after a delay. The attempt does not count, because the message did
     /// not cause the failure.
     Postponed,
-    /// The message is a dead letter.
+    /// The message is a dead letter, or its workflow is paused.
     Dead,
     /// This host stopped or lost the partition. The new leader retries the message.
     Interrupted,

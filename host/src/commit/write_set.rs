@@ -340,7 +340,7 @@ impl WriteSet {
             && let SettleAction::Retry | SettleAction::Postpone = settle.action()
         {
             settle.set_action(SettleAction::Dead);
-            let hint = "the message was not retried, because that would repeat its effects: check them first, or use a workflow";
+            let hint = "the message was not retried, because that would repeat its effects: check them first, or make each a step of a workflow";
             settle.problem = Some(shortened_problem(problem).hint(hint));
         }
     }

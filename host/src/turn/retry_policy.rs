@@ -351,6 +351,63 @@ mod tests {
         );
     }
 
+    /// What becomes of a message with a reply, in a class with default settings.
+    fn action_after(code: Code, delivery: Delivery) -> SettleAction {
+        let source = TurnSource::Message {
+            delivery: Delivery {
+                has_reply: true,
+                ..delivery
+            },
+            trigger_depth: 0,
+        };
+        let settle = decide_retry(
+            &Problem::new(code, "x"),
+            source,
+            &ClassSettings::default(),
+            0,
+        );
+        settle.unwrap().action()
+    }
+
+    #[test]
+    fn only_its_own_error_ends_a_step_and_its_callee_counts_no_attempts() {
+        let step = Delivery {
+            is_step: true,
+            ..delivery(1_000)
+        };
+        for code in [Code::Trap, Code::NotFound, Code::Denied, Code::Invalid] {
+            assert_eq!(action_after(code, step), SettleAction::Retry, "{code:?}");
+        }
+        assert_eq!(
+            action_after(Code::FunctionError, step),
+            SettleAction::Consumed
+        );
+        assert_eq!(
+            action_after(Code::NondeterministicReplay, step),
+            SettleAction::Dead
+        );
+    }
+
+    #[test]
+    fn workflow_pauses_after_its_attempts_or_if_they_cannot_help() {
+        let pauses = |code, attempts| {
+            let turn = Delivery {
+                kind: MessageKind::ResumedWorkflow,
+                ..delivery(attempts)
+            };
+            action_after(code, turn) == SettleAction::Dead
+        };
+        assert!(!pauses(Code::Trap, WORKFLOW_ATTEMPTS_DEFAULT - 2));
+        assert!(pauses(Code::Trap, WORKFLOW_ATTEMPTS_DEFAULT - 1));
+        for code in [
+            Code::NondeterministicReplay,
+            Code::Invalid,
+            Code::WriteLimit,
+        ] {
+            assert!(pauses(code, 0), "{code:?}");
+        }
+    }
+
     #[test]
     fn settlement_keeps_only_the_start_of_a_long_problem() {
         let settings = ClassSettings::default();

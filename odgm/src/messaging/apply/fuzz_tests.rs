@@ -16,6 +16,12 @@ fn message() -> impl Strategy<Value = Message> {
         .prop_map(|to| outgoing("s", to, PartitionId(1), "x").message)
 }
 
+fn key_list() -> impl Strategy<Value = KeyList> {
+    let key = (prop_oneof![number(), Just(50)], number(), 0..2_u32)
+        .prop_map(|(at_ms, index, nth)| ReadyKey { at_ms, index, nth });
+    prop::collection::vec(key, 0..4).prop_map(|keys| KeyList { keys })
+}
+
 fn trim() -> impl Strategy<Value = TrimOutbox> {
     (1..4_u64, number()).prop_map(|(to_partition, through)| TrimOutbox {
         to_partition: PartitionId(to_partition),
@@ -53,11 +59,9 @@ fn operation() -> impl Strategy<Value = MessageOperation> {
             },
         );
     let fire = (number(), any::<u32>()).prop_map(|(from_ms, limit)| FireTimers { from_ms, limit });
-    let timer = (prop_oneof![number(), Just(50)], number(), 0..2_u32)
-        .prop_map(|(at_ms, index, nth)| ReadyKey { at_ms, index, nth });
-    let listed = prop::collection::vec(timer, 0..4).prop_map(|queues| PurgeQueues {
+    let listed = key_list().prop_map(|list| PurgeQueues {
         class: ClassId(1),
-        queues,
+        queues: list.keys,
     });
     let letter = (number(), 0..2_u32).prop_map(|(index, nth)| DeadLetterKey { index, nth });
     let change = (prop::collection::vec(letter, 0..4), 0..3).prop_map(|(letters, action)| {
@@ -93,6 +97,8 @@ fn operation() -> impl Strategy<Value = MessageOperation> {
         change.prop_map(MessageOperation::ChangeDeadLetters),
         enqueue.prop_map(MessageOperation::Enqueue),
         run.prop_map(MessageOperation::RunSchedule),
+        key_list().prop_map(MessageOperation::RunNow),
+        key_list().prop_map(MessageOperation::ForgetWorkflows),
     ]
 }
 

@@ -11,10 +11,10 @@ use super::test_partition::{TestPartition, at, outgoing, settlement};
 use super::*;
 use crate::messaging::keys::{self, KeyParts as _};
 
-const PARTITION: PartitionId = PartitionId(1);
+pub(super) const PARTITION: PartitionId = PartitionId(1);
 
 /// A message of the object `S/o` to itself.
-fn own(kind: MessageKind, key: &str) -> OutgoingMessage {
+pub(super) fn own(kind: MessageKind, key: &str) -> OutgoingMessage {
     let mut outgoing = outgoing("o", "o", PARTITION, key);
     let message = &mut outgoing.message;
     message.class = "S".into();
@@ -27,7 +27,10 @@ fn own(kind: MessageKind, key: &str) -> OutgoingMessage {
     outgoing
 }
 
-fn with_reply(mut outgoing: OutgoingMessage, workflow: Option<String>) -> OutgoingMessage {
+pub(super) fn with_reply(
+    mut outgoing: OutgoingMessage,
+    workflow: Option<String>,
+) -> OutgoingMessage {
     outgoing.message.reply_to = Some(Box::new(ReplyAddress {
         partition: PARTITION,
         method: "done".into(),
@@ -43,18 +46,18 @@ fn task(key: &str) -> OutgoingMessage {
     with_reply(own(MessageKind::Task, key), None)
 }
 
-fn first(partition: &TestPartition) -> ReadyKey {
+pub(super) fn first(partition: &TestPartition) -> ReadyKey {
     partition.ready(u64::MAX)[0].0
 }
 
-fn returned(key: ReadyKey) -> SettleMessage {
+pub(super) fn returned(key: ReadyKey) -> SettleMessage {
     SettleMessage {
         outcome: Some(Outcome::returned("1".into())),
         ..settlement(key, SettleAction::Consumed)
     }
 }
 
-fn failed(key: ReadyKey, action: SettleAction) -> SettleMessage {
+pub(super) fn failed(key: ReadyKey, action: SettleAction) -> SettleMessage {
     SettleMessage {
         problem: Some(Problem::new(Code::Trap, "it broke")),
         retry_at_ms: 500,
@@ -63,7 +66,7 @@ fn failed(key: ReadyKey, action: SettleAction) -> SettleMessage {
 }
 
 /// Consumes all replies, and returns their outcomes.
-fn take_replies(partition: &mut TestPartition) -> Vec<OutcomeKind> {
+pub(super) fn take_replies(partition: &mut TestPartition) -> Vec<OutcomeKind> {
     let next = || {
         let mut ready = partition.ready_messages().into_iter();
         let (key, outcome) = ready.find_map(|(key, _, message)| Some((key, message.outcome?)))?;
@@ -74,7 +77,7 @@ fn take_replies(partition: &mut TestPartition) -> Vec<OutcomeKind> {
 }
 
 /// Lets the first ready message wait, with one more entry.
-fn suspend(partition: &mut TestPartition, read_until: u64) {
+pub(super) fn suspend(partition: &mut TestPartition, read_until: u64) {
     let progress = Progress {
         class: ClassId(1),
         read_until,
@@ -89,7 +92,7 @@ fn suspend(partition: &mut TestPartition, read_until: u64) {
 }
 
 /// A partition with a waiting workflow whose sender gets a reply, and the id of the workflow.
-fn waiting_workflow() -> (TestPartition, String) {
+pub(super) fn waiting_workflow() -> (TestPartition, String) {
     let mut partition = TestPartition::new(PARTITION);
     partition.send(1, &with_reply(own(MessageKind::Workflow, ""), None));
     suspend(&mut partition, 0);
@@ -97,7 +100,7 @@ fn waiting_workflow() -> (TestPartition, String) {
     (partition, id)
 }
 
-fn inputs(partition: &TestPartition, id: &str) -> Vec<JournalEvent> {
+pub(super) fn inputs(partition: &TestPartition, id: &str) -> Vec<JournalEvent> {
     let prefix = keys::JOURNAL.text(id);
     let entries = partition.scan(&prefix, &prefix, usize::MAX).unwrap();
     entries
@@ -240,28 +243,4 @@ fn inputs_do_not_shorten_the_pause_after_a_failure_and_a_good_turn_resets_the_at
     assert_eq!(first(&partition).at_ms, 500);
     suspend(&mut partition, 2);
     assert_eq!(partition.ready(u64::MAX)[0].2, 0);
-}
-
-#[test]
-fn dead_workflow_keeps_its_inputs_and_replies_when_its_letter_ends() {
-    for action in [DeadLetterAction::Retry, DeadLetterAction::Purge] {
-        let (mut partition, id) = waiting_workflow();
-        partition.settle(2, &failed(first(&partition), SettleAction::Dead));
-        partition.send(3, &own(MessageKind::Signal, "go"));
-        assert!(partition.ready(u64::MAX).is_empty());
-        let change = ChangeDeadLetters {
-            class: "S".into(),
-            letters: vec![partition.dead_letters("S")[0].0],
-            action: action as i32,
-        };
-        partition.command(4, MessageOperation::ChangeDeadLetters(change));
-        let mut expected = OutcomeKind::Failed;
-        if action == DeadLetterAction::Retry {
-            assert_eq!(inputs(&partition, &id).len(), 1);
-            partition.settle(5, &returned(first(&partition)));
-            expected = OutcomeKind::Returned;
-        }
-        assert_eq!(take_replies(&mut partition), [expected]);
-        assert_eq!(partition.record_count(), 0);
-    }
 }

@@ -34,6 +34,8 @@ mod tests;
 mod timer_tests;
 mod timers;
 mod transaction;
+#[cfg(test)]
+mod workflow_tests;
 mod workflows;
 
 pub(crate) use self::apply_command::apply_command;

@@ -9,6 +9,7 @@ mod dead_letters;
 pub(crate) mod job_listings;
 mod message_crashes;
 mod messages;
+mod object_deletion;
 mod schedules;
 mod task_runtime;
 mod triggers;

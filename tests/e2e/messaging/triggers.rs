@@ -8,6 +8,7 @@ use serde_json::json;
 embedded!(
     changes_of_fields_fire_triggers,
     whole_objects_trigger_for_each_field,
+    deletion_that_waits_for_a_workflow_fires_triggers,
     methods_fire_triggers,
     trigger_can_call_a_function,
     loops_are_cut,
@@ -51,6 +52,21 @@ async fn wait_for_notes(log: &Object, count: usize) -> Vec<String> {
         (lines.len() == count).then_some(lines)
     })
     .await
+}
+
+/// The workflow deletes its own object, so the deletion follows its last turn.
+async fn deletion_that_waits_for_a_workflow_fires_triggers(server: Server) {
+    let (_audit, log, to) = audit(&server).await;
+    let on_delete = trigger("\"delete\"", "field = \"n\"", &to);
+    let manifest = format!("workflows = [\"run\"]\n{on_delete}");
+    let class = Class::deploy(&server, "Ending", guests::prober(), &manifest).await;
+    let object = class.object("o");
+    object.patch(&json!({ "n": 1 })).send().await.ok();
+
+    let clear = json!([[{ "clear": true }]]);
+    object.invoke("run", clear).await.expect(202);
+    assert_eq!(wait_for_notes(&log, 1).await, ["o delete n v0 1 - -"]);
+    object.get().await.expect(404);
 }
 
 async fn changes_of_fields_fire_triggers(server: Server) {

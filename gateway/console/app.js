@@ -5,10 +5,10 @@ import { audit } from "./audit.js";
 import { classPage, classes } from "./classes.js";
 import { failure, h } from "./dom.js";
 import { failures } from "./failures.js";
-import { workflowPage } from "./jobs.js";
 import { keys } from "./keys.js";
 import { object } from "./object.js";
 import { overview } from "./overview.js";
+import { workflowPage } from "./timeline.js";
 
 const main = document.getElementById("main");
 const banner = document.getElementById("connection");
@@ -50,7 +50,8 @@ async function show() {
   awaitsGateway = false;
   let content;
   try {
-    content = await load(location.hash, { signal, reload: show });
+    const [address, search] = location.hash.split("?");
+    content = await load(address, { signal, query: new URLSearchParams(search), reload: show });
   } catch (error) {
     if (signal.aborted) return;
     awaitsGateway = error instanceof NoResponse;

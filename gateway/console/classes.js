@@ -1,16 +1,14 @@
 // The list of classes, and the page of one class.
 
 import { get, path, send } from "./api.js";
-import { inbox } from "./calls.js";
 import { deployForm } from "./deploy.js";
 import { badge, button, confirmed, facts, h, link, notify, pages, time } from "./dom.js";
-import { deadLetters, objectLocks } from "./failures.js";
 import { indexes } from "./indexes.js";
-import { jobs } from "./jobs.js";
 import { failedCalls, logs } from "./logs.js";
 import { methodForms } from "./methods.js";
 import { objects } from "./objects.js";
 import { statistics } from "./statistics.js";
+import { classWork } from "./work.js";
 
 export async function classes({ signal }) {
   const load = (cursor) => get(path(["classes"], { cursor }), signal);
@@ -36,17 +34,13 @@ const canaryBadge = (canary) =>
 const PARTS = [
   [undefined, "Methods", methods],
   ["objects", "Objects", objects],
+  ["work", "Work", classWork],
   ["indexes", "Indexes", indexes],
   ["calls", "Statistics", statistics],
   ["logs", "Output", logs],
   ["failed-calls", "Failed calls", failedCalls],
   ["versions", "Versions", versions],
   ["settings", "Settings", settings],
-  ["tasks", "Tasks", jobs("task")],
-  ["workflows", "Workflows", jobs("workflow")],
-  ["inbox", "Inbox", inbox],
-  ["dead-letters", "Dead letters", deadLetters],
-  ["locks", "Durable turns", objectLocks],
 ];
 
 /** The page of a class. `part` is one of `PARTS`. */

@@ -1,11 +1,10 @@
-// The page of an object: its fields, methods, history and stored outcomes, and what waits for it.
+// The page of an object: its fields, methods, history and work.
 
 import { follow, get, path, send } from "./api.js";
-import { storedOutcomes, waitingCalls } from "./calls.js";
-import { button, confirmed, failure, h, href, link, sequential, time } from "./dom.js";
-import { objectLock } from "./failures.js";
+import { button, confirmed, failure, h, href, link, sequential } from "./dom.js";
 import { FieldTable } from "./fields.js";
 import { methodForms } from "./methods.js";
+import { objectWork } from "./work.js";
 
 /** Events that the page shows. */
 const EVENTS_MAX = 100;
@@ -16,28 +15,29 @@ const CHANGES = { create: "added", update: "changed", delete: "deleted" };
 export async function object({ name, id, signal }) {
   const names = ["classes", name, "objects", id];
   const fields = new FieldTable(names, signal);
-  const pending = h("div");
-  const refresh = sequential(async () => {
-    await fields.refresh();
-    pending.replaceChildren(
-      ...(await objectLockOf(name, id, signal, refresh)),
-      ...(await timers(names, signal, refresh)),
-    );
-  });
+  const deletion = h("div", { role: "status" });
+  const refresh = sequential(() => fields.refresh());
   const changed = () => refresh().catch(() => {}); // the next event causes another read
   await refresh();
   const remove = async () => {
     const { tag } = fields;
-    if (!(await confirmed(`Delete ${name}/${id} with its fields and timers?`, "Delete"))) return;
-    await send("DELETE", path(names), { headers: { "if-match": tag ?? "*" } });
-    location.hash = href("classes", name, "objects");
+    const question = `Delete ${name}/${id} with its fields and timers, and cancel its workflows?`;
+    if (!(await confirmed(question, "Delete"))) return;
+    // An object without fields can have workflows.
+    const headers = tag ? { "if-match": tag } : { "if-none-match": "*" };
+    const response = await send("DELETE", path(names), { headers });
+    if (response.status === 202) {
+      const { detail } = await response.json();
+      deletion.replaceChildren(h("p", { class: "answer warning doc" }, detail));
+    } else {
+      location.hash = href("classes", name, "objects");
+    }
   };
   return [
     h("p", {}, link(name, "classes", name), " / ", link("Objects", "classes", name, "objects")),
     h("h1", {}, id),
     fields.version,
-    pending,
-    waitingCalls(names, signal),
+    objectWork(name, id, signal),
     h(
       "div",
       { class: "columns" },
@@ -58,34 +58,11 @@ export async function object({ name, id, signal }) {
           h("small", {}, `the history of changes, up to the newest ${EVENTS_MAX}`),
         ),
         events(names, signal, changed),
-        storedOutcomes(names, signal),
       ),
     ),
     button("Delete the object", remove, { class: "danger" }),
+    deletion,
   ];
-}
-
-async function objectLockOf(name, id, signal, changed) {
-  try {
-    const turn = await get(path(["classes", name, "locks", id]), signal);
-    return [h("div", { class: "answer warning" }, objectLock(name, turn, changed))];
-  } catch (error) {
-    if (error.status === 404) return [];
-    throw error;
-  }
-}
-
-async function timers(names, signal, changed) {
-  const { items } = await get(path([...names, "timers"]), signal);
-  const row = ({ name, due_at_ms: due, class: receiver, object: id, method }) => {
-    const cancel = async () => {
-      await send("DELETE", path([...names, "timers", name]));
-      await changed();
-    };
-    const called = `calls ${receiver}${id ? `/${id}` : ""}.${method}`;
-    return h("li", {}, h("code", {}, name), called, time(due), button("Cancel", cancel));
-  };
-  return items.length ? [h("h2", {}, "Timers"), h("ul", { class: "list" }, items.map(row))] : [];
 }
 
 /** The stored events of the object, and further ones as they come, newest first. */

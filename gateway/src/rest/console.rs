@@ -58,7 +58,6 @@ static FILES: &[ConsoleFile] = &[
     console_file!("api.js", SCRIPT),
     console_file!("app.js", SCRIPT),
     console_file!("audit.js", SCRIPT),
-    console_file!("calls.js", SCRIPT),
     console_file!("classes.js", SCRIPT),
     console_file!("deploy.js", SCRIPT),
     console_file!("dom.js", SCRIPT),
@@ -66,7 +65,6 @@ static FILES: &[ConsoleFile] = &[
     console_file!("fields.js", SCRIPT),
     console_file!("form.js", SCRIPT),
     console_file!("indexes.js", SCRIPT),
-    console_file!("jobs.js", SCRIPT),
     console_file!("keys.js", SCRIPT),
     console_file!("logs.js", SCRIPT),
     console_file!("methods.js", SCRIPT),
@@ -76,6 +74,9 @@ static FILES: &[ConsoleFile] = &[
     console_file!("schema.js", SCRIPT),
     console_file!("search.js", SCRIPT),
     console_file!("statistics.js", SCRIPT),
+    console_file!("timeline.js", SCRIPT),
+    console_file!("work-item.js", SCRIPT),
+    console_file!("work.js", SCRIPT),
 ];
 
 /// Serves a file of the console.

@@ -5,7 +5,7 @@ use oprc_tests::{Class, Kind, WebPage, guests, review_page, run_on, saga};
 use serde_json::json;
 
 use crate::messaging::async_invocations::{accepted, decided, later};
-use crate::messaging::call_listings::{LONG_TURNS, in_background, keyed, wait_for_items};
+use crate::messaging::call_listings::{LONG_TURNS, in_background, keyed};
 use crate::messaging::job_listings::deploy;
 
 async fn open(class: &Class, part: &str) -> WebPage {
@@ -33,34 +33,37 @@ fn object_shows_its_history_its_outcomes_and_what_waits_for_it() {
         let mut page = open(&class, "/objects/alice").await;
         page.see(".events li:nth-child(1)", "colour added").await;
         page.see(".events li:nth-child(2)", "Version 1").await;
-        page.click("summary", "Stored outcomes").await;
-        page.see("#outcomes li:has(.good):has(time)", "order-17")
-            .await;
-        page.see("#outcomes li", "order-18failed: function-error")
-            .await;
+        page.click("summary", "Work").await;
+        page.fill("State", "done").await;
+        page.see("#work li:has(.good):has(time)", "order-17").await;
+        page.fill("State", "failed").await;
+        page.see("#work li:has(.bad)", "order-18").await;
+        page.see_no("#work li", "order-17").await;
+        page.fill("State", "").await;
 
         // these calls cause no event
         let napping = in_background(object.method("nap").json(&json!({ "ms": 55_000 })), "slow");
         server.logged(&["napping", &class.name]).await;
         let waiting = in_background(add(), "behind");
         let call = accepted(&later(keyed(add(), "later")).send().await);
-        page.see("#waiting li", "naprunning").await;
-        page.see("#waiting li", "behind").await;
-        page.click("#waiting li button", "Cancel").await;
+        page.see("#work li", "napturnrunning").await;
+        page.see("#work li", "behind").await;
+        page.click("#work li button", "Cancel").await;
         page.click("dialog button", "Cancel the call").await;
-        page.see("#waiting li", "failed: conflict").await;
+        page.see_no("#work li button", "Cancel").await;
         assert_eq!(decided(&class, &call).await["problem"]["code"], "conflict");
         review_page(&mut page, "busy-object").await;
 
         napping.abort();
         drop(waiting.await);
-        page.see("#waiting[hidden]", "").await;
+        page.see("#work .empty:not([hidden])", "No work is unfinished")
+            .await;
     });
 }
 
 #[test]
 #[ignore = "needs Chromium"]
-fn class_shows_its_inbox_and_its_indexes() {
+fn class_shows_its_work_and_its_indexes() {
     run_on(Kind::Embedded, |server| async move {
         let index = "[[class.index]]\nname = \"by-count\"\nfields = [\"-count\"]";
         let class = Class::deploy(&server, "Waiting", guests::mailer(), index).await;
@@ -76,23 +79,22 @@ fn class_shows_its_inbox_and_its_indexes() {
                 .send()
                 .await,
         );
-        wait_for_items(&class.http, &format!("{}/inbox", class.path()), 3).await;
         let mut page = open(&class, "").await;
-        page.click("a", "Inbox").await;
-        page.see(
-            "li",
-            &format!("bob.notependingfrom {}/shop", sender.class.name),
-        )
-        .await;
+        page.click("a", "Work").await;
+        page.see("li", "bob.notemessagepending").await;
+        page.see("li", &format!("from {}/shop", sender.class.name))
+            .await;
+        page.fill("Kind", "call").await;
+        page.see_no("li", "bob.note").await;
         page.see("li:has(button)", "carol.bump").await;
-        review_page(&mut page, "inbox").await;
+        review_page(&mut page, "work").await;
         page.click("li button", "Cancel").await;
         page.click("dialog button", "Cancel the call").await;
         page.see_no("li button", "Cancel").await;
         class.http.delete(&read_only).send().await.expect(204);
-        wait_for_items(&class.http, &format!("{}/inbox", class.path()), 0).await;
-        page.click("button", "Refresh").await;
-        page.see(".empty", "No message").await;
+        page.fill("Kind", "").await;
+        page.see(".empty:not([hidden])", "No work is unfinished")
+            .await;
         class.object("carol").get().await.expect(404);
 
         // The index of so few objects is built at once, so the test changes the state in the
@@ -144,9 +146,9 @@ fn failed_calls_are_listed_and_open_with_their_stack_and_output() {
         page.see_no("main", "all is well").await;
         review_page(&mut page, "failed-calls").await;
 
-        page.click("a", "Dead letters").await;
-        page.see("li > p", "panic: the prober exploded (").await;
-        page.see("li > pre", "explode").await;
+        page.click("a", "Work").await;
+        page.see("#work li p", "panic: the prober exploded (").await;
+        page.see("#work li pre", "explode").await;
     });
 }
 
@@ -165,14 +167,12 @@ fn workflow_has_a_timeline_and_jobs_are_cancelled() {
         );
         page.click("details[open] button", "Call").await;
         page.see(".answer", "The workflow runs.").await;
-        page.see("#waiting li", "relaywaitingat s1").await;
-        page.click("#waiting li:not(:has(a)) button", "Cancel")
-            .await;
+        page.see("#work li", "relayworkflowwaitingat s1").await;
+        page.click("#work [data-kind=task] button", "Cancel").await;
         page.click("dialog button", "Cancel the task").await;
         assert_eq!(saga::notes(&order, 1).await, json!(["job:cancelled"]));
 
-        page.visit(&format!("#/classes/{}/workflows", class.name))
-            .await;
+        page.visit(&format!("#/classes/{}/work", class.name)).await;
         page.click("li a", "Timeline").await;
         page.see(".timeline .active", "s1").await;
         for signal in ["s1", "s2", "s4"] {
@@ -183,6 +183,33 @@ fn workflow_has_a_timeline_and_jobs_are_cancelled() {
         review_page(&mut page, "workflow").await;
         page.click("button", "Cancel").await;
         page.click("dialog button", "Cancel the workflow").await;
-        page.see(".answer", "This workflow has ended").await;
+        page.see("#workflow .badge", "cancelled").await;
+
+        // An ended workflow keeps its timeline until it is purged.
+        page.visit(&format!("#/classes/{}/work?state=cancelled", class.name))
+            .await;
+        page.click("li a", "Timeline").await;
+        page.see(".timeline .good", "/stock.note").await;
+        page.click("button", "Purge").await;
+        page.click("dialog button", "Purge the workflow").await;
+        page.see(".answer", "no longer stored").await;
+
+        // The only attempt of the task fails, and the one after the retry succeeds.
+        saga::start(&order, "checkout", json!(["stock", "flaky", 86_400_000])).await;
+        page.visit(&format!("#/classes/{}/work?state=paused", class.name))
+            .await;
+        page.see("#work li .answer", "the first attempt has a bug")
+            .await;
+        page.click("li a", "Timeline").await;
+        page.see(".timeline .bad", "the first attempt has a bug")
+            .await;
+        review_page(&mut page, "paused-workflow").await;
+        page.click("button", "Retry").await;
+        page.see(".timeline .good", "2 attempts").await;
+
+        page.click("h1 a", "order").await;
+        page.click("button", "Delete the object").await;
+        page.click("dialog button", "Delete").await;
+        page.see(".answer", "will be deleted when").await;
     });
 }

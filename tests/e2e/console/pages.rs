@@ -40,18 +40,18 @@ fn every_page_shows_its_content_and_is_accessible() {
         let of_stuck = |part: &str| format!("#/classes/{}{part}", stuck.name);
         let contents = [
             ("#/failures".to_owned(), "li a", "1 dead letter"),
-            ("#/failures".to_owned(), "li a", "1 durable turn"),
+            ("#/failures".to_owned(), "li a", "1 paused item"),
             ("#/audit".to_owned(), "main li", mail.name.as_str()),
             (of_mail("/logs"), ".lines li", "shouted hello"),
             (of_mail("/versions"), ".answer", "version 2, serves 10 %"),
             (of_mail("/settings"), "dl > div", "messages_max50"),
-            (of_mail("/dead-letters"), "main li", "not yet"),
+            (of_mail("/work"), "main li", "not yet"),
             (of_mail("/objects/alice"), "main", "reminder"),
-            (of_stuck("/locks"), "main li", "wall-limit"),
+            (of_stuck("/work"), "main li", "wall-limit"),
             (
                 of_stuck("/objects/carol"),
-                ".answer",
-                "is held by ask-and-linger",
+                "#work li",
+                "carol.ask-and-lingerlockpaused",
             ),
         ];
         let mut waiting: BTreeSet<String> = contents
@@ -69,7 +69,7 @@ fn every_page_shows_its_content_and_is_accessible() {
             let name = address
                 .replace(&mail.name, "mail")
                 .replace(&stuck.name, "held")
-                .replace('/', "-");
+                .replace(['/', '?', '='], "-");
             review_page(&mut page, name.replace("#-", "page-").trim_end_matches('-')).await;
             visited.insert(address);
             assert!(visited.len() <= PAGES_MAX, "{visited:?}");
@@ -122,13 +122,16 @@ fn deeply_nested_dead_letter_hides_no_failures() {
         let sent = class.object("alice").invoke("post", message).await;
         sent.expect(204);
         eventually("the message is a dead letter", || async {
-            let letters = class.http.get(format!("{}/dead-letters", class.path()));
+            let letters = class
+                .http
+                .get(format!("{}/work?state=dead-letter", class.path()));
             (letters.send().await.body.len() > payload.len()).then_some(())
         })
         .await;
         let address = format!("http://{}/console#/failures", class.http.address());
         let mut page = WebPage::open(&address).await;
-        page.see("a", "1 dead letter").await;
+        page.click("a", "1 dead letter").await;
+        page.see("#work li", "bob.stubborn").await;
     });
 }
 
@@ -155,7 +158,7 @@ fn timer_after_the_last_date_does_not_hide_its_object() {
 
 #[test]
 #[ignore = "needs Chromium"]
-fn dead_letters_are_retried_and_deleted() {
+fn dead_letters_are_retried_and_purged() {
     run(async {
         let server = Server::start(Kind::Embedded).await;
         let _logs_on_panic = server.show_logs_on_panic();
@@ -175,16 +178,16 @@ fn dead_letters_are_retried_and_deleted() {
         })
         .await;
 
-        page.click("li button", "Delete").await;
-        page.click("dialog button", "Delete").await;
+        page.click("li button", "Purge").await;
+        page.click("dialog button", "Purge").await;
         page.see_no("main li", "\"n\": 2").await;
         assert_eq!(dead_letters(&class).await, [3, 4]);
 
-        page.click("button", "Delete all").await;
-        page.click("dialog button", "Delete").await;
-        page.see(".empty", "No message").await;
+        page.click("button", "Purge all").await;
+        page.click("dialog button", "Purge").await;
+        page.see(".empty", "No work matches").await;
         page.click("a", "Failures").await;
-        page.see("p", "no dead letters").await;
+        page.see("p", "No work has failed").await;
         assert_eq!(
             bob.fields().await,
             delivered,
@@ -247,13 +250,7 @@ async fn class_with_a_stuck_turn(root: &Http) -> Class {
                 .invoke("ask-and-linger", arguments.clone())
                 .await,
         );
-        let locks = root
-            .get(format!("{}/locks", class.path()))
-            .send()
-            .await
-            .expect(200)
-            .json();
-        (locks["items"][0]["state"] == "stuck").then_some(())
+        class.work("kind=lock&state=paused").await.pop()
     })
     .await;
     class
@@ -281,16 +278,8 @@ async fn add_dead_letters(class: &Class, count: usize) {
 
 /// The numbers in the dead letters.
 async fn dead_letters(class: &Class) -> Vec<Value> {
-    let letters = class
-        .http
-        .get(format!("{}/dead-letters", class.path()))
-        .send()
-        .await
-        .expect(200)
-        .json();
-    letters["items"]
-        .as_array()
-        .unwrap()
+    let letters = class.work("state=dead-letter").await;
+    letters
         .iter()
         .map(|letter| letter["payload"]["n"].clone())
         .collect()

@@ -71,6 +71,11 @@ pub fn ledger() -> Bytes {
     built("tests/guests/ledger")
 }
 
+/// The same in the edition `v2`.
+pub fn ledger_v2() -> Bytes {
+    replace_mark(&ledger(), "ledger-edition-v1", "ledger-edition-v2")
+}
+
 /// From `tests/guests`: exports resources, and functions of the same name in two interfaces.
 pub fn purse() -> Bytes {
     built("tests/guests/purse")

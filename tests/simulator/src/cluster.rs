@@ -15,6 +15,7 @@ use oprc_types::wire::{Answer, Op};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
+use crate::guest::Edition;
 use crate::host_process::{HostProcess, ProcessState};
 use crate::network::{MachineId, Session};
 use crate::world::World;
@@ -62,16 +63,27 @@ impl Cluster {
         cluster.add_gateway();
         cluster.add_gateway();
         cluster.wait_for_hosts();
-        let upload = guest::upload(guest_dir);
-        let deployment = Box::new(guest::deployment(&upload));
-        let host = Target::Node(cluster.hosts[&0].odgm().unwrap().node_id());
-        let gateway = cluster.gateways[0].clone();
-        let deployed = cluster.complete(gateway.machine, START_MAX, async move {
-            gateway.insist(host, Op::PutChunk(upload)).await;
-            gateway.insist(host, Op::Deploy(deployment)).await;
-        });
+        let host = cluster.hosts[&0].odgm().unwrap().node_id();
+        let deployment = cluster.deployment(host, Edition::First);
+        let deployed = cluster.complete(cluster.gateways[0].machine, START_MAX, deployment);
         deployed.expect("the class is deployed");
         cluster
+    }
+
+    /// Returns a task for the first gateway that deploys the class through `host`.
+    pub(crate) fn deployment(
+        &self,
+        host: NodeId,
+        edition: Edition,
+    ) -> impl Future<Output = ()> + Send + use<> {
+        let upload = guest::upload(&self.guest_dir, edition);
+        let deployment = Box::new(guest::deployment(&upload));
+        let gateway = self.gateways[0].clone();
+        async move {
+            let host = Target::Node(host);
+            gateway.insist(host, Op::PutChunk(upload)).await;
+            gateway.insist(host, Op::Deploy(deployment)).await;
+        }
     }
 
     pub(crate) fn add_host(&mut self, joining: JoinConfig) {
@@ -249,6 +261,13 @@ impl HostMachine {
 }
 
 impl Gateway {
+    /// The number of deployments of the class that this gateway knows of.
+    pub(crate) fn class_version(&self) -> u64 {
+        let catalog = self.mesh.directory().catalog();
+        let class = catalog.class(guest::class().as_str());
+        class.map_or(0, |class| class.version)
+    }
+
     /// Sends an operation that may run twice, until it succeeds.
     pub(crate) async fn insist(&self, target: Target<'_>, op: Op) -> Answer {
         let request = |_: &CatalogView| ClusterRequest {

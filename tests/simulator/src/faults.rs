@@ -10,9 +10,12 @@ use oprc_types::wire::{Op, SetHost, SplitGroup};
 use rand::seq::IndexedRandom as _;
 use rand::{random_bool, random_range};
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, HostMachine};
 use crate::disk::{self, Disk};
+use crate::guest::Edition;
 use crate::network::{LinkFault, MachineId};
+
+const OPERATOR_PATIENCE: Duration = Duration::from_secs(5);
 
 /// A fault of one host. It lasts until [`heal`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -189,12 +192,30 @@ pub(crate) fn split_group(cluster: &mut Cluster) {
     }
 }
 
+/// Begins to deploy the second edition of the class. Its operator gives up after some seconds.
+pub(crate) fn deploy_new_code(cluster: &mut Cluster) {
+    let running: Vec<_> = cluster
+        .hosts
+        .values()
+        .filter_map(HostMachine::odgm)
+        .collect();
+    let Some(host) = running.choose(&mut rand::rng()) else {
+        return;
+    };
+    tracing::info!("deploying new code");
+    let deployment = cluster.deployment(host.node_id(), Edition::Second);
+    cluster
+        .world
+        .spawn(cluster.gateways[0].machine, async move {
+            let _ = tokio::time::timeout(OPERATOR_PATIENCE, deployment).await;
+        });
+}
+
 /// Sends the request of an operator, who gives up after some seconds.
 fn change_catalog(cluster: &mut Cluster, op: Op) {
     let gateway = cluster.gateways[0].clone();
     cluster.world.spawn(gateway.machine, async move {
-        let _ =
-            tokio::time::timeout(Duration::from_secs(5), gateway.insist(Target::Catalog, op)).await;
+        let _ = tokio::time::timeout(OPERATOR_PATIENCE, gateway.insist(Target::Catalog, op)).await;
     });
 }
 

@@ -10,9 +10,24 @@ use oprc_types::wire::{ClassDeployment, Deploy, PutChunk};
 use oprc_wasm::{CompilerConfig, CompilerProgram, Runtime, RuntimeConfig};
 
 const MANIFEST: &str = include_str!("../../guests/ledger/oprc.toml");
-const COMPONENT_FILE: &str = "ledger.wasm";
 /// The folder of a data directory with compiled code.
 pub(crate) const CODE_DIR: &str = "aot";
+
+/// The code of the class. The editions differ in the steps of a workflow.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Edition {
+    First,
+    Second,
+}
+
+impl Edition {
+    fn file(self) -> &'static str {
+        match self {
+            Self::First => "ledger-v1.wasm",
+            Self::Second => "ledger-v2.wasm",
+        }
+    }
+}
 
 pub(crate) fn class() -> ClassName {
     ClassName::parse("Ledger").unwrap()
@@ -22,28 +37,36 @@ pub(crate) fn compiler() -> CompilerConfig {
     CompilerConfig::new(CompilerProgram::ThisProcess)
 }
 
-/// Builds the component, and stores it with its machine code in `dir`.
+/// Builds both editions, and stores them with their machine code in `dir`.
 #[tokio::main(flavor = "current_thread")]
 pub(crate) async fn prepare(dir: &Path) {
-    let component = oprc_tests::guests::ledger();
-    std::fs::write(dir.join(COMPONENT_FILE), &component).unwrap();
     let runtime = Runtime::new(&RuntimeConfig::new(dir, compiler())).unwrap();
-    runtime.components().put(upload(dir)).await.unwrap();
-    runtime
-        .compile(&Digest::of(&component), &class())
-        .await
-        .unwrap();
+    for (edition, component) in [
+        (Edition::First, oprc_tests::guests::ledger()),
+        (Edition::Second, oprc_tests::guests::ledger_v2()),
+    ] {
+        std::fs::write(dir.join(edition.file()), &component).unwrap();
+        runtime
+            .components()
+            .put(upload(dir, edition))
+            .await
+            .unwrap();
+        runtime
+            .compile(&Digest::of(&component), &class())
+            .await
+            .unwrap();
+    }
 }
 
 /// The request that uploads the component from the folder of [`prepare`].
-pub(crate) fn upload(dir: &Path) -> PutChunk {
-    let data = Bytes::from(std::fs::read(dir.join(COMPONENT_FILE)).unwrap());
+pub(crate) fn upload(dir: &Path, edition: Edition) -> PutChunk {
+    let data = Bytes::from(std::fs::read(dir.join(edition.file())).unwrap());
     PutChunk {
         digest: Bytes::copy_from_slice(Digest::of(&data).as_bytes()),
         size: data.len() as u64,
         offset: 0,
         data,
-        upload: "simulator".into(),
+        upload: format!("{edition:?}"),
     }
 }
 

@@ -9,6 +9,7 @@
     reason = "a panic is how a run fails"
 )]
 
+mod client;
 mod clock;
 mod cluster;
 mod disk;
@@ -18,6 +19,7 @@ mod host_process;
 mod libc_overrides;
 mod network;
 mod scenario;
+mod workflows;
 mod workload;
 mod world;
 
@@ -159,10 +161,12 @@ fn run_here(options: &Options, dir: &Path, guest_dir: &Path) -> ! {
             trace,
             failover,
             idle_messages,
+            situations,
         } = scenario::run(options.hosts, dir, guest_dir);
         let seconds = clock::now().as_secs();
         println!(
-            "{seconds} s, trace {trace:016x}, failover {failover:?}, {idle_messages} idle messages/s of the busiest host"
+            "{seconds} s, trace {trace:016x}, failover {failover:?}, {idle_messages} idle messages/s of the busiest host, workflows: {}",
+            situations.join(" ")
         );
         libc_overrides::exit(0)
     };

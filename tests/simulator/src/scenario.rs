@@ -1,8 +1,8 @@
 //! One run. Its seed decides the cluster, the calls and the faults.
 //!
 //! 1. One host of a healthy cluster gets one fault. Writes must go on within [`FAILOVER_MAX`].
-//! 2. Any hosts get any faults, also all at once, while hosts are replaced and groups are split.
-//!    Only safety is required.
+//! 2. Any hosts get any faults, also all at once, while hosts are replaced, groups are split and
+//!    new code is deployed. Only safety is required.
 //! 3. All hosts but one are healed. All calls must end within [`RECOVERY_MAX`], and have the right
 //!    effects. Nested calls must work again, and leaders must stay.
 //! 4. The last host is healed. All conditions must end, all replicas must become equal, and no call
@@ -42,6 +42,8 @@ pub(crate) struct Summary {
     pub(crate) failover: Duration,
     /// The messages that the busiest host sends in a second without calls.
     pub(crate) idle_messages: u64,
+    /// What the workflows have gone through.
+    pub(crate) situations: Vec<String>,
 }
 
 struct Scenario {
@@ -79,7 +81,16 @@ pub(crate) fn run(hosts: Option<u32>, dir: &Path, guest_dir: &Path) -> Summary {
     let idle_messages = scenario.count_idle_messages(if is_large { 10 } else { 1 });
     scenario.unlucky = faults::victim(&scenario.cluster);
     let failover = scenario.one_sick_host();
-    for _ in 0..random_range(2..8) {
+    let events = random_range(2..8);
+    // Half of the runs have no second deployment.
+    let deployment = random_range(0..2 * events);
+    for event in 0..events {
+        if event == deployment || random_bool(0.4) {
+            scenario.begin_workflow();
+        }
+        if event == deployment {
+            faults::deploy_new_code(&mut scenario.cluster);
+        }
         scenario.random_event();
     }
     scenario.heal_majority();
@@ -89,6 +100,7 @@ pub(crate) fn run(hosts: Option<u32>, dir: &Path, guest_dir: &Path) -> Summary {
         trace,
         failover,
         idle_messages,
+        situations: scenario.workload.workflows.situations(),
     }
 }
 
@@ -101,6 +113,13 @@ impl Scenario {
             self.workload.begin(&mut self.cluster, Kind::random());
             self.cluster.run_for(random_time(1, 30 + 4 * latency_ms));
         }
+    }
+
+    /// Begins a workflow, and returns at any of its steps.
+    fn begin_workflow(&mut self) {
+        let kind = pick(&[Kind::Order, Kind::Order, Kind::Loop]);
+        self.workload.begin(&mut self.cluster, kind);
+        self.cluster.run_for(random_time(20, 1_500));
     }
 
     fn finish_calls(&mut self, situation: &str) {
@@ -141,6 +160,7 @@ impl Scenario {
     /// Returns the longest time that a write has taken.
     fn one_sick_host(&mut self) -> Duration {
         if random_bool(0.9) {
+            self.begin_workflow();
             self.burst();
         } else {
             self.cluster.run_for(Duration::from_secs(12)); // the groups hibernate

@@ -8,26 +8,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use oprc_mesh::cluster_client::{ClusterRequest, Idempotency, Target};
 use oprc_tests::linearizability::{Action, History, Outcome, Seen, State};
-use oprc_types::catalog::CatalogView;
-use oprc_types::error::Code;
-use oprc_types::id::ObjectId;
-use oprc_types::wire::{Answer, Invoke, Op};
 use parking_lot::Mutex;
 use rand::{random_bool, random_range};
 use tokio::time::{Instant, sleep};
 use tokio_util::task::TaskTracker;
 
+use crate::client::{Call, Client, result_text};
 use crate::cluster::{Cluster, Gateway};
 use crate::faults::pick;
-use crate::guest;
+use crate::workflows::Workflows;
 
 /// The objects of each kind of call.
 const OBJECTS: u32 = 3;
-/// The time after which a client repeats a call.
-const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// The result of a method whose nested call has failed with `call-timeout`,
 const TIMED_OUT: i64 = -1;
 /// and with `disk-full`.
@@ -47,9 +40,14 @@ pub(crate) enum Kind {
     Durable,
     /// Moves money between accounts, by a message or a timer.
     Message,
+    /// Runs a workflow that ships or refunds.
+    Order,
+    /// Runs a workflow that handles signals in a loop.
+    Loop,
 }
 
 impl Kind {
+    /// Any kind that is no workflow.
     pub(crate) fn random() -> Self {
         use Kind::{Atomic, Audit, Durable, Message, Read, Write};
         pick(&[Write, Write, Read, Read, Atomic, Audit, Durable, Message])
@@ -67,19 +65,12 @@ pub(crate) struct Workload {
     /// Set while a majority may need a host whose disk is full. At other times no call may be
     /// refused.
     pub(crate) may_refuse: Arc<AtomicBool>,
+    pub(crate) workflows: Workflows,
     registers: History,
     /// The balances after all calls that have a result.
     balances: Arc<Mutex<BTreeMap<String, i64>>>,
     /// The writes with their results.
     answered: Arc<Mutex<Vec<(Call, Seen)>>>,
-}
-
-#[derive(Debug, Clone)]
-struct Call {
-    object: String,
-    method: &'static str,
-    arguments: String,
-    key: u64,
 }
 
 impl Workload {
@@ -94,22 +85,23 @@ impl Workload {
     }
 
     pub(crate) async fn call(self, gateway: Gateway, kind: Kind) {
+        let client = self.client(gateway);
         let amount = random_range(1..1_000_000);
         let first = random_range(0..OBJECTS);
         let second = (first + random_range(1..OBJECTS)) % OBJECTS;
         let (family, method, more) = match kind {
             Kind::Write => {
-                return self
-                    .use_register(&gateway, first, Action::Add(amount))
-                    .await;
+                return self.use_register(&client, first, Action::Add(amount)).await;
             }
-            Kind::Read => return self.use_register(&gateway, first, Action::Read).await,
+            Kind::Read => return self.use_register(&client, first, Action::Read).await,
+            Kind::Order => return Box::pin(self.workflows.order(&client)).await,
+            Kind::Loop => return Box::pin(self.workflows.collect(&client)).await,
             Kind::Audit => {
                 let vaults: Vec<_> = (0..OBJECTS)
                     .map(|number| format!("vault{number}"))
                     .collect();
                 let audit = Call::new("auditor", "total", format!(r#"{{"objects":{vaults:?}}}"#));
-                let total = audit.send(&gateway, &self.may_refuse).await.value.unwrap();
+                let total = send(&client, &audit).await.value.unwrap();
                 return assert!(
                     total == 0 || self.is_allowed_failure(total),
                     "an atomic method has seen half of a transfer, or has failed: {total}"
@@ -130,7 +122,7 @@ impl Workload {
             method,
             format!(r#"{{"to":"{to}","amount":{amount}{more}}}"#),
         );
-        let result = call.send(&gateway, &self.may_refuse).await;
+        let result = send(&client, &call).await;
         let moved = match result.value.unwrap() {
             moved if moved == amount => amount,
             failure if self.is_allowed_failure(failure) => 0,
@@ -139,6 +131,13 @@ impl Workload {
         self.expect_change(from, -moved);
         self.expect_change(to, moved);
         self.answered.lock().push((call, result));
+    }
+
+    fn client(&self, gateway: Gateway) -> Client {
+        Client {
+            gateway,
+            may_refuse: self.may_refuse.clone(),
+        }
     }
 
     /// Whether the result of a method stands for a failed nested call that the faults so far
@@ -151,18 +150,18 @@ impl Workload {
         }
     }
 
-    async fn use_register(&self, gateway: &Gateway, number: u32, action: Action) {
+    async fn use_register(&self, client: &Client, number: u32, action: Action) {
         let object = format!("register{number}");
         let pending = self
             .registers
-            .invoke(gateway.machine as u32, &object, action);
+            .invoke(client.gateway.machine as u32, &object, action);
         let Action::Add(amount) = action else {
             return pending.end(Outcome::Done(
-                Call::read(&object).send(gateway, &self.may_refuse).await,
+                send(client, &Call::read(&object, "get")).await,
             ));
         };
         let call = Call::new(&object, "add", format!(r#"{{"amount":{amount}}}"#));
-        let result = call.send(gateway, &self.may_refuse).await;
+        let result = send(client, &call).await;
         pending.end(Outcome::Done(result));
         self.expect_change(object, amount);
         self.answered.lock().push((call, result));
@@ -175,6 +174,8 @@ impl Workload {
     /// Checks that the calls were linearizable, and that each has taken effect exactly once. No
     /// call may be pending.
     pub(crate) async fn check(self, gateway: Gateway) {
+        let client = self.client(gateway);
+        self.workflows.check(&client).await;
         self.registers.check(State {
             value: 0,
             version: 0,
@@ -182,7 +183,7 @@ impl Workload {
         let answered = self.answered.lock().clone();
         for (call, first) in answered.into_iter().filter(|_| random_bool(0.1)) {
             assert_eq!(
-                call.send(&gateway, &self.may_refuse).await,
+                send(&client, &call).await,
                 first,
                 "a retry has another result: {call:?}"
             );
@@ -195,8 +196,7 @@ impl Workload {
             for object in expected.keys() {
                 found.insert(
                     object.clone(),
-                    Call::read(object)
-                        .send(&gateway, &self.may_refuse)
+                    send(&client, &Call::read(object, "get"))
                         .await
                         .value
                         .unwrap(),
@@ -210,82 +210,11 @@ impl Workload {
     }
 }
 
-impl Call {
-    fn new(object: &str, method: &'static str, arguments: String) -> Self {
-        Self {
-            object: object.to_owned(),
-            method,
-            arguments,
-            key: rand::random(),
-        }
+/// Calls a method that returns a number.
+async fn send(client: &Client, call: &Call) -> Seen {
+    let invoked = client.invoke(call).await;
+    Seen {
+        value: Some(result_text(&invoked).parse().unwrap()),
+        version: invoked.version,
     }
-
-    fn read(object: &str) -> Self {
-        Self::new(object, "get", String::new())
-    }
-
-    /// Sends the call until it has a result. An error that does not ask for a retry fails the run.
-    async fn send(&self, gateway: &Gateway, may_refuse: &AtomicBool) -> Seen {
-        let class = guest::class();
-        let object = ObjectId::parse(&self.object).unwrap();
-        let is_read = self.method == "get";
-        let request = |catalog: &CatalogView| ClusterRequest {
-            idempotency: if is_read {
-                Idempotency::Safe
-            } else {
-                Idempotency::Idempotent
-            },
-            op: Op::Invoke(Invoke {
-                class: class.shared(),
-                object: Some(object.shared()),
-                method: self.method.into(),
-                payload: self.arguments.clone().into(),
-                invocation: self.key.to_string().as_str().into(),
-                keyed: !is_read,
-                readonly: Some(is_read),
-                revision: catalog
-                    .class(class.as_str())
-                    .map_or(0, |class| class.revision),
-                ..Invoke::default()
-            }),
-        };
-        loop {
-            tracing::debug!("sending {self:?}");
-            let deadline = Instant::now() + CALL_TIMEOUT;
-            match gateway
-                .client
-                .call(Target::Object(&class, &object), deadline, request)
-                .await
-            {
-                Ok(Answer::Invoked(invoked)) => {
-                    let value = str::from_utf8(&invoked.payload.unwrap())
-                        .unwrap()
-                        .parse()
-                        .unwrap();
-                    tracing::debug!(value, "answered {self:?}");
-                    return Seen {
-                        value: Some(value),
-                        version: invoked.version,
-                    };
-                }
-                Err(problem)
-                    if asks_for_retry(problem.kind())
-                        || (problem.kind() == Code::DiskFull
-                            && may_refuse.load(Ordering::Relaxed)) =>
-                {
-                    tracing::info!(code = ?problem.kind(), %problem, "retrying {self:?}");
-                }
-                other => panic!("{self:?} has failed: {other:?}"),
-            }
-            sleep(RETRY_PAUSE).await;
-        }
-    }
-}
-
-fn asks_for_retry(code: Code) -> bool {
-    use Code::{CallTimeout, Deadline, NoQuorum, NotLeader, Overloaded, StaleClass, Unavailable};
-    matches!(
-        code,
-        Unavailable | NotLeader | NoQuorum | Deadline | CallTimeout | Overloaded | StaleClass
-    )
 }

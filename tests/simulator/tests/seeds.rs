@@ -4,6 +4,21 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
+/// What the workflows of some runs must go through. Those with a slash are the obstacle of an order
+/// and its result.
+const SITUATIONS: [&str; 10] = [
+    "nothing/shipped",
+    "nothing/refunded:cancelled",
+    "sold-out/refunded:function-error",
+    "no-approval/refunded:timeout",
+    "late-carrier/refunded:timeout",
+    "lost-carrier/refunded:cancelled",
+    "retried",
+    "redeployed",
+    "patched",
+    "looped",
+];
+
 /// Returns the report of each run, which includes the hash of its trace. Fails if a run does.
 fn simulate(arguments: &[&str]) -> BTreeSet<String> {
     let done = Command::new(env!("CARGO_BIN_EXE_simulate"))
@@ -23,6 +38,10 @@ fn clusters_keep_their_promises_and_a_seed_repeats_its_trace() {
     let again = simulate(&["--runs=20"]);
     assert_eq!((first.len(), again.len()), (200, 20));
     assert_eq!(&again - &first, BTreeSet::new());
+    for situation in SITUATIONS {
+        let runs = first.iter().filter(|run| run.contains(situation)).count();
+        assert!(runs >= 5, "only {runs} runs have {situation}");
+    }
 }
 
 #[test]

@@ -1,8 +1,10 @@
 //! The class of the simulator. `wit/world.wit` describes each function.
 
-use oprc::odgm::fields;
+mod flows;
+
 use oprc::odgm::messages::{self, Due, Options};
 use oprc::odgm::objects::{self, Error, ObjectRef};
+use oprc::odgm::{fields, workflows};
 
 wit_bindgen::generate!({ path: ["../../../wit", "wit"], world: "test:ledger/ledger", generate_all });
 
@@ -52,6 +54,38 @@ impl Guest for Ledger {
         let balance = |id| objects::invoke(&ledger(id), "get", &[]).map(number);
         let total: Result<i64, Error> = ids.into_iter().map(balance).sum();
         total.unwrap_or_else(|error| failure(&error))
+    }
+
+    fn order(books: String, obstacle: Obstacle, crashes: u32) -> String {
+        flows::order(&books, obstacle, crashes)
+    }
+
+    fn deliver(books: String, delay: u64) {
+        flows::deliver(&books, delay);
+    }
+
+    fn collect(count: u32) -> u32 {
+        flows::collect(count)
+    }
+
+    fn work(crashes: u32, refuses: bool) -> Result<(), String> {
+        flows::work(crashes, refuses)
+    }
+
+    fn signal(name: String, text: String) {
+        workflows::signal(&name, text.as_bytes(), None);
+    }
+
+    fn cancel() {
+        workflows::cancel(None);
+    }
+
+    fn note(text: String, _stamp: String) {
+        flows::note(&text);
+    }
+
+    fn notes() -> String {
+        flows::notes()
     }
 }
 

@@ -2,6 +2,8 @@
 
 use crate::{IS_COMPONENT, access};
 
+// Adapted from https://github.com/WebAssembly/wasi-config, by the contributors to WASI.
+// WASI is published under the W3C Community Contributor License Agreement.
 mod bindings {
     wit_bindgen::generate!({
         inline: "

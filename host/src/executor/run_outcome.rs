@@ -165,11 +165,15 @@ impl RunOutcome {
         }
 
         // Does it store its outcome? A retry must get the same answer, and must not make other
-        // nested calls.
+        // nested calls. But the next attempt of a task must get past an accident that left nothing.
+        let runs_again = failure.is_some_and(|problem| is_accident_of_task(call, problem))
+            && !is_stuck
+            && standing().as_ref().is_none_or(allow_retry);
         let has_called = effects.any() || mode.scope().is_some_and(|scope| scope.has_branches());
         if let Some(key) = &request.key
             && (key.stores_every_outcome() || has_called)
             && failure.is_none_or(is_outcome)
+            && !runs_again
         {
             write_set.get_or_insert_with(WriteSet::unchanged);
         }
@@ -177,6 +181,7 @@ impl RunOutcome {
         // The commit that consumes an asynchronous call stores its outcome, whatever that is.
         if let Some(write_set) = &mut write_set
             && (request.is_message() || !failure.is_some_and(is_undecided))
+            && !runs_again
         {
             write_set.store_outcome(request, &snapshot, reply.as_ref());
         }
@@ -255,4 +260,13 @@ impl RunOutcome {
             lease: None,
         })
     }
+}
+
+/// Whether a method that a task has called has failed in a way that time or a deployment can mend.
+fn is_accident_of_task(call: &MethodCall<'_>, problem: &Problem) -> bool {
+    // A turn in between needs the same answer in its replay.
+    let callers = &call.invoke.chain;
+    problem.kind() != Code::FunctionError
+        && callers.first().is_some_and(|caller| caller.is_task)
+        && callers.iter().all(|caller| caller.object.is_none())
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use oprc_telemetry::trace::{TRACEPARENT, TRACESTATE};
 use oprc_types::access::Team;
-use oprc_types::catalog::{CallTarget, CatalogView, Class, ClassUse};
+use oprc_types::catalog::{CallTarget, CatalogView, Class, ClassUse, MethodKind};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ObjectId;
 use oprc_types::limits::KIB;
@@ -172,6 +172,7 @@ impl CallingRun<'_> {
             object,
             team: self.call.team.map_or(0, Team::number),
             is_replay: self.call.is_replay,
+            is_task: self.call.kind == MethodKind::Task,
         });
 
         let has_same_owner = self

@@ -117,7 +117,7 @@ fn function_of(team: &str) -> WaitingCaller {
         class: team.replace('*', "Caller"),
         object: None,
         team: ClassSettings::of_team(team).team().unwrap().number(),
-        is_replay: false,
+        ..WaitingCaller::default()
     }
 }
 

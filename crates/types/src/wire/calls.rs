@@ -195,6 +195,9 @@ pub struct WaitingCaller {
     /// It is the replay of a durable turn.
     #[prost(bool, tag = "4")]
     pub is_replay: bool,
+    /// It is a task, whose next attempt makes the call under the same id.
+    #[prost(bool, tag = "5")]
+    pub is_task: bool,
 }
 
 /// A request header with a text value.

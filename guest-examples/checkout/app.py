@@ -17,7 +17,6 @@ from oprc_sdk import (
     readonly,
     remote,
     signal,
-    start_task,
     task,
     workflow,
 )
@@ -44,15 +43,20 @@ class Receipt:
     amount: Decimal
 
 
+def post(path: str, **members: str) -> httpx.Response:
+    """All attempts of a task have the same id, so the payment service acts on them once."""
+    running = current_task()
+    return httpx.post(
+        f"{config('PAYMENTS')}/{path}",
+        json={"order": running.owner, **members},
+        headers={"Idempotency-Key": running.id},
+    )
+
+
 @task
 def charge(amount: Decimal) -> Receipt:
-    """Charges the card.
-
-    Each attempt has the same `Idempotency-Key`, so the service takes the amount once.
-    """
-    response = httpx.post(
-        f"{config('PAYMENTS')}/charge", json={"order": current_task().owner, "amount": str(amount)}
-    )
+    """Charges the card."""
+    response = post("charge", amount=str(amount))
     if response.status_code == httpx.codes.PAYMENT_REQUIRED:
         raise Declined("the card was declined")
     # Any other exception leads to a further attempt.
@@ -62,8 +66,7 @@ def charge(amount: Decimal) -> Receipt:
 @task
 def refund() -> None:
     """Returns what was charged for the order, if anything."""
-    response = httpx.post(f"{config('PAYMENTS')}/refund", json={"order": current_task().owner})
-    response.raise_for_status()
+    post("refund").raise_for_status()
 
 
 @dataclass
@@ -114,11 +117,9 @@ class Order:
             flow.set("paid", state=Status.PAID, receipt=receipt)
             return await flow.signal("shipped", str, timeout=SHIPPING_TIME)
         except CallError as error:  # also `Declined`, `TimeoutError` and `Cancelled`
+            # A cancellation does not stop the steps of an `except` block.
             await flow.call("release", stock.release, count)
-            # A charge that has failed in another way, or was cancelled, may have reached the
-            # service.
+            # A charge that was cancelled may have reached the service.
             if not isinstance(error, Declined):
-                # Unlike `flow.task`, this task outlives the workflow, so a late cancellation cannot
-                # stop it.
-                start_task(refund)()
+                await flow.task("refund", refund)
             raise

@@ -27,7 +27,8 @@ from .field_list import FieldList
 from .field_map import FieldMap
 from .outcomes import Outcome, Workflow
 from .query import FoundObject, Page, count, find
-from .tasks import RunningTask, cancel_task, current_task, publish, request, start_task, task
+from .steps import Step
+from .tasks import RunningTask, cancel_task, current_task, start_task, task
 from .triggers import Change
 from .workflows import Flow, cancel_workflow, signal, workflow
 
@@ -44,6 +45,7 @@ __all__ = [
     "Outcome",
     "Page",
     "RunningTask",
+    "Step",
     "Workflow",
     "atomic",
     "cancel_task",
@@ -59,11 +61,9 @@ __all__ = [
     "functions",
     "http",
     "message",
-    "publish",
     "raises",
     "readonly",
     "remote",
-    "request",
     "signal",
     "socket",
     "start_task",

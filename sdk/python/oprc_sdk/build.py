@@ -22,8 +22,8 @@ from importlib import metadata
 from pathlib import Path
 from typing import Any
 
-from . import development, host, json_text, packages
-from .classes import with_module_tasks
+from . import development, hash_seed, host, json_text, packages
+from .classes import marks_of, public_methods, with_module_tasks
 from .declarations import DeclarationError, Interface, interfaces_of, section_entry
 from .lazy_table import with_lazy_table
 from .wasm import custom_section
@@ -274,6 +274,10 @@ def _replace(file: Path, content: bytes) -> None:
     partial.replace(file)
 
 
+def _has_workflow(cls: type) -> bool:
+    return any("workflow" in marks_of(method) for method in public_methods(cls).values())
+
+
 def _build(component: Path, names: list[str], folder: Path) -> bytes:
     packages.prepare(folder)
     opened = development.watch_opened_files()
@@ -293,6 +297,8 @@ def _build(component: Path, names: list[str], folder: Path) -> bytes:
         )
     except DeclarationError as error:
         sys.exit(f"error: {error}")
+    if any(map(_has_workflow, classes.values())):
+        hash_seed.fix(folder)
     world = _write_wit(folder, list(interfaces.values()))
     arguments = {
         "names": names,

@@ -1,5 +1,6 @@
 """Calls, messages and timers."""
 
+import functools
 import inspect
 from collections.abc import Callable
 from dataclasses import dataclass, replace
@@ -14,7 +15,7 @@ from .errors import CallError, ValueMismatch
 from .hints import hints_of
 from .host import imports
 from .names import letters, wit_name
-from .outcomes import returned_error
+from .outcomes import Outcome, is_reply, returned_error
 from .state import note_write, running, save_before_effect
 from .values import codec_of, from_json, plain, to_json
 from .wit_values import JsonTree, Signature, WitType, from_tree, to_tree
@@ -23,6 +24,9 @@ T = TypeVar("T")
 
 # Stands for an argument that a call leaves out.
 _ABSENT = object()
+
+# A replay prepares the same call for many steps.
+_parsed = functools.cache(Signature)
 
 
 def remote(cls: type[T], id: str) -> T:
@@ -52,14 +56,40 @@ def functions(cls: type[T]) -> T:
 
 
 def message(
-    cls: type[T], id: str, *, delay: timedelta | None = None, at: datetime | None = None
+    cls: type[T],
+    id: str,
+    *,
+    delay: timedelta | None = None,
+    at: datetime | None = None,
+    reply: Callable[[Outcome[Any]], object] | None = None,
+    key: str | None = None,
 ) -> T:
     """Sends a durable message: the called method runs later, exactly once, if this method succeeds.
 
     For example `message(Stock, "apple", delay=timedelta(minutes=1)).release(3)`. The call returns
     None at once.
+
+    `reply` is a method of this object, which gets exactly one `Outcome`. Its key is `key`, by
+    default `id`. Such a message is due at once.
+
+    ```python
+    message(Stock, "tea", reply=self.reserved).reserve(2)
+    ```
     """
-    return cast(T, _sending(cls, cls.__name__, id, delay, at))
+    if reply is None:
+        if key is not None:
+            raise TypeError("`key` names the outcome for `reply`; to replace a message, use timer")
+        return cast(T, _sending(cls, cls.__name__, id, delay, at))
+    if delay is not None or at is not None:
+        raise TypeError("a message with `reply` is due at once; send it from a timer's method")
+    reply_name = name_of_reply(reply)
+
+    def send(call: Call) -> None:
+        note_write()
+        to = imports().types.ObjectRef(cls.__name__, id)
+        imports().messages.request(to, call.method, call.payload, reply_name, key or id)
+
+    return cast(T, Methods(cls, lambda name: imports().objects.signature(cls.__name__, name), send))
 
 
 def timer(
@@ -125,7 +155,8 @@ class Call:
         kwargs: dict[str, Any],
     ) -> None:
         self._signature = signature
-        self._returned = hints_of(getattr(cls, name)).get("return", Any)
+        #: the annotation of the result
+        self.returned = hints_of(getattr(cls, name)).get("return", Any)
         #: the name in WIT
         self.method: str = signature.name if signature else wit_name(name)
         try:
@@ -171,13 +202,13 @@ class Call:
     def result(self, body: bytes, is_json: bool) -> Any:
         """`is_json` is false if a `list<u8>` arrives as the bytes themselves."""
         if self._signature is None:
-            return from_json(body, self._returned) if body else None
+            return from_json(body, self.returned) if body else None
         wit = self._signature.ok
-        if wit is None or self._returned is NoneType:
+        if wit is None or self.returned is NoneType:
             return None
         is_raw = wit.kind == "list" and wit.parts[0].kind == "u8" and not is_json
         tree = body if is_raw else json_text.parse(body)
-        return tolerantly(lambda: from_tree(wit, tree, self._returned))
+        return tolerantly(lambda: from_tree(wit, tree, self.returned))
 
     def failure(self, callee: str, tree: Any) -> CallError:
         """Returns the exception for the error that the method has returned."""
@@ -229,7 +260,7 @@ class Callee:
     name: str
     signature: Callable[[str], str | None]
     send: Callable[[Call], Any]
-    #: the object, if a step or request can address it
+    #: the object, if a step can address it
     object_ref: Any
 
     def __post_init__(self) -> None:
@@ -252,7 +283,7 @@ class Callee:
 
     def prepare(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Call:
         deployed = self.signature(wit_name(self.name))
-        signature = Signature(deployed) if deployed else exported.get(self.cls, {}).get(self.name)
+        signature = _parsed(deployed) if deployed else exported.get(self.cls, {}).get(self.name)
         return Call(self.cls, self.name, signature, args, kwargs)
 
 
@@ -281,15 +312,13 @@ def own_method(cls: type, name: str) -> Callee:
     """
     this = imports().context.self()
     if this is None:
-        raise RuntimeError(
-            f"a function without an object cannot send a request to its own method {name}"
-        )
+        raise RuntimeError(f"a function without an object cannot address its own method {name}")
     callee: Callee = getattr(_sending(cls, this.class_, this.id, None, None), name)
     return replace(callee, object_ref=this)
 
 
 def addressed(method: object) -> Callee:
-    """Returns the receiver of a step or request."""
+    """Returns the receiver of a step."""
     if isinstance(method, Callee) and method.object_ref is not None:
         return method
     state = running()
@@ -297,6 +326,19 @@ def addressed(method: object) -> Callee:
         return own_method(type(method.__self__), method.__name__)
     raise TypeError(
         'expected a method of an object, such as remote(Stock, "tea").reserve or self.close'
+    )
+
+
+def name_of_reply(reply: object) -> str:
+    """A method that cannot take the reply would fail only when the work is done."""
+    if inspect.ismethod(reply) and not reply.__name__.startswith("_"):
+        cls: type = type(reply.__self__)
+        hints = [parameter.annotation for parameter in parameters_of(cls, reply.__name__)]
+        if len(hints) == 1 and is_reply(hints[0]):
+            return wit_name(reply.__name__)
+    raise TypeError(
+        "`reply` is a public method of this object, "
+        "such as self.done for `def done(self, outcome: Outcome[str])`"
     )
 
 

@@ -171,7 +171,7 @@ class Component:
             except PropagatedError as error:
                 context.propagate(error.args[0])
             except InvalidArgument as error:
-                context.reject(str(error).encode(errors="backslashreplace").decode())
+                runtime.refuse(str(error))
             except BaseException as error:
                 runtime.fail(error)
 

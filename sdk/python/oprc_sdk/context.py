@@ -4,6 +4,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 
 from .host import imports
+from .state import running
 from .values import to_json
 
 
@@ -45,16 +46,24 @@ def config(name: str) -> str | None:
     Call it in a method, not at the top of a module. A unit test gets the environment variable with
     this name.
     """
+    if state := running():
+        state.note_access(f"config({name!r})")
     value: str | None = imports().config_store.get(name)
     return value
 
 
 def emit(topic: str, value: object) -> None:
-    """Publishes an event with this method's changes.
+    """Publishes an event with this method's changes. A task publishes it at once.
 
     `bytes` are sent as they are, any other value as JSON.
     """
-    imports().events.emit(*encoded_event(topic, value))
+    emit_encoded(*encoded_event(topic, value))
+
+
+def emit_encoded(topic: str, payload: bytes) -> None:
+    host = imports()
+    is_task = host.context.self() is None and host.tasks.current() is not None
+    (host.tasks.publish if is_task else host.events.emit)(topic, payload)
 
 
 def encoded_event(topic: str, value: object) -> tuple[str, bytes]:

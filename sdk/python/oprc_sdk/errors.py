@@ -26,7 +26,8 @@ class CallError(Exception):
     A called method has stored nothing, unless it is a workflow.
 
     `code` is `function-error` if the method returned an error, which is then in `payload`.
-    Otherwise it is a code such as `not-found` or `denied`.
+    Otherwise it is a code such as `not-found` or `denied`. A step of a workflow has only two
+    others, `timeout` and `cancelled`: after any other failure it is retried, and then paused.
 
     A method that does not catch a `function-error` fails with the same error. Any other code
     becomes a `trap`.
@@ -48,8 +49,8 @@ class Cancelled(CallError):
     """A task or workflow was cancelled. The code is `cancelled`."""
 
 
-class SignalTimeout(CallError, TimeoutError):
-    """A signal has not come in time. The code is `timeout`."""
+class StepTimeout(CallError, TimeoutError):
+    """A signal, call or task has exceeded its timeout. The code is `timeout`."""
 
 
 class ValueMismatch(TypeError):
@@ -69,9 +70,9 @@ class ValueMismatch(TypeError):
         return f"{self.path}: {self.reason}" if self.path else self.reason
 
 
-def members_of(error: Exception) -> list[Exception]:
+def members_of(error: BaseException) -> list[BaseException]:
     """Returns the exceptions of a group, as from `asyncio.TaskGroup`, or the exception itself."""
-    if isinstance(error, ExceptionGroup):
+    if isinstance(error, BaseExceptionGroup):
         return [inner for member in error.exceptions for inner in members_of(member)]
     return [error]
 

@@ -70,6 +70,15 @@ class _Entry(NamedTuple):
 _UNREAD = object()
 
 
+class Released(NamedTuple):
+    """A value that its field has let go of, and to which other code may still refer."""
+
+    codec: Codec
+    value: object
+    #: its JSON at that time
+    text: bytes
+
+
 class FieldMap(MutableMapping[str, V], Generic[V]):
     """A map with one field for each entry, for state that is too large to read in every call.
 
@@ -183,6 +192,12 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
             if self._fields and not is_same_value(field, self._codec, text, entry.text):
                 self._fields.set(field, text)
             self._keep(key, entry.value, text)
+
+    def _release(self) -> dict[str, Released]:
+        """Forgets the values that were handed out, and returns them by field. Follows `_flush`."""
+        known = self._known
+        self._known = {}
+        return {self._field(key): Released(self._codec, *entry) for key, entry in known.items()}
 
     def _read_json(self, key: str) -> Any:
         """Reads an entry that does not have the type of the others."""

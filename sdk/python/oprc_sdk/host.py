@@ -129,7 +129,9 @@ _imports: Any = SimpleNamespace(
         start=_none,
         cancel=_none,
         publish=_none,
-        current=lambda: SimpleNamespace(owner=SimpleNamespace(id="test"), key="test", attempt=1),
+        current=lambda: SimpleNamespace(
+            owner=SimpleNamespace(id="test"), id="test", key="test", attempt=1
+        ),
     ),
     types=SimpleNamespace(ObjectRef=lambda class_, id: SimpleNamespace(class_=class_, id=id)),
     workflows=SimpleNamespace(signal=_none, cancel=_none),

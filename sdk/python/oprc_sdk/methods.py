@@ -74,7 +74,9 @@ class Method:
                 result = running_on(
                     state,
                     lambda: run_turn(
-                        state, lambda flow: self._call(functools.partial(method, flow), args)
+                        state,
+                        self._name,
+                        lambda flow: self._call(functools.partial(method, flow), args),
                     ),
                 )
             else:
@@ -90,7 +92,7 @@ class Method:
             state.save()
         return result
 
-    def _outcome_of(self, error: Exception) -> Exception | None:
+    def _outcome_of(self, error: BaseException) -> Exception | None:
         """Returns what the caller gets for an exception; None if that is a `trap`."""
         if isinstance(error, CallError) and error.error_json is not None:
             return PropagatedError(error.error_json)

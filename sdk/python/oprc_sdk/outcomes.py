@@ -10,7 +10,7 @@ from typing import Any, Generic, Protocol, TypeVar
 from . import json_text
 from .codec import Codec, passing, tolerantly
 from .composite_codecs import is_tag
-from .errors import CallError, Cancelled, MethodError, SignalTimeout
+from .errors import CallError, Cancelled, MethodError, StepTimeout
 from .hints import type_hints
 from .values import codec_of, plain
 
@@ -18,7 +18,7 @@ T_co = TypeVar("T_co", covariant=True)
 
 
 class Outcome(Generic[T_co]):
-    """The reply to a task or request, and the only parameter of the method that gets it.
+    """The reply to a task or message, and the only parameter of the method that gets it.
 
     A unit test creates one as `Outcome("answer", "text")`, or with `error=CallError(...)`.
     """
@@ -27,7 +27,7 @@ class Outcome(Generic[T_co]):
         self, key: str, value: T_co | None = None, *, error: CallError | None = None
     ) -> None:
         self.key = key
-        """The key of the task or request."""
+        """The key of the task or message."""
         self.error = error
         """Why there is no result, such as `Cancelled` or your own subclass of `MethodError`."""
         self._value = value
@@ -55,7 +55,7 @@ class Workflow(Protocol[T_co]):
         """Waits for its end, without moving the clock. Raises `CallError` if it has failed."""
 
     def state(self) -> str:
-        """Returns `pending`, `running` (also while it waits), `done` or `failed`."""
+        """Returns `pending`, `running` (also while it waits), `paused`, `done` or `failed`."""
 
     def cancel(self) -> None:
         """Raises `Cancelled` in the workflow, at its current wait."""
@@ -63,7 +63,7 @@ class Workflow(Protocol[T_co]):
 
 @dataclasses.dataclass
 class Failure:
-    """Why a task, a request or a step of a workflow has no result."""
+    """Why a task, a message or a step of a workflow has no result."""
 
     code: str
     detail: str
@@ -171,7 +171,7 @@ def exception_of(
     """Returns the exception for a failure. `returned` converts the method's own error."""
     if failure.code == "function-error":
         return returned(target, json_text.parse((failure.error or "null").encode()))
-    cls = {"cancelled": Cancelled, "timeout": SignalTimeout}.get(failure.code, CallError)
+    cls = {"cancelled": Cancelled, "timeout": StepTimeout}.get(failure.code, CallError)
     return cls(target, failure.code, failure.detail)
 
 

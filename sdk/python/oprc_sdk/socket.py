@@ -3,8 +3,7 @@
 Those of a method are sent when it has committed, and those of a task at once.
 """
 
-from .context import encoded_event
-from .host import imports
+from .context import emit_encoded, encoded_event
 
 
 def send(connection: str, data: str | bytes) -> None:
@@ -19,20 +18,15 @@ def broadcast(data: str | bytes) -> None:
 
 def close(connection: str, reason: str = "") -> None:
     """Closes a connection with the code 1008."""
-    _emit(*encoded_event(f"socket-close/{connection}", reason))
+    emit_encoded(*encoded_event(f"socket-close/{connection}", reason))
 
 
 def _send(topic: str, data: str | bytes) -> None:
     if isinstance(data, str):
-        _emit(topic, data.encode())
+        emit_encoded(topic, data.encode())
     elif isinstance(data, bytes | bytearray):
-        _emit(*encoded_event(topic, data))
+        emit_encoded(*encoded_event(topic, data))
     else:
         raise TypeError(
             "a message to a WebSocket is a str or bytes; `emit` sends other values as JSON"
         )
-
-
-def _emit(topic: str, payload: bytes) -> None:
-    host = imports()
-    (host.events.emit if host.context.self() else host.tasks.publish)(topic, payload)

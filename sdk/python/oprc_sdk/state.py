@@ -12,7 +12,7 @@ from .composite_codecs import is_cache
 from .defaults import computed_attributes
 from .errors import ValueMismatch
 from .field_list import FieldList
-from .field_map import FieldMap, is_same_value, read_field, text_of, value_of
+from .field_map import FieldMap, Released, is_same_value, read_field, text_of, value_of
 from .hints import type_hints
 from .host import Fields
 from .values import ANY, codec_of, plain
@@ -54,7 +54,7 @@ def save_before_effect() -> None:
     if the method fails.
     """
     if _running:
-        if _running.is_workflow:
+        if _running.on_access:
             raise RuntimeError(
                 "each turn of the workflow would repeat this; "
                 "make calls with flow.call, and HTTP requests in flow.task"
@@ -152,15 +152,20 @@ class StateModel:
         def reading(instance: Any, name: str) -> Any:
             state = self.current
             if state and instance is state.instance:
+                if state.on_access and (name in self.values or name in self.collections):
+                    state.on_access(f"self.{name}")
                 if name in state.unused:
                     state.load(name)
                 elif name in ("__dict__", "__reduce_ex__"):
+                    state.note_access("self")
                     state.load_all()
             return read(instance, name)
 
         def assigning(instance: Any, name: str, value: Any) -> None:
             state = self.current
             if state and instance is state.instance:
+                if state.on_access:
+                    state.on_access(f"self.{name}")
                 if name in state.unused:
                     state.load(name)
                 # An assignment to an attribute without a field is a write, also one of the default.
@@ -299,7 +304,8 @@ class ObjectState:
         self._fields = _NotingFields(fields, self)
         self.instance = model.cls()
         self.is_written = False
-        self.is_workflow = False
+        #: in a workflow, gets a description of each use of the state or the configuration
+        self.on_access: Callable[[str], None] | None = None
         #: the attributes that have not been loaded, with their defaults
         self.unused = {name: _raw(self.instance, name) for name in model.values}
         #: the loaded attributes whose fields lack their defaults, or those of new members
@@ -359,6 +365,33 @@ class ObjectState:
             self._fields.set(name, self._loaded[name][0])
         self.unstored.clear()
 
+    def note_access(self, what: str) -> None:
+        if self.on_access:
+            self.on_access(what)
+
+    def release(self) -> dict[str, Released]:
+        """Unloads all values after `save`, and returns them by field.
+
+        The next `save` then costs only what was used since, and the next use gets a new copy.
+        """
+        released = {}
+        for name, (text, _) in self._loaded.items():
+            codec = self._model.values[name]
+            released[name] = Released(codec, _raw(self.instance, name), text)
+            # Only an attribute without a field needs its default again.
+            self.unused[name] = value_of(name, codec, text) if name in self.unstored else None
+            object.__setattr__(self.instance, name, _UNLOADED)
+        self._loaded.clear()
+        self.unstored.clear()
+
+        for collection in self._attached.values():
+            released |= _entries_of(collection)._release()
+        # What remains undeclared after `save` is the value of a `cached_property`.
+        attributes = _raw(self.instance, "__dict__") if self._model.cls.__dictoffset__ else {}
+        for name in attributes.keys() - self.unused.keys() - self._attached.keys():
+            del attributes[name]
+        return released
+
     def _missing(self, names: Iterable[str]) -> Sequence[str]:
         """Returns the unused attributes that have no field. The others are not transferred."""
         unused = [name for name in names if name in self.unused]
@@ -409,7 +442,7 @@ class ObjectState:
                 raise ValueMismatch(reason).within(f"cannot store the attribute {name}")
 
     def _save_collections(self) -> None:
-        current = {name: getattr(self.instance, name) for name in self._attached}
+        current = {name: _raw(self.instance, name) for name in self._attached}
         replaced = [name for name in current if current[name] is not self._attached[name]]
         for name in replaced:
             kind = self._model.collections[name][0]

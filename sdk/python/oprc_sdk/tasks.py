@@ -1,16 +1,15 @@
-"""Tasks and requests: work outside of the turn, whose outcome a method of the object gets later."""
+"""Tasks: work outside of the turn, whose outcome a method of the object gets later."""
 
 import inspect
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any, ParamSpec, TypeVar, overload
 
-from .calls import Call, addressed, own_method
-from .classes import F, marked, marks_of, parameters_of
-from .context import encoded_event
+from .calls import Call, name_of_reply, own_method
+from .classes import F, marked, marks_of
 from .host import imports
 from .names import wit_name
-from .outcomes import Outcome, Workflow, is_reply
+from .outcomes import Outcome
 from .state import note_write, running
 
 P = ParamSpec("P")
@@ -25,7 +24,7 @@ def task(function: F) -> F:
 
     It is a static method, or a function that the module of the class defines or imports. It may be
     `async`. A `MethodError` is its outcome. After any other exception or a crash it runs again, and
-    its HTTP requests keep their `Idempotency-Key`.
+    an HTTP request that it repeats unchanged keeps its `Idempotency-Key`.
     """
     if isinstance(function, classmethod) or _takes_self(function):
         raise TypeError(
@@ -62,7 +61,7 @@ def start_task(
     also after a cancellation.
     """
     _check_marked(function)
-    reply_name = reply and _reply_name(reply)
+    reply_name = reply and name_of_reply(reply)
 
     def start(*args: Any, **kwargs: Any) -> None:
         # Without a state this is a unit test, in which nothing starts, or a function, which the
@@ -82,46 +81,12 @@ def cancel_task(key: str) -> None:
     imports().tasks.cancel(key)
 
 
-@overload
-def request(
-    method: Callable[P, Workflow[T] | Awaitable[T]], *, key: str, reply: ReplyMethod[T]
-) -> Callable[P, None]: ...
-@overload
-def request(method: Callable[P, T], *, key: str, reply: ReplyMethod[T]) -> Callable[P, None]: ...
-def request(
-    method: Callable[..., object], *, key: str, reply: ReplyMethod[Any]
-) -> Callable[..., None]:
-    """Sends a message with a reply.
-
-    ```python
-    request(remote(Stock, "tea").reserve, key="tea", reply=self.reserved)(2)
-    ```
-
-    `reply` gets exactly one `Outcome`, with this key.
-    """
-    callee = addressed(method)
-    reply_name = _reply_name(reply)
-
-    def send(*args: Any, **kwargs: Any) -> None:
-        call = callee.prepare(args, kwargs)
-        note_write()
-        imports().messages.request(callee.object_ref, call.method, call.payload, reply_name, key)
-
-    return send
-
-
-def publish(topic: str, value: object) -> None:
-    """In a task: adds to the events of its object at once.
-
-    `bytes` are sent as they are, any other value as JSON.
-    """
-    imports().tasks.publish(*encoded_event(topic, value))
-
-
 @dataclass(frozen=True)
 class RunningTask:
     """Information about the current task."""
 
+    id: str
+    """Unique in the cluster, and the same in all attempts: the base for an `Idempotency-Key`."""
     owner: str
     """The id of the object that has started it."""
     key: str
@@ -137,7 +102,7 @@ def current_task() -> RunningTask:
         raise RuntimeError(
             "current_task() is for tasks: start the function with start_task or flow.task"
         )
-    return RunningTask(current.owner.id, current.key, current.attempt)
+    return RunningTask(current.id, current.owner.id, current.key, current.attempt)
 
 
 def task_call(
@@ -165,16 +130,3 @@ def _check_marked(function: Callable[..., object]) -> None:
             f"{getattr(function, '__name__', function)} is no task: "
             "write @task above a function, and pass it without calling it"
         )
-
-
-def _reply_name(reply: object) -> str:
-    """A method that cannot take the reply would fail only when the work is done."""
-    if inspect.ismethod(reply) and not reply.__name__.startswith("_"):
-        cls: type = type(reply.__self__)
-        hints = [parameter.annotation for parameter in parameters_of(cls, reply.__name__)]
-        if len(hints) == 1 and is_reply(hints[0]):
-            return wit_name(reply.__name__)
-    raise TypeError(
-        "`reply` is a public method of this object, "
-        "such as self.done for `def done(self, outcome: Outcome[str])`"
-    )

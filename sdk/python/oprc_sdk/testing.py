@@ -40,7 +40,7 @@ _UNAVAILABLE = 503
 
 @dataclass(frozen=True)
 class Event:
-    """What a method has emitted, or a task has published."""
+    """What a method or a task has emitted."""
 
     topic: str
     payload: Any
@@ -239,9 +239,11 @@ class _Workflow:
         body = self._document(f"?wait={_WAIT_TIME}s")
         document = json_text.parse(body)
         problem = document.get("problem")
+        if document["state"] == "paused":
+            raise RuntimeError(f"{self._callee} is paused: {problem['detail']}")
         if document["state"] not in ("done", "failed"):
             reason = (
-                f"its last turn failed: {problem['detail']}"
+                f"its last attempt failed: {problem['detail']}"
                 if problem
                 else "send its signal, or advance the clock"
             )

@@ -12,6 +12,7 @@ GLOBAL = 6
 EXPORT = 7
 ELEMENT = 9
 CODE = 10
+DATA = 11
 #: the section of a component that contains a module
 CORE_MODULE = 1
 

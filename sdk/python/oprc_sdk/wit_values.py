@@ -211,6 +211,9 @@ def to_tree(wit: WitType, value: Any, hint: Any = Any) -> Any:
             check(isinstance(value, Collection | Iterator) and not isinstance(value, str | Mapping))
             item_hint = [*_part_hints(hint), Any][0]
             items = each(enumerate(value), lambda _, item: to_tree(parts[0], item, item_hint))
+            if isinstance(value, set | frozenset):
+                # Equal arguments of a step must have the same text in each replay.
+                items.sort(key=json_text.write)
             return bytes(items) if parts[0].kind == "u8" else items
         case "tuple":
             check(
@@ -303,6 +306,7 @@ def from_tree(wit: WitType, tree: Any, hint: Any = Any) -> Any:
         return None
     if cases := _cases(wit):
         return _case_value(cases, tree, options)
+    _check_form(wit, tree)
     match kind:
         case "option":
             return from_tree(parts[0], tree, hint)
@@ -355,6 +359,26 @@ def from_tree(wit: WitType, tree: Any, hint: Any = Any) -> Any:
         return cls(tree) if cls and all(option is not type(tree) for option, _ in options) else tree
     except ValueError:
         raise ValueMismatch(f"{cls.__name__} has no member for {shown(tree)}") from None
+
+
+def _check_form(wit: WitType, tree: Any) -> None:
+    """A workflow may have recorded a result when it had another type.
+
+    The conversions would make a list of the letters of a text, or a number of its digits.
+    """
+    match wit.kind:
+        case "list" if wit.parts[0].kind == "u8":
+            fits = isinstance(tree, list | str | bytes)
+        case "list" | "flags":
+            fits = isinstance(tree, list)
+        case "tuple":
+            fits = isinstance(tree, list) and len(tree) == len(wit.parts)
+        case "f32" | "f64":
+            fits = type(tree) in (int, float, Decimal)
+        case _:
+            fits = True
+    if not fits:
+        raise ValueMismatch(f"expected {wit.kind}, found {shown(tree)}")
 
 
 def _json_value(tree: Any, hint: Any) -> Any:

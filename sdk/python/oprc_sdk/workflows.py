@@ -1,9 +1,9 @@
 """Workflows: methods that wait for days, while their object answers other calls.
 
-Each turn runs the method from its beginning, in an event loop of its own. A step that waits is a
-future. When nothing else can run, the loop asks the host for the next step that ends. The host
-returns the recorded ends in their order, so concurrent code takes the same path in each turn. If no
-step can end yet, the host ends the turn inside that call, and no `finally` block runs.
+Each turn runs the method from its beginning, in an event loop of its own. When nothing else can
+run, the module `steps` asks the host for the next step that ends. The host returns the recorded
+ends in their order, so concurrent code takes the same path in each turn. If no step can end yet,
+the host ends the turn inside that call, and no `finally` block runs.
 
 asyncio is imported late, so that a class without `async` methods does not contain it.
 """
@@ -11,28 +11,27 @@ asyncio is imported late, so that a class without `async` methods does not conta
 import copy
 import functools
 import inspect
+import sys
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from datetime import datetime, timedelta
-from typing import Any, Concatenate, ParamSpec, TypeVar, cast, overload
+from typing import Any, Concatenate, NoReturn, ParamSpec, TypeVar, cast, overload
 
-from . import json_text, runtime
-from .calls import Call, addressed, due_of, milliseconds
+from . import runtime, step_values
+from .calls import addressed, due_of, milliseconds, own_method
 from .classes import marked
-from .composite_codecs import is_tag
-from .errors import CallError, MethodError, ValueMismatch, members_of
+from .errors import CallError, MethodError, members_of
+from .field_map import Released, text_of
 from .host import imports
-from .outcomes import Workflow, exception_of, method_error, returned_error, tagged_payload
+from .outcomes import Workflow
+from .runtime import call_stack, randomness
 from .state import ObjectState
+from .steps import Kind, Scheduler, Step
 from .tasks import task_call
-from .values import SELF_DESCRIBING, codec_of
 
 P = ParamSpec("P")
 S = TypeVar("S")
 T = TypeVar("T")
-
-# The tag of the value of a step that has raised a `MethodError`.
-_ERROR_TAG = "error"
 
 
 class Flow:
@@ -40,19 +39,21 @@ class Flow:
 
     Each has a name that is unique in the workflow, and takes effect once.
 
-    A step that is awaited raises `CallError` if it fails, and its subclass `Cancelled` if the
-    workflow is cancelled meanwhile. `asyncio.gather`, `wait` and `TaskGroup` run several at once.
+    A step that is awaited raises `CallError` for the error of its method or task, for its timeout,
+    and as `Cancelled` if the workflow is cancelled. After any other failure the host repeats it,
+    and finally pauses it. `asyncio.gather`, `wait` and `TaskGroup` run several steps at once.
+
+    A cancellation does not stop the calls and tasks that begin in an `except` or `finally` block.
     """
 
-    def __init__(self, state: ObjectState) -> None:
+    def __init__(self, state: ObjectState, method: str) -> None:
+        from .runtime.workflow_loop import WorkflowLoop
+
         self._state = state
+        self._method = method
         self._host = imports().workflows
-        #: the number of steps that have ended, and for each task of asyncio the number of its last
-        #: one
-        self._ends = 0
-        self._last_ends: dict[object, int] = {}
-        #: the future of each step whose end the host has not returned yet
-        self._waiting: dict[str, Any] = {}
+        self._guard = _StateGuard(state)
+        self._scheduler = Scheduler(WorkflowLoop(), self._next_completion)
 
     @property
     def id(self) -> str:
@@ -62,21 +63,21 @@ class Flow:
     def step(self, name: str, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Runs a function once, and returns a copy of its result in this turn and all later ones.
 
-        It is not awaited. The function can change the state, emit, send messages, and read the time
-        and random numbers. Its `MethodError` is recorded like a result, and its changes until then
+        It is not awaited. The function can read and change the state, read the configuration, emit
+        and send messages. Its `MethodError` is recorded like a result, and its changes until then
         stay. Any other exception ends the turn, which stores nothing.
+
+        The workflow pauses if the recorded result does not fit the function's annotation.
         """
-        with _uncatchable(f"the step {name}: "):
-            self._state.save()
-            recorded = self._host.begin_step(name)
-            if recorded is None:
-                recorded = _record(functools.partial(function, *args, **kwargs))
-                self._state.save()
-                self._host.end_step(recorded)
-            tree = json_text.parse(recorded)
-            if not is_tag(tree) or tree["$type"] != _ERROR_TAG:
-                return cast(T, SELF_DESCRIBING.decode(tree))
-        raise method_error(tree["$value"])
+        self._guard.save_loose_changes()
+        _flush_output()
+        recorded = self._host.begin_step(name)
+        if recorded is None:
+            with _uncatchable(f"the step {name}: "), self._guard.in_step(), randomness.apart():
+                recorded = step_values.record(functools.partial(function, *args, **kwargs))
+            _flush_output()
+            self._host.end_step(recorded)
+        return cast(T, step_values.replay(name, recorded, function))
 
     def set(self, name: str, /, **attributes: object) -> None:
         """A step that assigns attributes of the object: `flow.set("paid", status=Status.PAID)`.
@@ -93,21 +94,21 @@ class Flow:
         self.step(name, assign)
 
     @overload
-    async def call(
+    def call(
         self,
         name: str,
         method: Callable[P, Workflow[T] | Awaitable[T]],
         /,
         *args: P.args,
         **kwargs: P.kwargs,
-    ) -> T: ...
+    ) -> Step[T]: ...
     @overload
-    async def call(
+    def call(
         self, name: str, method: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs
-    ) -> T: ...
-    async def call(
+    ) -> Step[T]: ...
+    def call(
         self, name: str, method: Callable[..., object], /, *args: Any, **kwargs: Any
-    ) -> Any:
+    ) -> Step[Any]:
         """Calls a method or workflow of any object, exactly once.
 
         ```python
@@ -116,108 +117,197 @@ class Flow:
         """
         callee = addressed(method)
         call = callee.prepare(args, kwargs)
-        self._host.call(name, callee.object_ref, call.method, call.payload)
-        return call.result(await self._end_of(name, call), is_json=True)
+        return Step(
+            self._scheduler,
+            name,
+            Kind.WORK,
+            lambda: self._host.call(name, callee.object_ref, call.method, call.payload),
+            lambda outcome: step_values.of_call(name, outcome, call),
+        )
 
     @overload
-    async def task(
+    def task(
         self, name: str, function: Callable[P, Awaitable[T]], /, *args: P.args, **kwargs: P.kwargs
-    ) -> T: ...
+    ) -> Step[T]: ...
     @overload
-    async def task(
+    def task(
         self, name: str, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs
-    ) -> T: ...
-    async def task(
+    ) -> Step[T]: ...
+    def task(
         self, name: str, function: Callable[..., object], /, *args: Any, **kwargs: Any
-    ) -> Any:
-        """Runs a function with `@task`, at least once, and returns its result."""
-        call = task_call(function, args, kwargs)
-        self._host.run_task(name, call.method, call.payload)
-        return call.result(await self._end_of(name, call), is_json=True)
+    ) -> Step[Any]:
+        """Runs a function with `@task`, at least once, and returns its result.
 
-    async def sleep(self, name: str, time: timedelta | datetime) -> None:
+        ```python
+        await flow.task("charge", charge, total).limit(attempts=5, timeout=timedelta(hours=1))
+        ```
+        """
+        call = task_call(function, args, kwargs)
+        return Step(
+            self._scheduler,
+            name,
+            Kind.WORK,
+            lambda: self._host.run_task(name, call.method, call.payload),
+            lambda outcome: step_values.of_call(name, outcome, call),
+        )
+
+    def sleep(self, name: str, time: timedelta | datetime) -> Step[None]:
         """Waits for a duration, or until a time."""
-        self._host.sleep(name, due_of(time))
-        await self._end_of(name)
+        return Step(
+            self._scheduler,
+            name,
+            Kind.SLEEP,
+            lambda: self._host.sleep(name, due_of(time)),
+            lambda outcome: step_values.of_wait(name, outcome, Any),
+        )
 
     @overload
-    async def signal(
+    def signal(
         self,
         name: str,
         expected: type[T],
         *,
         timeout: timedelta | None = None,
         step: str | None = None,
-    ) -> T: ...
+    ) -> Step[T]: ...
     @overload
-    async def signal(
+    def signal(
         self, name: str, *, timeout: timedelta | None = None, step: str | None = None
-    ) -> Any: ...
-    async def signal(
+    ) -> Step[Any]: ...
+    def signal(
         self,
         name: str,
         expected: Any = Any,
         *,
         timeout: timedelta | None = None,
         step: str | None = None,
-    ) -> Any:
+    ) -> Step[Any]:
         """Waits for a signal, and returns its value, which must have the type `expected`.
 
         One that came earlier counts. Raises `TimeoutError` after `timeout`. The step has the name
         of the signal; to wait for it again, give another one in `step`.
         """
-        step = step or name
-        self._host.await_signal(step, name, None if timeout is None else milliseconds(timeout))
-        payload = await self._end_of(step)
-        with _uncatchable(f"the signal {name}: "):
-            value = SELF_DESCRIBING.decode(json_text.parse(payload or b"null"))
-            if expected is not Any:
-                codec_of(expected).encode(value)
-            return value
-
-    async def race(self, *steps: Awaitable[T]) -> T:
-        """Returns or raises what the first of several steps ends with.
-
-        The others are abandoned: a task is cancelled, and a signal is left for a later step. A call
-        still takes effect.
-        """
-        import asyncio
-
-        futures = [asyncio.ensure_future(step) for step in steps]
-        try:
-            await asyncio.wait(futures, return_when=asyncio.FIRST_COMPLETED)
-            # Steps that have begun before the race may all have ended by now.
-            ended = [future for future in futures if future.done()]
-            return min(ended, key=lambda future: self._last_ends.get(future, self._ends)).result()
-        finally:
-            for future in futures:
-                future.cancel()
-
-    async def _end_of(self, name: str, call: Call | None = None) -> bytes:
-        import asyncio
-
-        self._waiting[name] = asyncio.get_running_loop().create_future()
-        outcome = await self._waiting[name]
-        self._ends += 1
-        self._last_ends[asyncio.current_task()] = self._ends
-        if not isinstance(outcome, imports().Err):
-            return cast(bytes, outcome.value)
-        error = exception_of(
-            f"the step {name}", outcome.value, call.failure if call else returned_error
+        step_name = step or name
+        patience = None if timeout is None else milliseconds(timeout)
+        return Step(
+            self._scheduler,
+            step_name,
+            Kind.SIGNAL,
+            lambda: self._host.await_signal(step_name, name, patience),
+            lambda outcome: step_values.of_wait(step_name, outcome, expected),
         )
-        error.step = name
-        raise error
 
-    def _deliver_next(self) -> None:
-        """Ends one step, or the turn."""
-        for name in [name for name, future in self._waiting.items() if future.cancelled()]:
-            del self._waiting[name]
-            self._host.abandon(name)
-        # The host rejects changes outside of steps, so it must see them.
-        with _uncatchable():
-            self._state.save()
+    async def race(self, first: Awaitable[T], /, *others: Awaitable[T]) -> T:
+        """Returns or raises what the first of several steps, coroutines or tasks ends with.
+
+        The losers are set aside: they take no signal, and a failed attempt is not repeated.
+        Awaiting or racing one again resumes it, so the rounds of a loop can share a deadline.
+        `asyncio.wait` and `asyncio.as_completed` do the same with the tasks that they leave.
+        """
+        return cast(T, await self._scheduler.race((first, *others)))
+
+    @contextmanager
+    def compensate(self) -> Iterator[None]:
+        """Shields all steps that begin in a `with` block, also sleeps and signals.
+
+        A cancellation of the workflow takes effect at the first wait after them.
+        """
+        before = call_stack.is_compensating.set(True)
+        try:
+            yield
+        finally:
+            call_stack.is_compensating.reset(before)
+
+    def patched(self, name: str) -> bool:
+        """Whether this workflow takes the new path of the change with this name.
+
+        It is False for one that has passed this place in older code.
+        """
+        return bool(self._host.patched(name))
+
+    def removed(self, name: str) -> None:
+        """Stands where older code had a step. If this workflow has begun it, it is abandoned."""
+        _flush_output()
+        self._host.removed(name)
+        randomness.restart()
+
+    def renamed(self, old: str, new: str) -> None:
+        """Stands before the step `new`, which continues the step `old` or gets its outcome."""
+        self._host.renamed(old, new)
+
+    def continue_as_new(self, /, *args: Any, **kwargs: Any) -> NoReturn:
+        """Runs the workflow again with these arguments and an empty journal.
+
+        It keeps its id, its caller and its waiting signals. This run ends as with `return`, so its
+        `finally` blocks run first.
+        """
+        branch = self._scheduler.loop.branch()
+        if branch is None or branch.parent or self._guard.is_in_step:
+            runtime.refuse(
+                "call continue_as_new in the workflow itself, "
+                f"not in a step or a task of asyncio{runtime.place()}"
+            )
+        with _uncatchable("continue_as_new: "):
+            call = own_method(type(self._state.instance), self._method).prepare(args, kwargs)
+        raise _ContinueAsNew(call.payload)
+
+    def _next_completion(self) -> Any:
+        self._guard.refuse_escaped_changes()
+        self._guard.save_loose_changes()
+        _flush_output()
         completion = self._host.next()
-        self._waiting.pop(completion.step).set_result(completion.outcome)
+        randomness.restart()
+        return completion
+
+
+class _ContinueAsNew(BaseException):
+    """Unwinds a workflow, past `except Exception`. The argument is the payload of the next run."""
+
+
+class _StateGuard:
+    """Keeps the state of an object within the steps of its workflow.
+
+    The state is unloaded after each step that runs, so replayed steps and waits have nothing to
+    save. That ends with the first use outside a step, after which the host allows no wait.
+    """
+
+    def __init__(self, state: ObjectState) -> None:
+        self._state = state
+        self.is_in_step = False
+        self._is_used_outside = False
+        #: what the steps since the last wait have left of each field
+        self._released: dict[str, Released] = {}
+        state.on_access = self._note_access
+
+    @contextmanager
+    def in_step(self) -> Iterator[None]:
+        self.is_in_step = True
+        yield
+        self._state.save()
+        if not self._is_used_outside:
+            self._released |= self._state.release()
+        self.is_in_step = False
+
+    def save_loose_changes(self) -> None:
+        """The host must see that changes were made outside of steps."""
+        if self._is_used_outside:
+            with _uncatchable():
+                self._state.save()
+
+    def refuse_escaped_changes(self) -> None:
+        """A change through a reference that has outlived its step would be lost."""
+        while self._released:
+            field, (codec, value, text) = self._released.popitem()
+            if text_of(field, codec, value) != text:
+                runtime.refuse(
+                    f"a variable shares its value with the field {field}, and was changed after "
+                    "the step; change the attribute in flow.step, or store a copy with flow.set"
+                )
+
+    def _note_access(self, what: str) -> None:
+        if not self.is_in_step and not self._is_used_outside:
+            self._is_used_outside = True
+            imports().workflows.note_access(what + runtime.place())
 
 
 def workflow(
@@ -227,14 +317,16 @@ def workflow(
 
     Callers pass only the arguments after `flow`.
 
-    The method runs again from its beginning after each wait. So it changes its object in steps
-    only, or after its last wait, and decides by its arguments and the results of steps. Its changes
-    are stored even if it raises a `MethodError`.
+    The method runs again from its beginning after each wait, and gets the same times and random
+    numbers. It uses its attributes and the configuration in steps only, or after its last wait. Its
+    changes are stored even if it raises a `MethodError`.
     """
     if not inspect.iscoroutinefunction(method) or len(inspect.signature(method).parameters) < 2:
         raise TypeError(
             f"a workflow has the form `async def {method.__name__}(self, flow: Flow, ...)`"
         )
+
+    call_stack.handler_lines(method.__code__.co_filename)  # fills its cache for the snapshot
 
     # Without the check, a direct call would only create a coroutine that never runs.
     @functools.wraps(method)
@@ -254,57 +346,64 @@ def signal(name: str, value: object = None, *, workflow: str | None = None) -> N
 
     Without a workflow, it is dropped.
     """
-    imports().workflows.signal(name, _text(f"the signal {name}", value), workflow)
+    imports().workflows.signal(name, step_values.text_of(f"the signal {name}", value), workflow)
 
 
 def cancel_workflow(id: str | None = None) -> None:
     """Cancels all workflows of this object, or the one with this id.
 
-    Its current wait raises `Cancelled`, and later steps work.
+    Its current wait raises `Cancelled`, and later steps work. Its tasks and child workflows are
+    cancelled too, unless they undo something.
     """
     imports().workflows.cancel(id)
 
 
-def run_turn(state: ObjectState, method: Callable[[Flow], Coroutine[Any, Any, T]]) -> T:
-    """Runs a workflow until it waits, in which case this does not return, or ends."""
-    from .runtime.event_loop import run_workflow
+def run_turn(state: ObjectState, name: str, method: Callable[[Flow], Coroutine[Any, Any, T]]) -> T:
+    """Runs a workflow until it ends. If it waits or continues as new, this does not return."""
+    host = imports().workflows
+    flow = Flow(state, name)
+    scheduler = flow._scheduler
+    host.enter()
+    randomness.restart()
+    main = scheduler.loop.create_task(method(flow))
+    scheduler.run(main)
 
-    flow = Flow(state)
-    state.is_workflow = True
-    try:
-        return run_workflow(method(flow), flow._deliver_next)
-    except Exception as raised:
-        errors = members_of(raised)
-    # A bug in a `TaskGroup` must not be hidden by a failure beside it.
-    for error in errors:
-        if not isinstance(error, MethodError) and not _failed_step(error):
-            raise error
+    raised = main.exception()
+    errors = members_of(raised) if raised else []
+    _raise_bugs(errors)
+    failure = next((error for error in errors if not isinstance(error, _ContinueAsNew)), None)
+    if not failure:
+        scheduler.refuse_unawaited()
+    scheduler.finish()
+    _raise_bugs([error for error, _ in scheduler.loop.unseen_failures()])
+    flow._guard.refuse_escaped_changes()
+    _flush_output()
+    if not raised:
+        return cast(T, main.result())
+
     state.save()
-    if step := _failed_step(errors[0]):
-        imports().workflows.propagate(step)
-    raise errors[0]
+    if not failure:
+        host.continue_as_new(errors[0].args[0])
+    elif step := _failed_step(failure):
+        host.propagate(step)
+    raise failure or raised
 
 
-def _failed_step(error: Exception) -> str | None:
+def _raise_bugs(errors: list[BaseException]) -> None:
+    """A bug in one branch must not be hidden by the failure of a step beside it."""
+    for error in (member for group in errors for member in members_of(group)):
+        if not isinstance(error, MethodError | _ContinueAsNew) and not _failed_step(error):
+            raise error
+
+
+def _failed_step(error: BaseException) -> str | None:
     return error.step if isinstance(error, CallError) else None
 
 
-def _record(function: Callable[[], object]) -> bytes:
-    try:
-        result = function()
-    except MethodError as error:
-        return json_text.write({"$type": _ERROR_TAG, "$value": tagged_payload(error)})
-    if inspect.iscoroutine(result):
-        result.close()
-        raise TypeError("its function cannot be async; wait with flow.task or flow.call")
-    return _text("its result", result)
-
-
-def _text(what: str, value: object) -> bytes:
-    try:
-        return json_text.write(SELF_DESCRIBING.encode(value))
-    except ValueMismatch as error:
-        raise error.within(what) from None
+def _flush_output() -> None:
+    """The host tells new log lines from replayed ones by when it gets them."""
+    sys.stdout.flush()
+    sys.stderr.flush()
 
 
 @contextmanager

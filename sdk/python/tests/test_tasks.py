@@ -1,5 +1,6 @@
 import unittest
 from dataclasses import dataclass
+from datetime import timedelta
 
 from oprc_sdk import (
     CallError,
@@ -7,9 +8,8 @@ from oprc_sdk import (
     MethodError,
     Outcome,
     current_task,
-    publish,
-    remote,
-    request,
+    emit,
+    message,
     signal,
     start_task,
     task,
@@ -22,7 +22,7 @@ from oprc_sdk.outcomes import returned_error
 
 @task
 def generate(prompt: str) -> str:
-    publish("token", prompt)
+    emit("token", prompt)
     return f"{prompt} {current_task().attempt}"
 
 
@@ -32,7 +32,7 @@ class Chat:
 
     def ask(self, prompt: str) -> str:
         start_task(generate, reply=self.answered)(prompt)
-        request(remote(Chat, "other").ask, key="other", reply=self.answered)(prompt)
+        message(Chat, "other", reply=self.answered).ask(prompt)
         signal("asked", prompt)
         return "asked"
 
@@ -64,15 +64,14 @@ class TasksTest(unittest.TestCase):
             "async def ask": lambda: workflow(Chat.ask),
             "print is no task": lambda: start_task(print),
             "`reply` is a public method": lambda: start_task(generate, reply=Chat().ask),
-            "expected a method of an object": lambda: request(
-                Chat.ask, key="k", reply=Chat().answered
-            ),
+            "due at once": lambda: message(Chat, "a", reply=Chat().answered, delay=timedelta(1)),
+            "names the outcome": lambda: message(Chat, "a", key="k"),
             "same name as Other.generate": lambda: with_module_tasks(
                 type("Other", (), {"generate": 0})
             ),
         }
-        for message, mistake in mistakes.items():
-            with self.subTest(message), self.assertRaisesRegex(TypeError, message):
+        for text, mistake in mistakes.items():
+            with self.subTest(text), self.assertRaisesRegex(TypeError, text):
                 mistake()
 
     def test_reply_without_its_declared_result_is_rejected(self) -> None:

@@ -1,22 +1,28 @@
-"""Tasks, requests and workflows, for the scenarios that run against all SDKs."""
+"""Tasks, replies and workflows, for the scenarios that run against all SDKs."""
 
 import asyncio
+import itertools
+import random
 import urllib.request
+import uuid
 from dataclasses import dataclass, field
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 
 from oprc_sdk import (
     CallError,
     Flow,
     MethodError,
     Outcome,
+    Step,
     cancel_task,
     cancel_workflow,
+    config,
+    context,
     current_task,
-    publish,
+    emit,
+    message,
     readonly,
     remote,
-    request,
     signal,
     start_task,
     task,
@@ -25,33 +31,76 @@ from oprc_sdk import (
 
 EDITION = "v1"
 MOMENT = timedelta(milliseconds=1)
+DAY_MS = 86_400_000
+IS_NEW = EDITION.endswith("2")
 
 
 @task
 def work(mode: str) -> str:
     match mode:
         case "ok":
-            publish("token", "a")
-            publish("token", "b")
+            emit("token", "a")
+            emit("token", "b")
             return "done"
         case "refuse":
             raise MethodError("refused")
         case "flaky":
-            if current_task().attempt == 1:
-                raise RuntimeError("a bug in the first attempt")
+            fail_in_first_attempt()
             return f"attempt {current_task().attempt}"
+        case "bug":
+            if not IS_NEW:
+                raise RuntimeError("a bug in the first edition")
+            return "fixed"
+        case "id":
+            emit("token", current_task().id)
+            fail_in_first_attempt()
+            return current_task().id
+    if mode.startswith("pay "):
+        return pay(mode.removeprefix("pay "))
     lines = 0
     with urllib.request.urlopen(mode, data=b"") as response:
         for line in response:
-            publish("token", line.decode().rstrip("\n"))
+            emit("token", line.decode().rstrip("\n"))
             lines += 1
     return str(lines)
+
+
+def pay(url: str) -> str:
+    for person in ("ann", "bob") if current_task().attempt == 1 else ("bob", "ann"):
+        with urllib.request.urlopen(f"{url}/{person}", data=b"") as response:
+            response.read()
+    fail_in_first_attempt()
+    return "paid"
+
+
+def fail_in_first_attempt() -> None:
+    if current_task().attempt == 1:
+        raise RuntimeError("a bug in the first attempt")
+
+
+def stamp() -> str:
+    return f"{round(datetime.now(UTC).timestamp() * 1000)} {random.random()} {uuid.uuid4()}"
+
+
+def old_quote() -> int:
+    return 1
+
+
+def new_quote() -> str:
+    return "one"
+
+
+async def first_by_asyncio(*steps: Step[str]) -> str:
+    tasks = [asyncio.create_task(step) for step in steps]
+    done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+    return done.pop().result()
 
 
 @dataclass
 class Saga:
     count: int = 0
     log: list[str] = field(default_factory=list)
+    ballast: list[str] = field(default_factory=list)
 
     def note(self, text: str) -> str:
         if text == "bad":
@@ -80,7 +129,7 @@ class Saga:
         cancel_task("job")
 
     def ask(self, peer: str, text: str) -> None:
-        request(remote(Saga, peer).note, key="ask", reply=self.finished)(text)
+        message(Saga, peer, reply=self.finished, key="ask").note(text)
 
     def finished(self, outcome: Outcome[str]) -> None:
         if outcome.error is None:
@@ -100,7 +149,7 @@ class Saga:
             shipped = await flow.signal("shipped", str, timeout=timedelta(milliseconds=patience))
         except CallError as error:
             await flow.call("release", other.note, "release")
-            flow.step("undone", self.log.append, "undone")
+            flow.step("undone", self.note, "undone")
             return f"undone:{error.code}"
         flow.step("close", self._count)
         return f"{opened}:{charged}:{shipped}:{EDITION}"
@@ -108,7 +157,7 @@ class Saga:
     @workflow
     async def relay(self, flow: Flow, peer: str) -> str:
         await flow.signal("s1")
-        flow.set("one", count=self.count + 1, log=[*self.log, EDITION])
+        flow.step("one", lambda: (self._count(), self.note(EDITION)))
         await flow.signal("s2")
         await flow.call("two", remote(Saga, peer).note, EDITION)
         await flow.signal("s3")
@@ -147,9 +196,137 @@ class Saga:
                 raise MethodError("refused")
             case "bug":
                 await flow.sleep("a", MOMENT)
-                if not EDITION.endswith("2"):
+                if not IS_NEW:
                     raise RuntimeError("a bug in the first edition")
-        return "fixed"
+                return "fixed"
+            case "read":
+                count = self.count  # the stale read
+                await flow.sleep("a", MOMENT * count)
+            case "config":
+                config("LIMIT")
+                await flow.sleep("a", MOMENT)
+            case "unawaited":
+                flow.task("mail", work, "ok")
+            case "forgotten":
+                asyncio.create_task(flow.task("mail", work, "refuse"))  # noqa: RUF006 (the mistake)
+                await flow.signal("go")
+            case "abandoned":
+                flow.signal("never").abandon()
+                return "abandoned"
+            case "misfit":
+                await flow.signal("go", int)
+        return "unnoticed"
+
+    @workflow
+    async def limited(self, flow: Flow, mode: str, attempts: int, timeout: int) -> str:
+        charge = flow.task("charge", work, mode)
+        return await charge.limit(attempts=attempts, timeout=timedelta(milliseconds=timeout))
+
+    @workflow
+    async def replayed(self, flow: Flow, peer: str) -> str:
+        before = stamp()
+        print("before the wait")
+        first = ",".join([before, flow.step("inside", stamp), stamp()])
+        await flow.call("first", remote(Saga, peer).note, first)
+
+        await flow.signal("go")
+        print("after the wait")
+        second = stamp()
+        await flow.call("second", remote(Saga, peer).note, second)
+        return f"{first},{second}"
+
+    @workflow
+    async def changed(self, flow: Flow, peer: str, how: str) -> str:
+        note = remote(Saga, peer).note
+        match how:
+            case "arguments":
+                await flow.call("charge", note, EDITION)
+            case "shape":
+                try:
+                    flow.step("quote", new_quote if IS_NEW else old_quote)
+                except BaseException:
+                    return "caught"
+            case "unknown" if IS_NEW:
+                await flow.call("pay", note, "charge")
+            case "renamed" if IS_NEW:
+                flow.renamed("charge", "pay")
+                await flow.call("pay", note, "charge")
+            case "removed" if IS_NEW:
+                flow.removed("charge")
+            case "patched":
+                if IS_NEW and flow.patched("audit"):
+                    await flow.call("audit", note, "audit")
+            case _:
+                await flow.call("charge", note, "charge")
+        await flow.signal("go")
+        return EDITION
+
+    @workflow
+    async def rounds(self, flow: Flow, how: str, left: int) -> str:
+        for index in range(2):
+            job = await flow.signal("job", str, step=f"take {index}")
+            flow.step(f"do {index}", self.note, job)
+        if left == 1:
+            return flow.id
+        if how == "new":
+            flow.continue_as_new(how, left - 1)
+        message(Saga, context().id).rounds(how, left - 1)
+        return "handed over"
+
+    @workflow
+    async def approval(self, flow: Flow, how: str) -> str:
+        race = first_by_asyncio if how == "native" else flow.race
+        reused = flow.signal("approve", str) if how == "reused" else None
+        for index in itertools.count():
+            approve = reused or flow.signal("approve", str, step=f"approve {index}")
+            # A reminder has no text.
+            if text := await race(approve, flow.signal("remind", str, step=f"remind {index}")):
+                break
+            await flow.signal("resume", step=f"resume {index}")
+        return f"{index}:{text}"
+
+    @workflow
+    async def parent(self, flow: Flow, peer: str) -> str:
+        try:
+            return await flow.call("child", remote(Saga, peer).checkout, context().id, "ok", DAY_MS)
+        except CallError as error:
+            return f"child:{error.code}"
+
+    @workflow
+    async def refund(self, flow: Flow, url: str, how: str) -> str:
+        async def undo() -> None:
+            await flow.task("refund", work, url)
+
+        if how == "explicit":
+            with flow.compensate():
+                await undo()
+        else:
+            try:
+                await flow.task("charge", work, "refuse")
+            except CallError:
+                await undo()
+        flow.step("refunded", self.note, "refunded")
+        await flow.signal("never")
+        return "unnoticed"
+
+    @workflow
+    async def siblings(self, flow: Flow) -> str:
+        try:
+            await asyncio.gather(flow.task("a", work, "refuse"), flow.signal("never"))
+        except CallError as error:
+            return error.code
+        return "unnoticed"
+
+    @workflow
+    async def long(self, flow: Flow, steps: int, size: int) -> str:
+        def advance() -> str:
+            self.count += 1
+            return "x" * size
+
+        flow.set("fill", ballast=["x" * 100] * 1000)
+        total = sum(len(flow.step(str(index), advance)) for index in range(steps))
+        await flow.signal("go")
+        return str(total)
 
     def _count(self) -> int:
         self.count += 1

@@ -7,22 +7,28 @@ memory as the snapshot. What is done until then costs nothing in a call.
 
 import json
 import os
-import random
 import sys
 from collections.abc import Coroutine
 from typing import Any, TypeVar
 
-from . import adapters, bundle, files, native
-from .failures import fail, naming_native_extensions
+from . import adapters, bundle, files, native, randomness
+from .call_stack import place
+from .failures import fail, naming_native_extensions, refuse
 
-__all__ = ["after_import", "before_import", "begin_call", "fail", "naming_native_extensions", "run"]
+__all__ = [
+    "after_import",
+    "before_import",
+    "begin_call",
+    "fail",
+    "naming_native_extensions",
+    "place",
+    "refuse",
+    "run",
+]
 
 T = TypeVar("T")
 
 _plan: dict[str, Any] = {}
-_seed = random.Random.seed
-# Generators that the build has seeded from the system. Each instance would repeat their numbers.
-_generators: dict[int, random.Random] = {}
 
 
 def before_import() -> None:
@@ -35,7 +41,7 @@ def before_import() -> None:
     files.intercept()
     sys.meta_path.insert(0, native.Finder(_plan["packages"]))
     adapters.install()
-    random.Random.seed = _note_seed  # type: ignore[method-assign]
+    randomness.begin_import()
 
 
 def after_import() -> None:
@@ -44,7 +50,7 @@ def after_import() -> None:
     The build calls it last. Raises an error if the project needs a native extension.
     """
     native.import_ahead(_plan["imports"])
-    random.Random.seed = _seed  # type: ignore[method-assign]
+    randomness.end_import()
     bundle.drop_loaded_code()
     bundle.add_project(_plan["project"])
     bundle.add_packages(_plan["packages"], {module for module, _, _ in _plan["imports"]})
@@ -54,8 +60,7 @@ def after_import() -> None:
 
 def begin_call() -> None:
     """Prepares a call, before any code of the project runs in it."""
-    while _generators:
-        _generators.popitem()[1].seed()
+    randomness.begin_call()
 
 
 def run(coroutine: Coroutine[Any, Any, T]) -> T:
@@ -66,11 +71,3 @@ def run(coroutine: Coroutine[Any, Any, T]) -> T:
     import asyncio
 
     return asyncio.run(coroutine)
-
-
-def _note_seed(self: random.Random, a: Any = None, version: int = 2) -> None:
-    _seed(self, a, version)
-    if a is None:
-        _generators[id(self)] = self
-    else:
-        _generators.pop(id(self), None)

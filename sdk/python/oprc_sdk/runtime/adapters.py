@@ -71,8 +71,10 @@ def _imports_ahead(*names: str) -> Callable[[Any], object]:
 
 def _asyncio(asyncio: Any) -> None:
     from .event_loop import EventLoop
+    from .workflow_loop import adapt_asyncio
 
     asyncio.unix_events._DefaultEventLoopPolicy._loop_factory = asyncio.EventLoop = EventLoop
+    adapt_asyncio()
 
 
 _ADAPTERS: dict[str, Callable[[Any], object]] = {

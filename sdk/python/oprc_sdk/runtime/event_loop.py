@@ -1,12 +1,10 @@
 """The event loop of asyncio, over `wasi:io/poll`.
 
-It waits for timers and HTTP requests; in a workflow, for steps.
+It waits for timers and HTTP requests.
 """
 
 import asyncio
-import functools
-import sys
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable
 from typing import Any, TypeVar, TypeVarTuple, cast
 
 from ..exchange import Exchange, Operation, wait_for_any
@@ -14,11 +12,6 @@ from .refusals import NO_SOCKETS, refusal
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
-
-_NO_TIMERS = (
-    "a workflow cannot use timers or HTTP clients; "
-    "wait with flow.sleep, and send requests in flow.task"
-)
 
 
 class EventLoop(asyncio.BaseEventLoop):
@@ -69,39 +62,6 @@ class EventLoop(asyncio.BaseEventLoop):
     add_reader = add_writer = refusal(OSError, NO_SOCKETS)  # type: ignore[assignment]
     create_unix_connection = refusal(OSError, NO_SOCKETS)
     subprocess_exec = subprocess_shell = refusal(OSError, "a class cannot start processes")
-
-
-class _WorkflowLoop(EventLoop):
-    """It has no timers, because a replay would not run them in the same order."""
-
-    def __init__(self, on_idle: Callable[[], None]) -> None:
-        super().__init__()
-        self._on_idle = on_idle
-
-    def select(self, timeout: float | None) -> list[asyncio.Future[None]]:
-        if timeout is None:
-            self._on_idle()
-        return []
-
-    call_at = refusal(RuntimeError, _NO_TIMERS)  # type: ignore[assignment]
-
-
-def run_workflow(coroutine: Coroutine[Any, Any, T], on_idle: Callable[[], None]) -> T:
-    """Like `asyncio.run`. Calls `on_idle` whenever all tasks wait."""
-    _refuse_blocking_sleep()
-    with asyncio.Runner(loop_factory=lambda: _WorkflowLoop(on_idle)) as runner:
-        return runner.run(coroutine)
-
-
-@functools.cache
-def _refuse_blocking_sleep() -> None:
-    """An audit hook also sees the calls of modules that have imported `time.sleep` by its name."""
-
-    def check(event: str, _: object) -> None:
-        if event == "time.sleep" and isinstance(asyncio._get_running_loop(), _WorkflowLoop):
-            raise RuntimeError(_NO_TIMERS)
-
-    sys.addaudithook(check)
 
 
 async def finish(exchange: Exchange, operation: Operation[T], timeout: float | None) -> T:

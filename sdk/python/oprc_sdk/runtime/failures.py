@@ -3,6 +3,7 @@
 import traceback
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import NoReturn
 
 from ..host import imports
 from .bundle import PROJECT, SDK
@@ -21,6 +22,12 @@ def fail(error: BaseException, during: str = "") -> None:
     """
     message, stack = describe(error)
     imports().context.fail(during + message, stack)
+
+
+def refuse(detail: str) -> NoReturn:
+    """Ends the turn with the problem `invalid`. Unlike an exception, no code can catch that."""
+    imports().context.reject(detail.encode(errors="backslashreplace").decode())
+    raise AssertionError("the host has ended the turn")
 
 
 def describe(error: BaseException) -> tuple[str, str]:

@@ -9,14 +9,17 @@ from enum import StrEnum
 from time import sleep
 
 from oprc_sdk import (
+    CallError,
     Cancelled,
     Flow,
     MethodError,
     Outcome,
+    Step,
+    context,
     current_task,
+    emit,
     http,
-    publish,
-    request,
+    message,
     signal,
     socket,
     start_task,
@@ -53,7 +56,7 @@ class Jobs:
         if parcel is None:
             raise Late(days=2)
         await asyncio.sleep(0.001)
-        publish("owner", current_task().owner)
+        emit("owner", current_task().owner)
         socket.broadcast('"sent"')
         return parcel
 
@@ -67,7 +70,7 @@ class Jobs:
             self.log.append(f"late by {error.payload['days']}")
 
     def ask(self) -> None:
-        request(self.notify, key="ask", reply=self.notified)("unheard")
+        message(Jobs, context().id, reply=self.notified, key="ask").notify("unheard")
 
     def notified(self, outcome: Outcome[None]) -> None:
         self.log.append(f"{outcome.key}: {outcome.value}")
@@ -78,6 +81,12 @@ class Jobs:
     def refuse(self) -> None:
         self.log.append("refused")
         raise Late(days=3)
+
+    def note(self, text: str) -> None:
+        self.log.append(text)
+
+    def in_set_order(self, letters: str) -> str:
+        return "".join(set(letters))
 
     def logged(self) -> list[str]:
         return self.log
@@ -137,6 +146,70 @@ class Jobs:
         return order
 
     @workflow
+    async def loser(self, flow: Flow, how: str) -> None:
+        """Ends if the signal `go` is left for the last step."""
+
+        async def listen() -> None:
+            await asyncio.gather(flow.signal("go", step="lost"), flow.signal("never"))
+
+        winner = flow.call("winner", self.refuse)
+        with suppress(Late):
+            match how:
+                case "race":
+                    await flow.race(listen(), winner)
+                case "wait":
+                    tasks = [asyncio.create_task(listen()), asyncio.create_task(winner)]
+                    await asyncio.wait(tasks, return_when=asyncio.FIRST_EXCEPTION)
+                    tasks[1].result()
+                case "as_completed":
+                    await next(asyncio.as_completed([listen(), winner]))
+                case "gather":
+                    await asyncio.gather(listen(), winner)
+        await flow.signal("go")
+
+    @workflow
+    async def until_deadline(self, flow: Flow) -> int:
+        async with asyncio.TaskGroup() as group:
+            deadline = group.create_task(flow.sleep("deadline", DAY))
+            # It loses its race, and the end of the group resumes it.
+            await flow.race(group.create_task(flow.signal("end")), flow.call("a", self.note, "a"))
+            count = 0
+            while await flow.race(deadline, flow.signal("parcel", step=f"parcel {count}")):
+                count += 1
+        return count
+
+    @workflow
+    async def pause(self, flow: Flow) -> None:
+        await flow.sleep("pause", DAY)
+
+    @workflow
+    async def undoing(self, flow: Flow, how: str) -> None:
+        async def undo() -> None:
+            await asyncio.gather(flow.call("slow", self.pause))
+            await flow.call("last", self.note, "undone")
+
+        async def book(step: Step[None]) -> None:
+            try:
+                await step
+            except CallError:
+                await undo()
+                raise
+
+        match how:
+            case "finally":
+                try:
+                    await flow.call("fine", self.notify, "unheard")
+                finally:
+                    await undo()
+                await flow.signal("never")
+            case "gather":
+                await asyncio.gather(flow.signal("a"), book(flow.signal("b")))
+            case "group":
+                async with asyncio.TaskGroup() as group:
+                    group.create_task(book(flow.call("refused", self.refuse)))
+                    await flow.signal("never", timeout=DAY / 4)
+
+    @workflow
     async def wrong(self, flow: Flow, how: str) -> None:
         match how:
             case "timer":
@@ -157,3 +230,22 @@ class Jobs:
             case "signal":
                 await flow.call("send", self.notify, "s")
                 await flow.signal("s", Parcel)
+            case "timeout":
+                with suppress(Exception):
+                    await asyncio.wait_for(flow.signal("s"), 1)
+            case "dropped":
+                flow.sleep("s", DAY)
+                await flow.call("early", self.note, "too early")
+            case "helper":
+                self._mail(flow)
+            case "gather":
+                asyncio.gather(self._mail(flow))
+            case "unchecked":
+                await asyncio.wait([asyncio.create_task(flow.call("s", self.refuse))])
+            case "escaped":
+                escaped = []
+                flow.step("s", lambda: escaped.append(self.log))
+                escaped[0].append("lost")
+
+    async def _mail(self, flow: Flow) -> None:
+        await flow.call("mail", self.note, "mail")

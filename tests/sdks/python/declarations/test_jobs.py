@@ -39,7 +39,7 @@ def test_replayed_errors_have_their_classes(oprc: TestServer) -> None:
     oprc.wait_until_idle()
     oprc.advance(DAY)
     errors.cancel()
-    assert errors.result() == ["{'days': 3}", "Late", "Late", "SignalTimeout", "Cancelled"]
+    assert errors.result() == ["{'days': 3}", "Late", "Late", "StepTimeout", "Cancelled"]
     assert jobs.logged() == ["refused"]
 
 
@@ -62,6 +62,44 @@ def test_replay_keeps_the_order_in_which_steps_have_ended(oprc: TestServer) -> N
     assert arrivals.result() == ["c", "a", "b"]
 
 
+def test_set_has_the_same_order_in_each_build(oprc: TestServer) -> None:
+    assert oprc.object(Jobs).in_set_order("abcdefghij") == "acbedgfihj"
+
+
+@pytest.mark.parametrize("how", ["race", "wait", "as_completed", "gather"])
+def test_helper_that_has_lost_takes_no_signal(oprc: TestServer, how: str) -> None:
+    jobs = oprc.object(Jobs)
+    loser = jobs.loser(how)
+    oprc.wait_until_idle()
+    jobs.notify("go")
+    assert loser.result() is None
+
+
+def test_task_that_has_lost_goes_on_when_it_is_awaited_again(oprc: TestServer) -> None:
+    jobs = oprc.object(Jobs)
+    counting = jobs.until_deadline()
+    for _ in range(2):
+        jobs.notify("parcel", PARCEL)
+    oprc.wait_until_idle()
+    oprc.advance(DAY)
+    jobs.notify("end")
+    assert counting.result() == 2
+
+
+@pytest.mark.parametrize("how", ["finally", "gather", "group"])
+def test_cancelled_workflow_finishes_its_compensation(oprc: TestServer, how: str) -> None:
+    jobs = oprc.object(Jobs)
+    undoing = jobs.undoing(how)
+    oprc.wait_until_idle()
+    undoing.cancel()
+    for _ in range(2):
+        oprc.wait_until_idle()
+        oprc.advance(DAY / 2)
+    with pytest.raises(CallError):
+        undoing.result()
+    assert jobs.logged() == ["undone"]
+
+
 @pytest.mark.parametrize(
     ("how", "message"),
     [
@@ -72,9 +110,17 @@ def test_replay_keeps_the_order_in_which_steps_have_ended(oprc: TestServer) -> N
         ("async", "the step s: .* cannot be async"),
         ("value", "the step s: .* cannot be recorded"),
         ("caught", r"the step s: ZeroDivisionError.*jobs.py:\d+"),
-        ("signal", "the signal s: .* expected Parcel, found None"),
+        ("signal", "`s`.* expected Parcel, found None"),
+        ("timeout", r"flow.race .*jobs.py:\d+"),
+        ("dropped", r"`s` \(jobs.py:\d+\) was never awaited"),
+        ("helper", r"Jobs._mail.*jobs.py:\d+.* never awaited"),
+        ("gather", r"Jobs._mail.*jobs.py:\d+.* never awaited"),
+        ("unchecked", "`s`.* has failed, and was never awaited"),
+        ("escaped", "shares its value with the field log"),
     ],
 )
 def test_mistake_in_a_workflow_is_named(oprc: TestServer, how: str, message: str) -> None:
-    with pytest.raises(CallError, match=message):
-        oprc.object(Jobs).wrong(how).result()
+    jobs = oprc.object(Jobs)
+    with pytest.raises(RuntimeError, match=f"is paused: .*{message}"):
+        jobs.wrong(how).result()
+    assert jobs.logged() == []

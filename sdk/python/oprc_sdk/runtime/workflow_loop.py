@@ -1,0 +1,358 @@
+"""The event loop of a workflow, which knows what each task of asyncio waits for.
+
+Such a task is called a branch here, because a task of oprc is something else. A branch that has
+lost a race is *unwanted*, with all that it has started, whenever no other branch waits for it. The
+module `steps` sets the steps of unwanted branches aside, so that they take no signal.
+
+asyncio has no public way to ask what a future waits for. This module reads `_fut_waiter`,
+`_children` and `_log_traceback`, in the one version of Python that a component contains.
+"""
+
+import asyncio
+import functools
+import inspect
+import itertools
+import sys
+from collections.abc import Awaitable, Callable, Generator, Iterable
+from typing import Any, NoReturn, Self
+
+from .call_stack import is_undoing, place
+from .event_loop import EventLoop
+from .failures import refuse
+
+Future = asyncio.Future[Any]
+
+_NO_TIMERS = (
+    "a workflow cannot use timers or HTTP clients; wait with flow.sleep, limit a wait with "
+    "flow.race or the timeout of its step, and send requests in flow.task"
+)
+
+
+class Branch(asyncio.Task[Any]):
+    """A task of asyncio in a workflow."""
+
+    def __init__(self, loop: "WorkflowLoop", coroutine: Any, **options: Any) -> None:
+        self.begun_at = loop.tick()
+        self.place = place()
+        self.parent = loop.branch()
+        self.children: list[Branch] = []
+        #: the branches whose ends it has asked for, as a `TaskGroup` does
+        self.watched: list[Branch] = []
+        #: whether it was started to undo something
+        self.is_undoing = loop.is_undoing()
+        #: whether any code has waited for it, or has asked for its result
+        self.is_observed = False
+        #: whether it was cancelled during a shielded step, and so ends at its next other step
+        self.is_cancel_due: bool = bool(
+            self.parent and self.parent.is_cancel_due and not self.is_undoing
+        )
+        #: when a failure last interrupted its code, which may have kept it from awaiting a child
+        self.interrupted_at = 0
+        self._workflow_loop = loop
+        super().__init__(coroutine, loop=loop, **options)
+
+        super().add_done_callback(loop.note_end)
+        if self.parent:
+            self.parent.children.append(self)
+
+    def __hash__(self) -> int:
+        # A set of tasks must have the same order in each replay, and their addresses differ.
+        return self.begun_at
+
+    def __await__(self) -> Generator[Any, None, Any]:
+        self.is_observed = True
+        return super().__await__()
+
+    def result(self) -> Any:
+        self.is_observed = True
+        return super().result()
+
+    def cancel(self, msg: Any = None) -> bool:
+        self.is_observed = True
+        # Further steps of a compensation may follow the one that it waits for. Nothing follows in
+        # a branch that is a step itself, and the host finishes that.
+        awaited = _reachable({self}, lambda one: _awaited(one) if self._stands_for(one) else ())
+        if inspect.iscoroutine(self.get_coro()) and any(map(_is_shielded, awaited)):
+            self.is_cancel_due = True
+            return True
+        return super().cancel(msg)
+
+    def _stands_for(self, future: Future) -> bool:
+        """A branch that has begun to undo something by itself puts its own cancellation off."""
+        return future is self or not isinstance(future, Branch) or future.is_undoing
+
+    def add_done_callback(self, callback: Callable[[Self], object], /, **options: Any) -> None:
+        self.is_observed = True
+        if watcher := self._workflow_loop.branch():
+            watcher.watched.append(self)
+        super().add_done_callback(callback, **options)
+
+    def is_left_over(self) -> bool:
+        """Whether a failure or a cancellation explains that nothing waits for it."""
+        if self.cancelling() or self.is_cancel_due:
+            return True
+        if self.parent is None:
+            return False
+        return self.parent.interrupted_at > self.begun_at or self.parent.is_left_over()
+
+
+class Wait(Future):
+    """Ends with the step that has this name, or with some of these futures."""
+
+    def __init__(
+        self, *, step: str | None = None, is_shielded: bool = False, futures: Iterable[Future] = ()
+    ) -> None:
+        super().__init__()
+        self.step = step
+        self.is_shielded = is_shielded
+        # The future of `gather` has the same attribute.
+        self._children = list(futures)
+
+
+class WorkflowLoop(EventLoop):
+    """`run_forever` returns when all branches wait.
+
+    The loop has no timers, because a replay would not run them in the same order.
+    """
+
+    def __init__(self) -> None:
+        super().__init__()
+        _refuse_blocking_sleep()
+        #: a logical clock, which orders the beginnings and ends within one turn
+        self.tick = itertools.count(1).__next__
+        self.branches: list[Branch] = []
+        #: the future of each `gather`, with its place in the source
+        self.gatherings: dict[Future, str] = {}
+        self.ended_at: dict[Future, int] = {}
+        #: the unfinished futures that have lost a race
+        self.losers: set[Future] = set()
+        #: the unfinished members of a `gather` that has failed
+        self.survivors: set[Future] = set()
+        self._unfinished: set[Future] = set()
+
+    def select(self, timeout: float | None) -> list[asyncio.Future[None]]:
+        if timeout is None:
+            self.stop()
+        return []
+
+    def call_at(self, *_: Any, **__: Any) -> NoReturn:  # type: ignore[override]
+        refuse(_NO_TIMERS + place())
+
+    def create_task(self, coro: Any, **options: Any) -> Branch:
+        branch = Branch(self, coro, **options)
+        self.branches.append(branch)
+        self._unfinished.add(branch)
+        return branch
+
+    def wait_for_step(self, name: str, is_shielded: bool) -> Wait:
+        return Wait(step=name, is_shielded=is_shielded)
+
+    def branch(self) -> Branch | None:
+        """Returns the running branch."""
+        current = asyncio.current_task(self)
+        return current if isinstance(current, Branch) else None
+
+    def orphans(self) -> list[Branch]:
+        """Returns the unfinished branches whose parents have ended."""
+        return [
+            branch
+            for branch in self.branches
+            if not branch.done() and (branch.parent is None or branch.parent.done())
+        ]
+
+    def is_undoing(self) -> bool:
+        """Whether the running code is in a block that undoes something, or was started in one."""
+        branch = self.branch()
+        return branch is not None and (branch.is_undoing or is_undoing())
+
+    def raise_due_cancel(self) -> None:
+        """Raises the `CancelledError` that a shielded step of the running branch has put off."""
+        branch = self.branch()
+        if branch and branch.is_cancel_due and not is_undoing():
+            branch.is_cancel_due = False
+            raise asyncio.CancelledError
+
+    def note_end(self, future: Future) -> None:
+        """The callback for the end of each branch and each `gather`."""
+        now = self.ended_at[future] = self.tick()
+        for unfinished in (self._unfinished, self.losers, self.survivors):
+            unfinished.discard(future)
+        self.survivors.update(member for member in _members(future) if not member.done())
+
+        if isinstance(future, Branch) and _has_failed(future):
+            future.interrupted_at = now
+            if future.parent:
+                future.parent.interrupted_at = now
+
+    async def wait(self, futures: list[Future], is_decisive: Callable[[Future], bool]) -> None:
+        """Waits until all futures or a decisive one have ended. The others are losers then."""
+        ended = Wait(futures=futures)
+        remaining = set(futures)
+
+        def note(future: Future) -> None:
+            remaining.discard(future)
+            if not ended.done() and (not remaining or is_decisive(future)):
+                ended.set_result(None)
+
+        for future in futures:
+            if isinstance(future, Branch):
+                future.is_observed = True
+            # This bypasses `Branch.watched`, because the interest ends with the wait.
+            asyncio.Future.add_done_callback(future, note)
+        try:
+            await ended
+        finally:
+            for future in remaining:
+                future.remove_done_callback(note)
+                if not future.done() and not isinstance(future, Wait):
+                    self.losers.add(future)
+
+    async def first(self, futures: list[Future]) -> Future:
+        """Returns the future that ends first, or has done so."""
+        await self.wait(futures, lambda _: True)
+        now = self.tick()
+        ended = [future for future in futures if future.done()]
+        return min(ended, key=lambda future: self.ended_at.get(future, now))
+
+    def unwanted(self, roots: set[Future]) -> set[Future]:
+        """Returns these futures and what they have started, unless another branch waits for it."""
+        if not roots:
+            return set()
+        candidates = _reachable(roots, lambda one: [*_awaited(one), *getattr(one, "children", ())])
+        return candidates - _reachable(self._unfinished - candidates, _awaited)
+
+    def unwanted_waits(self, roots: set[Future]) -> dict[Wait, str]:
+        """Returns the waits for steps among `unwanted`, with the names of these steps."""
+        return {one: one.step for one in self.unwanted(roots) if isinstance(one, Wait) and one.step}
+
+    def unseen_failures(self) -> list[tuple[BaseException, str]]:
+        """Returns the exceptions that no code has retrieved, with the places of their branches."""
+        places = self.gatherings | {branch: branch.place for branch in self.branches}
+        return [
+            (error, where)
+            for future, where in places.items()
+            if future._log_traceback and isinstance(error := future.exception(), Exception)
+        ]
+
+
+def _is_shielded(future: Future) -> bool:
+    return isinstance(future, Wait) and future.is_shielded
+
+
+def _has_failed(future: Future) -> bool:
+    """Unlike `exception()`, this does not count as retrieving the failure."""
+    return future._exception is not None
+
+
+def _members(future: Future) -> list[Future]:
+    return getattr(future, "_children", [])
+
+
+def _awaited(future: Future) -> Iterable[Future]:
+    """Returns what a future waits for now."""
+    if not isinstance(future, Branch):
+        return _members(future)
+    blocker = getattr(future, "_fut_waiter", None)
+    # The end of a `TaskGroup` and `asyncio.shield` wait on a plain future.
+    if type(blocker) is asyncio.Future:
+        return future.watched
+    return [] if blocker is None else [blocker]
+
+
+def _reachable(roots: set[Future], edges: Callable[[Future], Iterable[Future]]) -> set[Future]:
+    found = set(roots)
+    unvisited = list(roots)
+    while unvisited:
+        for future in edges(unvisited.pop()):
+            if future not in found:
+                found.add(future)
+                unvisited.append(future)
+    return found
+
+
+def adapt_asyncio() -> None:
+    """Replaces the functions that combine futures. They work as usual outside of workflows."""
+    asyncio.gather = _in_workflows(asyncio.gather, _gather)
+    asyncio.wait = _in_workflows(asyncio.wait, _wait)
+    asyncio.as_completed = _in_workflows(asyncio.as_completed, _AsCompleted)
+
+
+def _in_workflows(usual: Callable[..., Any], replacement: Callable[..., Any]) -> Any:
+    @functools.wraps(usual)
+    def chosen(*args: Any, **options: Any) -> Any:
+        loop = asyncio._get_running_loop()
+        if not isinstance(loop, WorkflowLoop):
+            return usual(*args, **options)
+        if options.pop("timeout", None) is not None:
+            refuse(_NO_TIMERS + place())
+        return replacement(loop, *args, **options)
+
+    return chosen
+
+
+def _gather(loop: WorkflowLoop, *members: Awaitable[Any], **options: Any) -> Future:
+    gathering: Future = asyncio.tasks.gather(*members, **options)
+    gathering.add_done_callback(loop.note_end)
+    loop.gatherings[gathering] = place()
+    return gathering
+
+
+async def _wait(
+    loop: WorkflowLoop, fs: Iterable[Future], *, return_when: str = asyncio.ALL_COMPLETED
+) -> tuple[set[Future], set[Future]]:
+    futures = list(fs)
+    if not futures:
+        raise ValueError("asyncio.wait needs a task to wait for")
+    if not all(map(asyncio.isfuture, futures)):
+        refuse(f"asyncio.wait takes tasks; use flow.race, or asyncio.create_task{place()}")
+
+    conditions: dict[str, Callable[[Future], bool]] = {
+        asyncio.FIRST_COMPLETED: lambda _: True,
+        asyncio.FIRST_EXCEPTION: _has_failed,
+        asyncio.ALL_COMPLETED: lambda _: False,
+    }
+    await loop.wait(futures, conditions[return_when])
+    done = {future for future in futures if future.done()}
+    return done, set(futures) - done
+
+
+class _AsCompleted:
+    """`asyncio.as_completed` as a series of races, because a loop may leave it after any round."""
+
+    def __init__(self, loop: WorkflowLoop, fs: Iterable[Awaitable[Any]]) -> None:
+        self._loop = loop
+        self._remaining = [asyncio.ensure_future(member) for member in dict.fromkeys(fs)]
+        self._rounds = iter(range(len(self._remaining)))
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> Awaitable[Any]:
+        next(self._rounds)
+        return self._next_result()
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> Future:
+        while self._remaining:
+            winner = await self._loop.first(list(self._remaining))
+            # Rounds that are awaited at the same time have the same winner.
+            if winner in self._remaining:
+                self._remaining.remove(winner)
+                return winner
+        raise StopAsyncIteration
+
+    async def _next_result(self) -> Any:
+        return (await anext(self)).result()
+
+
+@functools.cache
+def _refuse_blocking_sleep() -> None:
+    """An audit hook also sees the calls of modules that have imported `time.sleep` by its name."""
+
+    def check(event: str, _: object) -> None:
+        if event == "time.sleep" and isinstance(asyncio._get_running_loop(), WorkflowLoop):
+            refuse(_NO_TIMERS + place())
+
+    sys.addaudithook(check)

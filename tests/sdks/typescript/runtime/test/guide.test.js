@@ -9,18 +9,37 @@ const ROOT = "../../../..";
 const PAGES = `${ROOT}/docs/build`;
 const PROJECT = "target/guide";
 
-test("the classes of the guide compile in a new project", () => {
+/** The pages about workflows show parts of a method of this class. */
+const inWorkflow = (code) => `
+  import { emit, type Flow, remote, StepError } from "oprc-sdk";
+  import type { Stock } from "./stock";
+  const DAY = 86_400_000;
+  export class Order {
+    total = 0;
+    reminders = 0;
+    static book(cents: number): void {}
+    static charge(order: string, cents: number): void {}
+    static refund(order: string): void {}
+    static mail(to: string): void {}
+    async run(flow: Flow, people: string[], charged: number) {
+      ${code}
+    }
+  }`;
+
+test("the classes and workflows of the guide compile in a new project", () => {
   rmSync(PROJECT, { recursive: true, force: true });
   mkdirSync(`${PROJECT}/src`, { recursive: true });
   copyFileSync(`${ROOT}/cli/templates/typescript/tsconfig.json`, `${PROJECT}/tsconfig.json`);
   for (const page of readdirSync(PAGES)) {
-    for (const [, code] of readFileSync(`${PAGES}/${page}`, "utf8").matchAll(
-      /^```ts\n(.*?)^```/gms,
+    for (const { 1: code, index } of readFileSync(`${PAGES}/${page}`, "utf8").matchAll(
+      /^```ts(?: file=\S+)?\n(.*?)^```/gms,
     )) {
       const name = /^export (?:default )?class (\w+)/m.exec(code)?.[1];
       // Other pages import `Stock` from "./stock".
       if (name) {
         writeFileSync(`${PROJECT}/src/${name === "Stock" ? "stock" : `${page}-${name}`}.ts`, code);
+      } else if (page.includes("workflow")) {
+        writeFileSync(`${PROJECT}/src/${page}-${index}.ts`, inWorkflow(code));
       }
     }
   }

@@ -208,7 +208,11 @@ impl ObjectAccess for FunctionAccess {
     }
 
     fn outgoing_http(&self, call: &CallContext) -> OutgoingContext {
-        self.external.outgoing_http(call, None)
+        let mut context = self.external.outgoing_http(call, None);
+        if let Some(task) = &self.task {
+            context.key_salt = task.id.clone().into();
+        }
+        context
     }
 
     fn instance_reuse(&self) -> InstanceReuse {

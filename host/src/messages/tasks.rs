@@ -7,11 +7,11 @@
 
 use std::time::Duration;
 
-use oprc_odgm::{Message, Partition, ReadyKey, ReadyMessage};
+use oprc_odgm::{JobAddress, Message, Partition, ReadyKey, ReadyMessage};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ObjectId, PartitionId};
 use oprc_types::limits::{EMITTED_BYTES_MAX, EMITTED_EVENTS_MAX};
-use oprc_types::wire::{Emitted, Outcome, TaskRun};
+use oprc_types::wire::{Emitted, JobKind, Outcome, TaskRun};
 use oprc_wasm::TaskContext;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -67,6 +67,7 @@ pub(super) async fn run_attempt(
     };
     let (output, pieces) = mpsc::channel(WAITING_PIECES_MAX);
     let task = TaskContext {
+        id: task_id(&partition, &ready.message, attempt.class)?,
         owner: attempt.owner.clone(),
         run: attempt.run.clone(),
         retried_since_ms: retried_since_ms(&partition, &ready.message, job.runs)?,
@@ -81,6 +82,27 @@ pub(super) async fn run_attempt(
     };
     let value = output.payload.filter(|_| ready.message.reply_to.is_some());
     replies::returned(value.as_ref(), output.form)
+}
+
+/// The invocation id, and the time at which the task or its workflow was started.
+///
+/// An invocation id is a position in a log, which another cluster or a restored one uses too. A
+/// payment service that knows both would take a new payment for the repetition of an old one.
+fn task_id(partition: &Partition, message: &Message, class: ClassId) -> Result<String, Problem> {
+    let reply = message.reply_to.as_ref();
+    let started_ms = match reply.and_then(|reply| reply.workflow.as_deref()) {
+        Some(workflow) => {
+            let workflow = partition.messages().job(JobAddress {
+                class,
+                kind: JobKind::Workflow,
+                object: &message.from_object,
+                name: workflow,
+            })?;
+            workflow.ok_or_else(cancelled)?.sent_ms
+        }
+        None => message.sent_ms,
+    };
+    Ok(format!("{}-{started_ms:x}", message.invocation_id()))
 }
 
 /// When a task has begun that has run before. `runs` are those of its message, with this one.

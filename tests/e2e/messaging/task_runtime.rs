@@ -107,11 +107,12 @@ async fn logs_of_an_object_include_all_attempts_of_its_task(server: Server) {
     let path = format!("{}/logs?object=o", owner.class.path());
     let logs = owner.class.http.get(path).send().await.expect(200).json();
     let lines = logs["items"].as_array().unwrap();
-    let id = lines[0]["invocation"].as_str().unwrap();
-    for attempt in [1, 2] {
-        let text = format!("attempt {attempt} of {id}");
-        assert!(lines.iter().any(|line| line["line"] == text), "{logs}");
-    }
+    let id_after = |prefix: &str| {
+        let mut texts = lines.iter().filter_map(|line| line["line"].as_str());
+        let id = texts.find_map(|text| text.strip_prefix(prefix));
+        id.unwrap_or_else(|| panic!("no {prefix}in {logs}"))
+    };
+    assert_eq!(id_after("attempt 1 of "), id_after("attempt 2 of "));
 }
 
 async fn late_task_names_its_limit_and_its_request(server: Server) {

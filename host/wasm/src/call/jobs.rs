@@ -11,6 +11,8 @@ use crate::journal::WorkflowEnvironment;
 
 /// One run of a task.
 pub struct TaskContext {
+    /// The same in all attempts, and in no other task.
+    pub id: String,
     /// The object that has started it.
     pub owner: ObjectId,
     pub run: TaskRun,

@@ -46,7 +46,7 @@ impl Host for StoreData {
                 class: self.call.class.to_string(),
                 id: task.owner.to_string(),
             },
-            id: self.call.invocation.to_string(),
+            id: task.id.clone(),
             key: task.run.key.clone(),
             attempt: task.run.attempt,
         }))

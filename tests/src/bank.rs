@@ -332,7 +332,7 @@ impl Bank {
             let reply = self
                 .class
                 .http
-                .get(format!("{}/locks", self.class.path()))
+                .get(format!("{}/work?kind=lock", self.class.path()))
                 .try_send()
                 .await
                 .ok()?;

@@ -23,7 +23,7 @@ fn path() -> impl Strategy<Value = String> {
         "events",
         "functions",
         "http",
-        "locks",
+        "work",
         "retry",
         "keys",
         "cluster",

@@ -63,21 +63,18 @@ async fn record_names_the_client_and_where_it_is() {
 async fn request_is_recorded_once_for_all_partitions_and_hosts() {
     let server = start().await;
     json(
-        server.post("/classes/Counter/dead-letters/purge?id=1-2-0&id=2-2-0", ""),
+        server.post("/classes/Counter/work/purge?id=1-2-0&id=2-2-0", ""),
         200,
     )
     .await;
-    json(server.post("/classes/Counter/locks/a/release", ""), 200).await;
+    json(server.post("/classes/Counter/work/retry?object=a", ""), 200).await;
     json(server.post("/cluster/verify", ""), 202).await;
     let audited = server.host.audited();
     let names: Vec<&str> = audited
         .iter()
         .map(|operation| operation.name.as_str())
         .collect();
-    assert_eq!(
-        names,
-        ["purge-dead-letters", "release-lock", "verify-replicas"]
-    );
+    assert_eq!(names, ["purge-work", "retry-work", "verify-replicas"]);
     assert_eq!(audited[0].details, r#"{"count":2}"#);
     assert_eq!(audited[1].object, "a");
 }
@@ -87,7 +84,7 @@ async fn operation_that_cannot_be_recorded_does_not_begin() {
     let server = start().await;
     server.host.fail_with([unknown(Code::Internal)]);
     let refused = problem(
-        server.post("/classes/Counter/dead-letters/purge", ""),
+        server.post("/classes/Counter/work/purge", ""),
         500,
         "internal",
     )

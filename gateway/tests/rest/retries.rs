@@ -98,9 +98,13 @@ async fn change_by_an_operator_keeps_its_unknown_outcome() {
         (Method::POST, "/cluster/split?partition=default/0", 0),
         (Method::POST, &drain, 0),
         (Method::PUT, "/classes/Counter/read-only", 0),
-        (Method::POST, "/classes/Counter/inbox/purge", 1),
-        (Method::POST, "/classes/Counter/dead-letters/retry", 1),
-        (Method::POST, "/classes/Counter/locks/alice/retry", 1),
+        (Method::POST, "/classes/Counter/work/purge?queued=true", 1),
+        (Method::POST, "/classes/Counter/work/retry", 1),
+        (
+            Method::POST,
+            "/classes/Counter/work/retry?object=alice&latest=true",
+            1,
+        ),
     ] {
         let attempts = [unknown(Code::Unavailable), not_run(Code::Deadline)];
         server.host.fail_after(records, attempts);
@@ -116,7 +120,7 @@ async fn change_of_all_partitions_has_not_run_only_if_the_first_one_refuses() {
         server
             .host
             .fail_after(1 + changed_partitions, [not_run(Code::Deadline)]);
-        let purge = server.post("/classes/Counter/inbox/purge", "");
+        let purge = server.post("/classes/Counter/work/purge?queued=true", "");
         assert_eq!(problem(purge, 504, "deadline").await["outcome"], outcome);
     }
 }

@@ -67,15 +67,15 @@ async fn operations_are_recorded_with_their_initiators(kind: Kind) {
         .problem(Code::Denied);
     let path = class.path();
     administrator
-        .post(format!("{path}/dead-letters/purge"))
+        .post(format!("{path}/work/purge"))
         .send()
         .await
         .expect(200);
     administrator
-        .post(format!("{path}/locks/o/release"))
+        .post(format!("{path}/work/retry?object=o"))
         .send()
         .await
-        .problem(Code::NotFound);
+        .expect(200);
     administrator
         .post("/api/v1/cluster/verify")
         .send()
@@ -109,8 +109,8 @@ async fn operations_are_recorded_with_their_initiators(kind: Kind) {
         [&by_ci, "deploy-canary", name],
         [&by_ci, "promote-canary", name],
         [&by_ci, "roll-back", name],
-        [&by_operator, "purge-dead-letters", name],
-        [&by_operator, "release-lock", &object],
+        [&by_operator, "purge-work", name],
+        [&by_operator, "retry-work", &object],
         [&by_operator, "verify-replicas", ""],
         [&by_operator, "rotate-key", &ci],
         [&by_operator, "purge-class", name],

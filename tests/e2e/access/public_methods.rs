@@ -113,7 +113,7 @@ async fn assert_waiting_message_is_denied(root: &Http, mailer: &Class, class: &C
     class.redeploy(guests::prober(), PUBLIC).await.expect(201);
     root.delete(&read_only).send().await.expect(204);
     eventually("the message is a dead letter", || async {
-        let letters = root.get(format!("{}/dead-letters", class.path()));
+        let letters = root.get(format!("{}/work?state=dead-letter", class.path()));
         letters.send().await.json()["items"].get(0).map(drop)
     })
     .await;
@@ -157,7 +157,7 @@ async fn failure_of_an_asynchronous_call_leaves_no_dead_letter(kind: Kind) {
             let outcome = decided(&class, &accepted(&later(call).send().await)).await;
             assert_eq!(outcome["problem"]["code"], code, "{outcome}");
         }
-        let letters = root.get(format!("{}/dead-letters", class.path()));
+        let letters = root.get(format!("{}/work?state=dead-letter", class.path()));
         let letters = letters.send().await.json();
         assert_eq!(letters["items"].as_array().unwrap().len(), dead_letters);
     }
@@ -171,7 +171,7 @@ async fn asynchronous_call_of_an_unknown_method_is_not_retried(kind: Kind) {
     let call = later(class.object("o").method("absent"));
     let outcome = decided(&class, &accepted(&call.send().await)).await;
     assert_eq!(outcome["problem"]["code"], "not-found", "{outcome}");
-    let letters = root.get(format!("{}/dead-letters", class.path()));
+    let letters = root.get(format!("{}/work?state=dead-letter", class.path()));
     assert_eq!(letters.send().await.json()["items"], json!([]));
 }
 

@@ -42,7 +42,7 @@ impl Teams {
         assert_eq!(payroll.object("payroll").fields().await, json!({ "n": 7 }));
         let letters = self
             .root
-            .get(format!("{}/dead-letters", payroll.path()))
+            .get(format!("{}/work?state=dead-letter", payroll.path()))
             .send()
             .await
             .expect(200);

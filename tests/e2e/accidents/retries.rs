@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use oprc_tests::{Class, HttpOrigin, Kind, Object, Server, eventually, guests, run};
 use oprc_types::error::Code;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::Neighbour;
 use crate::durable::object_locks::dead_letter;
@@ -72,7 +72,7 @@ fn call_whose_callee_never_answers_becomes_a_dead_letter_at_the_deadline() {
 
         server.restart_ahead(Duration::from_mins(27)).await;
         assert_eq!(dead_letter(&class).await["problem"]["code"], "call-timeout");
-        assert_eq!(retry_all(&server, &class).await, 0);
+        assert_eq!(retry_all(&class).await, 0);
     });
 }
 
@@ -138,21 +138,13 @@ fn kill_host_during_each_run(method: &str, code: &str) {
         let letter = dead_letter(&class).await;
         assert_eq!(letter["object"], "fatal");
         assert_eq!(letter["problem"]["code"], code);
-        assert_eq!(retry_all(&server, &class).await, 0);
+        assert_eq!(retry_all(&class).await, 0);
         assert_eq!(origin.received("/stalls").len(), RUNS);
         neighbour.assert_unharmed().await;
     });
 }
 
 /// Retries all dead letters that are safe to retry, and returns their number.
-async fn retry_all(server: &Server, class: &Class) -> Value {
-    let command = [
-        "call",
-        "dead-letters",
-        "retry",
-        &class.name,
-        "--output",
-        "json",
-    ];
-    server.cli(&command).await.json()["count"].take()
+async fn retry_all(class: &Class) -> u64 {
+    class.retry_work("state=dead-letter").await
 }

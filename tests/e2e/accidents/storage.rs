@@ -73,15 +73,17 @@ fn messages_that_each_send_two_more_stop_at_the_backlog_limit_and_can_be_purged(
             (object.invoke("spread", json!([])).await.status == 429).then_some(())
         })
         .await;
-        let listed = server.cli(&["call", "inbox", &class.name]).await.ok();
+        let listed = server.cli(&["work", "ls", &class.name]).await.ok();
         assert!(listed.contains("spread"), "{listed}");
-        let mistyped = class.http.post("/api/v1/classes/Mistyped/inbox/purge");
+        let mistyped = class
+            .http
+            .post("/api/v1/classes/Mistyped/work/purge?queued=true");
         mistyped.send().await.problem(Code::NotFound);
 
         set_read_only(server, class, "on").await;
         eventually("the backlog is purged", || async {
             server
-                .cli(&["call", "inbox", &class.name, "--purge"])
+                .cli(&["work", "purge", &class.name, "--queued"])
                 .await
                 .ok();
             (storage(class).await["backlog"] == 0).then_some(())
@@ -113,7 +115,7 @@ fn writes_without_end_stop_at_the_quota_and_the_class_can_delete() {
 
         eventually("the waiting message is purged", || async {
             server
-                .cli(&["call", "inbox", &class.name, "--purge"])
+                .cli(&["work", "purge", &class.name, "--queued"])
                 .await
                 .ok();
             (storage(class).await["backlog"] == 0).then_some(())

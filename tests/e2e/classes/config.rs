@@ -156,12 +156,12 @@ fn later_run_of_a_turn_reads_the_same_configuration() {
         drop(call("first").send().await);
         let locks = || async {
             server
-                .cli(&["call", "locks", "ls", &class.name, "--output", "json"])
+                .cli(&["work", "ls", "--kind=lock", &class.name, "--output", "json"])
                 .await
                 .json()
         };
         eventually("the turn waits for an operator", || async {
-            (locks().await["items"][0]["state"] == "stuck").then_some(())
+            (locks().await["items"][0]["state"] == "paused").then_some(())
         })
         .await;
         server
@@ -173,13 +173,7 @@ fn later_run_of_a_turn_reads_the_same_configuration() {
             .await
             .expect(201);
         server
-            .cli(&[
-                "call",
-                "locks",
-                "retry",
-                &format!("{}/a", class.name),
-                "--latest",
-            ])
+            .cli(&["work", "retry", &format!("{}/a", class.name), "--latest"])
             .await
             .ok();
         eventually("the turn is finished", || async {

@@ -223,7 +223,7 @@ async fn read_only_class_keeps_its_timers(server: Server) {
     let cancel = || {
         class
             .http
-            .delete(format!("{}/timers/t", object.path()))
+            .post(class.path() + "/work/t/cancel?object=a&kind=timer")
             .send()
     };
     suspend(&server, &class, "on").await;

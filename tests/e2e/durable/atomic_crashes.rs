@@ -62,7 +62,7 @@ async fn transfer_survives(accounts: Accounts, place: &str) {
     eventually("nothing is locked", || async {
         let locks = server
             .http()
-            .get(format!("{}/locks", class.path()))
+            .get(format!("{}/work?kind=lock", class.path()))
             .send()
             .await
             .expect(200)

@@ -107,18 +107,7 @@ async fn add_denied_trigger(
 
 /// Retries or purges dead letters. Returns their number.
 async fn change(server: &Server, action: &str, class: &Class, ids: &[&str]) -> Value {
-    let arguments = [
-        &[
-            "call",
-            "dead-letters",
-            action,
-            &class.name,
-            "--output",
-            "json",
-        ][..],
-        ids,
-    ]
-    .concat();
+    let arguments = [&["work", action, &class.name, "--output", "json"][..], ids].concat();
     server.cli(&arguments).await.json()["count"].clone()
 }
 
@@ -143,7 +132,7 @@ async fn effects_of_an_object_lock_are_shown_and_survive_its_release(server: Ser
     let key = scene.requested().await;
     let lock = class
         .http
-        .get(class.path() + "/locks/a")
+        .get(class.path() + "/work/k?kind=lock")
         .send()
         .await
         .expect(200)
@@ -160,29 +149,25 @@ async fn effects_of_an_object_lock_are_shown_and_survive_its_release(server: Ser
     let shown = act(&server, "show", object, &[]).await;
     assert!(shown.contains(&call) && shown.contains(&request), "{shown}");
 
-    act(&server, "release", object, &[]).await;
+    act(&server, "cancel", object, &["--force"]).await;
     waiting.await.unwrap().problem(Code::Conflict);
     let letter = dead_letter(class).await;
     assert_eq!(letter["effects"], *effects);
     assert_eq!(
-        (&letter["message"], &letter["payload"]),
+        (&letter["invocation"], &letter["payload"]),
         (&json!("k"), &scene.arguments())
     );
-    assert_eq!(letter["is_synchronous"], true);
-    let listed = server
-        .cli(&["call", "dead-letters", "ls", &class.name])
-        .await
-        .ok();
+    assert_eq!(letter["verbs"], json!(["purge"]));
+    let listed = server.cli(&["work", "ls", &class.name]).await.ok();
     assert!(
         listed.contains(&request) && listed.contains("cannot be retried"),
         "{listed}"
     );
 
     assert_eq!(change(&server, "retry", class, &[]).await, 0);
-    assert_eq!(
-        change(&server, "retry", class, &[letter["id"].as_str().unwrap()]).await,
-        0
-    );
+    let named = ["work", "retry", &class.name, letter["id"].as_str().unwrap()];
+    let refusal = server.cli(&named).await.fails(1);
+    assert!(refusal.contains("you can purge it"), "{refusal}");
     assert_eq!(change(&server, "purge", class, &[]).await, 1);
     assert_eq!(called.fields().await, json!({ "n": 1 }));
 }
@@ -192,14 +177,14 @@ async fn released_message_is_retried_only_by_its_id(server: Server) {
     let class = &scene.object.class;
     post(&server, &scene.object, "call-and-fetch", &scene.arguments()).await;
     scene.requested().await;
-    act(&server, "release", &scene.object, &[]).await;
+    act(&server, "cancel", &scene.object, &["--force"]).await;
     let letter = dead_letter(class).await;
     assert_eq!(
         letter["effects"]["items"].as_array().unwrap().len(),
         2,
         "{letter}"
     );
-    assert_eq!(letter["is_synchronous"], false);
+    assert_eq!(letter["verbs"], json!(["retry", "purge"]));
     assert_eq!(change(&server, "retry", class, &[]).await, 0);
     assert_eq!(
         change(&server, "retry", class, &[letter["id"].as_str().unwrap()]).await,
@@ -236,7 +221,7 @@ fn stored_effects_are_listed_after_a_crash() {
         let letters = eventually("both turns are released", || async {
             let page = class
                 .http
-                .get(class.path() + "/dead-letters")
+                .get(class.path() + "/work?state=dead-letter")
                 .send()
                 .await
                 .expect(200)
@@ -268,7 +253,7 @@ fn stored_effects_are_listed_after_a_crash() {
             [json!([request("/pay"), "done"]), json!([call, "unknown"])]
         );
         assert_eq!(effects("b"), [json!([request("/slow"), "unknown"])]);
-        assert_eq!(of("b")["message"], of("a")["effects"]["items"][1]["id"]);
+        assert_eq!(of("b")["invocation"], of("a")["effects"]["items"][1]["id"]);
         assert_eq!(
             of("b")["sender"],
             json!({ "class": class.name, "object": "a" })
@@ -314,14 +299,7 @@ async fn message_of_a_purged_turn_is_hidden_from_the_next_class(server: Server) 
     let manifest = manifest(&scene.origin.url());
     class.redeploy(guests::web(), &manifest).await.expect(201);
     // The new class lists neither the waiting message nor its dead letter.
-    for listing in ["inbox", "dead-letters"] {
-        let page = class
-            .http
-            .get(format!("{}/{listing}", class.path()))
-            .send()
-            .await;
-        assert_eq!(page.expect(200).json()["items"], json!([]));
-    }
+    assert_eq!(class.work("").await, [] as [Value; 0]);
     assert_eq!(change(&server, "purge", class, &[]).await, 0);
     assert_eq!(scene.called.fields().await, json!({ "n": 1 }));
 }
@@ -339,8 +317,8 @@ async fn released_message_is_a_dead_letter_although_its_trigger_fails(server: Se
     .await;
     post(&server, &scene.object, "call-and-fetch", &scene.arguments()).await;
     scene.requested().await;
-    act(&server, "release", &scene.object, &[]).await;
-    assert_eq!(dead_letter(class).await["is_synchronous"], false);
+    act(&server, "cancel", &scene.object, &["--force"]).await;
+    assert_eq!(dead_letter(class).await["verbs"], json!(["retry", "purge"]));
     assert_eq!(scene.called.fields().await, json!({ "n": 1 }));
 }
 

@@ -57,10 +57,10 @@ fn call_and_linger(
         .header("x-request-timeout-ms", 100_000)
 }
 
-/// The durable turns of a class, as `oprc call locks ls` lists them.
+/// The durable turns of a class, as `oprc work ls` lists them.
 pub(crate) async fn locks(server: &Server, class: &Class) -> Vec<Value> {
     let page = server
-        .cli(&["call", "locks", "ls", &class.name, "--output", "json"])
+        .cli(&["work", "ls", "--kind=lock", &class.name, "--output", "json"])
         .await
         .json();
     page["items"].as_array().unwrap().clone()
@@ -80,7 +80,7 @@ async fn lock_in_state(server: &Server, object: &Object, state: &str) -> Value {
 pub(crate) async fn act(server: &Server, action: &str, object: &Object, flags: &[&str]) -> String {
     let address = format!("{}/{}", object.class.name, object.id);
     server
-        .cli(&[&["call", "locks", action, &address][..], flags].concat())
+        .cli(&[&["work", action, &address, "--kind=lock"][..], flags].concat())
         .await
         .ok()
 }
@@ -88,15 +88,8 @@ pub(crate) async fn act(server: &Server, action: &str, object: &Object, flags: &
 /// Waits for the only dead letter of a class.
 pub(crate) async fn dead_letter(class: &Class) -> Value {
     eventually("there is a dead letter", || async {
-        let page = class
-            .http
-            .get(class.path() + "/dead-letters")
-            .send()
-            .await
-            .expect(200)
-            .json();
-        let letters = page["items"].as_array().unwrap();
-        assert!(letters.len() <= 1, "{page}");
+        let letters = class.work("state=dead-letter").await;
+        assert!(letters.len() <= 1, "{letters:?}");
         letters.first().cloned()
     })
     .await
@@ -120,8 +113,10 @@ async fn released_call_fails_for_good_and_its_object_is_free(server: Server) {
         shown.contains("ask-and-linger") && shown.contains("running"),
         "{shown}"
     );
-    let released = act(&server, "release", &a, &[]).await;
-    assert!(released.contains("ask-and-linger"), "{released}");
+    let unforced = class.http.post(class.path() + "/work/k/cancel?object=a");
+    unforced.send().await.problem(Code::Conflict);
+    let released = act(&server, "cancel", &a, &["--force"]).await;
+    assert_eq!(released, "cancelled k\n");
     let problem = waiting.await.unwrap().problem(Code::Conflict);
     assert!(
         problem["detail"]
@@ -151,7 +146,7 @@ async fn released_call_fails_for_good_and_its_object_is_free(server: Server) {
             .all(|turn| turn["object"] != "a")
     );
     server
-        .cli(&["call", "locks", "release", &format!("{}/a", class.name)])
+        .cli(&["work", "cancel", &class.name, "k", "--force"])
         .await
         .fails(1);
 }
@@ -166,8 +161,8 @@ async fn released_message_is_a_dead_letter(server: Server) {
         .await
         .expect(202);
     let turn = lock_in_state(&server, &a, "running").await;
-    assert_eq!(turn["is_message"], true);
-    act(&server, "release", &a, &[]).await;
+    assert_eq!(turn["id"], class.work("kind=call").await[0]["id"]);
+    act(&server, "cancel", &a, &["--force"]).await;
     let letters = dead_letter(&class).await;
     assert_eq!(
         (&letters["object"], &letters["problem"]["code"]),
@@ -228,15 +223,15 @@ async fn runs_that_wait_for_others_are_not_slow(server: Server) {
         .header("idempotency-key", "k");
     let call = call.header("x-request-timeout-ms", 100_000);
     drop(call.clone().send().await);
-    lock_in_state(&server, &stuck.object("b"), "stuck").await;
+    lock_in_state(&server, &stuck.object("b"), "paused").await;
     eventually("the turn of a has run again twice", || async {
         let locks = locks(&server, &a.class).await;
-        locks.first()?["failed_runs"]
+        locks.first()?["attempts"]
             .as_u64()
             .filter(|runs| *runs >= 2)
     })
     .await;
-    act(&server, "release", &stuck.object("b"), &[]).await;
+    act(&server, "cancel", &stuck.object("b"), &["--force"]).await;
     call.send().await.expect(200);
     assert_eq!(origin.received("/slow-once").len(), 2);
 }
@@ -248,7 +243,7 @@ async fn stuck_turn_keeps_its_lock_until_newer_code_finishes_it(server: Server) 
     a.invoke("add", json!({ "by": 5 })).await.expect(200);
     let call = || call_and_linger(&a, &b, "add", &json!({ "by": 1 }), 1_000);
     drop(call().send().await);
-    let turn = lock_in_state(&server, &a, "stuck").await;
+    let turn = lock_in_state(&server, &a, "paused").await;
     assert_eq!(turn["problem"]["code"], "wall-limit");
     // Writes fail at once, and reads go on.
     let reply = a.invoke("add", json!({ "by": 1 })).await;
@@ -257,7 +252,7 @@ async fn stuck_turn_keeps_its_lock_until_newer_code_finishes_it(server: Server) 
         rejected["detail"]
             .as_str()
             .unwrap()
-            .contains("oprc call locks"),
+            .contains("oprc work ls"),
         "{rejected}"
     );
     assert_eq!(
@@ -273,7 +268,7 @@ async fn stuck_turn_keeps_its_lock_until_newer_code_finishes_it(server: Server) 
         .await
         .expect(201);
     act(&server, "retry", &a, &[]).await;
-    lock_in_state(&server, &a, "stuck").await;
+    lock_in_state(&server, &a, "paused").await;
     act(&server, "retry", &a, &["--latest"]).await;
     eventually("the turn is finished", || async {
         locks(&server, &class).await.is_empty().then_some(())
@@ -322,7 +317,7 @@ async fn class_at_its_quota_of_locks_does_not_stop_others(server: Server) {
         .await
         .expect(200);
     for object in &holders {
-        act(&server, "release", object, &[]).await;
+        act(&server, "cancel", object, &["--force"]).await;
     }
     for call in waiting {
         call.await.unwrap().problem(Code::Conflict);
@@ -365,7 +360,7 @@ fn method_fails_if_its_object_cannot_be_locked_for_a_request() {
         assert_eq!(object.get().await.status, 404, "nothing is written");
         assert!(origin.received("/count").is_empty());
         for object in &holders {
-            act(&server, "release", object, &[]).await;
+            act(&server, "cancel", object, &["--force"]).await;
         }
         for call in waiting {
             call.await.unwrap().problem(Code::Conflict);

@@ -65,7 +65,7 @@ fn turns_with_effects_finish_in_a_busy_class() {
         };
         join_all(ids.map(pay)).await;
         eventually("each turn has ended or outlasted three replays", || async {
-            let has_outlasted = |turn: &Value| turn["failed_runs"].as_u64() > Some(3);
+            let has_outlasted = |turn: &Value| turn["attempts"].as_u64() > Some(3);
             locks(&server, &class)
                 .await
                 .iter()
@@ -176,7 +176,7 @@ fn messages_for_an_unfinished_turn_delay_no_others_and_all_run_after_it() {
         cancel.send().await.expect(200);
         assert_eq!(object.get().await.status, 404);
 
-        act(&server, "release", &object, &[]).await;
+        act(&server, "cancel", &object, &["--force"]).await;
         eventually("all messages have run", || async {
             let has_run = object.get().await.status == 200 && object.fields().await["n"] == SENDERS;
             has_run.then_some(())
@@ -219,7 +219,7 @@ fn messages_that_call_an_object_with_an_unfinished_turn_are_postponed() {
             states.iter().position(is_postponed)
         })
         .await;
-        act(&server, "release", &slow.object("o"), &[]).await;
+        act(&server, "cancel", &slow.object("o"), &["--force"]).await;
         let calls = calls.into_inner();
         for call in &calls {
             assert_eq!(decided(&class, call).await["state"], "done");

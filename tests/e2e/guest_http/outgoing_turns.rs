@@ -102,7 +102,7 @@ async fn message_whose_request_stalls_becomes_a_dead_letter(server: Server) {
         "class": class.name, "id": "o", "method": "fetch-and-count", "payload": payload, "delay": 0, "key": null,
     });
     mail.invoke("post", post).await.expect(204);
-    let letters = format!("{}/dead-letters", class.path());
+    let letters = format!("{}/work?state=dead-letter", class.path());
     let dead = eventually("it is a dead letter", || async {
         let listed = class.http.get(&letters).send().await.expect(200).json();
         listed["items"]
@@ -118,7 +118,7 @@ async fn message_whose_request_stalls_becomes_a_dead_letter(server: Server) {
     assert_eq!(origin.received("/stalls").len(), 1);
     class
         .http
-        .post(format!("{letters}/purge"))
+        .post(class.path() + "/work/purge")
         .send()
         .await
         .expect(200);
@@ -142,9 +142,7 @@ async fn message_is_retried_unless_its_request_was_accepted(server: Server) {
         assert_eq!(requests.len(), attempts);
         let key = |n: usize| &requests[n].headers["idempotency-key"];
         assert_eq!(key(0), key(attempts - 1));
-        let purge = class
-            .http
-            .post(format!("{}/dead-letters/purge", class.path()));
+        let purge = class.http.post(format!("{}/work/purge", class.path()));
         purge.send().await.expect(200);
     }
 }

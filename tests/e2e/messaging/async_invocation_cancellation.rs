@@ -15,12 +15,6 @@ async fn cancel(class: &Class, location: &str) {
     assert_eq!(reply.expect(200).json()["problem"]["code"], "conflict");
 }
 
-/// The number of items in a listing below `path`.
-async fn count(class: &Class, path: String, listing: &str) -> usize {
-    let page = class.http.get(format!("{path}/{listing}")).send().await;
-    page.expect(200).json()["items"].as_array().unwrap().len()
-}
-
 #[test]
 fn cancelled_function_takes_no_effect() {
     run(async {
@@ -29,7 +23,7 @@ fn cancelled_function_takes_no_effect() {
         let class = Class::deploy(&server, "Relay", guests::caller(), LONG_TURNS).await;
         let object = class.object("o");
         let has_calls =
-            async |calls| (count(&class, object.path(), "mailbox").await == calls).then_some(());
+            async |calls| (class.work("object=o&kind=turn").await.len() == calls).then_some(());
         let busy = in_background(object.method("linger").json(&json!([50_000])), "busy");
         eventually("the object is busy", || has_calls(1)).await;
         let relay = async |amount: &str| {
@@ -64,7 +58,8 @@ fn cancellation_outlasts_its_stored_outcome() {
         server.restart_ahead(Duration::from_hours(48)).await;
         // A commit with an outcome deletes the expired ones.
         keyed(add(&object, 0), "sweep").send().await.expect(200);
-        assert_eq!(count(class, object.path(), "outcomes").await, 1);
+        let outcomes = class.work("object=o&kind=call&state=done&state=failed");
+        assert_eq!(outcomes.await.len(), 1);
         let state = read_invocation(class, &queued).await["state"].clone();
         cancel(class, &stuck).await;
         assert_eq!(decided(class, &last).await["result"], 1);

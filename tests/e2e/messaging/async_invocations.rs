@@ -217,7 +217,7 @@ async fn function_error_is_not_retried(server: Server) {
     object
         .class
         .http
-        .get(format!("{}/dead-letters", object.class.path()))
+        .get(format!("{}/work?state=dead-letter", object.class.path()))
         .send()
         .await
         .expect(200);
@@ -253,7 +253,7 @@ async fn trap_is_retried_until_it_is_a_dead_letter(server: Server) {
         .problem(Code::IdempotencyMismatch);
     let letters = class
         .http
-        .get(format!("{}/dead-letters", class.path()))
+        .get(format!("{}/work?state=dead-letter", class.path()))
         .send()
         .await
         .expect(200)
@@ -263,11 +263,7 @@ async fn trap_is_retried_until_it_is_a_dead_letter(server: Server) {
         (&letter["object"], &letter["method"], &letter["sender"]),
         (&json!("o"), &json!("explode"), &Value::Null)
     );
-    let change = |action: &str| {
-        class
-            .http
-            .post(format!("{}/dead-letters/{action}", class.path()))
-    };
+    let change = |action: &str| class.http.post(format!("{}/work/{action}", class.path()));
     assert_eq!(change("retry").send().await.expect(200).json()["count"], 1);
     let invocation = decided(class, &location).await;
     assert_eq!(

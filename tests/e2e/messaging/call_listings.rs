@@ -29,13 +29,13 @@ pub(crate) fn in_background(call: Call, key: &str) -> JoinHandle<Reply> {
     )
 }
 
-/// All items of a listing, read in pages of `limit`.
+/// All items of a listing, read in pages of `limit`. `path` ends with a query.
 pub(crate) async fn list(http: &Http, path: &str, limit: usize) -> Vec<Value> {
     let mut items = Vec::new();
     let mut cursor = String::new();
     for _ in 0..20 {
         let page = http
-            .get(format!("{path}?limit={limit}{cursor}"))
+            .get(format!("{path}&limit={limit}{cursor}"))
             .send()
             .await
             .expect(200)
@@ -93,7 +93,7 @@ async fn inbox_has_messages_and_asynchronous_calls(server: Server) {
         json!({ "class": class.name, "ids": ["r", "r2", "a", "b", "c"], "first": 0, "count": 1 });
     sender.invoke("send-many", receivers).await.expect(204);
 
-    let of_class = format!("{}/inbox", class.path());
+    let of_class = format!("{}/work?state=pending", class.path());
     let all = wait_for_items(&http, &of_class, 7).await;
     for limit in [1, 2, 7] {
         assert_eq!(
@@ -102,7 +102,7 @@ async fn inbox_has_messages_and_asynchronous_calls(server: Server) {
             "in pages of {limit}"
         );
     }
-    let of_object = format!("{}/inbox", object.path());
+    let of_object = format!("{of_class}&object=r");
     let items = list(&http, &of_object, 2).await;
     let from = json!({ "class": sender.class.name, "object": "s" });
     assert_eq!(
@@ -119,48 +119,41 @@ async fn inbox_has_messages_and_asynchronous_calls(server: Server) {
             .all(|item| item["since_ms"].as_u64() > Some(0) && all.contains(item)),
         "{items:?}"
     );
-    assert_eq!(items[2]["id"], Value::Null, "a message cannot be cancelled");
     assert_eq!(
-        list(&http, &format!("{}/inbox", sender.class.path()), 9).await,
-        Vec::<Value>::new()
+        items[2]["verbs"],
+        json!([]),
+        "a message cannot be cancelled"
     );
-    let table = server.cli(&["call", "inbox", &class.name]).await.ok();
+    assert_eq!(sender.class.work("").await, Vec::<Value>::new());
+    let table = server.cli(&["work", "ls", &class.name]).await.ok();
     assert!(
         table.contains("second") && table.contains(&format!("{}/s", sender.class.name)),
         "{table}"
     );
 
-    let cursor = http
-        .get(format!("{of_object}?limit=1"))
-        .send()
-        .await
-        .expect(200)
-        .json()["next"]
-        .clone();
     for query in [
         "limit=0",
         "limit=1001",
-        &format!("cursor={}", cursor.as_str().unwrap()),
+        "cursor=AQJh",
+        "kind=job",
+        "kind=timer",
     ] {
-        http.get(format!("{of_class}?{query}"))
+        http.get(format!("{of_class}&{query}"))
             .send()
             .await
             .problem(Code::Invalid);
     }
 
-    http.post(format!(
-        "/api/v1/invocations/{}/cancel",
-        items[1]["id"].as_str().unwrap()
-    ))
-    .send()
-    .await
-    .expect(200);
+    let narrowed = http.post(class.path() + "/work/purge?queued=true&object=r");
+    narrowed.send().await.problem(Code::Invalid);
+
+    server
+        .cli(&["work", "cancel", &class.name, "second"])
+        .await
+        .ok();
     assert_eq!(
-        columns(
-            &list(&http, &of_object, 9).await[..2],
-            &["invocation", "state", "code"]
-        ),
-        json!([["first", "pending", null], ["second", "failed", "conflict"]])
+        columns(&class.work("id=first&id=second").await, &["id", "state"]),
+        json!([["first", "pending"], ["second", "cancelled"]])
     );
     http.delete(&read_only).send().await.expect(204);
     wait_for_items(&http, &of_class, 0).await;
@@ -172,7 +165,7 @@ async fn mailbox_has_the_running_call_and_those_that_wait(server: Server) {
     let object = Class::deploy(&server, "Mailbox", guests::prober(), LONG_TURNS)
         .await
         .object("o");
-    let path = format!("{}/mailbox", object.path());
+    let path = format!("{}/work?object=o&kind=turn", object.class.path());
     let napping = in_background(object.method("nap").json(&json!({ "ms": 55_000 })), "nap");
     server.logged(&["napping", &object.class.name]).await;
     let call = in_background(add(&object), "call");
@@ -191,7 +184,7 @@ async fn mailbox_has_the_running_call_and_those_that_wait(server: Server) {
         ])
     );
     let full = http
-        .get(format!("{path}?limit=3"))
+        .get(format!("{path}&limit=3"))
         .send()
         .await
         .expect(200)
@@ -205,11 +198,11 @@ async fn mailbox_has_the_running_call_and_those_that_wait(server: Server) {
     write.await.unwrap().ok();
     wait_for_items(&http, &path, 0).await;
     let usage = server
-        .cli(&["call", "mailbox", &object.class.name])
+        .cli(&["work", "ls", "--kind=turn", &object.class.name])
         .await
-        .fails(2);
-    assert!(usage.contains("an object is CLASS/ID"), "{usage}");
-    http.get("/api/v1/classes/Absent/objects/o/mailbox")
+        .fails(1);
+    assert!(usage.contains("name the object"), "{usage}");
+    http.get("/api/v1/classes/Absent/work")
         .send()
         .await
         .problem(Code::NotFound);
@@ -247,43 +240,36 @@ fn listings_show_states_but_not_the_data_of_other_callers() {
             .await
             .expect(200);
 
-        let outcomes = list(&other, &format!("{}/outcomes", object.path()), 2).await;
+        let calls = format!("{}/work?object=o&kind=call", class.path());
+        let outcomes = list(&other, &format!("{calls}&state=done&state=failed"), 2).await;
         assert_eq!(
-            columns(
-                &outcomes,
-                &["invocation", "caller", "state", "code", "version", "id"]
-            ),
+            columns(&outcomes, &["invocation", "caller", "state", "version"]),
             json!([
-                ["a", caller, "done", null, 1, null],
-                ["b", caller, "failed", "function-error", 1, null],
-                ["c", caller, "done", null, 2, null],
+                ["a", caller, "done", 1],
+                ["b", caller, "failed", 1],
+                ["c", caller, "done", 2],
             ])
         );
         assert!(
             !json!(outcomes).to_string().contains("private"),
             "{outcomes:?}"
         );
+        assert_eq!(outcomes[1]["problem"]["code"], "function-error");
         let time = |member: &str| outcomes[0][member].as_u64().unwrap();
-        assert_eq!(time("expires_at_ms") - time("since_ms"), 24 * 3_600_000);
+        assert_eq!(time("expires_at_ms") - time("ended_at_ms"), 24 * 3_600_000);
 
         let location = accepted(&later(object.method("explode")).send().await);
-        let inbox = format!("{}/inbox", object.path());
         let failing = eventually("an attempt has failed", || async {
-            list(&other, &inbox, 9)
+            list(&other, &calls, 9)
                 .await
                 .pop()
                 .filter(|call| call["attempts"].as_u64() > Some(0))
         })
         .await;
-        assert_eq!(
-            columns(&[failing], &["caller", "code", "id"]),
-            json!([[caller, "trap", null]])
-        );
-        for may_cancel in [&owner, &root] {
-            assert_eq!(
-                list(may_cancel, &inbox, 9).await[0]["id"].as_str(),
-                location.rsplit('/').next()
-            );
-        }
+        assert_eq!(failing["caller"], caller);
+        assert_eq!(failing["problem"]["code"], "trap");
+        // The client's id of the call contains a hash of the arguments.
+        let id = location.rsplit('/').next().unwrap();
+        assert!(!failing.to_string().contains(id), "{failing}");
     });
 }

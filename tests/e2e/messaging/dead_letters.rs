@@ -8,14 +8,13 @@ use serde_json::{Value, json};
 use crate::messaging::messages::{counts_to, deploy, note, notes};
 
 both!(dead_letters_are_listed_retried_and_purged);
-embedded!(messages_to_a_missing_class);
+embedded!(
+    messages_to_a_missing_class,
+    message_in_back_off_shows_its_error_and_is_retried
+);
 
 async fn letters(class: &Class) -> Vec<Value> {
-    let path = format!("{}/dead-letters", class.path());
-    class.http.get(path).send().await.expect(200).json()["items"]
-        .as_array()
-        .unwrap()
-        .clone()
+    class.work("state=dead-letter").await
 }
 
 async fn dies(class: &Class, count: usize) -> Vec<Value> {
@@ -60,7 +59,7 @@ async fn dead_letters_are_listed_retried_and_purged(server: Server) {
         json!({ "class": class.name, "object": "s" })
     );
     // page by page
-    let path = format!("{}/dead-letters?limit=2", class.path());
+    let path = format!("{}/work?state=dead-letter&limit=2", class.path());
     let page = class.http.get(&path).send().await.expect(200).json();
     let next = format!("{path}&cursor={}", page["next"].as_str().unwrap());
     let rest = class.http.get(next).send().await.expect(200).json();
@@ -73,20 +72,16 @@ async fn dead_letters_are_listed_retried_and_purged(server: Server) {
     );
     // with the CLI: one is deleted, one is retried and fails again, then all succeed
     let id = |n: usize| dead[n]["id"].as_str().unwrap().to_owned();
-    let shown = server
-        .cli(&["call", "dead-letters", "ls", &class.name])
-        .await;
+    let shown = server.cli(&["work", "ls", &class.name]).await;
     let shown = shown.ok();
     assert!(
         shown.contains(&id(0)) && shown.contains("r.stubborn"),
         "{shown}"
     );
-    let purged = server
-        .cli(&["call", "dead-letters", "purge", &class.name, &id(0)])
-        .await;
-    assert_eq!(purged.ok().trim(), "1 message deleted");
+    let purged = server.cli(&["work", "purge", &class.name, &id(0)]).await;
+    assert_eq!(purged.ok().trim(), "deleted 1 item");
     server
-        .cli(&["call", "dead-letters", "retry", &class.name, &id(1)])
+        .cli(&["work", "retry", &class.name, &id(1)])
         .await
         .ok();
     eventually("it fails again", || async {
@@ -97,7 +92,7 @@ async fn dead_letters_are_listed_retried_and_purged(server: Server) {
     receiver.patch(&json!({ "ok": true })).send().await.ok();
     let all = class
         .http
-        .post(format!("{}/dead-letters/retry", class.path()))
+        .post(format!("{}/work/retry", class.path()))
         .send()
         .await
         .expect(200)
@@ -109,10 +104,36 @@ async fn dead_letters_are_listed_retried_and_purged(server: Server) {
     assert_eq!((noted, letters(&class).await), (vec![2, 3, 4], vec![]));
     let bad = class
         .http
-        .post(format!("{}/dead-letters/purge?id=x", class.path()))
+        .post(format!("{}/work/purge?state=x", class.path()))
         .send()
         .await;
     bad.problem(Code::Invalid);
+}
+
+async fn message_in_back_off_shows_its_error_and_is_retried(server: Server) {
+    let class = deploy(&server, "[class.messages]\nattempts = 100").await;
+    let receiver = class.object("r");
+    let mut message = note(&class, &receiver, 1, 0, None);
+    message["method"] = "stubborn".into();
+    class.object("s").invoke("post", message).await.expect(204);
+
+    // With their back-offs, so many attempts would take longer than the test waits.
+    let failing = eventually("retries skip the back-off", || async {
+        class.retry_work("kind=message").await;
+        let message = class.work("state=retrying").await.pop()?;
+        (message["attempts"].as_u64() >= Some(20)).then_some(message)
+    })
+    .await;
+    assert_eq!(failing["problem"]["error"], "not yet");
+    assert!(failing["due_at_ms"].as_u64() > failing["since_ms"].as_u64());
+
+    receiver.patch(&json!({ "ok": true })).send().await.ok();
+    eventually("the message has run", || async {
+        class.retry_work("object=r").await;
+        class.work("").await.is_empty().then_some(())
+    })
+    .await;
+    assert_eq!(notes(&receiver).await, [1]);
 }
 
 /// Messages to a missing class wait briefly and then become dead letters. They can be retried once
@@ -129,10 +150,15 @@ async fn messages_to_a_missing_class(server: Server) {
         .invoke("post", note(&late, &receiver, 1, 0, None))
         .await
         .expect(204);
+    eventually("the missing class has a dead letter", || async {
+        let listing = late.http.get(late.path() + "/work?state=dead-letter");
+        (listing.send().await.status == 200).then_some(())
+    })
+    .await;
     let dead = dies(&late, 1).await;
     assert_eq!(dead[0]["problem"]["code"], "not-found");
     late.redeploy(guests::mailer(), "").await.expect(201);
-    let retry = format!("{}/dead-letters/retry", late.path());
+    let retry = format!("{}/work/retry", late.path());
     let retried = late.http.post(retry).send().await.expect(200);
     assert_eq!(retried.json()["count"], 1);
     counts_to(&receiver, 1).await;

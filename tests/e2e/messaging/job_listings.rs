@@ -30,14 +30,12 @@ pub(crate) async fn deploy(server: &Server) -> (Class, String, TcpListener) {
 
 /// Waits until the first workflow of an object has this state at this step, and returns its path.
 async fn workflow_at(object: &Object, state: &str, step: &str) -> String {
-    let path = format!("{}/workflows", object.path());
+    let path = format!("{}/work", object.class.path());
+    let filter = format!("kind=workflow&object={}", object.id);
     eventually(
         &format!("{path} has one that is {state} at {step}"),
         || async {
-            let job = list(&object.class.http, &path, 9)
-                .await
-                .into_iter()
-                .next()?;
+            let job = object.class.work(&filter).await.into_iter().next()?;
             let found = format!("{path}/{}", job["id"].as_str()?);
             (job["state"] == state && job["step"] == step).then_some(found)
         },
@@ -49,10 +47,10 @@ async fn jobs_are_shown_and_cancelled(server: Server) {
     let (class, url, _silent) = deploy(&server).await;
     waiting_workflow_shows_its_steps_and_compensates(&server, &class).await;
     tasks_are_listed_in_pages_and_cancelled(&server, &class, &url).await;
-    dead_letter_ends_only_by_force(&server, &class).await;
+    paused_workflow_is_ended_by_force_and_purged(&server, &class).await;
     let audit = server.cli(&["cluster", "audit"]).await.ok();
     assert!(
-        audit.contains("cancel-task") && audit.contains("cancel-workflow"),
+        audit.contains("cancel-work") && audit.contains("purge-work"),
         "{audit}"
     );
 }
@@ -75,43 +73,40 @@ async fn waiting_workflow_shows_its_steps_and_compensates(server: &Server, class
     ]);
     assert_eq!(columns(steps, &["name", "kind", "state"]), expected);
     assert_eq!(steps[1]["target"], format!("{}/stock.note", class.name));
-    assert_eq!(
-        shown["workflow"]["due_at_ms"],
-        steps[3]["due_at_ms"].as_u64().unwrap()
-    );
+    assert_eq!(shown["due_at_ms"], steps[3]["due_at_ms"].as_u64().unwrap());
     assert_eq!(
         shown["signals"][0]["payload"],
         format!("\"{} ...", "x".repeat(199))
     );
-    let inbox = list(http, &format!("{}/inbox", object.path()), 9).await;
+    let all = class.work("object=order&kind=workflow&kind=call").await;
     assert_eq!(
-        columns(&inbox, &["job", "state"]),
-        json!([["workflow", "running"]])
+        columns(&all, &["kind", "state"]),
+        json!([["workflow", "waiting"]])
     );
 
     let address = format!("{}/order", class.name);
-    let text = server
-        .cli(&["call", "workflows", "show", &address])
-        .await
-        .ok();
+    let text = server.cli(&["work", "show", &address]).await.ok();
     for part in ["done: \"reserve\"", "waiting, due in", "early"] {
         assert!(text.contains(part), "{text}");
     }
-    server
-        .cli(&["call", "workflows", "cancel", &address])
-        .await
-        .ok();
+    server.cli(&["work", "cancel", &address]).await.ok();
     assert_eq!(
         saga::outcome(class, &location).await["result"],
         "undone:cancelled"
     );
     let again = http.post(format!("{path}/cancel")).send().await;
-    again.problem(Code::NotFound);
+    assert_eq!(again.problem(Code::Conflict)["hint"], "you can purge it");
+
+    // It has ended, and is listed only on request.
+    assert_eq!(class.work("kind=workflow").await, [] as [Value; 0]);
+    assert_eq!(class.work("state=done").await[0]["id"], shown["id"]);
+    let ended = http.get(&path).send().await.expect(200).json();
+    assert_eq!(ended["steps"][3]["state"], "cancelled");
 }
 
 async fn tasks_are_listed_in_pages_and_cancelled(server: &Server, class: &Class, url: &str) {
     let http = &class.http;
-    let path = format!("{}/tasks", class.path());
+    let path = format!("{}/work?kind=task", class.path());
     let chat = class.object("chat");
     let order = class.object("slow");
     saga::call(&chat, "begin", json!([url])).await;
@@ -123,12 +118,12 @@ async fn tasks_are_listed_in_pages_and_cancelled(server: &Server, class: &Class,
     for task in tasks.await {
         let address = format!("{}/{}", class.name, task["object"].as_str().unwrap());
         let key = task["id"].as_str().unwrap();
-        let table = server.cli(&["call", "tasks", "ls", &address]).await.ok();
-        assert!(table.contains(key) && table.lines().count() == 2, "{table}");
-        server
-            .cli(&["call", "tasks", "cancel", &address, key])
+        let table = server
+            .cli(&["work", "ls", "--kind=task", &address])
             .await
             .ok();
+        assert!(table.contains(key) && table.lines().count() == 2, "{table}");
+        server.cli(&["work", "cancel", &address, key]).await.ok();
     }
     assert_eq!(saga::notes(&chat, 1).await, json!(["job:cancelled"]));
     assert_eq!(
@@ -152,35 +147,37 @@ async fn tasks_are_listed_in_pages_and_cancelled(server: &Server, class: &Class,
     wait_for_items(http, &path, 0).await;
 }
 
-async fn dead_letter_ends_only_by_force(server: &Server, class: &Class) {
+async fn paused_workflow_is_ended_by_force_and_purged(server: &Server, class: &Class) {
     let http = &class.http;
     let object = class.object("buggy");
     let location = saga::start(&object, "wrong", json!(["bug"])).await;
-    let path = workflow_at(&object, "dead-letter", "a").await;
-    let letters = wait_for_items(http, &format!("{}/dead-letters", class.path()), 1).await;
+    let path = workflow_at(&object, "paused", "a").await;
+    assert_eq!(class.work("state=dead-letter").await, [] as [Value; 0]);
     let shown = http.get(&path).send().await.json();
-    assert_eq!(shown["workflow"]["dead_letter"], letters[0]["id"]);
-    let table = server
-        .cli(&["call", "workflows", "ls", &class.name])
-        .await
-        .ok();
+    assert_eq!(shown["verbs"], json!(["retry", "cancel"]));
+    assert_eq!(shown["due_at_ms"], Value::Null);
+    let table = server.cli(&["work", "ls", &class.name]).await.ok();
     assert!(
-        table.contains("dead-letter") && table.contains("(trap)"),
+        table.contains("paused") && table.contains("trap: "),
         "{table}"
     );
-    http.post(format!("{path}/cancel"))
-        .send()
-        .await
-        .problem(Code::Conflict);
+    let purged = server.cli(&["work", "purge", &class.name]).await;
+    assert_eq!(
+        purged.ok(),
+        "deleted 0 items
+"
+    );
     let address = format!("{}/buggy", class.name);
     server
-        .cli(&["call", "workflows", "cancel", &address, "--force"])
+        .cli(&["work", "cancel", &address, "--force"])
         .await
         .ok();
     assert_eq!(
         saga::outcome(class, &location).await["problem"]["code"],
         "conflict"
     );
+    let purge = ["work", "purge", &address, shown["id"].as_str().unwrap()];
+    assert_eq!(server.cli(&purge).await.ok(), "deleted 1 item\n");
     http.get(&path).send().await.problem(Code::NotFound);
 }
 

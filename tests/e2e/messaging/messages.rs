@@ -191,35 +191,37 @@ async fn timers_are_shown_and_end_with_their_object(server: Server) {
     let class = deploy(&server, "").await;
     let sender = class.object("s");
     let receiver = class.object("r");
-    for key in ["a", "b"] {
+    for key in ["b", "retry"] {
         sender
             .invoke("post", note(&class, &receiver, 1, 3_600_000, Some(key)))
             .await
             .expect(204);
     }
-    let timers = format!("{}/timers", sender.path());
+    let timers = class.path() + "/work?object=s&kind=timer";
     let listed = class.http.get(&timers).send().await.expect(200).json();
     let names: Vec<&Value> = listed["items"]
         .as_array()
         .unwrap()
         .iter()
-        .map(|timer| &timer["name"])
+        .map(|timer| &timer["id"])
         .collect();
-    assert_eq!(names, ["a", "b"]);
+    assert_eq!(names, ["b", "retry"]);
     assert_eq!(
-        (&listed["items"][0]["object"], &listed["items"][0]["method"]),
+        (
+            &listed["items"][0]["receiver"]["object"],
+            &listed["items"][0]["method"]
+        ),
         (&json!("r"), &json!("note"))
     );
     let object = format!("{}/s", class.name);
-    let table = server.cli(&["call", "timers", "ls", &object]).await.ok();
+    let table = server.cli(&["work", "ls", &object]).await.ok();
     assert!(table.contains(&format!("{}/r.note", class.name)), "{table}");
-    server
-        .cli(&["call", "timers", "cancel", &object, "b"])
-        .await
-        .ok();
+    let shown = server.cli(&["work", "show", &object, "retry"]).await.ok();
+    assert!(shown.contains("waiting"), "{shown}");
+    server.cli(&["work", "cancel", &object, "b"]).await.ok();
     class
         .http
-        .delete(format!("{timers}/b"))
+        .post(class.path() + "/work/b/cancel?object=s&kind=timer")
         .send()
         .await
         .problem(Code::NotFound);
@@ -297,7 +299,7 @@ async fn page_of_dead_letters_ends_at_its_size(server: Server) {
         let mut sizes = Vec::new();
         let mut cursor = String::new();
         loop {
-            let path = format!("{}/dead-letters?limit=1000{cursor}", class.path());
+            let path = format!("{}/work?state=dead-letter&limit=1000{cursor}", class.path());
             let page = class.http.get(path).send().await.expect(200).json();
             sizes.push(page["items"].as_array().unwrap().len());
             let Some(next) = page["next"].as_str() else {

@@ -40,7 +40,7 @@ async fn schedule_runs_in_time_and_is_listed(server: Server) {
         "{description}"
     );
     let timers = server
-        .cli(&["call", "timers", "ls", &format!("{}/often", class.name)])
+        .cli(&["work", "ls", &format!("{}/often", class.name)])
         .await
         .ok();
     assert!(
@@ -61,7 +61,7 @@ async fn schedule_runs_in_time_and_is_listed(server: Server) {
     );
     class.redeploy(guests::mailer(), "").await.ok();
     let timers = server
-        .cli(&["call", "timers", "ls", &format!("{}/often", class.name)])
+        .cli(&["work", "ls", &format!("{}/often", class.name)])
         .await
         .ok();
     assert!(!timers.contains("schedule:often"), "{timers}");

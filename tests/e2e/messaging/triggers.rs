@@ -197,7 +197,7 @@ async fn trigger_can_call_a_function(server: Server) {
         .ok();
     class.object("o").put(&json!({ "a": 1 })).send().await.ok();
     let letters = eventually("the function was called", || async {
-        let path = format!("{}/dead-letters", shout.path());
+        let path = format!("{}/work?state=dead-letter", shout.path());
         let page = shout.http.get(path).send().await.expect(200).json();
         page["items"]
             .as_array()
@@ -233,7 +233,7 @@ async fn loops_are_cut(server: Server) {
     let object = class.object("o");
     object.invoke("note", json!({ "n": 1 })).await.expect(204);
     let letter = eventually("the loop is cut", || async {
-        let path = format!("{}/dead-letters", class.path());
+        let path = format!("{}/work?state=dead-letter", class.path());
         let page = class.http.get(path).send().await.expect(200).json();
         page["items"]
             .as_array()

@@ -35,7 +35,11 @@ fn object_is_deleted_after_its_last_write() {
         }
         let timers = class
             .http
-            .get(format!("{}/timers", old.path()))
+            .get(format!(
+                "{}/work?kind=timer&object={}",
+                class.path(),
+                old.id
+            ))
             .send()
             .await
             .expect(200)
@@ -88,7 +92,11 @@ fn field_is_deleted_after_its_last_time() {
         }
         let timers = class
             .http
-            .get(format!("{}/timers", object.path()))
+            .get(format!(
+                "{}/work?kind=timer&object={}",
+                class.path(),
+                object.id
+            ))
             .send()
             .await
             .expect(200)
@@ -135,7 +143,11 @@ fn expiry_of_a_purged_class_deletes_nothing_in_the_next_class() {
 
         server.cli(&["rm", &class.name, "--purge"]).await.ok();
         class.redeploy(guests::mailer(), "").await.expect(201);
-        let inbox = class.http.get(format!("{}/inbox", object.path()));
+        let inbox = class.http.get(format!(
+            "{}/work?kind=message&object={}",
+            class.path(),
+            object.id
+        ));
         assert_eq!(inbox.send().await.expect(200).json()["items"], json!([]));
         object.invoke("bump", json!([])).await.expect(204);
         object.invoke("note", json!([7])).await.expect(204);
@@ -267,7 +279,11 @@ fn expired_field_is_not_read_before_it_is_deleted() {
         eventually("the timers have run", || async {
             let inbox = class
                 .http
-                .get(format!("{}/inbox", object.path()))
+                .get(format!(
+                    "{}/work?kind=message&object={}",
+                    class.path(),
+                    object.id
+                ))
                 .send()
                 .await
                 .expect(200)

@@ -245,7 +245,7 @@ async fn messages_are_counted(kind: Kind) {
     .await;
     class
         .http
-        .post(format!("{}/dead-letters/purge", class.path()))
+        .post(format!("{}/work/purge", class.path()))
         .send()
         .await
         .expect(200);

@@ -259,33 +259,11 @@ async fn class_management(class: &Class) -> Vec<Reply> {
         change_project("rollback").send().await.expect(201),
         http.get(at("/openapi.json")).send().await.expect(200),
         http.get(at("/logs?tail=5")).send().await.expect(200),
-        http.get(at("/dead-letters")).send().await.expect(200),
-        post("/inbox/purge").send().await.expect(200),
-        post("/dead-letters/retry").send().await.expect(200),
-        post("/dead-letters/purge?id=1-2-3")
-            .send()
-            .await
-            .expect(200),
-        http.get(at("/locks?limit=1")).send().await.expect(200),
-        http.get(at("/locks/o")).send().await.expect(404),
-        post("/locks/o/retry?latest=true").send().await.expect(404),
-        post("/locks/o/release").send().await.expect(404),
-        http.get(at("/tasks")).send().await.expect(200),
-        http.get(at("/workflows")).send().await.expect(200),
-        http.get(at("/objects/o/tasks")).send().await.expect(200),
-        http.get(at("/objects/o/workflows"))
-            .send()
-            .await
-            .expect(200),
-        http.get(at("/objects/o/workflows/w"))
-            .send()
-            .await
-            .expect(404),
-        post("/objects/o/tasks/t/cancel").send().await.expect(404),
-        post("/objects/o/workflows/w/cancel")
-            .send()
-            .await
-            .expect(404),
+        http.get(at("/work")).send().await.expect(200),
+        http.get(at("/work/w")).send().await.expect(404),
+        post("/work/w/cancel").send().await.expect(404),
+        post("/work/retry").send().await.expect(200),
+        post("/work/purge?queued=true").send().await.expect(200),
     ]
 }
 
@@ -327,7 +305,7 @@ async fn suspensions(class: &Class) -> [Reply; 4] {
     ]
 }
 
-async fn configuration_timers_and_calls(class: &Class) -> [Reply; 10] {
+async fn configuration_timers_and_calls(class: &Class) -> [Reply; 5] {
     let http = &class.http;
     let at = |rest: &str| format!("{}{rest}", class.path());
     [
@@ -342,15 +320,7 @@ async fn configuration_timers_and_calls(class: &Class) -> [Reply; 10] {
             .json(&json!({ "UNIT": null }))
             .send()
             .await,
-        http.get(at("/objects/o/timers")).send().await.expect(200),
-        http.delete(at("/objects/o/timers/t"))
-            .send()
-            .await
-            .expect(404),
-        http.get(at("/inbox")).send().await.expect(200),
-        http.get(at("/objects/o/inbox")).send().await.expect(200),
-        http.get(at("/objects/o/mailbox")).send().await.expect(200),
-        http.get(at("/objects/o/outcomes?limit=1"))
+        http.get(at("/work?object=o&kind=call&state=done&limit=1"))
             .send()
             .await
             .expect(200),

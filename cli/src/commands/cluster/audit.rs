@@ -192,11 +192,11 @@ mod tests {
         );
         let released = json!({
             "number": 14, "at_ms": 0, "caller": "jwt:alice", "address": "::1", "gateway": null,
-            "operation": "release-lock", "class": "Account", "object": "bob",
+            "operation": "cancel-work", "class": "Account", "object": "bob",
         });
         assert_eq!(
             shown(released),
-            "14 1970-01-01T00:00:00Z jwt:alice release-lock Account/bob from ::1"
+            "14 1970-01-01T00:00:00Z jwt:alice cancel-work Account/bob from ::1"
         );
     }
 }

@@ -17,7 +17,7 @@ use oprc_types::wire::{
     Answer, BeginVerification, BegunVerifications, CatalogRead, ChunkStored, ClassVersions,
     Consistency, Deploy, DeployedClasses, DeploymentPlan, Emitted, Empty, Event, EventPage,
     HandleHttp, HttpResponse, Invocation, Invoke, Invoked, NodeStatus, Op, PayloadForm, PutChunk,
-    QueryCount, QueryPage, ReadChecksum, ReadEvents, ReadLogs, ReplicaStatus, Revision, Tag, Work,
+    QueryCount, QueryPage, ReadChecksum, ReadEvents, ReadLogs, ReplicaStatus, Revision, Tag,
     WorkChanged, WorkPage,
 };
 use tokio::sync::{Semaphore, watch};
@@ -373,14 +373,7 @@ impl FakeHost {
                 })
             }
             Op::CountObjects(_) => Answer::Counted(QueryCount::default()),
-            Op::ListWork(list) => {
-                let named = |id: &String| Work {
-                    id: id.clone(),
-                    ..Work::default()
-                };
-                let items = list.filter.ids.iter().map(named).collect();
-                Answer::Work(WorkPage { items, more: false })
-            }
+            Op::ListWork(_) => Answer::Work(WorkPage::default()),
             Op::ChangeWork(_) => Answer::WorkChanged(WorkChanged {
                 count: 2,
                 ..WorkChanged::default()

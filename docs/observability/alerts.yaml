@@ -175,7 +175,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Messages on {{ $labels.instance }} became dead letters, or paused their workflows"
-          description: "`oprc call dead-letters ls CLASS` lists them with their last errors."
+          description: "`oprc work ls CLASS --state dead-letter` lists them with their last errors."
 
       - alert: OprcWorkflowPaused
         expr: sum(oprc_odgm_paused_workflows) > 0
@@ -190,7 +190,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "A turn on {{ $labels.instance }} has held its object for more than two minutes"
-          description: "Later calls of the object wait or fail. `oprc call locks ls CLASS` shows why the turn is not finished."
+          description: "Later calls of the object wait or fail. `oprc work ls CLASS --kind lock` shows why the turn is not finished."
 
       - alert: OprcTlsNotReloaded
         expr: increase(oprc_gateway_tls_reloads_total{result="failed"}[1h]) > 0

@@ -1,10 +1,11 @@
 import {
   cancelTask,
   config,
+  context,
+  emit,
   FieldList,
   message,
   MethodError,
-  publish,
   signal,
   StepError,
   task,
@@ -61,7 +62,7 @@ export default class Assistant {
 
   /** A task: it runs beside the object for as long as the model writes. */
   static generate(entries: Entry[]): Promise<Answer> {
-    return complete(entries, (token) => publish("token", token));
+    return complete(entries, (token) => emit("token", token));
   }
 
   /** Gets the reply of `generate`: exactly once, also if it has failed or was stopped. */
@@ -94,8 +95,7 @@ export default class Assistant {
     try {
       if (!(await flow.signal<boolean>("decision", { timeout: DAY_MS }))) return show("declined");
       show("paying");
-      const reference = flow.step("reference", () => crypto.randomUUID());
-      show(await flow.task("transfer", Assistant.transfer, reference, payment));
+      show(await flow.task("transfer", Assistant.transfer, payment));
     } catch (error) {
       if (!(error instanceof StepError)) throw error;
       // A transfer without an answer may have taken place.
@@ -103,11 +103,11 @@ export default class Assistant {
     }
   }
 
-  /** A task can run twice. The service pays once, because each attempt has the same `reference`. */
-  static async transfer(reference: string, payment: Payment): Promise<"paid" | "refused"> {
+  /** A task can run twice. The service pays once, because each attempt has the same id. */
+  static async transfer(payment: Payment): Promise<"paid" | "refused"> {
     const response = await fetch(config("PAYMENTS_URL")!, {
       method: "POST",
-      headers: { "content-type": "application/json", "idempotency-key": reference },
+      headers: { "content-type": "application/json", "idempotency-key": context.task!.id },
       body: JSON.stringify(payment),
     });
     if (response.status === 402) return "refused";

@@ -19,7 +19,7 @@ import {
 } from "rolldown";
 
 import { BLOCK_LINES, type SourceTable } from "../src/runtime/stack.js";
-import { instrumented } from "./instrument.js";
+import { inserted, instrumented } from "./instrument.js";
 import { intlModules } from "./intl.js";
 import {
   FETCH_MODULE,
@@ -31,6 +31,7 @@ import {
   sdkModule,
 } from "./platform.js";
 import type { ValueClass } from "./schema.js";
+import type { StepTypes } from "./steps.js";
 
 interface PassOptions {
   /** The code of the module with the exports of the component. */
@@ -39,6 +40,8 @@ interface PassOptions {
   /** The code of the modules that run before `entry`. */
   prelude: string[];
   usesPromises?: boolean;
+  /** Undefined if the project has no workflows. */
+  stepTypes?: StepTypes;
 }
 
 const SDK_SOURCE = dirname(sdkModule("index")) + sep;
@@ -72,7 +75,7 @@ function withRegistrations(code: string, id: string, classes: ValueClass[]): str
   ].join("\n");
 }
 
-function plugin({ entry, classes, prelude, usesPromises }: PassOptions): Plugin {
+function plugin({ entry, classes, prelude, usesPromises, stepTypes }: PassOptions): Plugin {
   const generated = new Map(prelude.map((code, index) => [`${GENERATED}${index}.js`, code]));
   const first = [sdkModule("runtime/globals"), "oprc-sdk:mode", ...generated.keys()];
   generated.set(
@@ -129,11 +132,11 @@ function plugin({ entry, classes, prelude, usesPromises }: PassOptions): Plugin 
       filter: { id: { include: /\.[cm]?[jt]sx?$/, exclude: /node_modules/ } },
       handler(code, id) {
         if (!isOwn(id)) return null;
-        // both keep the numbers of the lines, so the source map remains right
-        return {
-          code: withRegistrations(usesPromises ? instrumented(code, shown(id)) : code, id, classes),
-          map: null,
-        };
+        // The positions of the compiler do not count a byte order mark.
+        const typed = inserted(code.replace(/^\uFEFF/, ""), stepTypes?.get(id) ?? []);
+        const observed = usesPromises ? instrumented(typed, shown(id), Boolean(stepTypes)) : typed;
+        // all three keep the numbers of the lines, so the source map remains right
+        return { code: withRegistrations(observed, id, classes), map: null };
       },
     },
   };
@@ -210,7 +213,7 @@ function sourceTable({ sources, mappings }: SourceMap): SourceTable {
 }
 
 /** Returns the `code` of the bundle, its source `table`, and whether it `usesPromises`. */
-export async function bundle(entry: string, classes: ValueClass[], hasWorkflows: boolean) {
+export async function bundle(entry: string, classes: ValueClass[], stepTypes?: StepTypes) {
   const draft = Object.entries((await pass({ entry, classes, prelude: [] }, false)).modules);
   const codeOf = (isWanted: (id: string) => boolean) =>
     draft.flatMap(([id, { code }]) => (isWanted(id) ? code : [])).join(";\n");
@@ -219,14 +222,14 @@ export async function bundle(entry: string, classes: ValueClass[], hasWorkflows:
   rejectMissingGlobals(codeOf(isOwn), code);
   const words = wordsOf(code);
   // the SDK runs a workflow with promises, also one that is not `async`
-  if (hasWorkflows) words.add("Promise");
+  if (stepTypes) words.add("Promise");
   const { modules, usesPromises } = globalsFor(words);
   const prelude = modules.map(
     (path) =>
       `import * as globals from ${JSON.stringify(path)}; Object.assign(globalThis, globals);`,
   );
   prelude.push(...intlModules(code, codeOf(isOwn)));
-  const chunk = await pass({ entry, classes, prelude, usesPromises }, "hidden");
+  const chunk = await pass({ entry, classes, prelude, usesPromises, stepTypes }, "hidden");
   const table = sourceTable(chunk.map!);
   return {
     code: `${chunk.code}\nfunction oprcSourceTable$() { return ${JSON.stringify(table)}; }`,

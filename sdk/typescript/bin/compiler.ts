@@ -5,7 +5,7 @@
 // cached. Node.js has `module.enableCompileCache` for this only from version 22.
 import { existsSync, readFileSync } from "node:fs";
 import { createRequire } from "node:module";
-import { dirname, join, resolve } from "node:path";
+import { dirname, join, relative, resolve } from "node:path";
 import { Script } from "node:vm";
 
 import type TS from "typescript6";
@@ -39,6 +39,10 @@ export const ts = loaded.exports as typeof TS;
 export function cacheCompiledCode(): void {
   if (!cachedData || script.cachedDataRejected) writeFile(cacheFile, script.createCachedData());
 }
+
+/** A position as `src/index.ts:12`. */
+export const place = (file: TS.SourceFile, position: number): string =>
+  `${relative(".", file.fileName)}:${file.getLineAndCharacterOfPosition(position).line + 1}`;
 
 /** Reads the module `source` and what it imports, with the options of the project. */
 export function createProgram(source: string): TS.Program {

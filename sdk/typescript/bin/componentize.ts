@@ -17,6 +17,7 @@ import { framesOf, located } from "../src/runtime/stack.js";
 import { bundle } from "./bundle.js";
 import { SDK_WIT } from "./project.js";
 import type { ValueClass } from "./schema.js";
+import type { StepTypes } from "./steps.js";
 import { withTypesInInterface } from "./world_types.js";
 
 interface ComponentOptions {
@@ -25,7 +26,8 @@ interface ComponentOptions {
   classes: ValueClass[];
   /** The folder with the world `local:guest/guest`, and the packages that it uses in `deps`. */
   wit: string;
-  hasWorkflows: boolean;
+  /** Undefined if the project has no workflows. */
+  stepTypes?: StepTypes;
   /**
    * Most of the time goes into compiling the engine. This chooses its variant that is a third
    * smaller, and runs more slowly.
@@ -74,10 +76,10 @@ export async function buildComponent({
   entry,
   classes,
   wit,
-  hasWorkflows,
+  stepTypes,
   isDevelopment,
 }: ComponentOptions): Promise<Uint8Array> {
-  const { code, table, usesPromises } = await bundle(entry, classes, hasWorkflows);
+  const { code, table, usesPromises } = await bundle(entry, classes, stepTypes);
   const witPath = mkdtempSync(join(tmpdir(), "oprc-sdk-"));
   try {
     assembleWit(wit, witPath, usesPromises);

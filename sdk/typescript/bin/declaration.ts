@@ -18,7 +18,7 @@ import {
 import { kebab, letters } from "../src/names.js";
 import type { StateSchema } from "../src/state.js";
 import type { Schema } from "../src/values.js";
-import { cacheCompiledCode, createProgram, ts } from "./compiler.js";
+import { cacheCompiledCode, createProgram, place, ts } from "./compiler.js";
 import { declaredErrors, descriptionOf, hasTag, resultDescription } from "./doc_comments.js";
 import {
   Deriver,
@@ -30,9 +30,11 @@ import {
   type ValueClass,
 } from "./schema.js";
 import { outcomeValue, sdkCalls, takesFlow, type SdkCall } from "./sdk_uses.js";
+import { readSteps, type StepTypes } from "./steps.js";
 
 export interface SourceDeclaration extends Declared {
   valueClasses: ValueClass[];
+  stepTypes: StepTypes;
   /** Remarks for the user. */
   notes: string[];
 }
@@ -43,7 +45,7 @@ const TYPES =
  * The functions of the SDK whose first argument names a class, and whose type argument has its
  * methods.
  */
-const CALLING = ["remote", "functions", "message", "request", "call"];
+const CALLING = ["remote", "functions", "message", "call"];
 
 /**
  * Reads the classes with these `names` from the module `source`. `worldFunctions` are the exports
@@ -78,8 +80,15 @@ export function readDeclaration(
   );
   const classes = Object.fromEntries(declared);
   const callees = reader.callees((name) => Object.hasOwn(classes, name));
+  const stepTypes = reader.stepTypes();
   cacheCompiledCode();
-  return { classes, callees, valueClasses: [...reader.valueClasses.values()], notes: reader.notes };
+  return {
+    classes,
+    callees,
+    stepTypes,
+    valueClasses: [...reader.valueClasses.values()],
+    notes: reader.notes,
+  };
 }
 
 class Reader {
@@ -225,6 +234,10 @@ class Reader {
       }
     }
     return callees;
+  }
+
+  stepTypes(): StepTypes {
+    return readSteps(this.#checker, this.#calls);
   }
 
   doc(symbol?: TS.Symbol): string | undefined {
@@ -405,6 +418,3 @@ function checkClashes(subject: string, names: string[]): void {
     seen.set(letters(name), name);
   }
 }
-
-const place = (file: TS.SourceFile, position: number) =>
-  `${relative(".", file.fileName)}:${file.getLineAndCharacterOfPosition(position).line + 1}`;

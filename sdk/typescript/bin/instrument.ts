@@ -1,10 +1,13 @@
 // Passes the promises of the project's own code to src/runtime/with_promises.ts, which explains
-// why.
+// why. For workflows, it also marks the handlers of failures (src/workflow/protection.ts).
 import { parseSync, type ESTree } from "rolldown/utils";
 
 type Node = ESTree.Node;
 /** An export of with_promises.ts. */
-type Observer = "awaited" | "watch" | "watchCalls";
+type Observer = "awaited" | "discard" | "discardResults" | "watch" | "watchCalls";
+export type Insertion = [at: number, text: string];
+/** The code before and after a node. */
+type Wrapper = [before: string, after: string];
 
 /** The function around a node. */
 interface Scope {
@@ -12,6 +15,8 @@ interface Scope {
   isAsync: boolean;
   /** Whether it is written as an argument of a call. */
   isCallback: boolean;
+  /** Whether the node is in one of its `catch` or `finally` blocks. */
+  isInHandler?: boolean;
 }
 
 const CALLS = ["CallExpression", "ChainExpression", "NewExpression"];
@@ -20,7 +25,6 @@ const MAY_IGNORE = [
   "ArrayExpression",
   "AssignmentExpression",
   "ConditionalExpression",
-  "ExpressionStatement",
   "LogicalExpression",
   "VariableDeclarator",
 ];
@@ -57,18 +61,34 @@ function isObservableCall(node: Node): boolean {
   return CALLS.includes(node.type) && callee?.type !== "Super" && nameOf(callee) !== "require";
 }
 
-function mayIgnoreResult(parent: Node): boolean {
-  const callee = calleeOf(parent);
-  const isPush = callee?.type === "MemberExpression" && nameOf(callee.property) === "push";
-  const isVoid = parent.type === "UnaryExpression" && parent.operator === "void";
-  return MAY_IGNORE.includes(parent.type) || isPush || isVoid;
+function callsMethod(node: Node, name: string): boolean {
+  const callee = calleeOf(node);
+  return callee?.type === "MemberExpression" && nameOf(callee.property) === name;
 }
+
+const mayIgnoreResult = (parent: Node) =>
+  MAY_IGNORE.includes(parent.type) || callsMethod(parent, "push");
+
+const discardsResult = (parent: Node) =>
+  parent.type === "ExpressionStatement" ||
+  (parent.type === "UnaryExpression" && parent.operator === "void");
+
+const isForEachCallback = (node: Node, parent: Node) =>
+  callsMethod(parent, "forEach") &&
+  "arguments" in parent &&
+  parent.arguments[0] === node &&
+  node.type !== "SpreadElement";
+
+const isHandler = (node: Node, parent: Node) =>
+  (parent.type === "CatchClause" && parent.body === node) ||
+  (parent.type === "TryStatement" && parent.finalizer === node);
 
 /** The function of the runtime that gets the value of `node`, if any. */
 function observerOf(node: Node, parent: Node, scope: Scope): Observer | undefined {
   if (parent.type === "AwaitExpression") return "awaited";
   if (isFunction(node) && node.async && isArgument(node, parent)) return "watchCalls";
   if (!isObservableCall(node)) return undefined;
+  if (discardsResult(parent)) return "discard";
 
   const isArrowBody = parent.type === "ArrowFunctionExpression" && parent.body === node;
   const isReturned = isArrowBody || parent.type === "ReturnStatement";
@@ -80,40 +100,73 @@ function observerOf(node: Node, parent: Node, scope: Scope): Observer | undefine
   return isArrowBody || scope.isCallback ? "watch" : undefined;
 }
 
+/**
+ * A handler sets the protection while it runs. It restores the outer one at its end and at each
+ * `await`, where the caller of its function may continue.
+ */
+function protectionWrappers(node: Node, parent: Node, { isInHandler }: Scope): Wrapper[] {
+  const enter = " oprcMode$.enterHandler(";
+  const leave = " oprcMode$.setProtection(oprcOuter$";
+  if (isHandler(node, parent)) {
+    if (isInHandler) return [[`{${enter});`, "}"]];
+    return [
+      [`{ const oprcOuter$ = oprcMode$.protection();${enter}); try `, ` finally {${leave}); } }`],
+    ];
+  }
+
+  const wrappers: Wrapper[] = [];
+  if (isInHandler && parent.type === "AwaitExpression") wrappers.push([`${leave}, (`, "))"]);
+  if (isInHandler && node.type === "AwaitExpression") wrappers.push([enter, ")"]);
+  return wrappers;
+}
+
+function scopeWithin(node: Node, parent: Node, scope?: Scope): Scope | undefined {
+  if (isFunction(node)) {
+    const name = functionName(node, parent) ?? scope?.name ?? "";
+    return { name, isAsync: node.async, isCallback: isArgument(node, parent) };
+  }
+  return scope && isHandler(node, parent) ? { ...scope, isInHandler: true } : scope;
+}
+
+/** Insertions at the same position keep their order. */
+export function inserted(code: string, insertions: Insertion[]): string {
+  const sorted = insertions.toSorted(([a], [b]) => a - b);
+  const parts = sorted.map(
+    ([at, text], index) => code.slice(sorted[index - 1]?.[0] ?? 0, at) + text,
+  );
+  return parts.join("") + code.slice(sorted.at(-1)?.[0] ?? 0);
+}
+
 /** Returns the new code of the module `file`. Its lines keep their numbers. */
-export function instrumented(code: string, file: string): string {
+export function instrumented(code: string, file: string, hasWorkflows: boolean): string {
   const { program, errors, module } = parseSync(file, code, { preserveParens: false });
   // the bundler reports syntax errors
   if (errors.length > 0 || !module.hasModuleSyntax) return code;
   const lineStarts = [0, ...[...code.matchAll(/\n/g)].map(({ index }) => index + 1)];
-  const insertions: [at: number, text: string][] = [];
+
+  /** The outermost comes first. */
+  const wrappersOf = (node: Node, parent: Node, scope: Scope): Wrapper[] => {
+    const wrappers = hasWorkflows ? protectionWrappers(node, parent, scope) : [];
+    const observe = (observer: Observer) => {
+      const line = lineStarts.findLastIndex((start) => start <= node.start) + 1;
+      const place = [file, line, scope.name].map((part) => JSON.stringify(part)).join(", ");
+      // with a space, because minified code can have `await(x)`
+      wrappers.push([` oprcMode$.${observer}((`, `), ${place})`]);
+    };
+    if (hasWorkflows && isForEachCallback(node, parent)) observe("discardResults");
+    const observer = observerOf(node, parent, scope);
+    if (observer) observe(observer);
+    return wrappers;
+  };
+
+  const insertions: Insertion[] = [];
   const visit = (node: Node, parent: Node, scope?: Scope): void => {
-    const observer = scope && observerOf(node, parent, scope);
-    // with a space, because minified code can have `await(x)`
-    if (observer) insertions.push([node.start, ` oprcMode$.${observer}((`]);
-
-    const inner = isFunction(node)
-      ? {
-          name: functionName(node, parent) ?? scope?.name ?? "",
-          isAsync: node.async,
-          isCallback: isArgument(node, parent),
-        }
-      : scope;
+    const wrappers = scope ? wrappersOf(node, parent, scope) : [];
+    for (const [before] of wrappers) insertions.push([node.start, before]);
+    const inner = scopeWithin(node, parent, scope);
     for (const child of Object.values(node).flat()) if (isNode(child)) visit(child, node, inner);
-
-    if (!observer) return;
-    const line = lineStarts.findLastIndex((start) => start <= node.start) + 1;
-    insertions.push([
-      node.end,
-      `), ${JSON.stringify(file)}, ${line}, ${JSON.stringify(scope.name)})`,
-    ]);
+    for (const [, after] of wrappers.toReversed()) insertions.push([node.end, after]);
   };
   for (const statement of program.body) visit(statement, program);
-
-  insertions
-    .sort(([a], [b]) => a - b)
-    .push([code.length, '\n;import * as oprcMode$ from "oprc-sdk:mode";']);
-  return insertions
-    .map(([at, text], index) => code.slice(insertions[index - 1]?.[0] ?? 0, at) + text)
-    .join("");
+  return `${inserted(code, insertions)}\n;import * as oprcMode$ from "oprc-sdk:mode";`;
 }

@@ -56,7 +56,7 @@ async function compile(wit: string, source: string, names: string[], world?: Wor
     import("./declaration.js"),
     import("./componentize.js"),
   ]);
-  const { classes, callees, valueClasses, notes } = readDeclaration(
+  const { classes, callees, stepTypes, valueClasses, notes } = readDeclaration(
     source,
     names,
     world && [...world.keys()],
@@ -79,7 +79,7 @@ async function compile(wit: string, source: string, names: string[], world?: Wor
     entry: entry(source, { classes, callees }),
     classes: valueClasses,
     wit,
-    hasWorkflows,
+    stepTypes: hasWorkflows ? stepTypes : undefined,
     isDevelopment,
   });
   return { classes, bytes };

@@ -18,6 +18,8 @@ export interface SdkCall {
   node: TS.CallExpression;
 }
 
+/** The methods of a flow that the build reads also if they have no type arguments. */
+const READ_METHODS = ["continueAsNew", "signal", "step", "task"];
 const SDK_DECLARATIONS = realpathSync(dirname(sdkModule("index")));
 
 /** The name under which the SDK declares a symbol; undefined for the symbols of other files. */
@@ -33,7 +35,7 @@ export function sdkName(symbol: TS.Symbol | undefined): string | undefined {
  */
 function mayCallSdk({ typeArguments, expression }: TS.CallExpression): boolean {
   if (typeArguments || ts.isIdentifier(expression)) return true;
-  return ts.isPropertyAccessExpression(expression) && expression.name.text === "task";
+  return ts.isPropertyAccessExpression(expression) && READ_METHODS.includes(expression.name.text);
 }
 
 export function sdkCalls(checker: TS.TypeChecker, files: TS.SourceFile[]): SdkCall[] {

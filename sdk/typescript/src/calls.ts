@@ -1,4 +1,4 @@
-import { carrierSignature, Declaration } from "./declaration.js";
+import { Declaration, type MethodTypes } from "./declaration.js";
 import { CallError, named, ValueError } from "./errors.js";
 import { host } from "./host.js";
 import type { DueTime, InvokeError, ObjectRef, Option } from "./imports.js";
@@ -7,10 +7,20 @@ import type { Later, Remote } from "./method_types.js";
 import { kebab } from "./names.js";
 import { noteWrite, saveBeforeEffect, type GuestClass } from "./state.js";
 import { own } from "./values.js";
-import { errorFromJson, fromJsonText, parseSignature, toJsonText, type Signature } from "./wit.js";
+import { errorFromJson, fromJsonText, toJsonText, type Signature } from "./wit.js";
 
 /** When a message is due: now, after some milliseconds, or at a time. */
 export type Due = { delay?: number; at?: never } | { at?: Date; delay?: never };
+
+/** Asks for the reply to a message. Such a message is due at once. */
+export type ReplyOptions = {
+  /** The public method of this object that gets the {@link Outcome}, exactly once. */
+  reply: string;
+  /** The key of the outcome. By default it is the exported name of the called method. */
+  key?: string;
+  delay?: never;
+  at?: never;
+};
 
 export type TaskOptions = {
   /**
@@ -66,6 +76,8 @@ export class Call {
   /** The name in WIT. */
   readonly method: string;
   readonly payload: Uint8Array<ArrayBuffer>;
+  /** The types that the caller has declared, if the build has seen them. */
+  readonly types: MethodTypes | undefined;
   #signature: Signature | undefined;
 
   /**
@@ -79,18 +91,18 @@ export class Call {
     signature: Option<string>,
     args: unknown[],
   ) {
-    const parsed = signature
-      ? parseSignature(signature)
-      : own(own(declaration.classes, className)?.methods, name)?.signature;
-    const types = declaration.types(className, name);
-    this.#signature = parsed && declaration.join(parsed, types);
-    this.method = parsed?.name ?? name.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
+    const { method, types, joined, sent } = declaration.callee(className, name, signature);
+    this.method = method;
+    this.types = types;
+    this.#signature = joined;
 
-    // Without a signature, the types that the caller has declared still select the members.
-    const sent =
-      this.#signature ?? (types && declaration.join(carrierSignature(name, types), types));
     const text = named(name, () => (sent ? argumentsText(sent, args) : stringify(plain(args))));
     this.payload = toBytes(text);
+  }
+
+  /** Without a signature, the result is plain JSON. */
+  get hasSignature(): boolean {
+    return this.#signature !== undefined;
   }
 
   /** The result has bytes that are not JSON, unless the caller asks for that. */
@@ -145,20 +157,22 @@ export function propagateCalleeError(uncaught: unknown): void {
 
 /** The methods of a class, which pass a {@link Call} to `send`. */
 export function methodsOf<Stub>(className: string, deliver: (call: Call) => unknown): Stub {
-  return methods((name, args) => {
-    const signature =
-      host("objects").signature(className, name) ??
-      host("objects").signature(className, kebab(name));
-    const declared = declaredName(className);
-    const exported = own(project.classes, declared)?.methods;
-    // The host would accept a message or timer, and fail only when it is due.
-    if (!signature && exported && !own(exported, name)) {
-      throw new TypeError(
-        `${className}.${name} cannot be called: it must be a public method, and be listed in wit/world.wit if that exists`,
-      );
-    }
-    return deliver(new Call(project, declared, name, signature, args));
-  });
+  return methods((name, args) => deliver(callOf(className, name, args)));
+}
+
+/** The {@link Call} of a public method of a class. */
+export function callOf(className: string, name: string, args: unknown[]): Call {
+  const signature =
+    host("objects").signature(className, name) ?? host("objects").signature(className, kebab(name));
+  const declared = declaredName(className);
+  const exported = own(project.classes, declared)?.methods;
+  // The host would accept a message or timer, and fail only when it is due.
+  if (!signature && exported && !own(exported, name)) {
+    throw new TypeError(
+      `${className}.${name} cannot be called: it must be a public method, and be listed in wit/world.wit if that exists`,
+    );
+  }
+  return new Call(project, declared, name, signature, args);
 }
 
 function result(target: string, call: Call, invoke: Invoke): unknown {
@@ -213,32 +227,30 @@ function ownObject(what: string): ObjectRef {
 /**
  * Sends a durable message: the method runs later, exactly once, if this method succeeds. For
  * example `message<Stock>("Stock", "apple", { delay: 60_000 }).release(3)`.
+ *
+ * With `{ reply: "released" }`, that method of this object gets the {@link Outcome}.
  */
-export function message<T>(className: string, id: string, due?: Due): Later<T>;
+export function message<T>(
+  className: string,
+  id: string,
+  options?: (Due & { reply?: never; key?: never }) | ReplyOptions,
+): Later<T>;
 
 /**
  * Sends a message to this object. That is how a method starts a workflow:
  * `message<Order>().checkout(items)`.
  */
 export function message<T>(): Later<T>;
-export function message<T>(...args: [] | [string, string, Due?]): Later<T> {
-  if (args.length === 0) return send(ownObject("messages"));
-  const [className, id, due] = args;
-  return send({ class: className, id }, due);
-}
-
-/**
- * Sends a message that gets exactly one reply:
- * `request<Stock>("Stock", "apple", { reply: "reserved" }).reserve(3)`. The public method `reply`
- * of this object gets the {@link Outcome} with this `key`, which by default is the exported name of
- * the called method.
- */
-export function request<T>(
-  className: string,
-  id: string,
-  { reply, key }: { reply: string; key?: string },
+export function message<T>(
+  ...args: [] | [string, string, (Due & { reply?: string; key?: string })?]
 ): Later<T> {
+  if (args.length === 0) return send(ownObject("messages"));
+  const [className, id, { reply, key, ...due } = {}] = args;
   const to = { class: className, id };
+  if (reply === undefined) return send(to, due);
+  if (dueOf(due).tag !== "now") {
+    throw new TypeError("a message with a reply is due at once; to delay it, send it from a timer");
+  }
   return methodsOf(className, (call) =>
     host("messages").request(to, call.method, call.payload, replyName(reply), key ?? call.method),
   );

@@ -1,3 +1,4 @@
+import { noteAccess } from "./access.js";
 import { named } from "./errors.js";
 import { host } from "./host.js";
 import { plain, stringify, toBytes } from "./json.js";
@@ -6,8 +7,18 @@ import { plain, stringify, toBytes } from "./json.js";
 export const context: {
   /** The class and the id of this object; undefined in a function or task. */
   readonly self: { class: string; id: string } | undefined;
-  /** In a task: the object that has started it, its key, and the number of this attempt, from 1. */
-  readonly task: { owner: { class: string; id: string }; key: string; attempt: number } | undefined;
+  /** The running task; undefined in any other method. */
+  readonly task:
+    | {
+        /** The object that has started it. */
+        owner: { class: string; id: string };
+        /** Unique in the cluster, and the same in all attempts: the base for idempotency keys. */
+        id: string;
+        key: string;
+        /** The number of this attempt, from 1. */
+        attempt: number;
+      }
+    | undefined;
   /** The id of the call, which is the same in each retry. */
   readonly invocationId: string;
   /** The authenticated caller, such as `key:shop`. */
@@ -48,6 +59,7 @@ export const context: {
  * with this name.
  */
 export function config(name: string): string | undefined {
+  noteAccess(`config("${name}")`);
   return host("config").get(name) ?? undefined;
 }
 
@@ -62,22 +74,19 @@ function eventOf(topic: string, value: unknown): [topic: string, payload: Uint8A
 
 /**
  * Publishes an event with this method's changes. A `Uint8Array` is sent as it is, any other value
- * as JSON.
+ * as JSON. A task sends it at once, to the event streams and WebSockets of its object.
  */
 export function emit(topic: string, value: unknown): void {
-  host("events").emit(...eventOf(topic, value));
+  sendEvent(...eventOf(topic, value));
 }
 
-/**
- * In a task: sends a value to the event streams and WebSockets of its object at once. It is encoded
- * as by {@link emit}.
- */
-export function publish(topic: string, value: unknown): void {
-  host("tasks").publish(...eventOf(topic, value));
+function sendEvent(topic: string, payload: Uint8Array): void {
+  if (host("tasks").current()) host("tasks").publish(topic, payload);
+  else host("events").emit(topic, payload);
 }
 
 function sendMessage(topic: string, data: string | Uint8Array): void {
-  if (typeof data === "string") host("events").emit(topic, toBytes(data));
+  if (typeof data === "string") sendEvent(topic, toBytes(data));
   else if (data instanceof Uint8Array) emit(topic, data);
   else {
     throw new TypeError(

@@ -22,6 +22,7 @@ import {
 } from "./values.js";
 import {
   ANY_ERROR,
+  parseSignature,
   type Param,
   type RecordMember,
   type ScalarKind,
@@ -171,12 +172,25 @@ interface Scope {
   textCodecs: Map<Schema, TextCodec>;
 }
 
+/** What all calls of one method have in common. */
+export interface Callee {
+  /** The name in WIT. */
+  method: string;
+  types?: MethodTypes;
+  /** Its signature with these types. */
+  joined?: Signature;
+  /** The signature for the arguments. */
+  sent?: Signature;
+}
+
 /** The methods that a project declares or calls. */
 export class Declaration {
   readonly classes: Declared["classes"];
   readonly callees: Declared["callees"];
   readonly constructors: ValueClasses;
   #textCodecs = new Map<Schema, TextCodec>();
+  /** The replay of a workflow can prepare thousands of calls of one method. */
+  #prepared = new Map<string, Callee>();
 
   /** `constructors` are the classes of values, by their names in the schemas. */
   constructor(
@@ -209,6 +223,28 @@ export class Declaration {
   exported(className: string, name: string): Signature | undefined {
     const { signature, types } = this.classes[className].methods[name];
     return signature && this.join({ ...signature, err: ANY_ERROR }, types);
+  }
+
+  /** Prepares the calls of a method. `signature` is the text of the host, if it has one. */
+  callee(className: string, name: string, signature?: string | null): Callee {
+    const key = `${className} ${name} ${signature}`;
+    const known = this.#prepared.get(key);
+    if (known) return known;
+
+    const parsed = signature
+      ? parseSignature(signature)
+      : own(own(this.classes, className)?.methods, name)?.signature;
+    const types = this.types(className, name);
+    const typed = parsed && this.join(parsed, types);
+    const callee = {
+      method: parsed?.name ?? name.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`),
+      types,
+      joined: typed,
+      // Without a signature, the types that the caller has declared still select the members.
+      sent: typed ?? (types && this.join(carrierSignature(name, types), types)),
+    };
+    this.#prepared.set(key, callee);
+    return callee;
   }
 
   /** Returns a signature of wit.ts with the `types` of its method. */

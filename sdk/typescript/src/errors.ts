@@ -45,8 +45,8 @@ export class CallError extends Error {
 }
 
 /**
- * Why a step has no result. Its `code` can also be `cancelled`, or `timeout` for a signal. If it is
- * not caught, the workflow fails.
+ * Why a step has no result. Its `code` is `function-error`, `timeout` or `cancelled`; after any
+ * other failure, the host repeats the step. If it is not caught, the workflow fails.
  */
 export class StepError extends CallError {
   /** The name of the step. */

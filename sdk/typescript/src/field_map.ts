@@ -88,6 +88,14 @@ export class FieldMap<V> implements Iterable<[string, V]> {
   }
 
   /**
+   * Forgets the values that were handed out, after a `flush`.
+   * @internal
+   */
+  static unload<V>(map: FieldMap<V>): void {
+    map.#known.clear();
+  }
+
+  /**
    * Reads an entry that does not have the type of the others.
    * @internal
    */

@@ -31,7 +31,7 @@ let imports: ProvidedImports = {
     count: unavailable,
     signature: () => undefined,
   },
-  tasks: { start() {}, cancel() {}, current: () => undefined, publish() {} },
+  tasks: { start() {}, cancel() {}, current: () => undefined },
   workflows: { signal() {}, cancel() {} },
 };
 

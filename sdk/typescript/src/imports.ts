@@ -1,4 +1,5 @@
 import type { ErrorCode, FailureCode } from "./error_codes.js";
+import type { Flow } from "./method_types.js";
 
 // The interfaces of wit/odgm.wit and wit/config.wit as QuickJS presents them, as far as the SDK
 // uses them.
@@ -109,20 +110,31 @@ export interface Objects {
 export interface Tasks {
   start(name: string, payload: Uint8Array, key: Option<string>, reply: Option<string>): void;
   cancel(key: string): void;
-  current(): Option<{ owner: ObjectRef; key: string; attempt: number }>;
+  current(): Option<{ owner: ObjectRef; id: string; key: string; attempt: number }>;
   publish(topic: string, payload: Uint8Array): void;
 }
 
 export interface Workflows {
   id(): string;
+  enter(): void;
+  noteAccess(description: string): void;
   beginStep(name: string): Option<Uint8Array>;
   endStep(value: Uint8Array): void;
   call(name: string, to: ObjectRef, method: string, payload: Uint8Array): void;
   runTask(name: string, task: string, payload: Uint8Array): void;
   sleep(name: string, until: DueTime): void;
   awaitSignal(name: string, signal: string, timeout: Option<bigint>): void;
+  limit(name: string, attempts: Option<number>, timeout: Option<bigint>): void;
+  shield(name: string): void;
   next(): { step: string; outcome: Result<Uint8Array, HostFailure> };
+  setAside(name: string): void;
+  resume(name: string): void;
   abandon(name: string): void;
+  patched(name: string): boolean;
+  removed(name: string): void;
+  renamed(oldName: string, newName: string): void;
+  rejectValue(name: string, detail: string): never;
+  continueAsNew(payload: Uint8Array): never;
   propagate(name: string): void;
   signal(name: string, payload: Uint8Array, workflow: Option<string>): void;
   cancel(workflow: Option<string>): void;
@@ -136,6 +148,9 @@ export interface Runtime {
     onError: (error: unknown) => T,
   ): T | Promise<T>;
   fail(error: unknown, prefix?: string): never;
+  failIfUnhandled(isIgnored: (error: unknown) => boolean): void;
+  locate(description: string): string;
+  runWorkflow(name: string, method: (flow: Flow) => unknown): Promise<unknown>;
   whenIdle(proceed: () => boolean): Promise<void>;
 }
 

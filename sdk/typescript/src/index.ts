@@ -37,17 +37,16 @@ export {
   functions,
   message,
   remote,
-  request,
   task,
   timer,
 } from "./calls.js";
-export { config, context, emit, publish, socket } from "./context.js";
+export { config, context, emit, socket } from "./context.js";
 export { FieldList } from "./field_list.js";
 export { FieldMap } from "./field_map.js";
 export { count, find } from "./query.js";
-export { cancelWorkflow, cancelWorkflows, signal } from "./workflow.js";
+export { cancelWorkflow, cancelWorkflows, signal } from "./signals.js";
 
-export type { Due, TaskOptions } from "./calls.js";
+export type { Due, ReplyOptions, TaskOptions } from "./calls.js";
 export type { ErrorCode, FailureCode } from "./error_codes.js";
 export type {
   Change,
@@ -58,6 +57,7 @@ export type {
   Passed,
   Remote,
   Step,
+  StepOptions,
   Steps,
 } from "./method_types.js";
 export type { Failure, Outcome, Success } from "./outcome.js";

@@ -80,7 +80,7 @@ const LONG_INTEGER = /^-?\d{16,}$/;
 
 /** Parses JSON. An integer beyond 2^53 becomes a `bigint`, because a `number` could round it. */
 export function parse(text: string): Json {
-  if (text.length < 16 || !/\d{16}/.test(text)) return JSON.parse(text);
+  if (text.length < 16 || text[0] === '"' || !/\d{16}/.test(text)) return JSON.parse(text);
   // such an integer becomes a string that begins with NUL; other strings that begin so get a second
   // one, but names of members do not
   const marked = text.replace(TOKEN, (token, at) => {

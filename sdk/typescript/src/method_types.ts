@@ -74,6 +74,21 @@ export type Steps<T> = {
 export interface Step<T> extends Promise<T> {
   /** Its name. */
   readonly step: string;
+
+  /**
+   * Gives up the step, so that the workflow can end without awaiting it. A task or child workflow
+   * is cancelled, and no signal is taken. The call of a method still gets its first attempt.
+   */
+  abandon(): void;
+}
+
+/** The name of a call or task, with its limits. */
+export interface StepOptions {
+  name: string;
+  /** After this many failed attempts, the step pauses until an operator retries it. */
+  attempts?: number;
+  /** The milliseconds for all attempts together. Then the step fails with `timeout`. */
+  timeout?: number;
 }
 
 /**
@@ -82,6 +97,8 @@ export interface Step<T> extends Promise<T> {
  *
  * After each wait, the method runs again from its beginning, and the steps that have ended return
  * their recorded results. So each step needs a name of its own. `Promise.all` waits for several.
+ * Each step must be awaited or abandoned before the workflow returns.
+ *
  * The changes of a workflow are stored also if it throws a `MethodError`.
  */
 export interface Flow {
@@ -90,8 +107,8 @@ export interface Flow {
 
   /**
    * Runs `body` once, and records its result or its {@link MethodError}. Before its last wait, a
-   * workflow can change state, emit and send only here. Also read state, the time and random
-   * numbers here. The result cannot contain instances of your own classes.
+   * workflow can use its state and configuration, emit and send only here. The result is a copy,
+   * and cannot contain instances of your own classes.
    */
   step<T>(name: string, body: () => T extends PromiseLike<unknown> ? never : T): T;
 
@@ -99,11 +116,11 @@ export interface Flow {
    * Calls a method or workflow of any object, exactly once:
    * `await flow.call<Stock>("reserve", "Stock", "apple").take(3)`.
    */
-  call<T>(name: string, className: string, id: string): Steps<T>;
+  call<T>(name: string | StepOptions, className: string, id: string): Steps<T>;
 
   /** Runs a static method of this class as a {@link task}. */
   task<A extends unknown[], R>(
-    name: string,
+    name: string | StepOptions,
     method: (...args: A) => R,
     ...args: NoInfer<A>
   ): Step<Awaited<R>>;
@@ -113,15 +130,40 @@ export interface Flow {
 
   /**
    * Takes the oldest {@link signal} with this name, or fails after `timeout` milliseconds. `step`
-   * is the name of the step, by default that of the signal. `T` is not checked.
+   * is the name of the step, by default that of the signal. A value that is no `T` pauses the
+   * workflow.
    */
   signal<T = unknown>(name: string, options?: { timeout?: number; step?: string }): Step<T>;
 
   /**
-   * Waits for the step that ends first. The others are given up: a task is cancelled, no signal is
-   * taken, and a call goes on.
+   * Waits for the step that ends first. The others are set aside: they take no signal and repeat
+   * no failed attempt, until they are awaited or raced again.
    */
   race<S extends Step<unknown>[]>(
     ...steps: S
   ): Promise<{ step: string; value: Awaited<S[number]> }>;
+
+  /**
+   * Runs `body`, whose steps a cancellation does not stop. Calls and tasks in `catch` and `finally`
+   * blocks have this protection anyway.
+   */
+  compensate<T>(body: () => T): T;
+
+  /**
+   * Whether this workflow takes the new path of the change with this name: false if it has passed
+   * this place in older code.
+   */
+  patched(name: string): boolean;
+
+  /** Stands where older code had this step. If the workflow has begun it, it is abandoned. */
+  removed(name: string): void;
+
+  /** Stands before the step `newName`, which continues the step `oldName` or gets its outcome. */
+  renamed(oldName: string, newName: string): void;
+
+  /**
+   * Forgets all steps, and runs the method again with these arguments. The workflow keeps its id,
+   * its caller and its waiting signals.
+   */
+  continueAsNew(...args: unknown[]): never;
 }

@@ -62,6 +62,13 @@ export class Property {
     }
   }
 
+  /** Makes the next use read the field again, which gives new objects. */
+  unload(): void {
+    // These values are not in the field, so `load` takes them from here.
+    if (this.hasUnstoredInitial()) this.value = this.#type.parse(this.#text!);
+    this.state = "unused";
+  }
+
   /** Writes the field if the value has changed. */
   saveChange(): void {
     if (this.state === "unused") return;

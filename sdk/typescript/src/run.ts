@@ -1,3 +1,4 @@
+import { watchedFields } from "./access.js";
 import { propagateCalleeError } from "./calls.js";
 import type { MethodMarks } from "./declaration.js";
 import { MethodError, named, shown, ValueError } from "./errors.js";
@@ -10,7 +11,6 @@ import {
   type Signature,
   type WitType,
 } from "./wit.js";
-import { runWorkflow } from "./workflow.js";
 
 /**
  * A class or an instance. The build has checked that it has the methods that the component exports.
@@ -37,13 +37,14 @@ export function run(
     if (task) {
       return (model.Class as GuestClass & Receiver)[name](...checkedArguments(signature, args));
     }
+    const fields = workflow ? watchedFields(host("fields")) : host("fields");
     // a function runs without an object
-    state = host("context").self() ? new ObjectState(model, host("fields")) : undefined;
+    state = host("context").self() ? new ObjectState(model, fields) : undefined;
     const instance = (state?.instance ?? model.withoutObject()) as Receiver;
     setRunning(state);
     const values = checkedArguments(signature, args);
     return workflow
-      ? runWorkflow((flow) => instance[name](flow, ...values))
+      ? host("runtime").runWorkflow(name, (flow) => instance[name](flow, ...values))
       : instance[name](...values);
   };
   const onResult = ending((value) => {

@@ -63,6 +63,9 @@ export function setRunning(state: ObjectState | undefined): void {
  */
 export const saveBeforeEffect = (): void => running?.save();
 
+/** Forgets the values that the running method has loaded. They must have been saved. */
+export const unloadState = (): void => running?.unload();
+
 /** The method does something that makes its object exist, such as setting a timer. */
 export const noteWrite = (): void => running?.noteWrite();
 
@@ -284,6 +287,17 @@ export class ObjectState {
 
     this.#loadMissing(this.#properties);
     for (const property of this.#properties) property.saveInitial();
+  }
+
+  /** Forgets the loaded values after a `save`. The next one has no work until they are used. */
+  unload(): void {
+    for (const property of this.#properties) {
+      // `save` would load a deleted property again.
+      if (Object.hasOwn(this.instance, property.name)) property.unload();
+    }
+    for (const { attached } of this.#collections) FieldMap.unload(entriesOf(attached));
+    this.#isWritten = false;
+    this.#fields.writes = 0;
   }
 
   #addProperty(property: Property): void {

@@ -37,15 +37,15 @@ export type Tested<T> = {
 export interface WorkflowHandle<R> {
   /** The id of its asynchronous call. */
   readonly id: string;
-  /** Waits for its end, for up to 30 seconds. Throws a `CallError` if it has failed. */
+  /** Waits for its end, for up to 30 seconds. Throws a `CallError` if it has failed or paused. */
   result(): Promise<R>;
   /** A workflow that waits is `running`. */
-  state(): Promise<"pending" | "running" | "done" | "failed">;
+  state(): Promise<"pending" | "running" | "paused" | "done" | "failed">;
   /** Lets the steps that it waits for fail with `cancelled`. */
   cancel(): Promise<void>;
 }
 
-/** What a method has emitted, or a `task` has published. */
+/** What a method or a `task` has emitted. */
 export type Emitted = { topic: string; payload: unknown; task?: { key: string; attempt: number } };
 
 /** Where a test can let the server crash. */
@@ -69,7 +69,7 @@ type Send = (path: string, options?: RequestOptions) => Promise<string>;
 type Problem = { code: ErrorCode; detail: string; error?: Json; backtrace?: string };
 type Invocation = {
   id: string;
-  state: "pending" | "running" | "done" | "failed";
+  state: "pending" | "running" | "paused" | "done" | "failed";
   result?: Json;
   problem?: Problem;
 };
@@ -229,7 +229,7 @@ export class TestServer {
   }
 
   /**
-   * What an object has emitted and published, from the beginning. It waits for more until the loop
+   * What an object and its tasks have emitted, from the beginning. It waits for more until the loop
    * is left.
    */
   async *events(className: string, id: string): AsyncGenerator<Emitted, void> {

@@ -282,7 +282,18 @@ export const fromJsonText = (type: WitType, text: string): unknown =>
 
 const fromJson = (type: WitType, json: Json): unknown => decoded(type, readJson(type, json));
 
-/** The host has written `json` from a value of the type. */
+/** The type of JSON that the host writes for a kind. */
+const JSON_TYPES: Partial<Record<string, string>> = Object.fromEntries(
+  Object.entries({
+    boolean: ["bool"],
+    number: ["u8", "u16", "u32", "u64", "s8", "s16", "s32", "s64", "f32", "f64"],
+    string: ["string", "char", "enum", "bytes"],
+    array: ["list", "tuple", "flags"],
+    object: ["record"],
+  }).flatMap(([type, kinds]) => kinds.map((kind) => [kind, type])),
+);
+
+/** Throws if `json` has another type, as the recorded result of an earlier version can. */
 function readJson(type: WitType, json: Json): unknown {
   const { kind, of } = type;
   const cases = casesOf(type);
@@ -290,6 +301,10 @@ function readJson(type: WitType, json: Json): unknown {
     const tag = json === null ? "none" : typeof json === "string" ? json : Object.keys(json)[0];
     const [, payload] = cases.find(([name]) => name === tag)!;
     return payload ? { tag, val: fromJson(payload, (json as JsonObject)[tag]) } : { tag };
+  }
+  const expected = JSON_TYPES[kind];
+  if (expected && expected !== typeOfJson(json)) {
+    throw new ValueError(`expected ${expected}, found ${shown(json)}`);
   }
   switch (kind) {
     case "u64":
@@ -302,7 +317,7 @@ function readJson(type: WitType, json: Json): unknown {
     case "bytes":
       return fromBase64(json as string);
     case "option":
-      return json === null ? type.none : fromJson(of[0], json);
+      return json == null ? type.none : fromJson(of[0], json);
     case "list":
       return (json as Json[]).map((item) => fromJson(of[0], item));
     case "tuple":

@@ -33,6 +33,7 @@ beforeEach(() => {
   signature = undefined;
   setHost({
     context: { self: () => ({ class: "Order", id: "7" }) },
+    tasks: { current: () => undefined },
     events: { emit: record("emit") },
     fields: { expire: record("expire") },
     messages: { send: record("send"), cancel: record("cancel") },

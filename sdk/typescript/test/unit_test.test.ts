@@ -8,9 +8,7 @@ import {
   context,
   emit,
   message,
-  publish,
   remote,
-  request,
   signal,
   task,
   timer,
@@ -21,10 +19,9 @@ test("messages, events, tasks and signals have no effect, and calls fail", () =>
   message<Untyped>("Stock", "apple").release(3);
   timer<Untyped>("expiry", { delay: 1000 }).expire();
   emit("paid", 5);
-  request<Untyped>("Stock", "apple", { reply: "taken" }).take(3);
+  message<Untyped>("Stock", "apple", { reply: "taken" }).take(3);
   task((text: string) => assert.fail(text), { key: "job", reply: "done" })("the task has run");
   cancelTask("job");
-  publish("token", "a");
   signal("shipped");
   cancelWorkflows();
   assert.equal(context.caller, undefined);

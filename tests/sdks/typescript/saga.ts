@@ -1,11 +1,12 @@
-// The class of the scenarios for tasks, requests and workflows, which all SDKs share.
+// The class of the scenarios for tasks, replies and workflows, which all SDKs share.
 import {
   cancelTask,
   cancelWorkflows,
+  config,
   context,
+  emit,
+  message,
   MethodError,
-  publish,
-  request,
   signal,
   StepError,
   task,
@@ -13,6 +14,10 @@ import {
 import type { Flow, Outcome } from "oprc-sdk";
 
 const EDITION: string = "v1";
+const DAY_MS = 86_400_000;
+
+const isNew = () => EDITION.endsWith("2");
+const stamp = () => `${Date.now()} ${Math.random()} ${crypto.randomUUID()}`;
 
 /** The tests deploy the class under several names. */
 const call = (flow: Flow, step: string, peer: string) =>
@@ -21,6 +26,7 @@ const call = (flow: Flow, step: string, peer: string) =>
 export default class Saga {
   count = 0;
   log: string[] = [];
+  ballast: string[] = [];
 
   note(text: string): string {
     if (text === "bad") throw new MethodError("refused");
@@ -47,19 +53,27 @@ export default class Saga {
   }
 
   static async work(mode: string): Promise<string> {
-    const { attempt } = context.task!;
+    const { attempt, id } = context.task!;
+    if (mode.startsWith("pay ")) return pay(mode.slice("pay ".length), attempt);
     switch (mode) {
       case "ok":
-        publish("token", "a");
-        publish("token", "b");
+        emit("token", "a");
+        emit("token", "b");
         return "done";
       case "refuse":
         throw new MethodError("refused");
       case "flaky":
         if (attempt === 1) throw new Error("a bug in the first attempt");
         return `attempt ${attempt}`;
+      case "bug":
+        if (!isNew()) throw new Error("a bug");
+        return "fixed";
+      case "id":
+        emit("token", id);
+        if (attempt === 1) throw new Error("a bug in the first attempt");
+        return id;
       default:
-        return String(await publishLines(mode));
+        return String(await emitLines(mode));
     }
   }
 
@@ -72,7 +86,7 @@ export default class Saga {
   }
 
   ask(peer: string, text: string): void {
-    request<Saga>(context.self!.class, peer, { key: "ask", reply: "finished" }).note(text);
+    message<Saga>(context.self!.class, peer, { key: "ask", reply: "finished" }).note(text);
   }
 
   finished(outcome: Outcome<string>): void {
@@ -122,6 +136,125 @@ export default class Saga {
     return [...both, first.value, again].join(",");
   }
 
+  async limited(flow: Flow, mode: string, attempts: number, timeout: number): Promise<string> {
+    return flow.task({ name: "charge", attempts, timeout }, Saga.work, mode);
+  }
+
+  async replayed(flow: Flow, peer: string): Promise<string> {
+    const before = stamp();
+    console.log("before the wait");
+    const first = [before, flow.step("inside", stamp), stamp()].join(",");
+    await call(flow, "first", peer).note(first);
+    await flow.signal("go");
+    console.log("after the wait");
+    const second = stamp();
+    await call(flow, "second", peer).note(second);
+    return `${first},${second}`;
+  }
+
+  async changed(flow: Flow, peer: string, how: string): Promise<string> {
+    switch (how) {
+      case "arguments":
+        await call(flow, "charge", peer).note(EDITION);
+        break;
+      case "shape":
+        try {
+          if (isNew()) flow.step("quote", () => "one").toUpperCase();
+          else flow.step("quote", () => 1).toFixed();
+        } catch {
+          return "caught";
+        }
+        break;
+      case "unknown":
+      case "renamed":
+        if (isNew() && how === "renamed") flow.renamed("charge", "pay");
+        await call(flow, isNew() ? "pay" : "charge", peer).note("charge");
+        break;
+      case "removed":
+        if (isNew()) flow.removed("charge");
+        else await call(flow, "charge", peer).note("charge");
+        break;
+      default:
+        if (isNew() && flow.patched("audit")) await call(flow, "audit", peer).note("audit");
+    }
+    await flow.signal("go");
+    return EDITION;
+  }
+
+  async rounds(flow: Flow, how: string, left: number): Promise<string> {
+    for (const round of [0, 1]) {
+      const job = await flow.signal<string>("job", { step: `take ${round}` });
+      flow.step(`do ${round}`, () => this.log.push(job));
+    }
+    if (left === 1) return flow.id;
+    if (how === "new") return flow.continueAsNew(how, left - 1);
+    message<Saga>().rounds(how, left - 1);
+    return "handed over";
+  }
+
+  async approval(flow: Flow, how: string): Promise<string> {
+    const reused = how === "reused" ? flow.signal<string>("approve") : undefined;
+    for (let round = 0; ; round++) {
+      const approve = reused ?? flow.signal<string>("approve", { step: `approve ${round}` });
+      const remind = flow.signal<string>("remind", { step: `remind ${round}` });
+      const isApproved =
+        how === "native"
+          ? await Promise.race([approve.then(() => true), remind.then(() => false)])
+          : (await flow.race(approve, remind)).step === approve.step;
+      if (isApproved) return `${round}:${await approve}`;
+      await flow.signal("resume", { step: `resume ${round}` });
+    }
+  }
+
+  async parent(flow: Flow, peer: string): Promise<string> {
+    try {
+      return await call(flow, "child", peer).checkout(context.self!.id, "ok", DAY_MS);
+    } catch (error) {
+      if (!(error instanceof StepError)) throw error;
+      return `child:${error.code}`;
+    }
+  }
+
+  async refund(flow: Flow, url: string, how: string): Promise<string> {
+    const giveBack = async () => await flow.task("refund", Saga.work, url);
+    if (how === "explicit") await flow.compensate(giveBack);
+    else {
+      try {
+        await flow.task("charge", Saga.work, "refuse");
+      } catch {
+        await giveBack();
+      }
+    }
+    flow.step("refunded", () => this.log.push("refunded"));
+    await flow.signal("never");
+    return "unnoticed";
+  }
+
+  async siblings(flow: Flow): Promise<string> {
+    try {
+      await Promise.all([flow.task("a", Saga.work, "refuse"), flow.signal("never")]);
+      return "unnoticed";
+    } catch (error) {
+      return (error as StepError).code;
+    }
+  }
+
+  async long(flow: Flow, steps: number, bytes: number): Promise<string> {
+    flow.step("fill", () => {
+      this.ballast = Array.from({ length: 1000 }, () => "x".repeat(100));
+    });
+    let sum = 0;
+    for (let index = 0; index < steps; index++) {
+      const text = flow.step(`${index}`, () => {
+        this.count++;
+        return "x".repeat(bytes);
+      });
+      sum += text.length;
+    }
+    await flow.signal("go");
+    return `${sum}`;
+  }
+
   async wrong(flow: Flow, how: string): Promise<string> {
     switch (how) {
       case "twice":
@@ -133,6 +266,27 @@ export default class Saga {
         this.count++;
         await flow.sleep("b", 1);
         return "unnoticed";
+      case "read": {
+        const count = this.count; // the stale read
+        await flow.sleep("a", 1 + count);
+        return "unnoticed";
+      }
+      case "config":
+        await flow.sleep("a", Number(config("LIMIT") ?? 1));
+        return "unnoticed";
+      case "unawaited":
+        ["mail"].forEach(async (name) => await flow.task(name, Saga.work, "ok"));
+        return "unnoticed";
+      case "forgotten":
+        flow.task("mail", Saga.work, "refuse");
+        await flow.signal("go");
+        return "unnoticed";
+      case "abandoned":
+        flow.signal("never").abandon();
+        return "abandoned";
+      case "misfit":
+        await flow.signal<number>("go");
+        return "unnoticed";
       case "uncaught":
         flow.step("mark", () => ++this.count);
         return call(flow, "bad", context.self!.id).note("bad");
@@ -142,24 +296,34 @@ export default class Saga {
         throw new MethodError("refused");
       default:
         await flow.sleep("a", 1);
-        if (!EDITION.endsWith("2")) throw new Error("a bug in the first edition");
+        if (!isNew()) throw new Error("a bug in the first edition");
         return "fixed";
     }
   }
 }
 
-/** Publishes each line of the response as it arrives. Returns their number. */
-async function publishLines(url: string): Promise<number> {
+/** Pays two people and crashes. The next attempt pays them in the other order. */
+async function pay(url: string, attempt: number): Promise<string> {
+  for (const name of attempt === 1 ? ["ann", "bob"] : ["bob", "ann"]) {
+    const response = await fetch(`${url}/${name}`, { method: "POST" });
+    await response.text();
+  }
+  if (attempt === 1) throw new Error("a bug in the first attempt");
+  return "paid";
+}
+
+/** Emits each line of the response as it arrives. Returns their number. */
+async function emitLines(url: string): Promise<number> {
   const response = await fetch(url, { method: "POST" });
   let count = 0;
   let rest = "";
   for await (const text of response.body!.pipeThrough(new TextDecoderStream())) {
     const lines = (rest + text).split("\n");
     rest = lines.pop()!;
-    for (const line of lines) publish("token", line);
+    for (const line of lines) emit("token", line);
     count += lines.length;
   }
   if (rest === "") return count;
-  publish("token", rest);
+  emit("token", rest);
   return count + 1;
 }

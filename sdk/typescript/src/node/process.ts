@@ -1,5 +1,6 @@
 // The parts of `process` that packages use in all runtimes. It has no `versions.node`, so they do
 // not take it for that of Node.js.
+import { noteAccess } from "../access.js";
 import { host, phase, requireCall } from "../host.js";
 import type { Members } from "../json.js";
 import { stderr, stdout } from "../runtime/console.js";
@@ -10,6 +11,7 @@ import { currentFrames } from "../runtime/stack.js";
  * The configuration of the class. Packages that look for their options while they load find none.
  */
 function configuration(): Map<string, string> {
+  noteAccess("process.env");
   if (!phase.isBuild) return new Map(host("config").getAll());
   if (currentFrames().some(({ isOwn }) => isOwn)) requireCall("process.env");
   return new Map();

@@ -1,4 +1,4 @@
-import { complete, whenIdle } from "oprc-sdk:mode";
+import { complete, failIfUnhandled, whenIdle } from "oprc-sdk:mode";
 import * as context from "oprc:odgm/context@0.1.0";
 import * as events from "oprc:odgm/events@0.1.0";
 import * as fields from "oprc:odgm/fields@0.1.0";
@@ -14,7 +14,9 @@ import { phase, setHost } from "../host.js";
 import { setModels } from "../query.js";
 import { run, upgrade } from "../run.js";
 import type { ValueClasses } from "../values.js";
+import { runWorkflow } from "../workflow/turn.js";
 import { fail } from "./failure.js";
+import { locate } from "./stack.js";
 import { StateModel, type GuestClass } from "../state.js";
 
 setHost({
@@ -26,7 +28,7 @@ setHost({
   objects,
   tasks,
   workflows,
-  runtime: { complete, fail, whenIdle },
+  runtime: { complete, fail, failIfUnhandled, locate, runWorkflow, whenIdle },
 });
 
 /**

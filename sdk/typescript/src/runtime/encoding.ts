@@ -22,13 +22,24 @@ export function concat(parts: ArrayLike<number>[]): Uint8Array {
 export const toLatin1 = (bytes: Uint8Array): string => atob(bytes.toBase64());
 export const fromLatin1 = (text: string): Uint8Array => Uint8Array.fromBase64(btoa(text));
 
+/** A run is bounded, so that the memory for backtracking is too. */
+const ASCII_RUN = /[ -~]{1,4096}/y;
+
+/** Whether a text has only printable ASCII, as most JSON does. That needs no conversion. */
+function isAscii(text: string): boolean {
+  ASCII_RUN.lastIndex = 0;
+  while (ASCII_RUN.lastIndex < text.length) if (!ASCII_RUN.test(text)) return false;
+  return true;
+}
+
 export class TextEncoder {
   get encoding() {
     return "utf-8";
   }
 
   encode(text = "") {
-    return fromLatin1(unescape(encodeURIComponent(String(text).toWellFormed())));
+    text = String(text);
+    return fromLatin1(isAscii(text) ? text : unescape(encodeURIComponent(text.toWellFormed())));
   }
 
   encodeInto(text: string, target: Uint8Array) {
@@ -44,7 +55,8 @@ export class TextEncoder {
   }
 }
 
-const strictly = (latin1: string) => decodeURIComponent(escape(latin1));
+const strictly = (latin1: string) =>
+  isAscii(latin1) ? latin1 : decodeURIComponent(escape(latin1));
 
 // The sequences of RFC 3629, section 4: a continuation byte, and the first two of three and of four
 // bytes.

@@ -99,6 +99,7 @@ declare module "wasi:http/client@0.3.0" {
 /** The bundler resolves it to with_promises.ts or without_promises.ts. */
 declare module "oprc-sdk:mode" {
   export const complete: import("../imports.js").Runtime["complete"];
+  export const failIfUnhandled: import("../imports.js").Runtime["failIfUnhandled"];
   export const whenIdle: import("../imports.js").Runtime["whenIdle"];
   export function wait(ms: number): wit.Cancellable<void>;
 }

@@ -65,6 +65,13 @@ export function located(message: string, frames: Frame[]): string {
     : message;
 }
 
+/** Adds the line that is running to a description, as in `this.total (src/index.ts:12)`. */
+export const locate = (description: string): string =>
+  located(
+    description,
+    currentFrames().map((frame) => ({ ...frame, name: "" })),
+  );
+
 export function framesOfError(error: unknown): Frame[] {
   const frames = framesOf((error as Error | undefined)?.stack);
   for (const frame of awaitedAt.get(error as object) ?? []) {

@@ -4,8 +4,14 @@
 // `bin/instrument.ts` passes the promises of the project's own code to `watch` and `awaited`.
 import { waitFor } from "wasi:clocks/monotonic-clock@0.3.0";
 
+import { phase } from "../host.js";
+import { isHandled, noteDiscarded, noteSubscription, observe } from "../workflow/promises.js";
 import { callOrFail, fail } from "./failure.js";
 import { awaitedAt, located, type Frame } from "./stack.js";
+
+export { enterHandler, protection, setProtection } from "../workflow/protection.js";
+
+type Place = [file: string, line: number, name: string];
 
 /** A watched promise has an `error` after its rejection. */
 interface Watched {
@@ -13,8 +19,6 @@ interface Watched {
   error?: unknown;
 }
 
-/** The promises that something waits for. */
-const handled = new WeakSet<Promise<unknown>>();
 /** The watched promises that are not fulfilled. */
 const watched = new Map<Promise<unknown>, Watched>();
 /** A promise for each request that has no response yet. */
@@ -25,7 +29,7 @@ export const requests = new Set<Promise<unknown>>();
 const NativePromise = Promise;
 Object.defineProperty(Promise.prototype, "constructor", {
   get() {
-    handled.add(this);
+    noteSubscription(this);
     return NativePromise;
   },
   set(value) {
@@ -70,33 +74,50 @@ export function watch(value: unknown, file: string, line: number, name: string):
   if (
     !(value instanceof NativePromise) ||
     Object.getPrototypeOf(value) !== NativePromise.prototype ||
-    handled.has(value)
+    isHandled(value)
   ) {
     return value;
   }
   const entry: Watched = { frame: { file, line, name, isOwn: true } };
   watched.set(value, entry);
-  value.then(
+  observe(
+    value,
     () => watched.delete(value),
     (error) => (entry.error = error),
   );
-  handled.delete(value);
   return value;
 }
 
 /** Watches the results of an `async` function whose caller may ignore them, as `forEach` does. */
-export const watchCalls = (
-  callback: (...args: unknown[]) => unknown,
-  ...place: [file: string, line: number, name: string]
-) => new Proxy(callback, { apply: (...call) => watch(Reflect.apply(...call), ...place) });
+export const watchCalls = (callback: (...args: unknown[]) => unknown, ...place: Place) =>
+  new Proxy(callback, { apply: (...call) => watch(Reflect.apply(...call), ...place) });
+
+/** Like `watch`, for a value that the code does not keep. It can be the result of a `map`. */
+export function discard(value: unknown, file: string, line: number, name: string): unknown {
+  if (typeof value !== "object") return value;
+  if (!phase.isWorkflow) return watch(value, file, line, name);
+  for (const item of Array.isArray(value) ? value : [value]) {
+    if (!(item instanceof NativePromise)) continue;
+    noteDiscarded(item);
+    watch(item, file, line, name);
+  }
+  return value;
+}
+
+/** Passes the results of the callback of a `forEach` to `discard`. */
+export function discardResults(callback: unknown, ...place: Place): unknown {
+  if (!phase.isWorkflow || typeof callback !== "function") return callback;
+  return new Proxy(callback, { apply: (...call) => discard(Reflect.apply(...call), ...place) });
+}
 
 /** Returns `value`. If it is a promise that is rejected, the error gets this frame. */
 export function awaited(value: unknown, file: string, line: number, name: string): unknown {
   const note = (error: unknown) => addFrame(error, { file, line, name, isOwn: true });
-  if (!(value instanceof NativePromise)) return value;
+  // A workflow can restore its protection only after the `await` of a promise.
+  if (!(value instanceof NativePromise) && !phase.isWorkflow) return value;
   // the `then` of a subclass can start work, so it is called only once
   const promise = NativePromise.resolve(value);
-  promise.then(undefined, note);
+  observe(promise, undefined, note);
   return promise;
 }
 
@@ -106,7 +127,19 @@ function addFrame(error: unknown, frame: Frame): void {
 }
 
 const unhandled = () =>
-  [...watched].filter(([promise]) => !handled.has(promise)).map(([, entry]) => entry);
+  [...watched].filter(([promise]) => !isHandled(promise)).map(([, entry]) => entry);
+
+function failWith({ error, frame }: Watched): never {
+  addFrame(error, frame);
+  return fail(error, "unhandled rejection: ");
+}
+
+/** Ends the watching at the end of a workflow. Fails if a rejection has not been handled. */
+export function failIfUnhandled(isIgnored: (error: unknown) => boolean): void {
+  const rejected = unhandled().find((entry) => "error" in entry && !isIgnored(entry.error));
+  if (rejected) failWith(rejected);
+  watched.clear();
+}
 
 /**
  * Lets the work that the method has not awaited go on, until it ends or waits for something other
@@ -119,10 +152,7 @@ async function finishUnhandled(): Promise<void> {
     await wait(0);
   }
   for (const entry of unhandled()) {
-    if ("error" in entry) {
-      addFrame(entry.error, entry.frame);
-      fail(entry.error, "unhandled rejection: ");
-    }
+    if ("error" in entry) failWith(entry);
     console.warn(
       located("the method has returned, so work that it did not await is cancelled", [entry.frame]),
     );

@@ -5,6 +5,7 @@ import { missing } from "./missing.js";
 
 export const wait = missing("a promise in code without the words `async` and `Promise`");
 export const whenIdle = wait;
+export const failIfUnhandled = wait;
 // not in the unit tests of the SDK
 if (phase.isBuild) Promise.prototype.then = globalThis.queueMicrotask = wait;
 

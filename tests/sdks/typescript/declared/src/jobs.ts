@@ -1,12 +1,12 @@
 // What is particular to tasks and workflows in TypeScript. The scenarios of saga.ts cover the rest.
 import {
   context,
+  emit,
+  FieldMap,
   type Flow,
   message,
   MethodError,
   type Outcome,
-  publish,
-  request,
   signal,
   type StepError,
   task,
@@ -17,6 +17,8 @@ import type { Rich, Simple } from "./values";
 export class Jobs {
   count = 0;
   outcomes: unknown[] = [];
+  tags: string[] = [];
+  stock = new FieldMap<{ count: number }>();
   private copied?: [Simple, Rich];
 
   /** No task, so its parameter can be a function. */
@@ -25,7 +27,7 @@ export class Jobs {
   }
 
   private static copy(simple: Simple, rich: Rich): [Simple, Rich] {
-    publish("owner", context.task?.owner.id);
+    emit("owner", context.task?.owner.id);
     return this.apply(() => [simple, rich]);
   }
 
@@ -37,7 +39,7 @@ export class Jobs {
   start(simple: Simple, rich: Rich) {
     task(Jobs.copy, { key: "copy", reply: "onCopy" })(simple, rich);
     task(Jobs.sameBytes, { key: "empty", reply: "onOther" })(new Uint8Array());
-    request<Jobs>("Jobs", context.self!.id, { reply: "onOther" }).add();
+    message<Jobs>("Jobs", context.self!.id, { reply: "onOther" }).add();
     message<Jobs>().add();
   }
 
@@ -101,8 +103,102 @@ export class Jobs {
     }
   }
 
+  /** Objects that were in the state during a step, and a value that lacks its static type. */
+  async detached(flow: Flow) {
+    const first = flow.step("first", () => this.tags[0]!);
+    const tags = ["a"];
+    const entry = { count: 1 };
+    flow.step("store", () => {
+      this.tags = tags;
+      this.stock.set("apple", entry);
+    });
+    tags.push("b");
+    entry.count++;
+    flow.step("change", () => this.tags.push("c") + this.stock.get("apple")!.count--);
+    await flow.signal("go");
+    return { hasFirst: first !== undefined, tags: this.tags, apple: this.stock.get("apple") };
+  }
+
+  /** The wait for `answer` loses the first round, and must leave the signal to the second one. */
+  async raced(flow: Flow, how: string) {
+    const answer = () => flow.signal<string>("answer", { step: "first round" });
+    const skip = flow.signal("skip");
+    if (how === "any") await Promise.any([answer(), skip]);
+    if (how === "chain") {
+      await Promise.race([answer().then(String).catch(String).finally(String), skip]);
+    }
+    if (how === "nested") await Promise.race([Promise.all([flow.race(answer())]), skip]);
+    if (how === "failed all") {
+      await Promise.all([answer(), skip.then(() => Promise.reject("skipped"))]).catch(String);
+    }
+    if (how === "helper") await Promise.race([(async () => await answer())(), skip]);
+    if (how === "callback") await Promise.race([flow.sleep("now", 0).then(answer), skip]);
+    return flow.signal<string>("answer");
+  }
+
+  /** The deadline loses one race, while another branch still needs it. */
+  async sharedDeadline(flow: Flow) {
+    const deadline = flow.signal("deadline");
+    const winners = await Promise.all(["a", "b"].map((it) => flow.race(flow.signal(it), deadline)));
+    return winners.map(({ step }) => step);
+  }
+
+  async waitForGo(flow: Flow) {
+    await flow.signal("go");
+    return "finished";
+  }
+
+  /** Begins a child workflow in a handler, or outside of one. */
+  async undo(flow: Flow, how: string): Promise<unknown> {
+    const fail = () => flow.task("fail", Jobs.sameBytes, new Uint8Array());
+    const child = async () => {
+      await null;
+      await flow.sleep("pause", 0);
+      return flow.call<Jobs>("child", "Jobs", `${context.self!.id} child`).waitForGo();
+    };
+    const handle = async () => {
+      try {
+        throw new Error("at once");
+      } catch {
+        await flow.signal("never");
+      }
+    };
+    if (how === "in a callback") return fail().catch(child);
+    if (how === "beside a handler") return Promise.all([handle(), child()]);
+    try {
+      await fail();
+    } catch {
+      await flow.sleep("handle", 0);
+      if (how === "in catch") return await child();
+    } finally {
+      if (how === "in finally") await child();
+    }
+    return how === "after a handler" ? child() : "finished";
+  }
+
+  async leftOver(flow: Flow, how: string) {
+    const fail = async () => await flow.task("fail", Jobs.sameBytes, new Uint8Array());
+    const wait = async (name: string) => await flow.signal(name);
+    try {
+      if (how === "all") await Promise.all([fail(), wait("never")]);
+      if (how === "in turn") for (const step of [fail(), flow.signal("never")]) await step;
+      if (how === "race") {
+        return await Promise.race([wait("never"), flow.sleep("now", 0).then(() => "handled")]);
+      }
+      if (how === "forEach") ["never"].forEach(wait);
+      if (how === "map") ["never"].map(wait);
+      if (how === "void") void flow.signal("never");
+      if (how === "branch") void fail();
+      else await fail();
+    } catch {
+      return "handled";
+    }
+    await flow.signal("go");
+  }
+
   async misuse(flow: Flow, how: string) {
     try {
+      if (how === "entry") await flow.sleep("nap", this.stock.get("apple")?.count ?? 1);
       if (how === "timer") await new Promise((resolve) => setTimeout(resolve, 1));
       if (how === "value") flow.step("pattern", () => /a/);
       // @ts-expect-error: the body of a step is synchronous

@@ -14,7 +14,7 @@ vi.setConfig({ testTimeout: 60_000 });
 function read(members, { names = ["Probe"], types = "" } = {}) {
   writeFileSync(
     "target/probe.ts",
-    `import { FieldMap, MethodError, type Outcome, remote as call, task } from "oprc-sdk";\nexport default class Probe { ${members} }\n${types}`,
+    `import { FieldMap, type Flow, MethodError, type Outcome, remote as call, task } from "oprc-sdk";\nexport default class Probe { ${members} }\n${types}`,
   );
   return readDeclaration("target/probe.ts", names);
 }
@@ -40,6 +40,10 @@ test.each([
   ["\n/** @throws {MethodError<Gone>} */ run() {}", "@throws names the unknown type Gone"],
   ["\n/** @throws {{ a: 1 }} */ run() {}", "declare `type Name = { a: 1 }`"],
   ['run() { call<{ get(): object }>("Other", "a"); }', "the called method get: the result"],
+  ['run(flow: Flow) { let a = 0; flow.step("a", () => { a = 1; }); }', "the step changes a, but"],
+  ['run(flow: Flow) { const a = [0]; flow.step("a", () => a.push(1)); return { a }; }', "the step changes a, but"],
+  ['a = [0]; run(flow: Flow) { const a = flow.step("a", () => this.a); flow.step("b", () => a.pop()); }', "the step changes a, but"],
+  ["run(flow: Flow) { try { flow.continueAsNew(); } finally {} }", "finally block would not run"],
   ["run( {}", "target/probe.ts:2: "],
 ])("the build rejects %s", (members, error) => {
   expect(() => read(members)).toThrow(error);

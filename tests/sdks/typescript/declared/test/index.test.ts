@@ -250,7 +250,81 @@ test("a cancelled workflow compensates without awaiting all its failed steps", a
   expect([await workflow.result(), (await object.read()).count]).toEqual(["cancelled", 1]);
 });
 
+/** Sends each signal, with its name as the value, once the workflow waits. */
+async function sendInTurn(object: ReturnType<typeof jobs>, ...names: string[]) {
+  for (const name of names) {
+    await server.waitUntilIdle();
+    await object.send(name, name);
+  }
+}
+
+test("no variable refers to the state after a step", async () => {
+  const object = jobs();
+  const workflow = await object.detached();
+  await sendInTurn(object, "go");
+  expect(await workflow.result()).toEqual({
+    hasFirst: false,
+    tags: ["a", "c"],
+    apple: { count: 0 },
+  });
+});
+
+test.each(["any", "chain", "nested", "failed all"])("a loser takes no signal: %s", async (how) => {
+  const object = jobs();
+  const workflow = await object.raced(how);
+  await sendInTurn(object, "skip", "answer");
+  expect(await workflow.result()).toBe("answer");
+});
+
+test.each(["helper", "callback"])(
+  "a loser that could take a signal is an error: %s",
+  async (how) => {
+    const object = jobs();
+    const workflow = await object.raced(how);
+    await sendInTurn(object, "skip");
+    await expect(workflow.result()).rejects.toThrow("flow.race");
+  },
+);
+
+test("a step that loses one race still decides another", async () => {
+  const object = jobs();
+  const workflow = await object.sharedDeadline();
+  await sendInTurn(object, "a", "deadline");
+  expect(await workflow.result()).toEqual(["a", "deadline"]);
+});
+
 test.each([
+  ["in catch", "finished"],
+  ["in finally", "finished"],
+  ["in a callback", "finished"],
+  ["after a handler", "cancelled"],
+  ["beside a handler", "cancelled"],
+])("after a cancellation, a child that began %s is %s", async (how, end) => {
+  const workflow = await jobs(how).undo(how);
+  await server.waitUntilIdle();
+  await workflow.cancel();
+  await sendInTurn(jobs(`${how} child`), "go");
+  expect(await workflow.result().catch(String)).toContain(end);
+});
+
+test.each(["all", "in turn", "race"])("a step can be left over: %s", async (how) => {
+  expect(await (await jobs().leftOver(how)).result()).toBe("handled");
+});
+
+test.each([
+  ["forEach", "without waiting for its step `never`"],
+  ["map", "without waiting for its step `never`"],
+  ["void", "without waiting for its step `never`"],
+  ["branch", "unhandled rejection"],
+])("work that nothing can await is an error, also after a failure: %s", async (how, error) => {
+  const object = jobs();
+  const workflow = await object.leftOver(how);
+  await sendInTurn(object, "go");
+  await expect(workflow.result()).rejects.toThrow(error);
+});
+
+test.each([
+  ["entry", "this.stock (src/jobs.ts:"],
   ["timer", "use flow.sleep"],
   ["value", "the step pattern: ValueError"],
   ["async", "a step cannot be async"],

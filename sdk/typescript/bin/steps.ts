@@ -1,0 +1,169 @@
+// Reads the steps of workflows from the source: it derives the types of their values, and rejects
+// code that would do something else than it says.
+import { createHash } from "node:crypto";
+import { resolve } from "node:path";
+
+import type TS from "typescript6";
+
+import type { StepType } from "../src/step_values.js";
+import { place, ts } from "./compiler.js";
+import type { Insertion } from "./instrument.js";
+import { Deriver, initializerOf, UnsupportedType } from "./schema.js";
+import { sdkName, takesFlow, type SdkCall } from "./sdk_uses.js";
+
+/** For each source file, the code that passes a {@link StepType} to its steps. */
+export type StepTypes = Map<string, Insertion[]>;
+
+/** The methods that change an array, a map or a set. */
+const MUTATORS = ["add", "clear", "delete", "pop", "push", "set", "shift", "splice", "unshift"];
+
+/** Throws if one of the `calls` of the SDK is a step that a replay would get wrong. */
+export function readSteps(checker: TS.TypeChecker, calls: SdkCall[]): StepTypes {
+  const types: StepTypes = new Map();
+  for (const { name, args, node } of calls.filter(({ isStep }) => isStep)) {
+    if (name === "continueAsNew") rejectSkippedFinally(node);
+    if (name === "step" && args[0]) rejectLostChanges(checker, args[0]);
+    if (name !== "step" && name !== "signal") continue;
+
+    const type = stepType(checker, node);
+    const last = node.arguments.at(-1);
+    if (!type || !last || node.arguments.some(ts.isSpreadElement)) continue;
+    const file = resolve(node.getSourceFile().fileName);
+    const argument = `${args.length === 0 ? ", undefined" : ""}, ${JSON.stringify(type)}`;
+    types.set(file, [...(types.get(file) ?? []), [last.end, argument]]);
+  }
+  return types;
+}
+
+/** Undefined if the code expects nothing of the value. */
+function stepType(checker: TS.TypeChecker, call: TS.CallExpression): StepType | undefined {
+  if (ts.isExpressionStatement(call.parent)) return undefined;
+  const type = checker.getAwaitedType(checker.getTypeAtLocation(call));
+  if (!type || type.flags & ts.TypeFlags.VoidLike) return undefined;
+
+  // A step that records a constant is meant to keep its value when the constant changes.
+  const expected =
+    call.typeArguments || type.isUnion() ? type : checker.getBaseTypeOfLiteralType(type);
+  const deriver = new Deriver(checker, new Map());
+  try {
+    const shape = { schema: deriver.value(expected, ""), definitions: deriver.definitions };
+    const digest = createHash("sha256").update(JSON.stringify(shape)).digest("hex").slice(0, 16);
+    return { ...shape, digest };
+  } catch (error) {
+    // A value that cannot be recorded fails its step.
+    if (error instanceof UnsupportedType) return undefined;
+    throw error;
+  }
+}
+
+function rejectSkippedFinally(call: TS.CallExpression): void {
+  for (let node: TS.Node = call; node.parent && !ts.isFunctionLike(node); node = node.parent) {
+    const block = ts.isTryStatement(node.parent) ? node.parent.finallyBlock : undefined;
+    if (!block || block === node) continue;
+    throw errorAt(
+      call,
+      "flow.continueAsNew does not return, so the finally block would not run",
+      "call it after the try statement",
+    );
+  }
+}
+
+/** A replay skips the body of a step, and with it each change of a variable outside of it. */
+function rejectLostChanges(checker: TS.TypeChecker, body: TS.Node): void {
+  if (!ts.isFunctionLike(body)) return;
+  const targets = descendants(body).flatMap((node) => changedBy(node) ?? []);
+  const changed = new Set<TS.Node | undefined>(targets.map(rootOf));
+  for (const target of targets) {
+    const variable = rootOf(target);
+    const declaration = variable && declarationOf(checker, variable);
+    const owner = ts.findAncestor(declaration, ts.isFunctionLike);
+    if (!variable || !declaration || !owner || contains(body, declaration)) continue;
+
+    if (target !== variable) {
+      // Any other object may be the state, under another name.
+      if (!holdsLocalData(checker, declaration)) continue;
+      // A step may complete an object that only it uses, and then store or return it.
+      const uses = descendants(owner).filter(
+        (node) =>
+          ts.isIdentifier(node) &&
+          node.text === variable.text &&
+          !changed.has(node) &&
+          !contains(declaration, node) &&
+          declarationOf(checker, node) === declaration,
+      );
+      if (uses.length > 0 && uses.every((use) => contains(body, use))) continue;
+    }
+    throw errorAt(
+      target,
+      `the step changes ${variable.text}, but that is not stored, and a replay skips the step`,
+      "change a property of `this`, or return the new value from flow.step",
+    );
+  }
+}
+
+/** What a node assigns to, or the method by which it changes a collection. */
+function changedBy(node: TS.Node): TS.Expression | undefined {
+  const { FirstAssignment, LastAssignment, PlusPlusToken, MinusMinusToken } = ts.SyntaxKind;
+  if (ts.isBinaryExpression(node)) {
+    const { kind } = node.operatorToken;
+    return kind >= FirstAssignment && kind <= LastAssignment ? node.left : undefined;
+  }
+  if (ts.isPrefixUnaryExpression(node) || ts.isPostfixUnaryExpression(node)) {
+    return [PlusPlusToken, MinusMinusToken].includes(node.operator) ? node.operand : undefined;
+  }
+  if (ts.isCallExpression(node) && ts.isPropertyAccessExpression(node.expression)) {
+    return MUTATORS.includes(node.expression.name.text) ? node.expression : undefined;
+  }
+  return undefined;
+}
+
+/** The variable `order` of `order.lines[0].count`. */
+function rootOf(node: TS.Expression): TS.Identifier | undefined {
+  if (ts.isIdentifier(node)) return node;
+  const isPart =
+    ts.isPropertyAccessExpression(node) ||
+    ts.isElementAccessExpression(node) ||
+    ts.isNonNullExpression(node);
+  return isPart ? rootOf(node.expression) : undefined;
+}
+
+function declarationOf(checker: TS.TypeChecker, variable: TS.Identifier) {
+  const symbol =
+    checker.getShorthandAssignmentValueSymbol(variable.parent) ??
+    checker.getSymbolAtLocation(variable);
+  return symbol?.valueDeclaration;
+}
+
+/** Whether a variable holds a workflow's argument, a step's value, or a new collection. */
+function holdsLocalData(checker: TS.TypeChecker, declaration: TS.Declaration): boolean {
+  if (ts.isParameter(declaration)) {
+    const method = declaration.parent;
+    return (
+      ts.isMethodDeclaration(method) &&
+      !(ts.getCombinedModifierFlags(method) & ts.ModifierFlags.Static) &&
+      takesFlow(checker, checker.getSignatureFromDeclaration(method)!)
+    );
+  }
+
+  const node = initializerOf(declaration);
+  if (!node) return false;
+  if (ts.isAwaitExpression(node)) return true;
+  if (ts.isCallExpression(node)) {
+    return sdkName(checker.getSymbolAtLocation(node.expression)) === "step";
+  }
+  if (descendants(node).some(({ kind }) => kind === ts.SyntaxKind.ThisKeyword)) return false;
+  if (ts.isNewExpression(node)) return ["Map", "Set"].includes(node.expression.getText());
+  return ts.isArrayLiteralExpression(node) || ts.isObjectLiteralExpression(node);
+}
+
+function descendants(node: TS.Node, found: TS.Node[] = []): TS.Node[] {
+  found.push(node);
+  ts.forEachChild(node, (child) => void descendants(child, found));
+  return found;
+}
+
+const contains = (outer: TS.Node, node: TS.Node) =>
+  ts.findAncestor(node, (ancestor) => ancestor === outer) !== undefined;
+
+const errorAt = (node: TS.Node, problem: string, hint: string) =>
+  new Error(`${place(node.getSourceFile(), node.getStart())}: ${problem}\nhint: ${hint}`);

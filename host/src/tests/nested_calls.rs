@@ -1,4 +1,4 @@
-//! Chains of nested calls on a host that runs as many guests as it may.
+//! Chains of nested calls on a host that runs as many guests as it may, and their stored outcomes.
 
 #![allow(clippy::unwrap_used)]
 
@@ -10,7 +10,7 @@ use futures::future::{BoxFuture, join_all};
 use oprc_mesh::OperationHandler;
 use oprc_types::error::{Code, Problem};
 use oprc_types::limits::CALL_DEPTH;
-use oprc_types::wire::{Answer, Invoke, Invoked, Op};
+use oprc_types::wire::{Answer, Invoke, Invoked, Op, WaitingCaller};
 use tokio::time::{Instant, sleep};
 
 use super::test_host::{TestHost, soon};
@@ -99,5 +99,34 @@ async fn call_beyond_the_maximum_depth_is_not_made() {
         length(walk(&host, "a".into(), CALL_DEPTH.default + 1).await),
         0
     );
+    host.odgm.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn crash_of_a_callee_is_stored_unless_a_task_has_called() {
+    let component = r#"(component
+        (core module $m (func (export "f") (result i32) unreachable))
+        (core instance $i (instantiate $m))
+        (func (export "crash") (result u32) (canon lift (core func $i "f"))))"#;
+    let host = TestHost::with(&wat::parse_str(component).unwrap(), 8).await;
+    for is_task in [false, true] {
+        let caller = WaitingCaller {
+            class: "C".into(),
+            is_task,
+            ..WaitingCaller::default()
+        };
+        let call = Invoke {
+            class: "C".into(),
+            object: Some("a".into()),
+            method: "crash".into(),
+            invocation: format!("nested {:032x}", u8::from(is_task)).into(),
+            chain: vec![caller],
+            revision: host.revision,
+            ..Invoke::default()
+        };
+        invoke(&host.turns, call.clone(), soon()).await.unwrap_err();
+        let again = invoke(&host.turns, call, soon()).await.unwrap_err();
+        assert_eq!((again.kind(), again.replayed), (Code::Trap, !is_task));
+    }
     host.odgm.shutdown().await;
 }

@@ -15,7 +15,9 @@ use super::{delivery_queues, workflows};
 use crate::error::OdgmError;
 use crate::messaging::keys;
 use crate::messaging::keys::KeyParts as _;
-use crate::records::{AcceptMessages, JournalEvent, Message, OutboxRecord, TrimOutbox};
+use crate::records::{
+    AcceptMessages, JournalEvent, Message, MessageKind, OutboxRecord, TrimOutbox,
+};
 
 /// Sends a message that is due: to the outbox, or directly to a delivery queue if the receiver is
 /// in this partition.
@@ -39,6 +41,11 @@ pub(super) fn route(
 /// Queues a message for this partition. The reply to a step needs no turn: it goes into the journal
 /// of its workflow.
 fn receive(messages: &mut MessageTransaction<'_>, message: &Message) -> Result<(), OdgmError> {
+    // Other messages must not delay the cancellation of a known child. It is still queued, for a
+    // call that is forwarded, or turns out to be a workflow only when it runs.
+    if message.kind() == MessageKind::CancelChild {
+        workflows::cancel_child(messages, message)?;
+    }
     match (&message.outcome, &message.workflow) {
         (Some(outcome), Some(_)) => {
             workflows::add_input(messages, message, &JournalEvent::Reply(outcome.clone()))

@@ -281,6 +281,25 @@ fn cancellation_follows_a_child_behind_timers_and_to_a_class_that_is_deployed_la
 }
 
 #[test]
+fn queued_child_is_cancelled_once_and_before_its_first_turn() {
+    let mut partition = TestPartition::new(PARTITION);
+    partition.send(1, &attempt(MessageKind::Workflow, "parent", 0));
+    let mut cancel = own(MessageKind::CancelChild, "cancel");
+    cancel.message.workflow = Some("parent".into());
+    cancel.message.step = STEP;
+    partition.send(1, &cancel);
+    let child = job(&partition);
+    assert!(child.is_cancelled);
+
+    suspend(&mut partition, 1);
+    assert_eq!(partition.run_all(2), ["cancel"]);
+    assert_eq!(
+        inputs(&partition, &child.name),
+        [JournalEvent::Cancel(false)]
+    );
+}
+
+#[test]
 fn ended_workflow_takes_no_input_and_counts_until_it_is_forgotten() {
     let (mut partition, id) = waiting_workflow();
     partition.send(2, &signal("early"));

@@ -119,8 +119,8 @@ pub enum MessageKind {
     /// An operator's request for the next attempt of a workflow and of its failed steps.
     RetryWorkflow = 8,
     /// The cancellation of the receiver's workflow that a step of the sender's `workflow` has
-    /// started. Unlike the others it is queued behind that call, and takes effect when it is
-    /// consumed.
+    /// started. Unlike the others it is queued behind that call, and takes effect at the latest
+    /// when it is consumed.
     CancelChild = 9,
 }
 

@@ -172,12 +172,18 @@ impl Replay {
             return Err(too_large());
         }
         let problem = result.as_ref().err().map(shortened_problem);
+        let journal = &self.scheduler.journal;
         let end = WorkflowEnd {
             outcome: Outcome {
                 problem: problem.map(Box::new),
                 ..Outcome::of(kind)
             },
-            signals: self.scheduler.journal.signals.iter().copied().collect(),
+            signals: journal
+                .signals
+                .iter()
+                .copied()
+                .chain(journal.cancellation)
+                .collect(),
             retention_ms: self.scheduler.context.retention_ms,
         };
         Ok(TurnEnd {

@@ -94,10 +94,10 @@ impl Selection {
 
         // A message to a function, or to a class that was not deployed, stays in the partition of
         // its sender, which can be in any grid. So does its dead letter.
-        let grid = grid_of(&view, &deployed)?;
+        grid_of(&view, &deployed)?;
         let partitions = match object.filter(|_| !states.contains(&WorkState::DeadLetter)) {
             Some(object) => {
-                let owner = grid.owner(deployed.slot(class, &object));
+                let owner = view.locate(&deployed, class, &object);
                 owner.iter().map(|partition| partition.id).collect()
             }
             None => view.partitions().map(|partition| partition.id).collect(),

@@ -1,5 +1,5 @@
 //! A workflow whose last commit starts workflows on its own object hands them the signals that it
-//! has not taken, and a cancellation that it has not read.
+//! has not taken, and a cancellation that no step has failed with.
 //!
 //! Each successor gets them at the moment when it is sent. So a signal of the same commit reaches
 //! it once and in order, whether that is sent before or after it.

@@ -200,7 +200,8 @@ pub struct WorkflowEnd {
     /// Without the result. All kinds but `Returned` have the problem that a client gets.
     #[prost(message, required, tag = "1")]
     pub outcome: Outcome,
-    /// The positions of the signals that the turn has read, and no step has taken.
+    /// The positions of the signals and the cancellation that the turn has read, and no step has
+    /// taken.
     #[prost(uint64, repeated, tag = "2")]
     pub signals: Vec<u64>,
     /// How long its record and its journal are kept.

@@ -14,6 +14,7 @@ asyncio is imported late, so that a class without `async` methods does not conta
 """
 
 import enum
+import functools
 import warnings
 import weakref
 from collections.abc import Callable, Coroutine, Generator
@@ -206,12 +207,19 @@ class Step(Coroutine[Any, Any, T_co]):
             imports().workflows.resume(self.name)
             self._state = _State.WAITING
 
+    def _cancel(self, outcome: Any) -> None:
+        if self._state in (_State.WAITING, _State.SET_ASIDE):
+            imports().workflows.abandon(self.name)
+            self._end(outcome)
+
     def _end(self, outcome: Any) -> None:
+        del self._scheduler.unfinished[self.name]
         self._outcome = self._read(outcome)
         self._state = _State.ENDED
         self._ended_at = self._scheduler.loop.tick()
         for wait in self._waits:
-            wait.set_result(None)
+            if not wait.done():
+                wait.set_result(None)
 
 
 class Scheduler:
@@ -232,8 +240,6 @@ class Scheduler:
         self._unused: dict[int, tuple[str, weakref.ref[Step[Any]]]] = {}
         #: the descriptions of steps and coroutines that nothing can await any more
         self._dropped: list[str] = []
-        #: the host's outcome for a cancellation, and when it came
-        self._cancellation: tuple[Any, int] | None = None
         self._watch_coroutines()
 
     def expect_use(self, step: Step[Any]) -> None:
@@ -257,10 +263,10 @@ class Scheduler:
             self._refuse_dropped()
             self._update_steps()
             completion = self._next_completion()
-            step = self.unfinished.pop(completion.step)
+            step = self.unfinished[completion.step]
             step._end(completion.outcome)
-            if isinstance(step._outcome, Cancelled) and not self._cancellation:
-                self._cancellation = completion.outcome, step._ended_at
+            if isinstance(step._outcome, Cancelled):
+                self._expect_cancellations(completion.outcome)
             self.loop.run_forever()
 
     async def race(self, members: tuple[Any, ...]) -> Any:
@@ -310,7 +316,6 @@ class Scheduler:
 
     def finish(self) -> None:
         """Cancels the remaining branches, and runs their `except` and `finally` blocks."""
-        self._spread_cancellation()
         # Parents go first, because their blocks may still need their children.
         while remaining := self.loop.orphans():
             self.loop.losers.clear()
@@ -324,17 +329,15 @@ class Scheduler:
         self._refuse_dropped()
         self._update_steps()
 
-    def _spread_cancellation(self) -> None:
-        """`gather` raises the first `Cancelled` at once. The other branches must get theirs too."""
-        if not self._cancellation:
-            return
-        outcome, cancelled_at = self._cancellation
-        for step in list(self.unfinished.values()):
-            is_affected = step._created_at < cancelled_at and not step._is_shielded
-            if is_affected and step._state is _State.WAITING:
-                imports().workflows.abandon(step.name)
-                self.unfinished.pop(step.name)._end(outcome)
-                self.loop.run_forever()
+    def _expect_cancellations(self, outcome: Any) -> None:
+        """The host returns cancelled steps one by one, and the first may cancel the other branches.
+
+        Those must still get `Cancelled`, or their `except CallError` would undo nothing.
+        """
+        for step in self.unfinished.values():
+            for wait in step._waits:
+                if step._state is _State.WAITING and not (wait.is_shielded or wait.on_cancel):
+                    wait.on_cancel = functools.partial(step._cancel, outcome)
 
     def _update_steps(self) -> None:
         """Tells the host which steps the workflow waits for."""

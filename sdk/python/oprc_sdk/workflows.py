@@ -73,7 +73,7 @@ class Flow:
         _flush_output()
         recorded = self._host.begin_step(name)
         if recorded is None:
-            with _uncatchable(f"the step {name}: "), self._guard.in_step(), randomness.apart():
+            with _uncatchable(f"the step {name}: "), self._guard.in_step():
                 recorded = step_values.record(functools.partial(function, *args, **kwargs))
             _flush_output()
             self._host.end_step(recorded)
@@ -229,7 +229,6 @@ class Flow:
         """Stands where older code had a step. If this workflow has begun it, it is abandoned."""
         _flush_output()
         self._host.removed(name)
-        randomness.restart()
 
     def renamed(self, old: str, new: str) -> None:
         """Stands before the step `new`, which continues the step `old` or gets its outcome."""
@@ -255,9 +254,7 @@ class Flow:
         self._guard.refuse_escaped_changes()
         self._guard.save_loose_changes()
         _flush_output()
-        completion = self._host.next()
-        randomness.restart()
-        return completion
+        return self._host.next()
 
 
 class _ContinueAsNew(BaseException):
@@ -364,7 +361,7 @@ def run_turn(state: ObjectState, name: str, method: Callable[[Flow], Coroutine[A
     flow = Flow(state, name)
     scheduler = flow._scheduler
     host.enter()
-    randomness.restart()
+    randomness.draw_from_host()
     main = scheduler.loop.create_task(method(flow))
     scheduler.run(main)
 

@@ -1,13 +1,22 @@
 """The generators of the module `random` that exist in the snapshot."""
 
-import os
 import random
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from typing import Any
 
-_SEED_BYTES = 32
+from .refusals import refusal
 
+_system = random.SystemRandom()
+# What replaces the methods that use the state of a generator. All others are built on these.
+_STATELESS: dict[str, Callable[..., Any]] = {
+    "random": _system.random,
+    "getrandbits": _system.getrandbits,
+    "gauss": _system.normalvariate,
+    "seed": refusal(RuntimeError, "a workflow cannot seed a shared generator; use Random(seed)"),
+}
+
+# The generator behind the functions of the module.
+_default: random.Random = vars(random)["_inst"]
 _seed = random.Random.seed
 # Generators that the build has seeded from the system. Each instance would repeat their numbers.
 _generators: dict[int, random.Random] = {}
@@ -16,6 +25,8 @@ _generators: dict[int, random.Random] = {}
 def begin_import() -> None:
     """Collects the generators that are seeded from the system, until `end_import`."""
     random.Random.seed = _note_seed  # type: ignore[method-assign]
+    for name in _STATELESS:
+        setattr(random, name, _late_bound(name))
 
 
 def end_import() -> None:
@@ -23,36 +34,24 @@ def end_import() -> None:
 
 
 def begin_call() -> None:
-    """componentize-py itself seeds the generator behind the functions of `random`."""
+    """componentize-py itself seeds the default generator."""
     for generator in _generators.values():
         generator.seed()
 
 
-def restart() -> None:
-    """Seeds all generators from the host, whose numbers a workflow gets again in each replay.
+def draw_from_host() -> None:
+    """Makes the generators take each number from the host, for the rest of the call.
 
-    It takes the same number of bytes however many generators a build has.
+    The host gives each replay of a workflow the same numbers. A generator with a state of its own
+    would not, because a replay skips the steps that have drawn from it.
     """
-    seed = int.from_bytes(os.urandom(_SEED_BYTES))
-    for index, generator in enumerate(_all()):
-        generator.seed(seed + index)
+    for generator in (_default, *_generators.values()):
+        vars(generator).update(_STATELESS)
 
 
-@contextmanager
-def apart() -> Iterator[None]:
-    """Gives the body of a step numbers of its own, so that skipping it shifts no later ones."""
-    states = [(generator, generator.getstate()) for generator in _all()]
-    restart()
-    try:
-        yield
-    finally:
-        for generator, state in states:
-            generator.setstate(state)
-
-
-def _all() -> list[Any]:
-    # The module has the functions of a generator.
-    return [random, *_generators.values()]
+def _late_bound(name: str) -> Callable[..., Any]:
+    """With this, `draw_from_host` also reaches a function that was imported by its name."""
+    return lambda *args, **kwargs: getattr(_default, name)(*args, **kwargs)
 
 
 def _note_seed(self: random.Random, a: Any = None, version: int = 2) -> None:

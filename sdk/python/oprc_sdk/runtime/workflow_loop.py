@@ -13,7 +13,7 @@ import functools
 import inspect
 import itertools
 import sys
-from collections.abc import Awaitable, Callable, Generator, Iterable
+from collections.abc import Awaitable, Callable, Generator, Iterable, KeysView
 from typing import Any, NoReturn, Self
 
 from .call_stack import is_undoing, place
@@ -42,7 +42,7 @@ class Branch(asyncio.Task[Any]):
         self.is_undoing = loop.is_undoing()
         #: whether any code has waited for it, or has asked for its result
         self.is_observed = False
-        #: whether it was cancelled during a shielded step, and so ends at its next other step
+        #: whether it was cancelled during a compensation, and so ends at its next other step
         self.is_cancel_due: bool = bool(
             self.parent and self.parent.is_cancel_due and not self.is_undoing
         )
@@ -68,18 +68,31 @@ class Branch(asyncio.Task[Any]):
         return super().result()
 
     def cancel(self, msg: Any = None) -> bool:
+        """Takes effect after the compensation that the branch has begun, or is about to begin."""
         self.is_observed = True
-        # Further steps of a compensation may follow the one that it waits for. Nothing follows in
-        # a branch that is a step itself, and the host finishes that.
-        awaited = _reachable({self}, lambda one: _awaited(one) if self._stands_for(one) else ())
-        if inspect.iscoroutine(self.get_coro()) and any(map(_is_shielded, awaited)):
-            self.is_cancel_due = True
-            return True
-        return super().cancel(msg)
+        # No code follows in a branch that is a step itself.
+        if not inspect.iscoroutine(self.get_coro()):
+            return super().cancel(msg)
+
+        awaited = _reachable([self], lambda one: _awaited(one) if self._stands_for(one) else ())
+        waits = [one for one in awaited if isinstance(one, Wait)]
+        if not any(wait.is_shielded or wait.on_cancel for wait in waits):
+            return super().cancel(msg)
+        self.is_cancel_due = True
+        for wait in waits:
+            if wait.on_cancel:
+                wait.on_cancel()
+        return True
+
+    def uncancel(self) -> int:
+        self.is_cancel_due = False
+        return super().uncancel()
 
     def _stands_for(self, future: Future) -> bool:
-        """A branch that has begun to undo something by itself puts its own cancellation off."""
-        return future is self or not isinstance(future, Branch) or future.is_undoing
+        """A helper that does work of its own decides about its cancellation itself."""
+        if future is self or not isinstance(future, Branch):
+            return True
+        return future.is_undoing or not inspect.iscoroutine(future.get_coro())
 
     def add_done_callback(self, callback: Callable[[Self], object], /, **options: Any) -> None:
         self.is_observed = True
@@ -105,6 +118,8 @@ class Wait(Future):
         super().__init__()
         self.step = step
         self.is_shielded = is_shielded
+        #: in a cancelled workflow, ends the step with `Cancelled` if its branch is cancelled
+        self.on_cancel: Callable[[], None] | None = None
         # The future of `gather` has the same attribute.
         self._children = list(futures)
 
@@ -219,7 +234,7 @@ class WorkflowLoop(EventLoop):
         if not roots:
             return set()
         candidates = _reachable(roots, lambda one: [*_awaited(one), *getattr(one, "children", ())])
-        return candidates - _reachable(self._unfinished - candidates, _awaited)
+        return candidates - _reachable(self._unfinished.difference(candidates), _awaited)
 
     def unwanted_waits(self, roots: set[Future]) -> dict[Wait, str]:
         """Returns the waits for steps among `unwanted`, with the names of these steps."""
@@ -233,10 +248,6 @@ class WorkflowLoop(EventLoop):
             for future, where in places.items()
             if future._log_traceback and isinstance(error := future.exception(), Exception)
         ]
-
-
-def _is_shielded(future: Future) -> bool:
-    return isinstance(future, Wait) and future.is_shielded
 
 
 def _has_failed(future: Future) -> bool:
@@ -259,15 +270,18 @@ def _awaited(future: Future) -> Iterable[Future]:
     return [] if blocker is None else [blocker]
 
 
-def _reachable(roots: set[Future], edges: Callable[[Future], Iterable[Future]]) -> set[Future]:
-    found = set(roots)
-    unvisited = list(roots)
+def _reachable(
+    roots: Iterable[Future], edges: Callable[[Future], Iterable[Future]]
+) -> KeysView[Future]:
+    """The order of the result is the same in each replay, if that of `roots` is."""
+    found = dict.fromkeys(roots)
+    unvisited = list(found)
     while unvisited:
         for future in edges(unvisited.pop()):
             if future not in found:
-                found.add(future)
+                found[future] = None
                 unvisited.append(future)
-    return found
+    return found.keys()
 
 
 def adapt_asyncio() -> None:

@@ -206,6 +206,10 @@ class Jobs:
                 await asyncio.gather(flow.signal("a"), book(flow.signal("b")))
             case "group":
                 async with asyncio.TaskGroup() as group:
+                    group.create_task(flow.signal("a"))
+                    group.create_task(book(flow.signal("b")))
+            case "failed group":
+                async with asyncio.TaskGroup() as group:
                     group.create_task(book(flow.call("refused", self.refuse)))
                     await flow.signal("never", timeout=DAY / 4)
 

@@ -86,7 +86,7 @@ def test_task_that_has_lost_goes_on_when_it_is_awaited_again(oprc: TestServer) -
     assert counting.result() == 2
 
 
-@pytest.mark.parametrize("how", ["finally", "gather", "group"])
+@pytest.mark.parametrize("how", ["finally", "gather", "group", "failed group"])
 def test_cancelled_workflow_finishes_its_compensation(oprc: TestServer, how: str) -> None:
     jobs = oprc.object(Jobs)
     undoing = jobs.undoing(how)

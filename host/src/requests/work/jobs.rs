@@ -5,7 +5,7 @@ use oprc_types::error::Problem;
 use oprc_types::limits::PAGE_ITEMS_MAX;
 use oprc_types::text::truncated;
 use oprc_types::wire::{
-    JobKind, KeptSignal, Outcome, Timeline, TimelineStep, Work, WorkKind, WorkState,
+    JobKind, KeptSignal, Outcome, Timeline, TimelineStep, TurnEffects, Work, WorkKind, WorkState,
 };
 
 use super::item::{Batch, Item, Record, Selection, batch};
@@ -44,7 +44,10 @@ fn unfinished_item(kind: JobKind, job: &JobRecord, now_ms: u64) -> Item {
     let wakes_ms = later
         .map(|ready| ready.at_ms)
         .filter(|at_ms| *at_ms < NEVER_MS);
+    // The problem of the step names its effects. With any, a retry must name the workflow.
+    let stuck = job.step_failure.as_ref().filter(|step| step.has_effects);
     let mut work = Work {
+        effects: stuck.map(|_| TurnEffects::default()),
         attempts: failure.map_or(0, |failure| failure.attempts),
         problem: failure.map(|failure| failure.problem.clone()),
         due_ms: failure.map_or(wakes_ms, |failure| failure.retry_at_ms),
@@ -152,4 +155,27 @@ fn excerpt(text: &str) -> String {
         return text.to_owned();
     }
     format!("{} ...", truncated(text, EXCERPT_BYTES_MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use oprc_odgm::StepFailure;
+
+    use super::*;
+
+    #[test]
+    fn workflow_has_effects_if_a_retry_would_repeat_those_of_its_step() {
+        for has_effects in [false, true] {
+            let job = JobRecord {
+                own_failure: Some(StepFailure::default()),
+                step_failure: Some(StepFailure {
+                    has_effects,
+                    ..StepFailure::default()
+                }),
+                ..JobRecord::default()
+            };
+            let item = unfinished_item(JobKind::Workflow, &job, 0);
+            assert_eq!(item.work.effects.is_some(), has_effects);
+        }
+    }
 }

@@ -19,6 +19,7 @@ from typing import Any, Concatenate, NoReturn, ParamSpec, TypeVar, cast, overloa
 
 from . import runtime, step_values
 from .calls import addressed, due_of, milliseconds, own_method
+from .captures import Captures
 from .classes import marked
 from .errors import CallError, MethodError, members_of
 from .field_map import Released, text_of
@@ -73,8 +74,9 @@ class Flow:
         _flush_output()
         recorded = self._host.begin_step(name)
         if recorded is None:
-            with _uncatchable(f"the step {name}: "), self._guard.in_step():
-                recorded = step_values.record(functools.partial(function, *args, **kwargs))
+            body = functools.partial(function, *args, **kwargs)
+            with _uncatchable(f"the step {name}: "), self._guard.in_step(name, body):
+                recorded = step_values.record(body)
             _flush_output()
             self._host.end_step(recorded)
         return cast(T, step_values.replay(name, recorded, function))
@@ -251,8 +253,7 @@ class Flow:
         raise _ContinueAsNew(call.payload)
 
     def _next_completion(self) -> Any:
-        self._guard.refuse_escaped_changes()
-        self._guard.save_loose_changes()
+        self._guard.before_wait()
         _flush_output()
         return self._host.next()
 
@@ -274,16 +275,28 @@ class _StateGuard:
         self._is_used_outside = False
         #: what the steps since the last wait have left of each field
         self._released: dict[str, Released] = {}
+        #: describes a step that has changed a variable of the workflow
+        self._unrecorded: str | None = None
         state.on_access = self._note_access
 
     @contextmanager
-    def in_step(self) -> Iterator[None]:
+    def in_step(self, name: str, body: object) -> Iterator[None]:
+        captures = Captures(body, self._state.instance)
         self.is_in_step = True
         yield
         self._state.save()
         if not self._is_used_outside:
             self._released |= self._state.release()
+            if changed := captures.changed():
+                self._unrecorded = f"the step `{name}`{runtime.place()} has changed {changed}"
         self.is_in_step = False
+
+    def before_wait(self) -> None:
+        """Refuses changes that the next turn would not see."""
+        if self._unrecorded:
+            runtime.refuse(f"{self._unrecorded}, which a replay skips; return the value instead")
+        self.refuse_escaped_changes()
+        self.save_loose_changes()
 
     def save_loose_changes(self) -> None:
         """The host must see that changes were made outside of steps."""

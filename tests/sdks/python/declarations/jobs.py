@@ -215,6 +215,8 @@ class Jobs:
 
     @workflow
     async def wrong(self, flow: Flow, how: str) -> None:
+        # After its first turn, each mistake pauses a workflow.
+        await flow.call("first turn", self.notify, "unheard")
         match how:
             case "timer":
                 await asyncio.sleep(0.001)
@@ -246,6 +248,10 @@ class Jobs:
                 asyncio.gather(self._mail(flow))
             case "unchecked":
                 await asyncio.wait([asyncio.create_task(flow.call("s", self.refuse))])
+            case "captured":
+                sizes = []
+                flow.step("s", lambda: sizes.append(len(self.log)))
+                await flow.signal("go")
             case "escaped":
                 escaped = []
                 flow.step("s", lambda: escaped.append(self.log))

@@ -116,6 +116,7 @@ def test_cancelled_workflow_finishes_its_compensation(oprc: TestServer, how: str
         ("helper", r"Jobs._mail.*jobs.py:\d+.* never awaited"),
         ("gather", r"Jobs._mail.*jobs.py:\d+.* never awaited"),
         ("unchecked", "`s`.* has failed, and was never awaited"),
+        ("captured", "`s`.* has changed the variable sizes"),
         ("escaped", "shares its value with the field log"),
     ],
 )

@@ -249,7 +249,11 @@ fn nested_id(parts: &[&[u8]]) -> SharedText {
 /// Headers are left out, because a retry can have other ones.
 pub(super) fn arguments_digest(call: &CallContext) -> u128 {
     let form = (call.form as i32).to_le_bytes();
-    short_hash(&[call.invocation.as_bytes(), &call.payload, &form])
+    short_hash(&[
+        call.invocation.as_bytes(),
+        call.identifying_payload(),
+        &form,
+    ])
 }
 
 pub(super) fn short_hash(parts: &[&[u8]]) -> u128 {

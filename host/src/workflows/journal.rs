@@ -21,6 +21,7 @@ pub(super) struct Journal {
     pub(super) patches: HashMap<String, bool>,
     /// The signals that no step has taken.
     pub(super) signals: BTreeSet<Position>,
+    pub(super) is_cancelled: bool,
     /// The cancellation, until a step has failed with it.
     pub(super) cancellation: Option<Position>,
     /// The workflow is to end without another run of its code.
@@ -123,6 +124,7 @@ impl Journal {
                 self.signals.insert(position);
             }
             Some(JournalEvent::Cancel(terminates)) => {
+                self.is_cancelled = true;
                 self.cancellation = Some(position);
                 self.is_terminated |= terminates;
             }

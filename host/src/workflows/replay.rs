@@ -211,8 +211,7 @@ impl Replay {
         })
     }
 
-    /// Keeps only the waiting signals and the cancellation. The new run gets that even if the old
-    /// one has handled it, because a workflow cannot be cancelled twice.
+    /// Keeps only the inputs that no step has taken.
     fn begin_as_new(self, payload: Bytes) -> TurnEnd {
         let mut progress = self.scheduler.progress();
         let Scheduler {
@@ -222,14 +221,11 @@ impl Replay {
             ..
         } = self.scheduler;
 
-        let obsolete = journal
-            .entries
-            .range(..progress.read_until)
-            .filter(|(position, entry)| {
-                !journal.signals.contains(position)
-                    && !matches!(entry.event, Some(JournalEvent::Cancel(_)))
-            });
-        progress.obsolete = obsolete.map(|(position, _)| *position).collect();
+        let read = journal.entries.range(..progress.read_until);
+        progress.obsolete = read
+            .map(|(position, _)| *position)
+            .filter(|at| !journal.signals.contains(at) && journal.cancellation != Some(*at))
+            .collect();
 
         let start = RunStart {
             seed: seed(&context, "next run"),
@@ -249,11 +245,12 @@ impl Replay {
         }
     }
 
-    /// Waits only for the shielded steps of a guest that has ended. Returns whether none is left.
-    /// Otherwise a later turn replays the guest to the same end.
+    /// Waits only for the shielded calls and tasks of a guest that has ended. Returns whether none
+    /// is left. Otherwise a later turn replays the guest to the same end.
     fn finish_compensation(&mut self) -> Result<bool, Problem> {
         for (at, open) in &mut self.scheduler.open {
-            open.is_set_aside |= !self.scheduler.shielded.contains(at);
+            let has_attempts = self.scheduler.journal.steps[*at].has_attempts();
+            open.is_set_aside = !(has_attempts && self.scheduler.shielded.contains(at));
         }
         for _ in 0..self.scheduler.awaited().count() {
             self.scheduler.decide();
@@ -282,8 +279,7 @@ impl Replay {
 
     fn check_all_awaited(&self) -> Result<(), Problem> {
         let ended = self.scheduler.undelivered.iter().map(|(_, at)| *at);
-        let mut pending = ended.chain(self.scheduler.awaited());
-        let Some(at) = pending.find(|at| !self.scheduler.shielded.contains(at)) else {
+        let Some(at) = ended.chain(self.scheduler.awaited()).next() else {
             return Ok(());
         };
         let name = self.name_of(at);
@@ -595,7 +591,14 @@ impl WorkflowSteps for Replay {
 
     fn continue_as_new(&mut self, payload: Bytes) -> Result<(), Problem> {
         self.check_between_steps()?;
-        self.phase = Phase::Continued(payload);
+
+        // A workflow is cancelled only once, so nothing could stop a loop that has caught that.
+        let journal = &self.scheduler.journal;
+        self.phase = if journal.is_cancelled && journal.cancellation.is_none() {
+            Phase::Failed(OutcomeKind::Cancelled, cancelled().into())
+        } else {
+            Phase::Continued(payload)
+        };
         Ok(())
     }
 

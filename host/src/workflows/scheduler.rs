@@ -20,7 +20,7 @@ use std::time::Duration;
 use oprc_odgm::{
     JournalEntry, JournalEvent, Progress, SentAttempt, StepEnd, StepFailure, step_task_key,
 };
-use oprc_types::error::Problem;
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ClassName, ObjectId};
 use oprc_types::limits::MIB;
 use oprc_types::wire::{Outcome, OutcomeKind, StepKind};
@@ -305,7 +305,9 @@ impl Scheduler {
                 let has_more = failures < open.attempts.unwrap_or(self.context.attempts);
                 let pause = (self.context.backoff)(failures.saturating_sub(1));
                 let due_ms = self.journal.time_of(reply) + pause.as_millis() as u64;
-                (has_more && !self.is_stuck(at)).then_some(due_ms)
+                // Each attempt would do all its work again, only to have its result refused.
+                let is_too_large = self.journal.last_problem(step)?.kind() == Code::PayloadTooLarge;
+                (has_more && !is_too_large && !self.is_stuck(at)).then_some(due_ms)
             }
         }
     }
@@ -400,6 +402,11 @@ impl Scheduler {
             .filter_map(|at| Some((at, self.failure_of(at)?)))
             .min_by_key(|(_, failure)| (failure.retry_at_ms, !failure.has_effects))
             .unzip();
+        // A retry is for all steps, also those that are set aside.
+        let failure = failure.map(|failure| StepFailure {
+            has_effects: open.iter().any(|at| self.is_stuck(*at)),
+            ..failure
+        });
         let shown = failed.or_else(|| self.awaited().next());
         Progress {
             due_ms: attempts.chain(deadlines).min(),

@@ -323,10 +323,11 @@ fn shielded_step_is_retried_during_a_cancellation_which_hits_the_next_wait() {
 }
 
 #[test]
-fn end_waits_for_a_shielded_step_and_refuses_another_one() {
+fn end_finishes_compensation_that_is_set_aside_and_refuses_forgotten_steps() {
     let guest = |flow: &mut Replay| {
         flow.begin_wait(&key("refund"), task("")).unwrap();
-        flow.shield(&key("refund")).ok()
+        flow.shield(&key("refund")).unwrap();
+        flow.set_awaited(&key("refund"), false).ok()
     };
     let mut workflow = Workflow::default();
     workflow.turn(guest);
@@ -337,6 +338,7 @@ fn end_waits_for_a_shielded_step_and_refuses_another_one() {
 
     let mut replay = Workflow::default().replay();
     replay.begin_wait(&key("mail"), task("")).unwrap();
+    replay.shield(&key("mail")).unwrap();
     let problem = replay.finish(Ok(CallOutput::NONE)).err().unwrap();
     assert!(
         problem
@@ -427,6 +429,24 @@ fn new_run_keeps_waiting_signals_and_ignores_replies_for_the_old_one() {
     assert_eq!(workflow.turn(guest), None);
     workflow.reply(1, success());
     assert_eq!(workflow.turn(guest), None);
+}
+
+#[test]
+fn loop_that_has_caught_its_cancellation_does_not_continue_as_new() {
+    let guest = |flow: &mut Replay| {
+        wait(flow, "a", signal(None))?;
+        flow.continue_as_new("".into()).ok()
+    };
+    let mut workflow = Workflow::default();
+    workflow.turn(guest);
+    workflow.input(1, "go", JournalEvent::Signal("".into()));
+    workflow.cancel();
+    workflow.turn(guest);
+    assert!(workflow.progress.end.is_none());
+
+    workflow.turn(guest);
+    let end = workflow.progress.end.unwrap();
+    assert_eq!(end.outcome.kind(), OutcomeKind::Cancelled);
 }
 
 #[test]

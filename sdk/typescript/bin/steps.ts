@@ -15,7 +15,20 @@ import { sdkName, takesFlow, type SdkCall } from "./sdk_uses.js";
 export type StepTypes = Map<string, Insertion[]>;
 
 /** The methods that change an array, a map or a set. */
-const MUTATORS = ["add", "clear", "delete", "pop", "push", "set", "shift", "splice", "unshift"];
+const MUTATORS = [
+  "add",
+  "clear",
+  "delete",
+  "fill",
+  "pop",
+  "push",
+  "reverse",
+  "set",
+  "shift",
+  "sort",
+  "splice",
+  "unshift",
+];
 
 /** Throws if one of the `calls` of the SDK is a step that a replay would get wrong. */
 export function readSteps(checker: TS.TypeChecker, calls: SdkCall[]): StepTypes {
@@ -69,7 +82,9 @@ function rejectSkippedFinally(call: TS.CallExpression): void {
 }
 
 /** A replay skips the body of a step, and with it each change of a variable outside of it. */
-function rejectLostChanges(checker: TS.TypeChecker, body: TS.Node): void {
+function rejectLostChanges(checker: TS.TypeChecker, argument: TS.Node): void {
+  const named = ts.isIdentifier(argument) ? declarationOf(checker, argument) : undefined;
+  const body = named ? (initializerOf(named) ?? named) : argument;
   if (!ts.isFunctionLike(body)) return;
   const targets = descendants(body).flatMap((node) => changedBy(node) ?? []);
   const changed = new Set<TS.Node | undefined>(targets.map(rootOf));
@@ -79,7 +94,7 @@ function rejectLostChanges(checker: TS.TypeChecker, body: TS.Node): void {
     const owner = ts.findAncestor(declaration, ts.isFunctionLike);
     if (!variable || !declaration || !owner || contains(body, declaration)) continue;
 
-    if (target !== variable) {
+    if (target !== variable || ts.isCallExpression(target.parent)) {
       // Any other object may be the state, under another name.
       if (!holdsLocalData(checker, declaration)) continue;
       // A step may complete an object that only it uses, and then store or return it.
@@ -111,7 +126,9 @@ function changedBy(node: TS.Node): TS.Expression | undefined {
   if (ts.isPrefixUnaryExpression(node) || ts.isPostfixUnaryExpression(node)) {
     return [PlusPlusToken, MinusMinusToken].includes(node.operator) ? node.operand : undefined;
   }
+  if (ts.isDeleteExpression(node)) return node.expression;
   if (ts.isCallExpression(node) && ts.isPropertyAccessExpression(node.expression)) {
+    if (node.expression.getText() === "Object.assign") return node.arguments[0];
     return MUTATORS.includes(node.expression.name.text) ? node.expression : undefined;
   }
   return undefined;

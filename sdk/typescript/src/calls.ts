@@ -275,8 +275,8 @@ function replyName(name: string): string {
   return kebab(name);
 }
 
-/** The {@link Call} of a static method of this object's class. */
-export function taskCall(method: TaskMethod, args: unknown[]): Call {
+/** Finds a static method of this object's class. The result makes a {@link Call} of it. */
+export function taskCaller(method: TaskMethod): (args: unknown[]) => Call {
   const self = ownObject("tasks");
   const className = declaredName(self.class);
   const exported = own(project.classes, className)?.methods;
@@ -290,13 +290,10 @@ export function taskCall(method: TaskMethod, args: unknown[]): Call {
       "it must be a static method of that class; if it is one, mark it with /** @task */";
     throw new TypeError(`${method?.name || "the function"} is no task of ${className}: ${remedy}`);
   }
-  return new Call(
-    project,
-    className,
-    name,
-    exported?.[name].signature ? undefined : host("objects").signature(self.class, name),
-    args,
-  );
+  const signature = exported?.[name].signature
+    ? undefined
+    : host("objects").signature(self.class, name);
+  return (args) => new Call(project, className, name, signature, args);
 }
 
 /**
@@ -309,7 +306,7 @@ export function task<A extends unknown[]>(
   { key, reply }: TaskOptions = {},
 ): (...args: A) => void {
   return (...args) => {
-    const call = taskCall(method, args);
+    const call = taskCaller(method)(args);
     noteWrite();
     host("tasks").start(call.method, call.payload, key, reply && replyName(reply));
   };

@@ -172,6 +172,15 @@ impl CallContext {
         self.run_id.as_deref().unwrap_or(&self.invocation)
     }
 
+    /// Returns the payload as far as those ids and keys depend on it. A task is identified by its
+    /// id alone, so it repeats no effect if a workflow retries it with corrected arguments.
+    pub fn identifying_payload(&self) -> &[u8] {
+        if self.kind == MethodKind::Task {
+            return &[];
+        }
+        &self.payload
+    }
+
     /// Returns the waiting callers, innermost first, up to the first one of another team. Such a
     /// team can repeat an id with other arguments, like a client. Classes without a team are
     /// trusted.

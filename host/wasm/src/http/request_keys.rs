@@ -82,7 +82,7 @@ impl RequestKeys {
                 call.method.as_str().as_bytes(),
                 call.effects_id().as_bytes(),
                 call.caller.as_bytes(),
-                &call.payload,
+                call.identifying_payload(),
                 salt,
             ]),
             uuids,

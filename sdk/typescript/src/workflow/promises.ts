@@ -12,6 +12,7 @@ import type { Protection } from "./protection.js";
 /** The step behind a promise. */
 export interface StepObserver {
   readonly isSignal: boolean;
+  hasTaken(signal: string): boolean;
   onAwaited(): void;
   onReleased(): void;
   /** The code has not kept the promise, so it can never await it. */
@@ -36,6 +37,8 @@ const nodes = new WeakMap<Promise<unknown>, Node>();
 const running = new Set<Node>();
 /** The promises that the code has not kept and that are not settled, without those of steps. */
 const discarded = new Set<Node>();
+/** The results of `all` and `allSettled` that are not settled. */
+const groups = new Set<Node>();
 /** The promises that something has subscribed to. This is also tracked outside of workflows. */
 const handled = new WeakSet<Promise<unknown>>();
 /** False outside of workflows, and while the SDK itself uses a promise. */
@@ -141,6 +144,13 @@ export const hasDiscardedBranch = (): boolean => discarded.size > 0;
 export const hasRunningLoser = (): boolean =>
   running.size > 0 && [...running].some(({ isReleased }) => isReleased);
 
+/** Whether a group has taken a signal with this name, and has then lost a race. */
+export function isTakenByLoser(signal: string): boolean {
+  const hasTaken = ({ step, sources }: Node): boolean =>
+    step ? step.hasTaken(signal) : sources.some(hasTaken);
+  return [...groups].some((group) => group.isReleased && hasTaken(group));
+}
+
 const bound = (inner: Protection, callback: Callback): Callback =>
   typeof callback === "function"
     ? (value) => withProtection(inner, () => callback(value))
@@ -160,13 +170,13 @@ function trackedThen(this: Promise<unknown>, onValue: Callback, onError: Callbac
 }
 
 /** Wraps a function such as `Promise.all`. `onCreated` gets the node of each result. */
-function trackedCombinator(native: Combinator, onCreated?: (node: Node) => void): Combinator {
+function trackedCombinator(native: Combinator, onCreated: (node: Node) => void): Combinator {
   return function (this: unknown, iterable) {
     const members = [...iterable];
     const combined = nodeOf(untracked(() => native.call(this, members)));
     combined.sources = members.filter((member) => member instanceof Promise).map(nodeOf);
     combined.sources.forEach(addWaiter);
-    onCreated?.(combined);
+    onCreated(combined);
     return combined.promise;
   };
 }
@@ -188,8 +198,11 @@ export function trackPromises(onFailure: () => void): void {
     });
 
   Object.assign(Promise, {
-    all: trackedCombinator(all, releaseSignals),
-    allSettled: trackedCombinator(allSettled),
+    all: trackedCombinator(all, (node) => {
+      keepUntilSettled(groups, node);
+      releaseSignals(node);
+    }),
+    allSettled: trackedCombinator(allSettled, (node) => keepUntilSettled(groups, node)),
     any: trackedCombinator(any, releaseLosers),
     race: trackedCombinator(race, releaseLosers),
     resolve(value: unknown) {

@@ -5,7 +5,7 @@
 // the host for one step that has ended, and settles its promise. So concurrent branches interleave
 // in the same way in each turn. If no step can end, the host ends the turn.
 import { watchAccess, withAccess } from "../access.js";
-import { callOf, dueOf, methodsOf, milliseconds, taskCall, type Call } from "../calls.js";
+import { callOf, dueOf, methodsOf, milliseconds, taskCaller, type Call } from "../calls.js";
 import { MethodError, StepError } from "../errors.js";
 import { host } from "../host.js";
 import { toBytes, toText } from "../json.js";
@@ -75,6 +75,8 @@ function close(waits: Waits): void {
 class TurnFlow implements Flow {
   #method: string;
   #waits: Waits;
+  /** A replay can come to the same task thousands of times. */
+  #tasks = new Map<unknown, (args: unknown[]) => Call>();
 
   constructor(method: string, waits: Waits) {
     this.#method = method;
@@ -124,7 +126,8 @@ class TurnFlow implements Flow {
     ...args: A
   ): Step<Awaited<R>> {
     const options = optionsOf(step);
-    const call = taskCall(method, args);
+    if (!this.#tasks.has(method)) this.#tasks.set(method, taskCaller(method));
+    const call = this.#tasks.get(method)!(args);
     host("workflows").runTask(options.name, call.method, call.payload);
     return this.#reply(options, "task", call);
   }
@@ -143,7 +146,7 @@ class TurnFlow implements Flow {
     type?: StepType,
   ): Step<T> {
     host("workflows").awaitSignal(step, name, optionalMilliseconds(timeout));
-    return this.#waits.add(step, "signal", { result: (text) => decodeValue(text, type) });
+    return this.#waits.addSignal(step, name, { result: (text) => decodeValue(text, type) });
   }
 
   race<S extends Step<unknown>[]>(...steps: S) {

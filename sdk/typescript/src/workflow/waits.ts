@@ -1,6 +1,6 @@
 // The steps that a turn waits for, as promises.
 //
-//   waiting --its last waiter has lost a race--> set-aside --awaited again--> waiting
+//   waiting --nothing awaits it, as after a lost race--> set-aside --awaited--> waiting
 //   waiting --the host returns it from `next`--> succeeded | failed
 //   any state --abandon()--> abandoned
 import { StepError } from "../errors.js";
@@ -8,7 +8,7 @@ import { host } from "../host.js";
 import type { HostFailure, Result } from "../imports.js";
 import { parse, toText, type Json } from "../json.js";
 import type { Step } from "../method_types.js";
-import { hasDiscardedBranch, hasRunningLoser, trackStep } from "./promises.js";
+import { hasDiscardedBranch, hasRunningLoser, isTakenByLoser, trackStep } from "./promises.js";
 import type { StepObserver } from "./promises.js";
 import { protection } from "./protection.js";
 import { readRecorded } from "../step_values.js";
@@ -25,6 +25,8 @@ class Wait implements StepObserver {
   readonly name: string;
   readonly promise: Step<unknown>;
   readonly isSignal: boolean;
+  /** The name of the signal that it waits for. */
+  signal?: string;
   readonly isShielded: boolean;
   state: "waiting" | "set-aside" | "succeeded" | "failed" | "abandoned" = "waiting";
   /** What the code has done with the promise. */
@@ -44,6 +46,10 @@ class Wait implements StepObserver {
       step: name,
       abandon: () => this.#abandon(),
     });
+  }
+
+  hasTaken(signal: string): boolean {
+    return this.signal === signal && this.state === "succeeded";
   }
 
   onAwaited(): void {
@@ -95,6 +101,8 @@ export class Waits {
   #all = new Map<string, Wait>();
   /** For each step that has ended, how many had ended before it. */
   #endRanks = new Map<string, number>();
+  /** The sleeps and signals that have begun since the last wait. */
+  #fresh: Wait[] = [];
   /** How many steps had begun when a failure last reached the code. */
   #begunAtFailure = 0;
 
@@ -109,11 +117,27 @@ export class Waits {
     this.#all.set(name, wait);
     trackStep(wait.promise, wait);
     if (wait.isShielded) host("workflows").shield(name);
+    if (kind === "sleep" || kind === "signal") this.#fresh.push(wait);
     return wait.promise as Step<T>;
+  }
+
+  /** Like `add`, for a step that waits for the signal with this name. */
+  addSignal<T>(name: string, signal: string, reader: OutcomeReader): Step<T> {
+    if (isTakenByLoser(signal)) {
+      const problem =
+        `the step ${name} waits for the signal ${signal}, which a Promise.all has taken before ` +
+        "it lost a race; create that Promise.all once, before the loop, or use flow.race";
+      host("runtime").fail(new Error(problem));
+    }
+    const step = this.add<T>(name, "signal", reader);
+    this.#all.get(name)!.signal = signal;
+    return step;
   }
 
   /** Settles the next step that ends. If none can end now, the host ends the turn. */
   settleNext(): void {
+    // A signal is taken only when the code waits for it. A sleep must not overtake it meanwhile.
+    for (const wait of this.#fresh.splice(0)) if (wait.use !== "awaited") wait.onReleased();
     if (hasRunningLoser()) this.#forbidSignals();
     const { step, outcome } = host("workflows").next();
     this.#endRanks.set(step, this.#endRanks.size);
@@ -140,9 +164,9 @@ export class Waits {
         wait.use === "awaited"
           ? areBranchesLeftOver
           : wait.use === "kept" && index < this.#begunAtFailure;
-      const hasEnded = wait.state === "succeeded" || wait.state === "failed";
-      if (isLeftOver && !wait.isShielded) wait.onReleased();
-      if (!isLeftOver && hasEnded && wait.use !== "awaited") host("workflows").resume(wait.name);
+      const isForgotten = wait.use !== "awaited" && wait.state !== "abandoned";
+      if (isLeftOver) wait.onReleased();
+      else if (isForgotten) host("workflows").resume(wait.name);
     }
   }
 

@@ -131,6 +131,14 @@ export class Jobs {
     if (how === "failed all") {
       await Promise.all([answer(), skip.then(() => Promise.reject("skipped"))]).catch(String);
     }
+    if (how === "kept") {
+      const kept = answer();
+      await skip;
+      return flow.signal<string>("answer").finally(kept.abandon);
+    }
+    if (how === "half of all") {
+      await Promise.race([Promise.all([answer(), flow.signal("never")]), skip]);
+    }
     if (how === "helper") await Promise.race([(async () => await answer())(), skip]);
     if (how === "callback") await Promise.race([flow.sleep("now", 0).then(answer), skip]);
     return flow.signal<string>("answer");
@@ -188,6 +196,7 @@ export class Jobs {
       if (how === "forEach") ["never"].forEach(wait);
       if (how === "map") ["never"].map(wait);
       if (how === "void") void flow.signal("never");
+      if (how === "compensation") flow.compensate(() => wait("never"));
       if (how === "branch") void fail();
       else await fail();
     } catch {

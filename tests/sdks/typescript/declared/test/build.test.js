@@ -41,8 +41,22 @@ test.each([
   ["\n/** @throws {{ a: 1 }} */ run() {}", "declare `type Name = { a: 1 }`"],
   ['run() { call<{ get(): object }>("Other", "a"); }', "the called method get: the result"],
   ['run(flow: Flow) { let a = 0; flow.step("a", () => { a = 1; }); }', "the step changes a, but"],
-  ['run(flow: Flow) { const a = [0]; flow.step("a", () => a.push(1)); return { a }; }', "the step changes a, but"],
-  ['a = [0]; run(flow: Flow) { const a = flow.step("a", () => this.a); flow.step("b", () => a.pop()); }', "the step changes a, but"],
+  [
+    'run(flow: Flow) { const a = [0]; flow.step("a", () => a.push(1)); return { a }; }',
+    "the step changes a, but",
+  ],
+  [
+    'a = [0]; run(flow: Flow) { const a = flow.step("a", () => this.a); flow.step("b", () => a.pop()); }',
+    "the step changes a, but",
+  ],
+  [
+    'run(flow: Flow) { const a = {}; flow.step("a", () => Object.assign(a, { b: 1 })); return `${a}`; }',
+    "the step changes a, but",
+  ],
+  [
+    'run(flow: Flow) { let a = 0; const body = () => a++; flow.step("a", body); }',
+    "the step changes a, but",
+  ],
   ["run(flow: Flow) { try { flow.continueAsNew(); } finally {} }", "finally block would not run"],
   ["run( {}", "target/probe.ts:2: "],
 ])("the build rejects %s", (members, error) => {

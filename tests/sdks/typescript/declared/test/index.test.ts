@@ -269,12 +269,15 @@ test("no variable refers to the state after a step", async () => {
   });
 });
 
-test.each(["any", "chain", "nested", "failed all"])("a loser takes no signal: %s", async (how) => {
-  const object = jobs();
-  const workflow = await object.raced(how);
-  await sendInTurn(object, "skip", "answer");
-  expect(await workflow.result()).toBe("answer");
-});
+test.each(["any", "chain", "nested", "failed all", "kept"])(
+  "a loser takes no signal: %s",
+  async (how) => {
+    const object = jobs();
+    const workflow = await object.raced(how);
+    await sendInTurn(object, "skip", "answer");
+    expect(await workflow.result()).toBe("answer");
+  },
+);
 
 test.each(["helper", "callback"])(
   "a loser that could take a signal is an error: %s",
@@ -285,6 +288,13 @@ test.each(["helper", "callback"])(
     await expect(workflow.result()).rejects.toThrow("flow.race");
   },
 );
+
+test("a signal that a lost Promise.all has taken is not awaited again", async () => {
+  const object = jobs();
+  const workflow = await object.raced("half of all");
+  await sendInTurn(object, "answer", "skip");
+  await expect(workflow.result()).rejects.toThrow("a Promise.all has taken");
+});
 
 test("a step that loses one race still decides another", async () => {
   const object = jobs();
@@ -315,6 +325,7 @@ test.each([
   ["forEach", "without waiting for its step `never`"],
   ["map", "without waiting for its step `never`"],
   ["void", "without waiting for its step `never`"],
+  ["compensation", "without waiting for its step `never`"],
   ["branch", "unhandled rejection"],
 ])("work that nothing can await is an error, also after a failure: %s", async (how, error) => {
   const object = jobs();

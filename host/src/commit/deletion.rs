@@ -76,6 +76,8 @@ pub(super) fn check_client_turn(
 /// The `conflict` of a change or a workflow that comes while its object is marked for deletion.
 pub(crate) fn being_deleted(class: &str, object: &str) -> Problem {
     let detail = format!("{class}/{object} is being deleted, after its workflows have ended");
-    let hint = format!("`oprc work ls {class}/{object}` shows them; then the id is free again");
+    let hint = format!(
+        "`oprc work ls {class}/{object}` shows them, and `oprc work cancel --force` ends one at once"
+    );
     Problem::new(Code::Conflict, detail).hint(hint)
 }

@@ -27,6 +27,8 @@ use crate::invocations::cancelled;
 const TURN_WAITS_MAX: usize = 100;
 /// The same for the size of its new entries.
 const TURN_BYTES_MAX: u64 = MIB_U64;
+/// Ends the detail of a failure once, however many parents pass it on.
+const UNHANDLED_TIMEOUT: &str = "; the workflow has not handled this timeout";
 
 /// One turn of a workflow. Steps are referred to by their index in the journal.
 pub(crate) struct Replay {
@@ -617,7 +619,10 @@ impl WorkflowSteps for Replay {
             // The code of a timeout would tell the caller that the workflow may still end.
             OutcomeKind::TimedOut => Problem::new(
                 Code::Trap,
-                format!("{detail}; the workflow has not handled this timeout"),
+                format!(
+                    "{}{UNHANDLED_TIMEOUT}",
+                    detail.trim_end_matches(UNHANDLED_TIMEOUT)
+                ),
             ),
             _ => Problem {
                 error: failure.error.unwrap_or_default().to_owned(),

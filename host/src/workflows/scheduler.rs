@@ -287,7 +287,7 @@ impl Scheduler {
         }
     }
 
-    /// When the next attempt of a step is due. `None` if it needs none, or is paused.
+    /// When the next attempt of a step is due. `None` if no time makes it due.
     fn next_attempt(&self, at: usize) -> Option<u64> {
         let step = &self.journal.steps[at];
         let open = &self.open[&at];
@@ -296,7 +296,7 @@ impl Scheduler {
         }
 
         match step.state {
-            AttemptState::Unsent => Some(self.context.now_ms),
+            AttemptState::Unsent => (!self.could_overtake(at)).then_some(self.context.now_ms),
             AttemptState::Running | AttemptState::Answered(_) => None,
             AttemptState::Failed(_) if open.is_set_aside => None,
             AttemptState::Failed(_) if step.is_retry_requested => Some(self.context.now_ms),
@@ -310,6 +310,16 @@ impl Scheduler {
                 (has_more && !is_too_large && !self.is_stuck(at)).then_some(due_ms)
             }
         }
+    }
+
+    /// Whether a step may undo a task that still runs, as after the failure of a parallel branch.
+    fn could_overtake(&self, at: usize) -> bool {
+        let may_be_undone = |other: usize| {
+            let step = &self.journal.steps[other];
+            let runs = step.start.kind() == StepKind::Task && step.state == AttemptState::Running;
+            other < at && runs && !self.shielded.contains(&other)
+        };
+        self.shielded.contains(&at) && self.awaited().any(may_be_undone)
     }
 
     /// Whether another attempt could repeat effects of the last one.

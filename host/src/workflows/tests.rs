@@ -14,6 +14,7 @@ use oprc_wasm::{CallOutput, Callee, Purpose, Wait, WorkflowSteps as _};
 
 use super::replay::Replay;
 use super::scheduler::TurnContext;
+use super::timeline;
 use crate::tests::test_class;
 
 /// Stands for the partition. Steps have 3 attempts, with pauses of 10 and 20 ms.
@@ -320,6 +321,26 @@ fn shielded_step_is_retried_during_a_cancellation_which_hits_the_next_wait() {
     workflow.reply(1, success());
     assert_eq!(workflow.turn(guest).unwrap(), ["refund=ok", "b=cancelled"]);
     assert_eq!(workflow.sent.len(), 2);
+}
+
+#[test]
+fn compensation_does_not_overtake_a_task_of_another_branch() {
+    let guest = |flow: &mut Replay| {
+        flow.begin_wait(&key("book"), task("")).unwrap();
+        flow.begin_wait(&key("unbook"), task("")).unwrap();
+        flow.shield(&key("unbook")).unwrap();
+        Some([next(flow)?, next(flow)?])
+    };
+    let mut workflow = Workflow::default();
+    workflow.turn(guest);
+    assert_eq!(workflow.sent_attempts(), 1);
+    assert_eq!(workflow.progress.due_ms, None);
+
+    workflow.reply(1, success());
+    let entries: Vec<_> = workflow.entries.clone().into_iter().collect();
+    assert!(timeline::steps(&entries)[0].ended.is_some());
+    workflow.turn(guest);
+    assert_eq!(workflow.sent_attempts(), 2);
 }
 
 #[test]

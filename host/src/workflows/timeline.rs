@@ -4,7 +4,7 @@ use oprc_odgm::JournalEntry;
 use oprc_types::error::Problem;
 use oprc_types::wire::{Outcome, StepKind};
 
-use super::journal::{Journal, Step};
+use super::journal::{AttemptState, Journal, Position, Step};
 
 /// A step that has begun. Times are in milliseconds since the Unix epoch.
 pub(crate) struct StepSummary {
@@ -31,13 +31,19 @@ pub(crate) fn steps(entries: &[(u64, JournalEntry)]) -> Vec<StepSummary> {
         target: step.start.target.clone(),
         begun_ms: step.begun_ms,
         due_ms: step.start.due_ms,
-        ended: step
-            .end
-            .map(|end| (journal.time_of(end), journal.outcome_at(end))),
+        ended: end_of(step).map(|end| (journal.time_of(end), journal.outcome_at(end))),
         attempts: step.attempt.number,
         last_problem: journal.last_problem(step),
     };
     journal.steps.iter().map(summary).collect()
+}
+
+/// An answer counts before a turn has taken it, because that turn can keep failing.
+fn end_of(step: &Step) -> Option<Position> {
+    match step.state {
+        AttemptState::Answered(reply) => step.end.or(Some(reply)),
+        _ => step.end,
+    }
 }
 
 /// The signals that no step has taken, oldest first.

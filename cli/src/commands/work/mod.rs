@@ -98,6 +98,11 @@ pub(crate) async fn run(client: &Client, command: WorkCommand) -> Result<()> {
             let (filter, id) = item.resolve(client).await?;
             let request = filter.post(client, &[&id, "cancel"]);
             request.switch("force", force).send().await?;
+            if filter.kind == ["workflow"] && !force {
+                return client.report(&format!(
+                    "cancelled {id}; it ends after its compensation, or at once with --force"
+                ));
+            }
             client.report(&format!("cancelled {id}"))
         }
         WorkCommand::Retry {
@@ -135,11 +140,11 @@ async fn show(client: &Client, item: OneItem) -> Result<()> {
 
 fn only(mut found: Vec<WorkDocument>) -> Result<WorkDocument> {
     if found.len() > 1 {
-        let usage = "several items match; name the object, and an id from `oprc work ls`";
+        let usage = "several items match; name the object, and an id from `oprc work ls`, \
+                     which lists ended workflows with `--state done,cancelled`";
         return Err(Failure::usage(usage));
     }
-    let usage = "no work matches; `--state done,cancelled` finds workflows that have ended";
-    found.pop().ok_or_else(|| Failure::usage(usage))
+    found.pop().ok_or_else(|| Failure::usage("no work matches"))
 }
 
 impl Filter {
@@ -179,6 +184,14 @@ impl OneItem {
         }
         if found.is_empty() {
             found = filter.get(client, &[]).items(None, 2).await?.items;
+        }
+        if found.is_empty() && filter.kind.is_empty() && filter.state.is_empty() {
+            let workflows = filter.get(client, &[]).query("kind", ["workflow"]);
+            found = workflows
+                .query("state", ["done", "cancelled"])
+                .items(None, 2)
+                .await?
+                .items;
         }
         let work = only(found)?;
         filter.kind = vec![work.kind];

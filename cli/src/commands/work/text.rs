@@ -92,10 +92,7 @@ pub(super) fn description(work: &WorkDocument) -> String {
         ),
         ("class version", work.class_version.map(|it| it.to_string())),
         ("expires", work.expires_at_ms.map(expiry)),
-        (
-            "you can",
-            (!work.verbs.is_empty()).then(|| work.verbs.join(", ")),
-        ),
+        ("you can", (!work.verbs.is_empty()).then(|| verbs(work))),
     ];
     let rows = HEADER.into_iter().zip(facts(work)).chain(details);
     let rows = rows.filter_map(|(name, fact)| Some([name.to_owned(), fact?]));
@@ -170,6 +167,15 @@ fn timeline(work: &WorkDocument) -> Vec<String> {
     tables
 }
 
+/// A second cancellation has an effect only with `--force`.
+fn verbs(work: &WorkDocument) -> String {
+    let verbs = work.verbs.join(", ");
+    if work.cancelled {
+        return verbs.replace("cancel", "cancel --force");
+    }
+    verbs
+}
+
 fn step_state(step: &StepDocument, now: u64) -> String {
     let state = match (&step.outcome, step.ended_at_ms, step.due_at_ms) {
         (Some(outcome), ..) => format!("{}: {outcome}", step.state),
@@ -178,8 +184,11 @@ fn step_state(step: &StepDocument, now: u64) -> String {
         _ => step.state.clone(),
     };
     match &step.problem {
-        Some(problem) => format!("{state}; last error: {}", error(problem)),
-        None => state,
+        // The outcome of a timeout has the last error already.
+        Some(problem) if !state.contains("last error") => {
+            format!("{state}; last error: {}", error(problem))
+        }
+        _ => state,
     }
 }
 

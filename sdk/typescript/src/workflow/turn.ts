@@ -54,12 +54,20 @@ export async function runWorkflow(name: string, method: (flow: Flow) => unknown)
     const value = await result;
     close(waits);
     return value;
-  } catch (error) {
+  } catch (thrown) {
+    const error = withoutAggregate(thrown);
     // Both commit, unlike the error of an ordinary method.
     if (error instanceof StepError || error instanceof MethodError) saveBeforeEffect();
     if (error instanceof StepError) host("workflows").propagate(error.step);
     throw error;
   }
+}
+
+/** A `Promise.any` whose steps have all failed counts as the first of them, and not as a bug. */
+function withoutAggregate(error: unknown): unknown {
+  const errors: unknown[] = error instanceof AggregateError ? error.errors : [];
+  const isAnswer = (it: unknown) => it instanceof StepError || it instanceof MethodError;
+  return errors.length > 0 && errors.every(isAnswer) ? errors[0] : error;
 }
 
 /** Makes sure that no failure and no step is lost at a return or continue-as-new. */

@@ -151,6 +151,10 @@ export class Jobs {
     return winners.map(({ step }) => step);
   }
 
+  async anyOfFailed(flow: Flow) {
+    await Promise.any(["a", "b"].map((name) => flow.signal(name, { timeout: 0 })));
+  }
+
   async waitForGo(flow: Flow) {
     await flow.signal("go");
     return "finished";

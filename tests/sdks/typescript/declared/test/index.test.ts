@@ -296,6 +296,11 @@ test("a signal that a lost Promise.all has taken is not awaited again", async ()
   await expect(workflow.result()).rejects.toThrow("a Promise.all has taken");
 });
 
+test("a Promise.any of failed steps fails its workflow like the first of them", async () => {
+  const workflow = await jobs().anyOfFailed();
+  await expect(workflow.result()).rejects.toThrow("the step `a` failed");
+});
+
 test("a step that loses one race still decides another", async () => {
   const object = jobs();
   const workflow = await object.sharedDeadline();

@@ -3,7 +3,7 @@
 import functools
 import inspect
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import datetime, timedelta
 from types import NoneType
 from typing import Any, TypeVar, cast
@@ -160,14 +160,15 @@ class Call:
         #: the name in WIT
         self.method: str = signature.name if signature else wit_name(name)
         try:
-            self.payload = self._payload(parameters_of(cls, name), args, kwargs)
+            self.payload = self._payload(_declared(cls, name), args, kwargs)
         except ValueMismatch as error:
             raise error.within(name) from None
 
     def _payload(
-        self, parameters: list[inspect.Parameter], args: tuple[Any, ...], kwargs: dict[str, Any]
+        self, method: inspect.Signature, args: tuple[Any, ...], kwargs: dict[str, Any]
     ) -> bytes:
-        bound = inspect.Signature(parameters).bind(*args, **kwargs)
+        parameters = method.parameters.values()
+        bound = method.bind(*args, **kwargs)
         if self._signature is None:
             given = [
                 (one.name, one.annotation) for one in parameters if one.name in bound.arguments
@@ -217,6 +218,11 @@ class Call:
         if wit and wit.kind != "json":
             error.payload = from_tree(wit, tree, JsonTree)
         return error
+
+
+@functools.cache
+def _declared(cls: type, name: str) -> inspect.Signature:
+    return inspect.Signature(parameters_of(cls, name))
 
 
 def _tree(hint: Any, value: Any) -> Any:
@@ -314,7 +320,8 @@ def own_method(cls: type, name: str) -> Callee:
     if this is None:
         raise RuntimeError(f"a function without an object cannot address its own method {name}")
     callee: Callee = getattr(_sending(cls, this.class_, this.id, None, None), name)
-    return replace(callee, object_ref=this)
+    callee.object_ref = this
+    return callee
 
 
 def addressed(method: object) -> Callee:

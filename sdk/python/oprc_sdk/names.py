@@ -1,5 +1,6 @@
 """Names in Python and in WIT."""
 
+import functools
 import re
 
 _WORD_START = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
@@ -12,6 +13,7 @@ def letters(name: str) -> str:
     return name.replace("-", "").replace("_", "").lower()
 
 
+@functools.cache
 def wit_name(name: str) -> str:
     """Returns `unit-price` for `unit_price` and `UnitPrice`, and `class` for `class_`.
 

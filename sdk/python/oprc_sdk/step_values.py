@@ -6,6 +6,8 @@ pauses the workflow. It is no exception, because a handler would take it for a f
 
 import functools
 import inspect
+import json
+import marshal
 from collections.abc import Callable
 from typing import Any, TypeVar
 
@@ -23,6 +25,8 @@ T = TypeVar("T")
 
 # The tag of the value of a step that has raised a `MethodError`.
 _ERROR_TAG = "error"
+# A text without this has no tags, so the module `json` alone restores its value.
+_TAG_KEY = b'"$type"'
 
 # The annotation of a result, by the code of its function. A loop creates many functions from one.
 _returned: dict[object, Any] = {}
@@ -42,13 +46,15 @@ def record(function: Callable[[], object]) -> bytes:
 def text_of(what: str, value: object) -> bytes:
     """Returns the JSON of a result or signal, from which `replay` and `of_wait` restore it."""
     try:
-        return json_text.write(SELF_DESCRIBING.encode(value))
+        return _plain_text(value) or json_text.write(SELF_DESCRIBING.encode(value))
     except ValueMismatch as error:
         raise error.within(what) from None
 
 
 def replay(step: str, recorded: bytes, function: Callable[..., object]) -> Any:
     """Returns or raises what `record` has recorded."""
+    if _TAG_KEY not in recorded:
+        return _checked(step, lambda: json.loads(recorded.decode()), _result_hint(function))
     tree = json_text.parse(recorded)
     if is_tag(tree) and tree["$type"] == _ERROR_TAG:
         raise _checked(step, lambda: method_error(tree["$value"]))
@@ -70,6 +76,16 @@ def of_wait(step: str, outcome: Any, expected: Any) -> Any:
         return _failure(step, outcome.value, returned_error)
     text = outcome.value or b"null"
     return _checked(step, lambda: SELF_DESCRIBING.decode(json_text.parse(text)), expected)
+
+
+def _plain_text(value: Any) -> bytes | None:
+    """Returns the text of a value that needs no tags, without interpreted code for each member."""
+    try:
+        marshal.dumps(value)  # rejects subclasses, such as a `StrEnum`, which `==` would miss
+        text = json_text.write(value)
+        return text if _TAG_KEY not in text and json.loads(text.decode()) == value else None
+    except (TypeError, ValueError):
+        return None
 
 
 def _failure(step: str, failure: Any, returned: Callable[[str, Any], CallError]) -> CallError:

@@ -327,7 +327,11 @@ class Scheduler:
                 self.run(branch)
         self.run(self.loop.create_task(self.loop.shutdown_asyncgens()))
         self._refuse_dropped()
-        self._update_steps()
+
+        # The host still finishes the shielded calls and tasks among them.
+        for step in self.unfinished.values():
+            if step._state is _State.WAITING:
+                imports().workflows.set_aside(step.name)
 
     def _expect_cancellations(self, outcome: Any) -> None:
         """The host returns cancelled steps one by one, and the first may cancel the other branches.

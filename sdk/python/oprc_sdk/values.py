@@ -37,13 +37,16 @@ from .scalar_codecs import BYTEARRAY, SCALARS, ChoiceCodec, FlagsCodec, base64_t
 class _SelfDescribing(AnyCodec):
     """The result of a step or the value of a signal.
 
-    It can also have the project's classes, with tags such as `app:Parcel`.
+    It can also have the project's classes, with tags such as `app:Parcel`. A list of one dataclass
+    has a single tag, `app:Parcel[]`, because its codec converts many values at once.
 
     Only code of the same class writes these values, so a caller cannot name a class.
     """
 
     def _encode(self, value: Any, depth: int) -> Any:
         cls = type(value)
+        if cls is list and len(set(map(type, value))) == 1 and dataclasses.is_dataclass(value[0]):
+            return self._tagged(type(value[0]), "[]", value, depth)
         if not (
             dataclasses.is_dataclass(cls) or isinstance(value, enum.Enum) or hasattr(cls, "_fields")
         ):
@@ -52,7 +55,10 @@ class _SelfDescribing(AnyCodec):
                     f"{shown(value)} cannot be recorded; use a dataclass, a list or a dict"
                 )
             return super()._encode(value, depth)
-        tag = f"{cls.__module__}:{cls.__qualname__}"
+        return self._tagged(cls, "", value, depth)
+
+    def _tagged(self, cls: type, suffix: str, value: Any, depth: int) -> Any:
+        tag = f"{cls.__module__}:{cls.__qualname__}{suffix}"
         return {"$type": tag, "$value": self._class_codec(tag).encode(value, depth)}
 
     def decode(self, tree: Any) -> Any:
@@ -61,8 +67,9 @@ class _SelfDescribing(AnyCodec):
         return super().decode(tree)
 
     @staticmethod
+    @functools.cache
     def _class_codec(tag: str) -> Codec:
-        module, _, path = tag.partition(":")
+        module, _, path = tag.removesuffix("[]").partition(":")
         try:
             cls = functools.reduce(getattr, path.split("."), sys.modules[module])
         except (KeyError, AttributeError):
@@ -70,7 +77,7 @@ class _SelfDescribing(AnyCodec):
                 f"the module {module} has no class {path}; "
                 "define or import it at its top, under this name"
             ) from None
-        return codec_of(cls)
+        return ItemsCodec(list, codec_of(cls)) if tag.endswith("[]") else codec_of(cls)
 
 
 ANY = AnyCodec()

@@ -285,6 +285,8 @@ def from_tree(wit: WitType, tree: Any, hint: Any = Any) -> Any:
     and a variant is its JSON.
     """
     kind, parts = wit
+    if kind in ("string", "s64", "bool") and type(tree) is hint:
+        return tree
     options = [
         (typing.get_origin(option) or option, typing.get_args(option))
         for option in alternatives(hint)

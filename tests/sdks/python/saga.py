@@ -159,7 +159,8 @@ class Saga:
         await flow.signal("s1")
         flow.step("one", lambda: (self._count(), self.note(EDITION)))
         await flow.signal("s2")
-        await flow.call("two", remote(Saga, peer).note, EDITION)
+        text = flow.step("edition", lambda: EDITION)
+        await flow.call("two", remote(Saga, peer).note, text)
         await flow.signal("s3")
         await flow.task("three", work, "ok")
         await flow.signal("s4")
@@ -263,6 +264,7 @@ class Saga:
 
     @workflow
     async def rounds(self, flow: Flow, how: str, left: int) -> str:
+        await flow.signal("go")
         for index in range(2):
             job = await flow.signal("job", str, step=f"take {index}")
             flow.step(f"do {index}", self.note, job)

@@ -120,7 +120,8 @@ export default class Saga {
       this.log.push(EDITION);
     });
     await flow.signal("s2");
-    await call(flow, "two", peer).note(EDITION);
+    const text = flow.step("edition", () => EDITION);
+    await call(flow, "two", peer).note(text);
     await flow.signal("s3");
     await flow.task("three", Saga.work, "ok");
     await flow.signal("s4");
@@ -182,6 +183,7 @@ export default class Saga {
   }
 
   async rounds(flow: Flow, how: string, left: number): Promise<string> {
+    await flow.signal("go");
     for (const round of [0, 1]) {
       const job = await flow.signal<string>("job", { step: `take ${round}` });
       flow.step(`do ${round}`, () => this.log.push(job));

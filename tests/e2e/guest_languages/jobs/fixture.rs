@@ -29,20 +29,20 @@ impl Saga {
     }
 }
 
-/// Returns the object's workflows that are unfinished or have failed.
-async fn workflows(object: &Object) -> Vec<Value> {
+/// Returns the object's work that is unfinished or has failed.
+async fn work(object: &Object) -> Vec<Value> {
     let Object { class, id } = object;
-    let path = format!("{}/work?kind=workflow&object={id}", class.path());
+    let path = format!("{}/work?object={id}", class.path());
     let page = send(|| class.http.get(&path)).await.json();
     page["items"].as_array().unwrap().clone()
 }
 
-/// Waits until a workflow of the object is listed with this value in a member, and returns it.
+/// Waits until work of the object is listed with this value in a member, and returns it.
 pub(super) async fn listed(object: &Object, member: &str, value: &str) -> Value {
-    let what = format!("{} has a workflow with the {member} {value}", object.path());
+    let what = format!("{} has work with the {member} {value}", object.path());
     eventually(&what, || async {
-        let mut workflows = workflows(object).await.into_iter();
-        workflows.find(|workflow| workflow[member] == value)
+        let mut items = work(object).await.into_iter();
+        items.find(|item| item[member] == value)
     })
     .await
 }
@@ -52,10 +52,15 @@ pub(super) async fn waits_for(object: &Object, step: &str) {
     listed(object, "step", step).await;
 }
 
-/// Checks that the object's workflow pauses with a problem that has this code and these words.
-/// Returns the workflow.
-pub(super) async fn assert_paused(object: &Object, code: &str, words: &[&str]) -> Value {
-    let workflow = listed(object, "state", "paused").await;
+/// Checks that the object's workflow stops with a problem that has this code and these words, and
+/// returns it. The state is `dead-letter` if its first turn fails, and otherwise `paused`.
+pub(super) async fn assert_stopped(
+    object: &Object,
+    state: &str,
+    code: &str,
+    words: &[&str],
+) -> Value {
+    let workflow = listed(object, "state", state).await;
     assert_eq!(workflow["problem"]["code"], code, "{workflow}");
     let problem = workflow["problem"].to_string();
     for word in words {

@@ -1,11 +1,11 @@
 //! No signal and no step is dropped silently.
 
-use oprc_tests::saga::{send, start};
+use oprc_tests::saga::start;
 use oprc_tests::{Class, ModelServer};
 use serde_json::json;
 
 use super::fixture::{
-    DAY_MS, assert_notes, assert_paused, assert_result, listed, notify, pair, total, waits_for,
+    DAY_MS, assert_notes, assert_result, assert_stopped, listed, notify, pair, total, waits_for,
 };
 
 pub(super) async fn check(class: &Class, model: &ModelServer) {
@@ -53,19 +53,19 @@ async fn approval_between_two_races_arrives(class: &Class) {
     }
 }
 
-/// The method is in quarantine until all signals wait, so each round has some to pass on.
+/// All jobs wait before the first round takes one, so it has to pass on the others.
 async fn loop_handles_each_signal_once(class: &Class) {
     const JOBS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
-    let quarantine = format!("{}/quarantine/rounds", class.path());
     for how in ["new", "message"] {
         let object = class.object(how);
         let workflow = start(&object, "rounds", json!([how, 3])).await;
-        let first = listed(&object, "step", "take 0").await;
-        send(|| class.http.put(&quarantine)).await;
+        let first = listed(&object, "step", "go").await;
         for job in JOBS {
             notify(&object, "job", job).await;
         }
-        send(|| class.http.delete(&quarantine)).await;
+        for _ in 0..3 {
+            notify(&object, "go", "").await;
+        }
 
         let result = match how {
             "new" => first["id"].as_str().unwrap(),
@@ -77,11 +77,11 @@ async fn loop_handles_each_signal_once(class: &Class) {
 }
 
 async fn step_that_nothing_awaits_is_an_error(class: &Class) {
-    for how in ["unawaited", "forgotten"] {
+    for (how, state) in [("unawaited", "dead-letter"), ("forgotten", "paused")] {
         let object = class.object(how);
         start(&object, "wrong", json!([how])).await;
         notify(&object, "go", "").await;
-        assert_paused(&object, "invalid", &["`mail`", "abandon"]).await;
+        assert_stopped(&object, state, "invalid", &["`mail`", "abandon"]).await;
     }
 }
 

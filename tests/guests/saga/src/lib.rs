@@ -138,7 +138,8 @@ impl Guest for Component {
                 LOG.push_back(&edition());
             });
             pause("s2")?;
-            call_note(flow, "two", &peer, &edition()).wait()?;
+            let text = flow.step("edition", edition);
+            call_note(flow, "two", &peer, &text).wait()?;
             pause("s3")?;
             flow.task::<Saga>("three").work("ok").wait()?;
             pause("s4")?;
@@ -269,6 +270,7 @@ impl Guest for Component {
 
     fn rounds(how: String, left: u32) -> String {
         workflow::run(|flow| {
+            signal(flow, "go").wait()?;
             for index in 0..2 {
                 let job = flow
                     .signal_as(&format!("take {index}"), "job", None)

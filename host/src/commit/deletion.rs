@@ -81,3 +81,11 @@ pub(crate) fn being_deleted(class: &str, object: &str) -> Problem {
     );
     Problem::new(Code::Conflict, detail).hint(hint)
 }
+
+/// The `conflict` of a turn that writes after a deletion that [`must_wait`]. Its new object cannot
+/// exist beside the old one, which the compensation needs.
+pub(super) fn cannot_recreate() -> Problem {
+    let detail = "the turn deletes an object that has workflows, and then writes to it";
+    let hint = "write nothing after `clear`, or delete single fields instead";
+    Problem::new(Code::Conflict, detail).hint(hint)
+}

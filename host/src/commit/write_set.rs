@@ -160,7 +160,7 @@ impl<'a> WriteSetBuilder<'a> {
     ///
     /// # Errors
     /// `write-limit` for too many messages or times of fields, `denied` for a message that the
-    /// class may not send.
+    /// class may not send, `conflict` for writes after a deletion that must wait for workflows.
     pub(crate) fn of_changes(
         self,
         changes: BufferedChanges,
@@ -168,6 +168,7 @@ impl<'a> WriteSetBuilder<'a> {
         budget: &mut ReadBudget,
     ) -> Result<WriteSet, Problem> {
         let mut set = WriteSet::unchanged();
+        let is_cleared = !changes.fields.shows_committed();
         if let Some(change) = changes.fields.into_change(self.snapshot.head.is_some()) {
             set.change = change;
         }
@@ -177,9 +178,13 @@ impl<'a> WriteSetBuilder<'a> {
         set.messages.cancels = cancelled;
         set.messages.settle = consume(self.source);
         self.send(&mut set, messages, false)?;
-        if set.change.change == Change::Delete && deletion::must_wait(self.snapshot)? {
-            set.change = ObjectChange::none();
-            set.messages.sends.push(deletion::mark(self.snapshot));
+        if is_cleared && deletion::must_wait(self.snapshot)? {
+            if set.change.writes.is_empty() {
+                set.change = ObjectChange::none();
+                set.messages.sends.push(deletion::mark(self.snapshot));
+            } else if !self.class.settings.workflows.is_empty() {
+                return Err(deletion::cannot_recreate());
+            }
         }
 
         let mut fired = self.apply_times(&mut set, changes.expirations, budget)?;
@@ -195,6 +200,8 @@ impl<'a> WriteSetBuilder<'a> {
     pub(crate) fn of_upgrade(self, changes: BufferedChanges) -> Result<WriteSet, Problem> {
         let mut class = self.class.without_methods();
         class.settings.triggers.clear();
+        // It may replace all fields of an object with workflows, which cannot go on without it.
+        class.settings.workflows.clear();
 
         let builder = WriteSetBuilder::new(&class, self.snapshot, self.source);
         let mut set = builder.of_changes(changes, Vec::new(), &mut ReadBudget::default())?;

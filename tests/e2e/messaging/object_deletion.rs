@@ -3,7 +3,10 @@
 use oprc_tests::{Class, Events, Kind, Object, Server, embedded, eventually, guests, run, saga};
 use serde_json::{Value, json};
 
-embedded!(paused_workflow_is_named_and_keeps_its_object);
+embedded!(
+    paused_workflow_is_named_and_keeps_its_object,
+    guest_deletes_an_object_without_fields_and_recreates_none
+);
 
 /// Waits until the object has one workflow with this value of a member, and returns its id.
 async fn workflow_with(object: &Object, member: &str, value: &str) -> Value {
@@ -111,4 +114,24 @@ async fn paused_workflow_is_named_and_keeps_its_object(server: Server) {
     server.cli(&remedy).await.ok();
     deleted(&order).await;
     order.patch(&json!({ "count": 7 })).send().await.expect(201);
+}
+
+async fn guest_deletes_an_object_without_fields_and_recreates_none(server: Server) {
+    let manifest = "workflows = [\"run\"]\n[class.messages]\nattempts = 1";
+    let class = Class::deploy(&server, "Ending", guests::prober(), manifest).await;
+    let object = class.object("o");
+    let call = saga::start(&object, "run", json!([[{ "clear": true }]])).await;
+    assert_eq!(saga::outcome(&class, &call).await["state"], "done");
+    deleted(&object).await;
+
+    object.patch(&json!({ "n": 1 })).send().await.expect(201);
+    let recreate = json!([[{ "clear": true }, { "set": ["a", "b"] }]]);
+    saga::start(&object, "run", recreate).await;
+    eventually("the turn is refused", || async {
+        let work = class.work("object=o").await;
+        work.into_iter()
+            .find(|item| item["problem"]["code"] == "conflict")
+    })
+    .await;
+    assert_eq!(object.fields().await, json!({ "n": 1 }));
 }

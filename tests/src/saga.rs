@@ -13,7 +13,7 @@ pub const MANIFEST: &str = r#"readonly = ["notes", "total"]
 tasks = ["work"]
 workflows = [
     "approval", "changed", "checkout", "fan", "limited", "long", "parent", "refund", "relay",
-    "replayed", "rounds", "siblings", "wrong",
+    "replayed", "rounds", "ship", "siblings", "wrong",
 ]
 "#;
 

@@ -61,7 +61,7 @@ use serde::de::DeserializeOwned;
 
 use self::steps::{Kind, Steps, flush_output};
 use crate::bindings::oprc::odgm::types::Failure;
-use crate::bindings::oprc::odgm::workflows;
+use crate::bindings::oprc::odgm::workflows::{self, Completion};
 use crate::class::{Class, Target};
 use crate::object::{self, Due, Object, to_payload};
 use crate::{IS_COMPONENT, access, require_component, storage};
@@ -229,7 +229,8 @@ impl Flow {
     /// Waits for the first of these steps. [`Step::map`] gives their results one type.
     ///
     /// The losers take no signal. With references, as in `flow.race([&answer, &deadline])`, the
-    /// code can wait for them again. A loser that is dropped is [abandoned](Step::abandon).
+    /// code can wait for them again. A loser that is dropped is [abandoned](Step::abandon), unless
+    /// it is a compensation.
     ///
     /// # Errors
     /// If that step has failed.
@@ -246,20 +247,14 @@ impl Flow {
 
         let names: Vec<_> = steps.iter().map(|step| &*step.handle.name).collect();
         let (winner, end) = self.steps.borrow_mut().race(&names);
-        match &end.outcome {
-            Ok(json) => Ok((steps[winner].read)(&end.step, json)),
-            Err(failure) => Err(StepError {
-                step: end.step.clone(),
-                failure: failure.clone(),
-                _live: Arc::clone(&self.steps.borrow().live_errors),
-            }),
-        }
+        steps[winner].result(&end)
     }
 
     /// Runs `body`, whose steps undo something. A cancellation of the workflow waits for them.
     ///
     /// Calls and tasks are shielded in this way by themselves, if they begin while a [`StepError`]
-    /// exists, or if the last wait has failed.
+    /// exists, or if the last wait has failed. Where a timeout is the usual case, use
+    /// [`Step::wait_or_timeout`].
     pub fn compensate<T>(&self, body: impl FnOnce() -> T) -> T {
         self.steps.borrow_mut().compensations += 1;
         let value = body();
@@ -320,6 +315,19 @@ pub struct Step<'f, T> {
     read: ReadResult<'f, T>,
 }
 
+impl<T> Step<'_, T> {
+    fn result(&self, end: &Completion) -> Result<T, StepError> {
+        match &end.outcome {
+            Ok(json) => Ok((self.read)(&end.step, json)),
+            Err(failure) => Err(StepError {
+                step: end.step.clone(),
+                failure: failure.clone(),
+                _live: self.handle.flow.steps.borrow_mut().fail(),
+            }),
+        }
+    }
+}
+
 /// Makes a result from the name of its step and its JSON.
 type ReadResult<'f, T> = Box<dyn Fn(&str, &[u8]) -> T + 'f>;
 
@@ -350,6 +358,20 @@ impl<'f, T: 'f> Step<'f, T> {
     /// If the step has failed or timed out, or the workflow is cancelled.
     pub fn wait(self) -> Result<T, StepError> {
         self.handle.flow.race([self])
+    }
+
+    /// Waits for the result, and returns none after a timeout. That is no failure then, so the
+    /// steps that follow are no [compensation](Flow::compensate), and can be cancelled.
+    ///
+    /// # Errors
+    /// If the step has failed, or the workflow is cancelled.
+    pub fn wait_or_timeout(self) -> Result<Option<T>, StepError> {
+        let Handle { flow, name, .. } = &self.handle;
+        let (_, end) = flow.steps.borrow_mut().race(&[name]);
+        match &end.outcome {
+            Err(failure) if failure.code == "timeout" => Ok(None),
+            _ => self.result(&end).map(Some),
+        }
     }
 
     /// For a call or task: pauses the workflow after this number of failed attempts, from 1.

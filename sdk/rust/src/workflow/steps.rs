@@ -23,14 +23,14 @@ pub(super) enum Kind {
     Wait,
 }
 
-/// The steps that the code can still wait for, and the dropped ones that are owed.
+/// The steps that the code can still wait for, and the dropped ones that are owed or shielded.
 #[derive(Default)]
 pub(super) struct Steps {
     begun: BTreeMap<String, Begun>,
     /// The number of ends that the host has returned.
     ends: usize,
     /// Each `StepError` has a clone, so the count tells whether one is being handled.
-    pub(super) live_errors: Arc<()>,
+    live_errors: Arc<()>,
     has_last_wait_failed: bool,
     /// The depth of `Flow::compensate`.
     pub(super) compensations: usize,
@@ -93,16 +93,19 @@ impl Steps {
             step.set_aside(name);
             step.duty = Duty::Settled;
         }
+        self.has_last_wait_failed = false;
+        (winner, end)
+    }
 
-        self.has_last_wait_failed = end.outcome.is_err();
-        if self.has_last_wait_failed {
-            for sibling in self.begun.values_mut() {
-                if sibling.duty == Duty::Owed {
-                    sibling.duty = Duty::Settled;
-                }
+    /// Notes that the code gets a failure, and returns the token of its `StepError`.
+    pub(super) fn fail(&mut self) -> Arc<()> {
+        self.has_last_wait_failed = true;
+        for sibling in self.begun.values_mut() {
+            if sibling.duty == Duty::Owed {
+                sibling.duty = Duty::Settled;
             }
         }
-        (winner, end)
+        Arc::clone(&self.live_errors)
     }
 
     /// Gives up a step for good.
@@ -123,18 +126,19 @@ impl Steps {
 
         match step.progress {
             Progress::Ended { .. } => {}
-            Progress::Running if step.is_shielded => {}
+            _ if step.is_shielded => return,
             Progress::Running | Progress::SetAside => workflows::abandon(name),
         }
         self.begun.remove(name);
     }
 
-    /// Precedes a return, or a continuation as new.
+    /// Precedes a return, or a continuation as new. The host finishes the shielded steps that are
+    /// set aside.
     pub(super) fn finish(&mut self) {
         for (name, step) in &mut self.begun {
             if step.duty != Duty::Settled {
                 workflows::resume(name);
-            } else if !step.is_shielded {
+            } else {
                 step.set_aside(name);
             }
         }

@@ -76,3 +76,15 @@ async fn deletion_waits_for_the_compensation(class: &Class) {
     .await;
     assert_eq!(notes(&peer, 0).await, json!(["reserve", "release"]));
 }
+
+/// Only for Rust, which has no `catch` block whose end shows that a timeout is handled.
+pub(super) async fn step_after_an_expected_timeout_is_cancelled(
+    class: &Class,
+    model: &ModelServer,
+) {
+    let workflow = start(&class.object("veto"), "ship", json!([model.url()])).await;
+    let shipment = model.request().await;
+    send(|| class.http.post(format!("{workflow}/cancel"))).await;
+    shipment.closed().await;
+    failure(class, &workflow, "conflict").await;
+}

@@ -5,7 +5,7 @@ use oprc_tests::{Class, ModelServer};
 use serde_json::json;
 
 use super::fixture::{
-    DAY_MS, assert_notes, assert_result, assert_stopped, assert_undone, failure, listed, notify,
+    DAY_MS, assert_notes, assert_paused, assert_result, assert_undone, failure, listed, notify,
     pair, retry, total,
 };
 
@@ -42,7 +42,7 @@ async fn outage_pauses_a_step_until_a_retry(class: &Class, model: &ModelServer) 
     // A dropped request breaks its connection.
     let key = model.request().await.key;
     drop(model.request().await);
-    let paused = assert_stopped(&object, "paused", "trap", &[]).await;
+    let paused = assert_paused(&object, "trap", &[]).await;
     assert_eq!(paused["step"], "charge");
     assert_eq!(paused["attempts"], 2);
     let invocation = send(|| class.http.get(&workflow)).await.json();

@@ -1,7 +1,7 @@
 //! The deployed class, and the observations that the scenarios share.
 
 use bytes::Bytes;
-use oprc_tests::saga::{call, notes, outcome, send};
+use oprc_tests::saga::{call, notes, outcome, send, start};
 use oprc_tests::{Class, Events, Object, eventually};
 use serde_json::{Value, json};
 
@@ -29,19 +29,19 @@ impl Saga {
     }
 }
 
-/// Returns the object's work that is unfinished or has failed.
-async fn work(object: &Object) -> Vec<Value> {
+/// Returns the object's workflows that are unfinished or have failed.
+async fn workflows(object: &Object) -> Vec<Value> {
     let Object { class, id } = object;
-    let path = format!("{}/work?object={id}", class.path());
+    let path = format!("{}/work?kind=workflow&object={id}", class.path());
     let page = send(|| class.http.get(&path)).await.json();
     page["items"].as_array().unwrap().clone()
 }
 
-/// Waits until work of the object is listed with this value in a member, and returns it.
+/// Waits until a workflow of the object is listed with this value in a member, and returns it.
 pub(super) async fn listed(object: &Object, member: &str, value: &str) -> Value {
-    let what = format!("{} has work with the {member} {value}", object.path());
+    let what = format!("{} has a workflow with the {member} {value}", object.path());
     eventually(&what, || async {
-        let mut items = work(object).await.into_iter();
+        let mut items = workflows(object).await.into_iter();
         items.find(|item| item[member] == value)
     })
     .await
@@ -52,21 +52,26 @@ pub(super) async fn waits_for(object: &Object, step: &str) {
     listed(object, "step", step).await;
 }
 
-/// Checks that the object's workflow stops with a problem that has this code and these words, and
-/// returns it. The state is `dead-letter` if its first turn fails, and otherwise `paused`.
-pub(super) async fn assert_stopped(
-    object: &Object,
-    state: &str,
-    code: &str,
-    words: &[&str],
-) -> Value {
-    let workflow = listed(object, "state", state).await;
+/// Checks that the object's workflow pauses with a problem that has this code and these words.
+/// Returns the workflow.
+pub(super) async fn assert_paused(object: &Object, code: &str, words: &[&str]) -> Value {
+    let workflow = listed(object, "state", "paused").await;
     assert_eq!(workflow["problem"]["code"], code, "{workflow}");
-    let problem = workflow["problem"].to_string();
+    assert_mentions(&workflow["problem"], words);
+    workflow
+}
+
+/// Checks that `wrong` breaks a rule in its first turn, which its caller learns with these words.
+pub(super) async fn assert_refused(class: &Class, how: &str, words: &[&str]) {
+    let workflow = start(&class.object(how), "wrong", json!([how])).await;
+    assert_mentions(&failure(class, &workflow, "invalid").await, words);
+}
+
+fn assert_mentions(problem: &Value, words: &[&str]) {
+    let problem = problem.to_string();
     for word in words {
         assert!(problem.contains(word), "{problem} lacks {word}");
     }
-    workflow
 }
 
 /// Retries the object's workflow.

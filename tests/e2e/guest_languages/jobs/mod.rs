@@ -50,6 +50,7 @@ fn scenarios_pass_in_each_language() {
             Box::pin(cancellation::check(class, &model)).await;
             Box::pin(replay::check(saga)).await;
         }
+        cancellation::step_after_an_expected_timeout_is_cancelled(&sagas[0].class, &model).await;
         replay::kills_and_deployments_repeat_no_step(&cluster, &sagas).await;
     }));
 }

@@ -5,7 +5,8 @@ use oprc_tests::{Class, ModelServer};
 use serde_json::json;
 
 use super::fixture::{
-    DAY_MS, assert_notes, assert_result, assert_stopped, listed, notify, pair, total, waits_for,
+    DAY_MS, assert_notes, assert_paused, assert_refused, assert_result, listed, notify, pair,
+    total, waits_for,
 };
 
 pub(super) async fn check(class: &Class, model: &ModelServer) {
@@ -77,12 +78,14 @@ async fn loop_handles_each_signal_once(class: &Class) {
 }
 
 async fn step_that_nothing_awaits_is_an_error(class: &Class) {
-    for (how, state) in [("unawaited", "dead-letter"), ("forgotten", "paused")] {
-        let object = class.object(how);
-        start(&object, "wrong", json!([how])).await;
-        notify(&object, "go", "").await;
-        assert_stopped(&object, state, "invalid", &["`mail`", "abandon"]).await;
-    }
+    let words = ["`mail`", "abandon"];
+    assert_refused(class, "unawaited", &words).await;
+
+    let object = class.object("forgotten");
+    start(&object, "wrong", json!(["forgotten"])).await;
+    waits_for(&object, "go").await;
+    notify(&object, "go", "").await;
+    assert_paused(&object, "invalid", &words).await;
 }
 
 async fn abandoned_step_and_sibling_of_a_failure_are_no_error(class: &Class) {

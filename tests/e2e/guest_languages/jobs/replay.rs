@@ -9,8 +9,8 @@ use oprc_types::limits::WORKFLOW_STEPS_MAX;
 use serde_json::json;
 
 use super::fixture::{
-    DAY_MS, Saga, assert_notes, assert_result, assert_stopped, notify, pair, retry, tokens, total,
-    waits_for, watch,
+    DAY_MS, Saga, assert_notes, assert_paused, assert_refused, assert_result, notify, pair, retry,
+    tokens, total, waits_for, watch,
 };
 use crate::guest_languages::projects::Language;
 
@@ -57,27 +57,21 @@ async fn clock_and_random_numbers_are_replayed_and_logs_are_not(class: &Class) {
 
 async fn mistakes_are_named(saga: &Saga) {
     let line = line_of_the_stale_read(saga.language);
-    for (how, state, code, words) in [
-        ("twice", "paused", "invalid", &["two steps", "`nap`"][..]),
-        ("loose", "paused", "invalid", &["count", "outside a step"]),
-        (
-            "read",
-            "dead-letter",
-            "invalid",
-            &["count", "outside a step", &line],
-        ),
-        (
-            "config",
-            "dead-letter",
-            "invalid",
-            &["LIMIT", "outside a step"],
-        ),
-        ("misfit", "paused", DIVERGED, &["`go`"]),
+    assert_refused(&saga.class, "read", &["count", "outside a step", &line]).await;
+    assert_refused(&saga.class, "config", &["LIMIT", "outside a step"]).await;
+
+    for (how, code, words) in [
+        ("twice", "invalid", &["two steps", "`nap`"][..]),
+        ("loose", "invalid", &["count", "outside a step"]),
+        ("misfit", DIVERGED, &["`go`"]),
     ] {
         let object = saga.class.object(how);
         start(&object, "wrong", json!([how])).await;
-        notify(&object, "go", "no number").await;
-        assert_stopped(&object, state, code, words).await;
+        if how == "misfit" {
+            waits_for(&object, "go").await;
+            notify(&object, "go", "no number").await;
+        }
+        assert_paused(&object, code, words).await;
         assert_eq!(total(&object).await, 0, "{how}");
     }
 }
@@ -144,7 +138,7 @@ async fn new_code_must_declare_its_changes(saga: &Saga) {
         assert_notes(peer, sent).await;
     }
     for (how, _, step) in undeclared {
-        assert_stopped(&begun[how].0, "paused", DIVERGED, &[step]).await;
+        assert_paused(&begun[how].0, DIVERGED, &[step]).await;
     }
 
     // The old code continues the paused workflows, which have sent nothing meanwhile.
@@ -166,7 +160,7 @@ async fn paused_workflows_go_on_in_corrected_code(saga: &Saga) {
     ] {
         let object = class.object(id);
         let workflow = start(&object, method, arguments).await;
-        let listed = assert_stopped(&object, "paused", "trap", &["a bug"]).await;
+        let listed = assert_paused(&object, "trap", &["a bug"]).await;
         assert_eq!(listed["attempts"], attempts, "{listed}");
         paused.push((object, workflow));
     }

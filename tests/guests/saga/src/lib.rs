@@ -331,6 +331,16 @@ impl Guest for Component {
         })
     }
 
+    fn ship(url: String) -> String {
+        workflow::run(|flow| {
+            let veto = flow.signal("veto", Some(Duration::from_millis(1)));
+            match veto.wait_or_timeout()? {
+                Some(reason) => Ok(reason),
+                None => flow.task::<Saga>("ship").work(&url).wait(),
+            }
+        })
+    }
+
     fn siblings() -> String {
         workflow::run(|flow| {
             let steps = [flow.task::<Saga>("a").work("refuse"), signal(flow, "never")];

@@ -120,6 +120,16 @@ function protectionWrappers(node: Node, parent: Node, { isInHandler }: Scope): W
   return wrappers;
 }
 
+/**
+ * Whether a node is a `this` through which a workflow may read its state. After `new`, a call in
+ * its place would be taken for the constructor.
+ */
+const mayReadState = (node: Node, parent: Node, scope: Scope, code: string) =>
+  node.type === "ThisExpression" &&
+  scope.isAsync &&
+  (parent.type === "MemberExpression" || parent.type === "VariableDeclarator") &&
+  !code.slice(0, node.start).trimEnd().endsWith("new");
+
 function scopeWithin(node: Node, parent: Node, scope?: Scope): Scope | undefined {
   if (isFunction(node)) {
     const name = functionName(node, parent) ?? scope?.name ?? "";
@@ -156,6 +166,9 @@ export function instrumented(code: string, file: string, hasWorkflows: boolean):
     if (hasWorkflows && isForEachCallback(node, parent)) observe("discardResults");
     const observer = observerOf(node, parent, scope);
     if (observer) observe(observer);
+    if (hasWorkflows && mayReadState(node, parent, scope, code)) {
+      wrappers.push([" oprcMode$.markLine(", ")"]);
+    }
     return wrappers;
   };
 

@@ -174,3 +174,9 @@ export async function complete<T>(
   }
   return onResult(result);
 }
+
+/**
+ * QuickJS records the line of a call, but not that of the read of a property. So the build passes
+ * `this` through this function, and a read outside a step is reported with its own line.
+ */
+export const markLine = <T>(value: T): T => value;

@@ -35,7 +35,8 @@ fn unfinished_item(kind: JobKind, job: &JobRecord, now_ms: u64) -> Item {
     let failure = job.failure();
     let state = match kind {
         JobKind::Task if is_due && job.runs > 0 => WorkState::Running,
-        JobKind::Workflow if is_due => WorkState::Running,
+        // A failed step stays failed during a turn for a signal, and a retry must find it.
+        JobKind::Workflow if is_due && job.step_failure.is_none() => WorkState::Running,
         _ if job.is_paused() => WorkState::Paused,
         _ if failure.is_some() => WorkState::Retrying,
         JobKind::Workflow if later.is_some() => WorkState::Waiting,

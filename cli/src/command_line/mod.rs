@@ -18,7 +18,6 @@ use tracing_appender::non_blocking::WorkerGuard;
 use self::help::ManArgs;
 use crate::client::{Client, ClientArgs, Remote, RemoteGroup};
 use crate::commands::backup::{self, BackupCommand};
-use crate::commands::call::{self, CallCommand};
 use crate::commands::class::{self, ClassCommand};
 use crate::commands::cluster::{self, ClusterCommand, status};
 use crate::commands::deploy::{self, DeployArgs};
@@ -114,9 +113,7 @@ enum Command {
     Status(ClientArgs),
     /// Inspect, configure, upgrade and roll back the deployed classes
     Class(RemoteGroup<ClassCommand>),
-    /// Wait for the result of an asynchronous call, or cancel it
-    Call(RemoteGroup<CallCommand>),
-    /// Inspect, retry and cancel workflows, tasks, messages, timers and locks
+    /// Inspect, retry and cancel workflows, tasks, messages, calls, timers and locks
     Work(RemoteGroup<WorkCommand>),
     /// Check and repair a cluster, remove its hosts, and read its audit log
     #[command(subcommand)]
@@ -206,7 +203,6 @@ impl Cli {
             Command::Logs(command) => command.run(logs::run).await,
             Command::Status(client) => client.run(status::run).await,
             Command::Class(group) => group.run(class::run).await,
-            Command::Call(group) => group.run(call::run).await,
             Command::Work(group) => group.run(work::run).await,
             Command::Cluster(command) => cluster::run(command, &settings).await,
             Command::Backup(command) => backup::run(command).await,

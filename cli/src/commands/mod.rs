@@ -3,7 +3,6 @@
 //! of [`oprc_gateway::documents`].
 
 pub(crate) mod backup;
-pub(crate) mod call;
 pub(crate) mod class;
 pub(crate) mod cluster;
 pub(crate) mod deploy;

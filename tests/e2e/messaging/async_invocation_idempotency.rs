@@ -137,13 +137,13 @@ async fn command_submits_and_awaits_a_call(server: Server) {
     let id = id.trim();
     assert_eq!(
         server
-            .cli(&["call", "show", id, "--wait", "30s"])
+            .cli(&["work", "show", "--call", id, "--wait", "30s"])
             .await
             .ok(),
         "done\n5\n"
     );
     let output = server
-        .cli(&["call", "show", id, "--output", "json"])
+        .cli(&["work", "show", "--call", id, "--output", "json"])
         .await
         .json();
     assert_eq!(
@@ -165,8 +165,9 @@ async fn command_submits_and_awaits_a_call(server: Server) {
     let output = server.cli(&args).await.json();
     let failed = server
         .cli(&[
-            "call",
+            "work",
             "show",
+            "--call",
             output["id"].as_str().unwrap(),
             "--wait",
             "90s",
@@ -174,7 +175,13 @@ async fn command_submits_and_awaits_a_call(server: Server) {
         .await;
     assert_eq!((failed.code, failed.out.as_str()), (1, "failed\n"));
     assert!(failed.err.contains("poor"), "{}", failed.err);
-    assert_eq!(server.cli(&["call", "show", "garbage"]).await.code, 1);
+    assert_eq!(
+        server
+            .cli(&["work", "show", "--call", "garbage"])
+            .await
+            .code,
+        1
+    );
     assert_eq!(
         server
             .cli(&[

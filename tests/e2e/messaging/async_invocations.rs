@@ -429,5 +429,8 @@ async fn cancelled_call_lets_those_behind_it_run(server: Server) {
     assert_eq!(object.fields().await, json!({ "n": 2 }));
     // a finished call keeps its outcome
     let id = last.rsplit('/').next().unwrap();
-    assert_eq!(server.cli(&["call", "cancel", id]).await.ok(), "done\n");
+    assert_eq!(
+        server.cli(&["work", "cancel", "--call", id]).await.ok(),
+        "done\n"
+    );
 }

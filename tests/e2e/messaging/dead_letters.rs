@@ -117,7 +117,7 @@ async fn message_in_back_off_shows_its_error_and_is_retried(server: Server) {
     message["method"] = "stubborn".into();
     class.object("s").invoke("post", message).await.expect(204);
 
-    // With their back-offs, so many attempts would take longer than the test waits.
+    // With their back-offs, these attempts would take longer than the test waits.
     let failing = eventually("retries skip the back-off", || async {
         class.retry_work("kind=message").await;
         let message = class.work("state=retrying").await.pop()?;

@@ -200,12 +200,12 @@ async fn callers_start_workflows_and_no_tasks(kind: Kind) {
     // The compensation waits for the method in quarantine.
     let quarantine = format!("{}/quarantine/note", class.path());
     http.put(&quarantine).send().await.expect(204);
-    let cancelled = server.cli(&["call", "cancel", id.trim()]).await;
+    let cancelled = server.cli(&["work", "cancel", "--call", id.trim()]).await;
     assert!(cancelled.err.contains("compensates"), "{}", cancelled.err);
     assert_eq!(cancelled.ok(), "running\n");
     http.delete(&quarantine).send().await.expect(204);
     let ended = server
-        .cli(&["call", "show", id.trim(), "--wait", "1m"])
+        .cli(&["work", "show", "--call", id.trim(), "--wait", "1m"])
         .await;
     assert_eq!(ended.ok(), "done\n\"undone:cancelled\"\n");
 

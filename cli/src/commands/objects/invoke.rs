@@ -42,8 +42,8 @@ pub(crate) struct InvokeArgs {
     /// Deadline of the call, such as 5s or 500ms
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     pub(crate) timeout: Option<Duration>,
-    /// Return at once and print the id of the call, for `oprc call show`. The call of a workflow
-    /// always does
+    /// Return at once and print the id of the call, for `oprc work show --call`. The call of a
+    /// workflow always does
     #[arg(long = "async", conflicts_with = "consistency")]
     pub(crate) asynchronous: bool,
     /// Consistency of a read-only method's reads [default: that of the gateway]
@@ -73,7 +73,7 @@ pub(crate) async fn run(client: &Client, args: InvokeArgs) -> Result<()> {
         .map_err(|failure| failure.of_object(object))?;
     if response.status == StatusCode::ACCEPTED {
         if !args.asynchronous {
-            client.note("started a workflow; for its result: oprc call show --wait 1m ID");
+            client.note("started a workflow; for its result: oprc work show --wait 1m --call ID");
         }
         return client.show(&response, |call: InvocationDocument| call.id);
     }

@@ -1,12 +1,16 @@
 //! `oprc work`: lists, shows, cancels, retries and purges the work of a class.
 
+mod call;
 mod text;
+
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use oprc_gateway::documents::{WorkCount, WorkDocument};
 use oprc_types::wire::{WorkKind, WorkState};
 
 use crate::arguments::address::{Address, class_path};
+use crate::arguments::duration;
 use crate::client::{Client, Request};
 use crate::failure::{Failure, Result};
 use crate::terminal::output::counted;
@@ -18,14 +22,20 @@ pub(crate) enum WorkCommand {
     /// Timers and turns are listed only for an object. So are the stored outcomes of calls, with
     /// `--kind call --state done,failed`.
     Ls(Filter),
-    /// Show one item, with the steps of a workflow or the effects of a lock
-    Show(OneItem),
+    /// Show one item, with the steps of a workflow, the effects of a lock or the result of a call
+    Show {
+        #[command(flatten)]
+        item: OneItem,
+        /// Wait up to this time for the result of --call, such as 30s
+        #[arg(long, value_name = "DURATION", value_parser = duration::parse, conflicts_with = "address")]
+        wait: Option<Duration>,
+    },
     /// Cancel a workflow, a task, an asynchronous call or a timer, or release a lock
     Cancel {
         #[command(flatten)]
         item: OneItem,
         /// End a workflow without compensation, or release a lock although its effects stand
-        #[arg(long)]
+        #[arg(long, conflicts_with = "call")]
         force: bool,
     },
     /// Continue paused work, skip back-offs, and deliver dead letters again
@@ -56,6 +66,12 @@ pub(crate) struct Filter {
     /// An object, or a class for all its objects
     #[arg(value_name = "CLASS[/ID]")]
     address: Address,
+    #[command(flatten)]
+    only: Conditions,
+}
+
+#[derive(Debug, Args)]
+struct Conditions {
     /// Only these kinds
     #[arg(long, value_delimiter = ',', value_parser = WorkKind::ALL.map(WorkKind::as_str))]
     kind: Vec<String>,
@@ -66,8 +82,14 @@ pub(crate) struct Filter {
 
 #[derive(Debug, Args)]
 pub(crate) struct OneItem {
+    /// An object, or a class for all its objects
+    #[arg(value_name = "CLASS[/ID]", required_unless_present = "call")]
+    address: Option<Address>,
     #[command(flatten)]
-    filter: Filter,
+    only: Conditions,
+    /// Instead, an asynchronous call, by the id that `oprc invoke --async` has printed
+    #[arg(long, value_name = "ID", conflicts_with_all = ["address", "kind", "state"])]
+    call: Option<String>,
     /// The id, as ls prints it [default: the only workflow, or else the only item]
     work: Option<String>,
 }
@@ -88,23 +110,14 @@ pub(crate) async fn run(client: &Client, command: WorkCommand) -> Result<()> {
                 .list("items", |items| text::table(&items))
                 .await
         }
-        WorkCommand::Show(item) => show(client, item).await,
-        WorkCommand::Cancel { item, force } => {
-            if item.work.is_none() && item.filter.address.object.is_none() {
-                return Err(Failure::usage(
-                    "name the object, or add an id from `oprc work ls`",
-                ));
-            }
-            let (filter, id) = item.resolve(client).await?;
-            let request = filter.post(client, &[&id, "cancel"]);
-            request.switch("force", force).send().await?;
-            if filter.kind == ["workflow"] && !force {
-                return client.report(&format!(
-                    "cancelled {id}; it ends after its compensation, or at once with --force"
-                ));
-            }
-            client.report(&format!("cancelled {id}"))
-        }
+        WorkCommand::Show { item, wait } => match &item.call {
+            Some(id) => call::show(client, id, wait).await,
+            None => show(client, item).await,
+        },
+        WorkCommand::Cancel { item, force } => match &item.call {
+            Some(id) => call::cancel(client, id).await,
+            None => cancel(client, item, force).await,
+        },
         WorkCommand::Retry {
             items,
             latest,
@@ -138,6 +151,28 @@ async fn show(client: &Client, item: OneItem) -> Result<()> {
     client.print(&work, &text::description(&work))
 }
 
+async fn cancel(client: &Client, item: OneItem, force: bool) -> Result<()> {
+    let is_class = item
+        .address
+        .as_ref()
+        .is_some_and(|address| address.object.is_none());
+    if item.work.is_none() && is_class {
+        return Err(Failure::usage(
+            "name the object, or add an id from `oprc work ls`",
+        ));
+    }
+
+    let (filter, id) = item.resolve(client).await?;
+    let request = filter.post(client, &[&id, "cancel"]);
+    request.switch("force", force).send().await?;
+    if filter.only.kind == ["workflow"] && !force {
+        return client.report(&format!(
+            "cancelled {id}; it ends after its compensation, or at once with --force"
+        ));
+    }
+    client.report(&format!("cancelled {id}"))
+}
+
 fn only(mut found: Vec<WorkDocument>) -> Result<WorkDocument> {
     if found.len() > 1 {
         let usage = "several items match; name the object, and an id from `oprc work ls`, \
@@ -163,29 +198,34 @@ impl Filter {
     fn add_to<'c>(&self, request: Request<'c>) -> Request<'c> {
         request
             .query("object", &self.address.object)
-            .query("kind", &self.kind)
-            .query("state", &self.state)
+            .query("kind", &self.only.kind)
+            .query("state", &self.only.state)
     }
 }
 
 impl OneItem {
     /// Returns the id that the user has given or has left out, and a filter that finds it.
     async fn resolve(self, client: &Client) -> Result<(Filter, String)> {
-        let mut filter = self.filter;
+        let mut filter = Filter {
+            address: self
+                .address
+                .ok_or_else(|| Failure::usage("name a class or an object"))?,
+            only: self.only,
+        };
         if let Some(id) = self.work {
             return Ok((filter, id));
         }
 
         // A workflow comes first, because its steps are items too.
         let mut found: Vec<WorkDocument> = Vec::new();
-        if filter.kind.is_empty() {
+        if filter.only.kind.is_empty() {
             let workflows = filter.get(client, &[]).query("kind", ["workflow"]);
             found = workflows.items(None, 2).await?.items;
         }
         if found.is_empty() {
             found = filter.get(client, &[]).items(None, 2).await?.items;
         }
-        if found.is_empty() && filter.kind.is_empty() && filter.state.is_empty() {
+        if found.is_empty() && filter.only.kind.is_empty() && filter.only.state.is_empty() {
             let workflows = filter.get(client, &[]).query("kind", ["workflow"]);
             found = workflows
                 .query("state", ["done", "cancelled"])
@@ -194,7 +234,7 @@ impl OneItem {
                 .items;
         }
         let work = only(found)?;
-        filter.kind = vec![work.kind];
+        filter.only.kind = vec![work.kind];
         Ok((filter, work.id))
     }
 }

@@ -94,7 +94,7 @@ pub fn collect(mut count: u32) -> u32 {
         workflows::await_signal(&item, "item", None);
         workflows::await_signal(&nudge, "nudge", None);
         let winner = workflows::next();
-        let text = winner.outcome.expect("nobody cancels a loop");
+        let text = winner.outcome.expect("no client cancels a loop");
         workflows::set_aside(if winner.step == item { &nudge } else { &item });
 
         if winner.step == item {
@@ -111,7 +111,7 @@ pub fn collect(mut count: u32) -> u32 {
         // Signals that arrive now must pass the loser of the race, and outlast this run.
         let rest = format!("rest {round}");
         workflows::sleep(&rest, Due::Delay(150));
-        wait(&rest).expect("nobody cancels a loop");
+        wait(&rest).expect("no client cancels a loop");
     }
     workflows::continue_as_new(format!(r#"{{"count":{count}}}"#).as_bytes());
     unreachable!("the turn has ended")

@@ -1,12 +1,10 @@
-//! `oprc call`: shows and cancels a client's own asynchronous call.
+//! `--call`: shows and cancels a client's own asynchronous call.
 
 use std::time::{Duration, Instant};
 
-use clap::Subcommand;
 use oprc_gateway::documents::InvocationDocument;
 use serde_json::value::RawValue;
 
-use crate::arguments::duration;
 use crate::client::{Client, parse_json};
 use crate::failure::{Failure, Result};
 use crate::problem::Problem;
@@ -15,35 +13,9 @@ use crate::terminal::output;
 /// Longest wait of one request; a longer one takes several requests.
 const REQUEST_WAIT_MAX: Duration = Duration::from_secs(30);
 
-#[derive(Debug, Subcommand)]
-pub(crate) enum CallCommand {
-    /// Show the state of an asynchronous call, or wait for its result
-    Show {
-        /// Id of the call, as `oprc invoke --async` prints it
-        id: String,
-        /// Wait up to this time for the result, such as 30s
-        #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
-        wait: Option<Duration>,
-    },
-    /// Let an asynchronous call fail, so that those behind it can run
-    ///
-    /// A finished call does not change. A workflow compensates, and decides its outcome itself.
-    Cancel {
-        /// Id of the call, as `oprc invoke --async` prints it
-        id: String,
-    },
-}
-
-pub(crate) async fn run(client: &Client, command: CallCommand) -> Result<()> {
-    match command {
-        CallCommand::Show { id, wait } => show(client, &id, wait).await,
-        CallCommand::Cancel { id } => cancel(client, &id).await,
-    }
-}
-
 /// Prints the call. A failed call is an error, like that of a synchronous call. A successful call
 /// has a problem if its result was too large to be stored.
-async fn show(client: &Client, id: &str, wait: Option<Duration>) -> Result<()> {
+pub(super) async fn show(client: &Client, id: &str, wait: Option<Duration>) -> Result<()> {
     let deadline = Instant::now() + wait.unwrap_or_default();
     let (call, response) = loop {
         let left = deadline.saturating_duration_since(Instant::now());
@@ -79,7 +51,7 @@ async fn show(client: &Client, id: &str, wait: Option<Duration>) -> Result<()> {
     Ok(())
 }
 
-async fn cancel(client: &Client, id: &str) -> Result<()> {
+pub(super) async fn cancel(client: &Client, id: &str) -> Result<()> {
     let text = |call: InvocationDocument| {
         if call.workflow.is_some() {
             client.note("note: the workflow is cancelled; it runs on while it compensates");

@@ -100,23 +100,10 @@ impl RunOutcome {
             result = checked(call.invoke, effects, result);
         }
 
-        if let (Err(problem), Some(cause), Some(turn)) = (&result, cause, turn) {
-            if problem.kind() == Code::Yield {
-                if !has_effects {
-                    return Self::Yield(problem.clone(), Some(turn.clone()));
-                }
-                // A turn with effects cannot abort. Its next attempt waits for the replay.
-                let cause = Rejection::Locked;
-                return Self::Retry { cause, has_effects };
-            }
-            let stays_locked = match cause {
-                ReplayCause::Interrupted => is_unfinished(problem),
-                ReplayCause::Slow => true,
-                ReplayCause::Stuck => pauses,
-            };
-            if stays_locked && state.lock().is_some() {
-                return Self::Unfinished(problem.clone(), cause);
-            }
+        if let (Err(problem), Some(cause), Some(turn)) = (&result, cause, turn)
+            && let Some(outcome) = Self::of_interruption(problem, cause, turn, state, pauses)
+        {
+            return outcome;
         }
 
         // What does it commit?
@@ -197,6 +184,32 @@ impl RunOutcome {
             mode,
             lease: run.lease,
         })
+    }
+
+    /// The outcome of a failed run of a durable turn, unless the failure ends that turn.
+    fn of_interruption(
+        problem: &Problem,
+        cause: ReplayCause,
+        turn: &Arc<DurableTurn>,
+        state: TurnState,
+        pauses: bool,
+    ) -> Option<Self> {
+        if problem.kind() == Code::Yield {
+            let has_effects = state.has_effects();
+            if !has_effects {
+                return Some(Self::Yield(problem.clone(), Some(turn.clone())));
+            }
+            // A turn with effects cannot abort. Its next attempt waits for the replay.
+            let cause = Rejection::Locked;
+            return Some(Self::Retry { cause, has_effects });
+        }
+
+        let stays_locked = match cause {
+            ReplayCause::Interrupted => is_unfinished(problem),
+            ReplayCause::Slow => true,
+            ReplayCause::Stuck => pauses,
+        };
+        (stays_locked && state.lock().is_some()).then(|| Self::Unfinished(problem.clone(), cause))
     }
 
     /// Rolls back what an atomic method has called, if its run cannot commit that. Other runs are

@@ -66,11 +66,11 @@ pub(super) async fn run_workflow(
         guests.log_failure(problem, call_context(class, call), &run);
     }
 
-    let reply = result.map(|output| StoredResult::Invoked(reply(class, output)));
-    write_set.store_outcome(request, &run.snapshot, reply.as_ref());
+    let stored = result.map(|output| StoredResult::Invoked(reply(class, output)));
+    write_set.store_outcome(request, &run.snapshot, stored.as_ref());
     RunOutcome::Completed(CompletedRun {
         snapshot: run.snapshot,
-        reply,
+        reply: stored,
         write_set: (!write_set.is_empty()).then_some(write_set),
         mode: RunMode::Plain,
         lease: None,

@@ -215,6 +215,7 @@ pub struct WorkPage {
 
 /// Applies a verb to the selected items in one partition that permit it.
 #[derive(Clone, PartialEq, prost::Message)]
+#[allow(clippy::struct_excessive_bools, reason = "the options of the verbs")]
 pub struct ChangeWork {
     /// The items to change.
     #[prost(message, required, tag = "1")]

@@ -38,7 +38,7 @@ pub enum Purpose {
     Signal(FieldKey, Option<FieldKey>),
     /// With the id of the workflow; `None` for all.
     CancelWorkflow(Option<FieldKey>),
-    /// Goes to the object that a step has called. With the id of the workflow, and the step's number.
+    /// Goes to the object that a step has called. With the workflow's id and the step's number.
     CancelChild(String, u64),
 }
 

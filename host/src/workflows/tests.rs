@@ -338,7 +338,7 @@ fn compensation_does_not_overtake_a_task_of_another_branch() {
 
     workflow.reply(1, success());
     let entries: Vec<_> = workflow.entries.clone().into_iter().collect();
-    assert!(timeline::steps(&entries)[0].ended.is_some());
+    assert!(timeline::history(entries).steps[0].ended.is_some());
     workflow.turn(guest);
     assert_eq!(workflow.sent_attempts(), 2);
 }

@@ -22,9 +22,17 @@ pub(crate) struct StepSummary {
     pub(crate) last_problem: Option<Problem>,
 }
 
-/// The steps, in the order in which they have begun.
-pub(crate) fn steps(entries: &[(u64, JournalEntry)]) -> Vec<StepSummary> {
-    let journal = Journal::new(entries.to_vec());
+/// What a workflow has done, and what it has not taken yet.
+pub(crate) struct History {
+    /// In the order in which they have begun.
+    pub(crate) steps: Vec<StepSummary>,
+    /// The signals that no step has taken, oldest first.
+    pub(crate) signals: Vec<JournalEntry>,
+}
+
+/// Interprets the entries of a journal, with their positions.
+pub(crate) fn history(entries: Vec<(u64, JournalEntry)>) -> History {
+    let journal = Journal::new(entries);
     let summary = |step: &Step| StepSummary {
         name: step.name.clone(),
         kind: step.start.kind(),
@@ -35,7 +43,11 @@ pub(crate) fn steps(entries: &[(u64, JournalEntry)]) -> Vec<StepSummary> {
         attempts: step.attempt.number,
         last_problem: journal.last_problem(step),
     };
-    journal.steps.iter().map(summary).collect()
+    let signals = journal.signals.iter();
+    History {
+        steps: journal.steps.iter().map(summary).collect(),
+        signals: signals.map(|at| journal.entries[at].clone()).collect(),
+    }
 }
 
 /// An answer counts before a turn has taken it, because that turn can keep failing.
@@ -44,13 +56,4 @@ fn end_of(step: &Step) -> Option<Position> {
         AttemptState::Answered(reply) => step.end.or(Some(reply)),
         _ => step.end,
     }
-}
-
-/// The signals that no step has taken, oldest first.
-pub(crate) fn waiting_signals(entries: &[(u64, JournalEntry)]) -> Vec<JournalEntry> {
-    let journal = Journal::new(entries.to_vec());
-    let signals = journal.signals.iter();
-    signals
-        .map(|position| journal.entries[position].clone())
-        .collect()
 }

@@ -108,8 +108,8 @@ fn describe(job: &JobRecord, state: WorkState) -> Work {
 
 /// Reads the steps of a workflow, and the signals that no step has taken.
 pub(super) fn read_timeline(partition: &Partition, workflow: &str) -> Result<Timeline, Problem> {
-    let entries = partition.messages().journal(workflow)?;
-    let signals = timeline::waiting_signals(&entries).into_iter();
+    let history = timeline::history(partition.messages().journal(workflow)?);
+    let signals = history.signals.into_iter();
     let signals = signals.filter_map(|entry| match entry.event {
         Some(JournalEvent::Signal(payload)) => Some(KeptSignal {
             name: entry.name,
@@ -119,7 +119,7 @@ pub(super) fn read_timeline(partition: &Partition, workflow: &str) -> Result<Tim
         _ => None,
     });
     Ok(Timeline {
-        steps: timeline::steps(&entries).into_iter().map(step).collect(),
+        steps: history.steps.into_iter().map(step).collect(),
         signals: signals.take(PAGE_ITEMS_MAX).collect(),
         now_ms: partition.now_ms(),
     })

@@ -32,7 +32,8 @@ pub(crate) struct TestIssuer {
 }
 
 pub(crate) fn rsa_der(bits: usize) -> Vec<u8> {
-    let key = RsaPrivateKey::new(&mut rsa::rand_core::OsRng, bits).unwrap();
+    let mut random = rsa::rand_core::UnwrapErr(rsa::getrandom::SysRng);
+    let key = RsaPrivateKey::new(&mut random, bits).unwrap();
     key.to_pkcs1_der().unwrap().as_bytes().to_vec()
 }
 

@@ -1,0 +1,1 @@
+//! Cryptography, compression and collation for guests.

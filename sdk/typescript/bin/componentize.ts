@@ -54,7 +54,7 @@ function hasPackage(wit: string, sdkFile: string): boolean {
  */
 function assembleWit(wit: string, folder: string, usesPromises: boolean): void {
   const packages = join(folder, "deps");
-  for (const name of ["cli", "clocks", "config", "http", "io", "random"]) {
+  for (const name of ["cli", "clocks", "config", "http", "io", "primitives", "random"]) {
     const file = join(SDK_WIT, `${name}.wit`);
     if (!hasPackage(wit, file)) cpSync(file, join(packages, `oprc-sdk-${name}.wit`));
   }
@@ -68,7 +68,14 @@ function assembleWit(wit: string, folder: string, usesPromises: boolean): void {
     writeFileSync(join(packages, "guest", name), withTypesInInterface(text));
   }
   cpSync(join(wit, "deps"), packages, { recursive: true });
-  cpSync(join(SDK_WIT, "component.wit"), join(folder, "component.wit"));
+}
+
+/** The SDK's worlds, without the imports that are marked `if used` and that `code` does not use. */
+function worldsFor(code: string): string {
+  const worlds = readFileSync(join(SDK_WIT, "component.wit"), "utf8");
+  return worlds.replace(/import (\S+); \/\/ if used/g, (line, name) =>
+    code.includes(`"${name}"`) ? line : "",
+  );
 }
 
 /** Returns the bytes of the component. */
@@ -83,6 +90,7 @@ export async function buildComponent({
   const witPath = mkdtempSync(join(tmpdir(), "oprc-sdk-"));
   try {
     assembleWit(wit, witPath, usesPromises);
+    writeFileSync(join(witPath, "component.wit"), worldsFor(code));
     const world = usesPromises ? "async-component" : "component";
     return (
       await componentize({

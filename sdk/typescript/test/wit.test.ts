@@ -22,4 +22,5 @@ test("the SDK has the package oprc:odgm of the repository", () => {
       .split("\n")
       .filter((line) => !/^\s*(\/\/|$)/.test(line));
   assert.deepEqual(lines("../wit/odgm.wit"), lines("../../../wit/odgm.wit"));
+  assert.deepEqual(lines("../wit/primitives.wit"), lines("../../../wit/primitives/primitives.wit"));
 });

@@ -154,6 +154,7 @@ fn deployment(deploy: &Deploy, class: &ClassDeployment) -> Value {
         "callers": allowed(access.callers.map(|list| list.patterns)),
         "methods": allowed(settings.public_methods.clone().map(|list| list.names)),
         "functions": settings.public_functions,
+        "public_paths": settings.public_paths(),
         "atomic_callers": access.atomic_callers.map(|list| list.patterns),
         "triggers": receivers(false),
         "triggers_with_values": receivers(true),

@@ -21,6 +21,7 @@ pub mod events;
 pub mod float;
 #[cfg(test)]
 mod fuzz_tests;
+mod http_table;
 pub mod id;
 pub mod indexes;
 pub mod invocation_id;

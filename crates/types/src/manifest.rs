@@ -17,6 +17,7 @@ use crate::catalog::{
 };
 use crate::egress::EgressPolicy;
 use crate::error::{Code, Problem};
+use crate::http_table::HttpTable;
 use crate::id::{ClassName, MethodName};
 use crate::indexes::{IndexTable, check_index_tables};
 use crate::limits::{
@@ -136,6 +137,7 @@ struct ClassTable {
     schedule: Vec<ScheduleTable>,
     socket: Option<SocketTable>,
     mcp: Option<McpTable>,
+    http: Option<HttpTable>,
 }
 
 /// The derived error names the allowed values only if the value is a string.
@@ -323,6 +325,7 @@ impl Manifest {
                 schedules: check_schedule_tables(class.schedule)?,
                 expire_after_hours: check_expiry(class.expire_after_hours)?,
                 instances: class.instances.unwrap_or_default() as i32,
+                http: class.http.map(HttpTable::check).transpose()?,
                 socket: class.socket.map(SocketTable::check).transpose()?,
                 mcp: class.mcp.map(check_mcp).transpose()?,
                 http_origins: egress.origins(),

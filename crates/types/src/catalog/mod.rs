@@ -12,6 +12,7 @@ mod class_team;
 mod class_use;
 mod declarations;
 mod deployment_limits;
+mod http_settings;
 mod method_names;
 mod partition_groups;
 mod public_methods;
@@ -32,6 +33,7 @@ pub use class_config::{
 pub use class_list::{ClassChanges, ClassList};
 pub use declarations::{ClassDeclaration, Declarations};
 pub use deployment_limits::MissingScope;
+pub use http_settings::HttpSettings;
 pub use redundancy::Redundancy;
 pub use settings::{
     ClassLimits, ClassSettings, Colocation, Index, InstancePolicy, McpObject, McpTools, MethodKind,

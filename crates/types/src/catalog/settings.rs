@@ -2,6 +2,7 @@
 
 use super::class_access::ClassAccess;
 use super::class_config::ConfigEntry;
+use super::http_settings::HttpSettings;
 use crate::limits::LIMIT_SETTINGS;
 use crate::rate_limits::RateLimits;
 
@@ -76,6 +77,9 @@ pub struct ClassSettings {
     /// server.
     #[prost(message, optional, tag = "41")]
     pub mcp: Option<McpTools>,
+    /// How the class serves HTTP requests; absent if the manifest has no table for that.
+    #[prost(message, optional, tag = "42")]
+    pub http: Option<HttpSettings>,
     /// Origins that the class may send HTTP requests to, in the form of
     /// [`crate::egress::EgressPolicy::origins`].
     #[prost(string, repeated, tag = "79")]
@@ -83,6 +87,13 @@ pub struct ClassSettings {
     /// Non-public networks that these requests may reach.
     #[prost(string, repeated, tag = "80")]
     pub http_networks: Vec<String>,
+}
+
+impl ClassSettings {
+    /// See [`HttpSettings::public`].
+    pub fn public_paths(&self) -> &[String] {
+        self.http.as_ref().map_or(&[], |http| &http.public)
+    }
 }
 
 /// How a method or function runs.

@@ -96,7 +96,7 @@ async fn check_revision(
     let digest = Digest::from_bytes(&deploy.digest)?;
     let (methods, doc) = component.declare(&class, &mut deploy.settings)?;
     let generic = component.is_generic();
-    let serves_http = component.serves_http();
+    let serves_http = component.serves_http(&class);
     egress_policy(&deploy.settings)?;
     check_against_methods(&class, &deploy.settings, &methods, generic)?;
     component.check_calls(&class, &deploy.settings)?;

@@ -227,9 +227,14 @@ async fn sizes_are_bounded(server: Server) {
     path(CLASS_HTTP_PATH_BYTES_MAX + 1).await.expect(414);
 }
 
-/// The headers that the handler has shown, without those that the host adds for components of Spin.
+/// The headers that the handler has shown, without those that the host adds about the route.
 fn of_client(shown: &Reply) -> String {
-    let added = ["spin-full-url:", "spin-path-info:", "spin-component-route:"];
+    let added = [
+        "oprc-class:",
+        "spin-full-url:",
+        "spin-path-info:",
+        "spin-component-route:",
+    ];
     let text = String::from_utf8_lossy(&shown.body);
     let lines = text.split_inclusive('\n');
     let of_client = lines.filter(|line| !added.iter().any(|name| line.starts_with(name)));

@@ -31,6 +31,8 @@ pub struct ClassDeclaration {
     pub interface: Option<String>,
     /// Its documentation.
     pub doc: Option<String>,
+    /// Whether the component's HTTP handler serves this class. By default it serves all.
+    pub http: Option<bool>,
     methods: BTreeMap<String, MethodDeclaration>,
 }
 

@@ -55,7 +55,7 @@ pub(crate) struct ComponentExports {
     interfaces: BTreeMap<Option<String>, ComponentInterface>,
     /// The component exports `oprc:odgm/handler`.
     pub(crate) is_generic: bool,
-    pub(crate) http_handler: Option<HttpHandler>,
+    http_handler: Option<HttpHandler>,
     pub(crate) state: Option<StateExport>,
 }
 
@@ -172,6 +172,12 @@ impl ComponentExports {
             http_handler,
             state,
         })
+    }
+
+    /// Returns the HTTP handler, unless the component declares that it does not serve `class`.
+    pub(crate) fn http_handler(&self, class: &ClassName) -> Option<&HttpHandler> {
+        let is_served = self.declarations.class(class).ok()?.http.unwrap_or(true);
+        self.http_handler.as_ref().filter(|_| is_served)
     }
 
     /// Returns the methods of a class. Fails like [`Declarations::class`].

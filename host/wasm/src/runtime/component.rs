@@ -119,9 +119,9 @@ impl LoadedComponent {
         methods.contains_key(name)
     }
 
-    /// Returns whether the component exports a handler of `wasi:http`.
-    pub fn serves_http(&self) -> bool {
-        self.exports.http_handler.is_some()
+    /// Returns whether the component exports a handler of `wasi:http` that serves `class`.
+    pub fn serves_http(&self, class: &ClassName) -> bool {
+        self.exports.http_handler(class).is_some()
     }
 
     /// Asks the component what the objects of `class` store. `None` if it does not export

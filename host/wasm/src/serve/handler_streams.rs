@@ -143,6 +143,11 @@ impl ReceivedResponse {
         self.change(|parts| parts.is_complete = true);
     }
 
+    /// Returns whether the handler has sent all of its response.
+    pub(super) fn is_complete(&self) -> bool {
+        self.parts.lock().is_complete
+    }
+
     /// Takes status, headers and the body so far.
     pub fn take(&self) -> HttpResponse {
         self.change(|parts| HttpResponse {
@@ -166,7 +171,7 @@ impl ReceivedResponse {
     pub async fn is_slow(&self, delay: Duration) {
         self.wait_for(|parts| parts.head.is_some()).await;
         sleep(delay).await;
-        if self.parts.lock().is_complete {
+        if self.is_complete() {
             pending::<()>().await;
         }
     }

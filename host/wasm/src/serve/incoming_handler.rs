@@ -8,6 +8,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use futures::future::{Either, select};
 use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt as _, Full};
@@ -19,6 +20,7 @@ use oprc_types::wire::{HandleHttp, HttpHeader, HttpResponse};
 use tokio::sync::oneshot;
 use wasmtime::Store;
 use wasmtime::component::{Resource, ResourceTable};
+use wasmtime_wasi::I32Exit;
 use wasmtime_wasi_http::p2::bindings::http::types::{ErrorCode, Scheme};
 use wasmtime_wasi_http::p2::types::{HostIncomingRequest, HostResponseOutparam};
 use wasmtime_wasi_http::{DEFAULT_FORBIDDEN_HEADERS, WasiBody, WasiHttpView as _};
@@ -83,7 +85,7 @@ impl HttpRequest {
                 .try_append(name, value)
                 .map_err(|_| invalid("number of headers"))?;
         }
-        add_spin_headers(&mut request).map_err(|_| invalid("number of headers"))?;
+        add_route_headers(&mut request, &wire.class).map_err(|_| invalid("number of headers"))?;
         Ok(Self {
             request,
             is_upload: false,
@@ -123,7 +125,7 @@ impl LoadedComponent {
     ) -> (Result<(), Problem>, A) {
         let call = Arc::new(call);
         let access: Box<dyn ObjectAccess> = Box::new(access);
-        let handler = self.exports.http_handler.as_ref();
+        let handler = self.exports.http_handler(&call.class);
         let admitted = check_request(&call, request.body_bytes)
             .and_then(|()| handler.ok_or_else(|| no_handler(&call)))
             .and_then(|handler| Ok((handler, self.limits.permits.acquire(&call, self.slots)?)))
@@ -135,7 +137,9 @@ impl LoadedComponent {
         let bytes_max = request.response_bytes_max(&call);
         let mut run = InstanceRun::begin(&self.limits, permit, &self.engine, None, &call, access);
         let response = {
-            let work = pin!(self.handle(&mut run.store, handler, request, bytes_max));
+            let target = Arc::clone(&request.response);
+            let work = self.handle(&mut run.store, handler, request, bytes_max);
+            let work = pin!(work.map(|result| accept_exit(result, &target)));
             run_metered(work, &run.execution_time, run.deadline).await
         };
         finish_call("serve", &call, run.end(response))
@@ -199,15 +203,26 @@ impl LoadedComponent {
     }
 }
 
-/// Sets the headers from which components for Spin learn their route, as Spin does for the route
-/// `/...`. Components trust them, so they replace those of the client.
+/// Takes a successful `exit` after a complete response as the end of the run. With it, a handler
+/// gives up the timers and connections that would otherwise delay its response.
+fn accept_exit(result: wasmtime::Result<()>, response: &ReceivedResponse) -> wasmtime::Result<()> {
+    result.or_else(|error| match error.downcast_ref::<I32Exit>() {
+        Some(I32Exit(0)) if response.is_complete() => Ok(()),
+        _ => Err(error),
+    })
+}
+
+/// Sets the headers from which a component learns its route: `oprc-class`, because its classes
+/// share one handler, and those that Spin sets for the route `/...`. Components trust them, so they
+/// replace those of the client.
 ///
 /// Every handler gets them: a component that only serves HTTP has no import or export that tells
 /// which host it was built for.
-fn add_spin_headers<B>(request: &mut Request<B>) -> Result<(), hyper::http::Error> {
+fn add_route_headers<B>(request: &mut Request<B>, class: &str) -> Result<(), hyper::http::Error> {
     let full_url = HeaderValue::try_from(request.uri().to_string())?;
     let path = HeaderValue::try_from(request.uri().path())?;
     let headers = request.headers_mut();
+    headers.try_insert("oprc-class", HeaderValue::try_from(class)?)?;
     headers.try_insert("spin-full-url", full_url)?;
     headers.try_insert("spin-path-info", path)?;
     headers.try_insert("spin-component-route", HeaderValue::from_static(""))?;
@@ -298,7 +313,10 @@ fn no_handler(call: &CallContext) -> Problem {
         Code::NotFound,
         format!("class {} has no HTTP handler", call.class),
     )
-    .hint("export wasi:http/incoming-handler@0.2.0 from its component, or call a method with POST")
+    .hint(
+        "give it one (`static fetch` in TypeScript, an ASGI application in Python, or the export \
+         wasi:http/incoming-handler@0.2.0), or call a method with POST",
+    )
 }
 
 #[cfg(test)]
@@ -309,6 +327,16 @@ mod fuzz_tests;
 mod tests {
 
     use super::*;
+
+    #[test]
+    fn only_a_successful_exit_after_the_response_is_accepted() {
+        let response = ReceivedResponse::default();
+        let exit = |status| accept_exit(Err(I32Exit(status).into()), &response);
+        assert!(exit(0).is_err());
+        response.complete();
+        assert!(exit(0).is_ok());
+        assert!(exit(1).is_err());
+    }
 
     #[test]
     fn text_of_an_error_response_is_truncated() {

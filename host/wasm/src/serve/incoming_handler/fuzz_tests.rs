@@ -18,8 +18,8 @@ proptest! {
         let headers = vec![HttpHeader { name, value: value.into() }];
         let wire = HandleHttp { method, authority, path, secure, headers, ..HandleHttp::default() };
         if let Ok(HttpRequest { request, .. }) = HttpRequest::from_wire(wire, Arc::default()) {
-            // three of the headers are those for Spin
-            prop_assert!(request.uri().authority().is_some() && request.headers().len() == 4);
+            // four of the headers describe the route
+            prop_assert!(request.uri().authority().is_some() && request.headers().len() == 5);
         }
     }
 }

@@ -34,5 +34,8 @@ mod turn;
 mod workflows;
 
 pub use oprc_wasm::configuration::{SecretKeyError, SecretKeys};
-pub use oprc_wasm::{CompilerConfig, CompilerProgram, restore_component, run_as_compiler};
+pub use oprc_wasm::{
+    AssetFile, CompilerConfig, CompilerProgram, restore_component, run_as_compiler, with_assets,
+    without_assets,
+};
 pub use server::{Host, HostConfig, HostError};

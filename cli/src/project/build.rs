@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::Stdio;
 use std::{fs, io};
 
+use oprc_host::without_assets;
 use oprc_types::manifest::Manifest;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::Command;
@@ -61,14 +62,20 @@ fn build_commands<'a>(classes: impl Iterator<Item = &'a Manifest>) -> Vec<&'a st
 /// Whether a build with `OPRC_DEV=1` has traded the speed of calls for its own. It then ends the
 /// component with the empty custom section `oprc:development`.
 pub(crate) fn is_development_build(component: &[u8]) -> bool {
-    component.ends_with(b"\0\x11\x10oprc:development")
+    without_assets(component).ends_with(b"\0\x11\x10oprc:development")
 }
 
-/// Whether the component was built after the last change, and not for development.
+/// Whether the component was built after the last change, and not for development, and its assets
+/// exist.
 fn is_current(dir: &Path, manifest: &Manifest) -> bool {
     let Some(component) = &manifest.component else {
         return false;
     };
+    if let Some(assets) = manifest.settings.assets()
+        && !dir.join(&assets.folder).is_dir()
+    {
+        return false;
+    }
     let built = fs::metadata(dir.join(component))
         .and_then(|metadata| metadata.modified())
         .ok();

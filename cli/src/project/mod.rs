@@ -4,11 +4,13 @@
 //! templates, the SDKs and the WIT package `oprc:odgm`, so `oprc new` works without this
 //! repository.
 
+mod assets;
 mod build;
 mod name;
 mod source_files;
 mod template;
 
+pub(crate) use assets::add_assets;
 pub(crate) use build::{build_for_dev, build_if_changed, is_development_build};
 pub(crate) use name::ProjectName;
 pub(crate) use source_files::SourceFiles;

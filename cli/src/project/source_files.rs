@@ -8,6 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use super::assets::list_assets;
 use crate::failure::{Failure, Result};
 
 /// Most files and directories of a project. With more, build output is probably among them.
@@ -75,6 +76,23 @@ impl SourceFiles {
                 bytes: metadata.len(),
             };
             self.0.insert(file, state);
+        }
+    }
+
+    /// Reads these folders of assets in the project `dir` again, also if they are ignored.
+    pub(crate) fn refresh_assets(&mut self, dir: &Path, folders: &[String]) {
+        for folder in folders {
+            let root = dir.join(folder);
+            // the project itself is refused as a folder of assets, and must stay watched
+            if !dir.starts_with(&root) {
+                self.0.retain(|file, _| !file.starts_with(&root));
+            }
+
+            // the deployment reports why a folder cannot be listed
+            let files = list_assets(dir, folder).unwrap_or_default();
+            for file in files.into_values() {
+                self.add(file);
+            }
         }
     }
 

@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use crate::catalog::HttpSettings;
+use crate::catalog::{AssetSettings, HttpSettings};
 use crate::error::{Code, Problem};
 
 /// The gateway compares each request with all of them.
@@ -14,6 +14,8 @@ const PUBLIC_PATHS_MAX: usize = 64;
 pub(crate) struct HttpTable {
     #[serde(default)]
     public: Vec<String>,
+    assets: Option<String>,
+    fallback: Option<String>,
 }
 
 impl HttpTable {
@@ -24,8 +26,26 @@ impl HttpTable {
     pub(crate) fn check(self) -> Result<HttpSettings, Problem> {
         Ok(HttpSettings {
             public: check_public(self.public)?,
+            assets: check_assets(self.assets, self.fallback.as_deref())?,
         })
     }
+}
+
+/// The deployment checks that the files exist.
+fn check_assets(
+    folder: Option<String>,
+    fallback: Option<&str>,
+) -> Result<Option<AssetSettings>, Problem> {
+    if folder.is_none() && fallback.is_some() {
+        let detail = "http.fallback names a file among the assets; set http.assets to their folder";
+        return Err(invalid(detail.to_owned()));
+    }
+
+    let fallback = fallback.map(|path| path.trim_start_matches("./").trim_start_matches('/'));
+    Ok(folder.map(|folder| AssetSettings {
+        folder,
+        fallback: fallback.map(str::to_owned),
+    }))
 }
 
 /// Returns the patterns sorted and without duplicates.

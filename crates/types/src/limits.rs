@@ -31,7 +31,9 @@ pub const FIELD_VALUE_BYTES_MAX: usize = MIB;
 /// Memory of a field or an id in a decoded list, besides its content. Its encoding can have as few
 /// as five bytes.
 pub const DECODED_ITEM_BYTES: usize = 128;
-/// Size of a component; more is `payload-too-large`.
+/// Static files in a component; more is `invalid-component`.
+pub const ASSET_FILES_MAX: usize = 10_000;
+/// Size of a component, with its static files; more is `payload-too-large`.
 pub const COMPONENT_BYTES_MAX: usize = 64 * MIB;
 /// Size of the chunks in which components are sent.
 pub const COMPONENT_CHUNK_BYTES: usize = MIB;

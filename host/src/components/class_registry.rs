@@ -18,7 +18,7 @@ use oprc_types::egress::EgressPolicy;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ClassName, Digest, MethodName};
 use oprc_wasm::configuration::{ClassConfig, SecretKeys, secret_id};
-use oprc_wasm::{ClassRevision, LoadPurpose, LoadedComponent, Runtime};
+use oprc_wasm::{Assets, ClassRevision, LoadPurpose, LoadedComponent, Runtime};
 use parking_lot::{Mutex, RwLock};
 use tokio::time::{Instant, timeout_at};
 
@@ -152,7 +152,28 @@ impl ClassRegistry {
         }
     }
 
-    async fn get_or_load(&self, name: &ClassName, class: &Class) -> Result<LoadedClass, Problem> {
+    /// Returns the static files of `component`, which has this digest.
+    ///
+    /// # Errors
+    /// `unavailable` if no host provides its file, `invalid-component` for a malformed list.
+    pub(crate) async fn assets(
+        &self,
+        digest: Digest,
+        component: &LoadedComponent,
+    ) -> Result<Arc<Assets>, Problem> {
+        let read = || self.runtime.assets(digest, component);
+        self.fetcher.read_or_fetch(digest, read).await
+    }
+
+    /// Returns this deployed version of a class.
+    ///
+    /// # Errors
+    /// As [`Self::resolve`].
+    pub(crate) async fn get_or_load(
+        &self,
+        name: &ClassName,
+        class: &Class,
+    ) -> Result<LoadedClass, Problem> {
         if let Some(loaded) = self.get(name, class) {
             return Ok(loaded);
         }

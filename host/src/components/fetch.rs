@@ -22,7 +22,7 @@ use tokio_util::task::TaskTracker;
 
 /// Concurrent fetches. Further ones wait.
 const CONCURRENT_FETCHES: usize = 4;
-/// Concurrent reads for other hosts. Further ones wait.
+/// Concurrent reads for other processes. Further ones wait.
 const CONCURRENT_READS: usize = 8;
 /// The timeout for one chunk.
 const CHUNK_TIMEOUT_MS: u64 = 10_000;
@@ -79,6 +79,25 @@ impl ComponentFetcher {
             return Ok(());
         }
         self.start_or_join(digest, from).await
+    }
+
+    /// Runs a read of a stored component. If the file is missing or damaged, fetches it and reads
+    /// again.
+    ///
+    /// # Errors
+    /// Those of `read` and of [`Self::fetch`].
+    pub(crate) async fn read_or_fetch<T, F: Future<Output = Result<T, Problem>>>(
+        &self,
+        digest: Digest,
+        read: impl Fn() -> F,
+    ) -> Result<T, Problem> {
+        match read().await {
+            Err(problem) if problem.kind() == Code::NotFound => {
+                self.fetch(digest, None).await?;
+                read().await
+            }
+            result => result,
+        }
     }
 
     /// Returns the fetch of the component in progress, or starts one.

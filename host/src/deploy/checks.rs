@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use oprc_odgm::{ClassChange, NewRevision};
-use oprc_types::catalog::Class;
+use oprc_types::catalog::{AssetSettings, Class};
 use oprc_types::clock::now_ms;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, Digest};
 use oprc_types::indexes::fit_indexes_to_state;
 use oprc_types::triggers::check_against_methods;
 use oprc_types::wire::{ClassDeployment, Deploy, Deployed};
-use oprc_wasm::{LoadPurpose, LoadedComponent};
+use oprc_wasm::{Assets, LoadPurpose, LoadedComponent};
 use tokio::time::{Instant, timeout_at};
 
 use super::context::DeployContext;
@@ -37,7 +37,7 @@ pub(super) async fn check_deployment(
     let mut refusals = Vec::new();
     for part in &deploy.classes {
         let component = load_uploaded(host, part, deploy.force, deadline).await?;
-        match check_revision(&component, deploy, part.clone()).await {
+        match check_revision(host, &component, deploy, part.clone()).await {
             Ok(revision) => revisions.push(revision),
             Err(problem) if deploy.classes.len() == 1 => refusals.push(problem),
             Err(problem) => refusals.push(Problem {
@@ -88,6 +88,7 @@ async fn load_uploaded(
 
 /// Adds the declarations of a component to the settings of a class, and checks these against it.
 async fn check_revision(
+    host: &DeployContext,
     component: &Arc<LoadedComponent>,
     whole: &Deploy,
     mut deploy: ClassDeployment,
@@ -96,7 +97,11 @@ async fn check_revision(
     let digest = Digest::from_bytes(&deploy.digest)?;
     let (methods, doc) = component.declare(&class, &mut deploy.settings)?;
     let generic = component.is_generic();
-    let serves_http = component.serves_http(&class);
+    let serves_http = component.serves_http(&class) || deploy.settings.assets().is_some();
+    if let Some(settings) = deploy.settings.assets() {
+        let assets = host.classes.assets(digest, component).await?;
+        check_assets(settings, &assets)?;
+    }
     egress_policy(&deploy.settings)?;
     check_against_methods(&class, &deploy.settings, &methods, generic)?;
     component.check_calls(&class, &deploy.settings)?;
@@ -116,6 +121,24 @@ async fn check_revision(
         canary: whole.canary_percent,
         start: None,
     })
+}
+
+/// Checks that a component has the static files that the manifest names.
+fn check_assets(settings: &AssetSettings, assets: &Assets) -> Result<(), Problem> {
+    let AssetSettings { folder, fallback } = settings;
+    if !assets.has_folder(folder) {
+        let detail = format!("the upload lacks the files of http.assets = {folder:?}");
+        return Err(Problem::new(Code::Invalid, detail)
+            .hint("deploy the project with `oprc deploy`, which adds them to the component"));
+    }
+    if let Some(path) = fallback
+        && assets.get(folder, path).is_none()
+    {
+        let detail = format!("http.fallback = {path:?} is not a file in {folder}");
+        return Err(Problem::new(Code::Invalid, detail)
+            .hint("name it relative to that folder, such as \"index.html\""));
+    }
+    Ok(())
 }
 
 /// Checks that the component of a stored version still loads, so that its next call does not fail.

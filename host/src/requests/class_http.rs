@@ -1,8 +1,10 @@
-//! A request to a class's own HTTP handler. It runs like a function, at least once.
+//! A request to a class's assets or its own HTTP handler, which runs like a function, at least
+//! once.
 
 use std::future::pending;
 use std::sync::Arc;
 
+use axum::http::StatusCode;
 use futures::FutureExt as _;
 use oprc_types::catalog::{CallTarget, HTTP_HANDLER_METHOD};
 use oprc_types::error::Problem;
@@ -12,6 +14,7 @@ use oprc_wasm::{CallContext, HttpRequest, ReceivedResponse, UploadBody};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::assets::AssetLookup;
 use super::checks::known_class;
 use super::response_streams::{ResponseStreams, RunningHandler, new_stream};
 use super::uploads::{UploadGuard, Uploads};
@@ -22,13 +25,42 @@ use crate::metrics::CallSource;
 use crate::turn::object_location::check_class;
 use crate::turn::request::{MethodCall, TurnSource};
 
-/// Serves a request. If its response is slow and the gateway can read it piece by piece, returns
-/// its beginning.
+/// Serves a request with the first that has its path: an asset, the handler, the fallback page.
 ///
 /// # Errors
 /// `not-found` for the class, also if [`check_class`] rejects it, or if it has no handler; `trap`,
 /// and every limit of a function.
 pub(crate) async fn handle_http(
+    turns: &Arc<TurnExecutor>,
+    streams: &ResponseStreams,
+    request: HandleHttp,
+    deadline: Instant,
+) -> Result<HttpResponse, Problem> {
+    let Some(assets) = AssetLookup::new(turns, &request, deadline).await? else {
+        return ask_handler(turns, streams, request, deadline).await;
+    };
+    if let Some(file) = assets.named_file().await? {
+        return Ok(file);
+    }
+    if !assets.has_handler {
+        return assets.fallback().await?.ok_or_else(|| assets.not_found());
+    }
+
+    let response = ask_handler(turns, streams, request.clone(), deadline).await?;
+    if response.status == u32::from(StatusCode::NOT_FOUND.as_u16())
+        && let Some(page) = assets.fallback().await?
+    {
+        if let Some(rest) = response.rest {
+            streams.cancel(rest.stream);
+        }
+        return Ok(page);
+    }
+    Ok(response)
+}
+
+/// Returns the response of the handler. If that is slow and the gateway can read it piece by piece,
+/// returns its beginning.
+async fn ask_handler(
     turns: &Arc<TurnExecutor>,
     streams: &ResponseStreams,
     request: HandleHttp,

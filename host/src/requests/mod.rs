@@ -2,6 +2,7 @@
 //! [`crate::executor`] or read from a snapshot.
 
 pub(crate) mod administration;
+mod assets;
 pub(crate) mod async_calls;
 pub(crate) mod cancel_call;
 mod checks;

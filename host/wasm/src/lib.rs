@@ -16,6 +16,7 @@
 #[cfg(test)]
 extern crate self as oprc_wasm;
 
+mod assets;
 mod backtrace;
 mod call;
 mod compiler;
@@ -35,6 +36,7 @@ mod serve;
 mod tests;
 pub mod value;
 
+pub use assets::{Asset, AssetFile, Assets, with_assets, without_assets};
 pub use call::{
     BucketWrite, CallContext, CallOutcome, Callee, ClassRevision, EffectPermission, GuestMessage,
     InstanceLease, InstanceReuse, KeyBasis, KeyRange, ObjectAccess, ObjectRead, OutgoingContext,

@@ -3,7 +3,7 @@
 mod preview;
 mod progress;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ use crate::arguments::input_file;
 use crate::client::{Client, Response, Upload, parse_json};
 use crate::download::{self, DownloadArgs, Reference};
 use crate::failure::{Failure, Result};
-use crate::project::is_development_build;
+use crate::project::{add_assets, is_development_build};
 use crate::terminal::output;
 
 pub(crate) const DEFAULT_MANIFEST: &str = "oprc.toml";
@@ -83,6 +83,10 @@ struct Deployment {
     /// What the manifest calls the component.
     file_name: String,
     manifest: Option<String>,
+    /// The folder of the manifest.
+    project: PathBuf,
+    /// The folder of the class's assets, relative to `project`.
+    assets: Option<String>,
 }
 
 /// Where the component is.
@@ -238,8 +242,8 @@ pub(crate) async fn deploy_project(
     Ok(names)
 }
 
-/// Reads the manifest and the components. Classes with the same source get the same bytes, even if
-/// a tag moves meanwhile.
+/// Reads the manifest, the components and the assets. Classes with the same source get the same
+/// bytes, even if a tag moves meanwhile.
 async fn load(args: &DeployArgs) -> Result<Vec<LoadedDeployment>> {
     let mut classes: Vec<LoadedDeployment> = Vec::new();
     for deployment in resolve_all(args)? {
@@ -264,7 +268,32 @@ async fn load(args: &DeployArgs) -> Result<Vec<LoadedDeployment>> {
             origin,
         });
     }
+    include_assets(&mut classes)?;
     Ok(classes)
+}
+
+/// Adds to each component the assets of all its classes.
+fn include_assets(classes: &mut [LoadedDeployment]) -> Result<()> {
+    let mut by_origin: BTreeMap<_, Vec<&mut LoadedDeployment>> = BTreeMap::new();
+    for class in classes {
+        by_origin
+            .entry(class.origin.clone())
+            .or_default()
+            .push(class);
+    }
+
+    for sharing in by_origin.into_values() {
+        let first = &sharing[0];
+        let folders = sharing
+            .iter()
+            .filter_map(|class| class.deployment.assets.as_deref())
+            .collect::<BTreeSet<_>>();
+        let component = add_assets(first.component.clone(), &first.deployment.project, &folders)?;
+        for class in sharing {
+            class.component = component.clone();
+        }
+    }
+    Ok(())
 }
 
 /// Determines the deployment of each class in the manifest. Among several classes, `--class`
@@ -363,6 +392,8 @@ fn resolve(
         component,
         file_name: manifest.component.unwrap_or_default().display().to_string(),
         manifest: text,
+        project: folder.to_owned(),
+        assets: manifest.settings.assets().map(|it| it.folder.clone()),
     })
 }
 

@@ -43,8 +43,16 @@ pub(super) async fn run(
         for component in &components {
             files.add(component.clone());
         }
+        let assets: Vec<_> = classes
+            .iter()
+            .flatten()
+            .filter_map(|class| Some(class.settings.assets()?.folder.clone()))
+            .collect();
         let result = async {
-            build_for_dev(dir, &classes?).await?;
+            let built = build_for_dev(dir, &classes?).await;
+            // read after the build, which may write them and must not start itself again
+            files.refresh_assets(dir, &assets);
+            built?;
             deploy::deploy_project(client, dir, Purpose::Development).await
         };
         match result.await {
@@ -56,7 +64,7 @@ pub(super) async fn run(
                 deployed.send_modify(|_| ()); // the receivers learn of the attempt
             }
         }
-        let changed = next_change(dir, &components, &files).await?;
+        let changed = next_change(dir, &components, &assets, &files).await?;
         message::print(&format!(
             "\n{} has changed",
             changed.strip_prefix(dir).unwrap_or(&changed).display()
@@ -75,7 +83,12 @@ fn prebuilt_component(dir: &Path, manifest: &Manifest) -> Option<PathBuf> {
 }
 
 /// Waits until files differ from `before` and nothing writes to them any more. Returns one of them.
-async fn next_change(dir: &Path, components: &[PathBuf], before: &SourceFiles) -> Result<PathBuf> {
+async fn next_change(
+    dir: &Path,
+    components: &[PathBuf],
+    assets: &[String],
+    before: &SourceFiles,
+) -> Result<PathBuf> {
     let mut previous: Option<SourceFiles> = None;
     loop {
         let started = Instant::now();
@@ -83,6 +96,7 @@ async fn next_change(dir: &Path, components: &[PathBuf], before: &SourceFiles) -
         for component in components {
             files.add(component.clone());
         }
+        files.refresh_assets(dir, assets);
         if previous.as_ref() == Some(&files)
             && let Some(file) = before.changed_file(&files)
         {

@@ -57,8 +57,8 @@ pub struct Class {
     /// Indexes that partitions maintain besides those in the settings.
     #[prost(message, repeated, tag = "20")]
     pub standby_indexes: Vec<StandbyIndex>,
-    /// The component exports `wasi:http/incoming-handler`, so the class serves HTTP requests
-    /// itself.
+    /// The component exports `wasi:http/incoming-handler` or has assets, so the class serves HTTP
+    /// requests itself.
     #[prost(bool, tag = "79")]
     pub serves_http: bool,
 }

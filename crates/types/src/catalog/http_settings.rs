@@ -13,6 +13,20 @@ pub struct HttpSettings {
     /// the text before the star.
     #[prost(string, repeated, tag = "1")]
     pub public: Vec<String>,
+    /// Its static files, if it has some.
+    #[prost(message, optional, tag = "2")]
+    pub assets: Option<AssetSettings>,
+}
+
+/// The static files of a class. Its component contains them.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct AssetSettings {
+    /// Their folder, relative to the manifest. The component lists them under this name.
+    #[prost(string, tag = "1")]
+    pub folder: String,
+    /// The file in that folder for page navigations that nothing else answers.
+    #[prost(string, optional, tag = "2")]
+    pub fallback: Option<String>,
 }
 
 impl HttpSettings {

@@ -33,7 +33,7 @@ pub use class_config::{
 pub use class_list::{ClassChanges, ClassList};
 pub use declarations::{ClassDeclaration, Declarations};
 pub use deployment_limits::MissingScope;
-pub use http_settings::HttpSettings;
+pub use http_settings::{AssetSettings, HttpSettings};
 pub use redundancy::Redundancy;
 pub use settings::{
     ClassLimits, ClassSettings, Colocation, Index, InstancePolicy, McpObject, McpTools, MethodKind,

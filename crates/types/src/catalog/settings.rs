@@ -2,7 +2,7 @@
 
 use super::class_access::ClassAccess;
 use super::class_config::ConfigEntry;
-use super::http_settings::HttpSettings;
+use super::http_settings::{AssetSettings, HttpSettings};
 use crate::limits::LIMIT_SETTINGS;
 use crate::rate_limits::RateLimits;
 
@@ -93,6 +93,11 @@ impl ClassSettings {
     /// See [`HttpSettings::public`].
     pub fn public_paths(&self) -> &[String] {
         self.http.as_ref().map_or(&[], |http| &http.public)
+    }
+
+    /// See [`HttpSettings::assets`].
+    pub fn assets(&self) -> Option<&AssetSettings> {
+        self.http.as_ref()?.assets.as_ref()
     }
 }
 

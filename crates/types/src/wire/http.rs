@@ -70,12 +70,32 @@ pub struct HttpResponse {
     /// Without hop-by-hop headers.
     #[prost(message, repeated, tag = "2")]
     pub headers: Vec<HttpHeader>,
-    /// The body, or its beginning if `rest` is set.
+    /// The body, or its beginning if `rest` or `asset_rest` is set.
     #[prost(bytes = "bytes", tag = "3")]
     pub body: Bytes,
-    /// Where the rest of the body comes from; absent if it is complete.
+    /// Where the rest of a handler's body comes from; absent if it is complete.
     #[prost(message, optional, tag = "4")]
     pub rest: Option<ResponseRest>,
+    /// Where the rest of a static file is; absent if it is complete.
+    #[prost(message, optional, boxed, tag = "5")]
+    pub asset_rest: Option<Box<AssetRest>>,
+}
+
+/// The rest of a static file: a part of a component, to be read with [`super::ReadChunk`].
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct AssetRest {
+    /// A host that stores the component.
+    #[prost(uint64, tag = "1")]
+    pub node: u64,
+    /// SHA-256 of the component.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub component: Bytes,
+    /// The position of the first byte.
+    #[prost(uint64, tag = "3")]
+    pub start: u64,
+    /// The position after the last byte.
+    #[prost(uint64, tag = "4")]
+    pub end: u64,
 }
 
 /// The rest of a body, which the handler has not sent yet.

@@ -68,7 +68,7 @@ pub use host_to_host::{
     PeerResponse, PeerResult, Propose, Proposed, RebuildPermit, RebuildPermits, RequestRebuild,
 };
 pub use http::{
-    BeginUpload, HandleHttp, HttpHeader, HttpResponse, ReadResponse, ReadResponseHead,
+    AssetRest, BeginUpload, HandleHttp, HttpHeader, HttpResponse, ReadResponse, ReadResponseHead,
     ResponsePiece, ResponseRest, UploadState, WriteUpload,
 };
 pub use invocations::{FINGERPRINT_BYTES, Invocation, InvocationState, ReadInvocation, Submit};

@@ -1,17 +1,20 @@
-//! Responses that the HTTP handler of a class sends piece by piece.
+//! Responses that arrive piece by piece: those of slow HTTP handlers, and large assets.
 
 use std::task::Poll;
 
 use axum::body::Body;
 use bytes::Bytes;
 use futures::{FutureExt, Stream, StreamExt, TryStreamExt, stream};
+use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::access::Action;
-use oprc_types::id::ClassName;
-use oprc_types::wire::HttpResponse;
+use oprc_types::id::{ClassName, NodeId};
+use oprc_types::wire::{AssetRest, HttpResponse, ReadChunk};
+use tokio::time::Instant;
 
 use super::guard::HandlerGuard;
 use crate::context::Context;
-use crate::error::Result;
+use crate::deadline::Deadline;
+use crate::error::{ApiError, Result};
 
 /// The response of a handler that may still run.
 pub(super) struct StreamedResponse {
@@ -30,7 +33,8 @@ impl StreamedResponse {
         head: HttpResponse,
         rest: impl Stream<Item = Result<Bytes>> + Send + 'static,
     ) -> Self {
-        let body = head.rest.is_some().then(|| {
+        let has_rest = head.rest.is_some() || head.asset_rest.is_some();
+        let body = has_rest.then(|| {
             let mut pieces = stream::iter([Ok(head.body.clone())]).chain(rest).boxed();
             let lost = async move { context.permission_lost(Action::Call, &class).await };
             let mut lost = lost.boxed().fuse();
@@ -47,6 +51,36 @@ impl StreamedResponse {
         });
         Self { head, body }
     }
+}
+
+/// Reads the rest of an asset from its component. No guest runs meanwhile, so each chunk has a
+/// deadline of its own, and a slow client gets the whole file. `guard` counts the download for its
+/// caller.
+pub(super) fn read_asset(
+    guard: HandlerGuard,
+    rest: AssetRest,
+) -> impl Stream<Item = Result<Bytes>> + Send {
+    stream::try_unfold((guard, rest), |(guard, mut rest)| async move {
+        if rest.start >= rest.end {
+            return Ok(None);
+        }
+        let context = guard
+            .context
+            .until(Deadline::default_from(Instant::now()).at);
+        let host = Target::Node(NodeId(rest.node));
+        let read = |_| ReadChunk {
+            digest: rest.component.clone(),
+            offset: rest.start,
+        };
+        let mut data = context.call(host, Idempotency::Safe, read).await?.data;
+        if data.is_empty() {
+            return Err(ApiError::malformed_answer());
+        }
+
+        data.truncate((rest.end - rest.start) as usize);
+        rest.start += data.len() as u64;
+        Ok(Some((data, (guard, rest))))
+    })
 }
 
 /// Reads the rest of a response from the host that runs the handler. The next piece is read when

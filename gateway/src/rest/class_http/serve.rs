@@ -26,7 +26,7 @@ use oprc_types::wire::{HandleHttp, HttpHeader, HttpResponse};
 
 use super::confinement::{confine, request_headers};
 use super::guard::HandlerGuard;
-use super::response::{StreamedResponse, read_rest};
+use super::response::{StreamedResponse, read_asset, read_rest};
 use super::upload::{upload, upload_bytes_max};
 use crate::auth::Permission;
 use crate::context::Context;
@@ -118,6 +118,10 @@ async fn forward_whole(mut handler: HandlerGuard, request: HandleHttp) -> Result
     let head = context
         .call(Target::Function(&class), Idempotency::None, operation)
         .await?;
+    if let Some(rest) = head.asset_rest.clone() {
+        let rest = read_asset(handler, *rest);
+        return Ok(StreamedResponse::new(context, class, head, rest));
+    }
     handler.set_rest(head.rest);
     Ok(StreamedResponse::new(
         context,
@@ -217,8 +221,8 @@ fn listed_in_connection(headers: &HeaderMap) -> HashSet<HeaderName> {
         .collect()
 }
 
-/// The handler's response. `Content-Length` is computed from the body, except for HEAD: there the
-/// handler states the length that a GET would have.
+/// The handler's response. `Content-Length` is computed from the body, except for HEAD, where the
+/// handler states the length that a GET would have, and for an asset that arrives in chunks.
 fn to_response(response: HttpResponse, method: &Method) -> Result<Response> {
     let malformed = ApiError::malformed_answer;
     let status = u16::try_from(response.status)
@@ -236,12 +240,13 @@ fn to_response(response: HttpResponse, method: &Method) -> Result<Response> {
     });
     *forwarded.status_mut() = status;
     let headers = forwarded.headers_mut();
+    let states_length = *method == Method::HEAD || response.asset_rest.is_some();
     for HttpHeader { name, value } in response.headers {
         let name = HeaderName::try_from(name).map_err(|_| malformed())?;
         let value = HeaderValue::from_bytes(value.trim_ascii()).map_err(|_| malformed())?;
         // proxies take a malformed or second length for a failure of the gateway
         let is_stated_length =
-            *method == Method::HEAD && is_length(&value) && !headers.contains_key(CONTENT_LENGTH);
+            states_length && is_length(&value) && !headers.contains_key(CONTENT_LENGTH);
         let is_computed = name == CONTENT_LENGTH && !is_stated_length;
         let is_reserved = name == INVOCATION_ID || name == SERVICE_WORKER_ALLOWED;
         if !is_connection_header(&name) && !is_computed && !is_reserved {
@@ -343,6 +348,7 @@ mod tests {
             ],
             body: Bytes::from_static(b"abc"),
             rest: None,
+            asset_rest: None,
         };
         let response = to_response(from_handler(), &Method::GET).unwrap();
         assert_eq!(response.status().as_u16(), 299);
@@ -388,6 +394,7 @@ mod tests {
                 }],
                 body: Bytes::from_static(b"x"),
                 rest: None,
+                asset_rest: None,
             };
             let response = to_response(from_handler, &Method::GET).unwrap();
             assert_eq!(response.headers()["x-a"], "a b");

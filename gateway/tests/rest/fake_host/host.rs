@@ -392,6 +392,7 @@ impl FakeHost {
                     headers,
                     body,
                     rest: None,
+                    asset_rest: None,
                 })
             }
             Op::BeginUpload(_) | Op::WriteUpload(_) => {

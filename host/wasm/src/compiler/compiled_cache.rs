@@ -84,6 +84,13 @@ impl CompiledCache {
             .ok()
     }
 
+    /// Gives the component `to` the code of `from`, and returns it. `None` if there is none, or the
+    /// file system has no hard links.
+    pub(super) fn share(&self, from: &Digest, to: &Digest) -> Option<CompiledCode> {
+        fs::hard_link(self.path(from), self.path(to)).ok()?;
+        self.get(to)
+    }
+
     /// Creates the file into which a compiler writes the [`file_content`] of a component.
     pub(super) fn begin(&self, digest: &Digest) -> io::Result<TemporaryFile> {
         create_private_dir(&self.dir)?; // operators may delete it while the host runs

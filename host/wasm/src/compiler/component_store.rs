@@ -4,11 +4,13 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fs::{self, File};
 use std::io::{self, Write as _};
+use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::Digest;
 use oprc_types::limits::{COMPONENT_BYTES_MAX, COMPONENT_CHUNK_BYTES};
@@ -121,8 +123,8 @@ impl ComponentStore {
         blocking(move || store.write_chunk(&chunk, 2 * UPLOADS_MAX)).await
     }
 
-    /// Reads a chunk of a component for another host or a backup. The whole file is verified before
-    /// its first chunk, so that the reader can turn to a host with an intact one.
+    /// Reads a chunk of a component for another process. The whole file is verified before its
+    /// first chunk, so that the reader can turn to a host with an intact one.
     ///
     /// # Errors
     /// As [`Self::read`].
@@ -139,6 +141,22 @@ impl ComponentStore {
             file.read_exact_at(&mut data, offset).map_err(problem)?;
             let data = data.into();
             Ok(ChunkRead { size, data })
+        })
+        .await
+    }
+
+    /// Reads a part of a component, without verifying the file.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub async fn read_range(&self, digest: Digest, range: Range<u64>) -> Result<Bytes, Problem> {
+        let store = self.clone();
+        blocking(move || {
+            let mut data = vec![0; (range.end - range.start) as usize];
+            File::open(store.path(&digest))
+                .and_then(|file| file.read_exact_at(&mut data, range.start))
+                .map_err(|error| store.read_problem(&error, &digest))?;
+            Ok(data.into())
         })
         .await
     }

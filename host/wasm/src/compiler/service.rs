@@ -24,6 +24,7 @@ use super::component_store::ComponentStore;
 use super::config::{CompileLimits, CompilerConfig, CompilerProgram, LoadPurpose, process_count};
 use super::invalid_component::{check_header, does_not_compile};
 use super::process::{self, CompileError, disk_problem};
+use crate::assets::without_assets;
 use crate::error::{blocking, error_chain};
 use crate::limits::ClassPool;
 
@@ -46,6 +47,8 @@ pub struct Compiler {
     /// slow components block no other class.
     slots: ClassPool,
     refusals: Mutex<HashMap<Digest, Refusal>>,
+    /// The latest component with assets for each digest of a component without them.
+    latest_with_code: Mutex<HashMap<Digest, Digest>>,
     /// The number of refusals since the start.
     pub(crate) refused: Counter,
     tasks: TaskTracker,
@@ -58,6 +61,14 @@ type SharedResult = Shared<BoxFuture<'static, Result<CompiledCode, Problem>>>;
 struct Compilation {
     result: SharedResult,
     is_queued: bool,
+}
+
+/// What a compilation starts from.
+enum Input {
+    /// The component without its assets.
+    Component(Vec<u8>),
+    /// The code of an earlier component that differs only in its assets.
+    Compiled(CompiledCode),
 }
 
 /// The failure of a compilation that the host does not repeat.
@@ -86,6 +97,7 @@ impl Compiler {
             queue: ClassPool::new(COMPILATIONS_MAX),
             slots: ClassPool::new(processes as usize),
             refusals: Mutex::default(),
+            latest_with_code: Mutex::default(),
             refused: Counter::default(),
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
@@ -182,12 +194,13 @@ impl Compiler {
         limits: CompileLimits,
     ) -> Result<CompiledCode, CompileError> {
         let this = Arc::clone(self);
-        let (component, output) = blocking(move || {
-            let component = this.components.read(&digest)?;
-            check_header(&component)?;
-            Ok((component, this.cache.begin(&digest).map_err(disk_problem)?))
-        })
-        .await?;
+        let component = match blocking(move || this.read_input(digest)).await? {
+            Input::Component(component) => component,
+            Input::Compiled(code) => return Ok(code),
+        };
+
+        let this = Arc::clone(self);
+        let output = blocking(move || this.cache.begin(&digest).map_err(disk_problem)).await?;
         let mut file = output.file.try_clone().map_err(disk_problem)?;
         if let CompilerProgram::ChildProcess { program, args } = &self.config.program {
             let request = CompileRequest {
@@ -208,6 +221,26 @@ impl Compiler {
         }
         let this = Arc::clone(self);
         Ok(blocking(move || this.cache.put(&digest, output).map_err(disk_problem)).await?)
+    }
+
+    /// Reads what a compilation starts from. Blocks on the file system.
+    fn read_input(&self, digest: Digest) -> Result<Input, Problem> {
+        let mut component = self.components.read(&digest)?;
+        check_header(&component)?;
+        let code_bytes = without_assets(&component).len();
+        if code_bytes == component.len() {
+            return Ok(Input::Component(component));
+        }
+
+        component.truncate(code_bytes);
+        let code_digest = Digest::of(&component);
+        let mut latest = self.latest_with_code.lock();
+        latest.retain(|_, whole| self.components.contains(whole));
+        let earlier = latest.insert(code_digest, digest).unwrap_or(code_digest);
+        drop(latest);
+
+        let shared = self.cache.share(&earlier, &digest);
+        Ok(shared.map_or(Input::Component(component), Input::Compiled))
     }
 
     /// Forgets that the host refused a component, so that the next load compiles it again.

@@ -11,9 +11,11 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ClassName;
 use oprc_types::wire::PayloadForm;
 use prost::Message as _;
+use tokio::sync::OnceCell;
 use wasmtime::component::{Component, ComponentExportIndex, Instance, InstancePre, Linker, Val};
 use wasmtime::{Engine, Store};
 
+use crate::assets::Assets;
 use crate::call::{CallContext, NoAccess, ObjectAccess, TurnOver};
 use crate::engine_config::slots_of;
 use crate::error::{error_chain, invalid};
@@ -41,6 +43,8 @@ pub struct LoadedComponent {
     pub(crate) slots: u32,
     pub(crate) exports: ComponentExports,
     pub(crate) limits: RunResources,
+    /// The list of its static files, from their first use on.
+    pub(super) assets: OnceCell<Arc<Assets>>,
 }
 
 /// The function of a call and its decoded arguments. They are checked before an instance is
@@ -86,6 +90,7 @@ impl LoadedComponent {
             slots: slots_of(component),
             exports,
             limits,
+            assets: OnceCell::new(),
         })
     }
 

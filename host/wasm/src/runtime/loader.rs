@@ -14,6 +14,7 @@ use tokio::sync::Semaphore;
 use super::component::LoadedComponent;
 use super::config::RuntimeConfig;
 use super::loaded_components::LoadedComponents;
+use crate::assets::Assets;
 use crate::call::ClassRevision;
 use crate::compiler::{
     COMPONENTS_DIR, CompiledCache, CompiledCode, Compiler, ComponentStore, LoadPurpose,
@@ -202,6 +203,28 @@ impl Runtime {
             .await
         };
         load.await.map_err(|problem| problem.on("load", digest))
+    }
+
+    /// Returns the static files of `component`, which has this digest. The first call reads and
+    /// verifies its file.
+    ///
+    /// # Errors
+    /// Those of [`ComponentStore::read`]; `invalid-component` for a malformed list.
+    pub async fn assets(
+        &self,
+        digest: Digest,
+        component: &LoadedComponent,
+    ) -> Result<Arc<Assets>, Problem> {
+        let read = || async {
+            let permit = Arc::clone(&self.0.disk_loads).acquire_owned().await;
+            let store = self.components().clone();
+            blocking(move || {
+                let _permit = permit;
+                Assets::parse(&store.read(&digest)?).map(Arc::new)
+            })
+            .await
+        };
+        component.assets.get_or_try_init(read).await.cloned()
     }
 
     /// Returns whether components may be loaded before their first call. Half of the memory is left

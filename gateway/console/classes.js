@@ -157,6 +157,7 @@ async function settings({ name, signal }) {
       ["Component", digest(document.digest)],
       ["Deployed", time(document.deployed_at_ms)],
       ["Serves HTTP", document.serves_http ? "yes" : "no"],
+      ["Public HTTP paths", listed(document.public_paths, "none")],
       ["MCP tools", listed(document.mcp?.tools, "none")],
       ["May send HTTP requests to", listed(document.http_origins)],
       ["May use the classes", listed(reach?.callable ?? document.allowed_classes, "all")],

@@ -157,6 +157,19 @@ impl ApiError {
         self
     }
 
+    /// Removes all that tells of the code or the data of a class, such as messages and backtraces.
+    pub(crate) fn without_details(mut self) -> Self {
+        let problem = &self.0.problem;
+        let hint = "the owner of the class finds the cause with `oprc logs`, or by sending the \
+                    request with a key";
+        self.0.problem = Problem {
+            execution: problem.execution,
+            retry_after_ms: problem.retry_after_ms,
+            ..Problem::new(problem.kind(), public(problem.kind()).title()).hint(hint)
+        };
+        self.output(Vec::new())
+    }
+
     /// The description of the error.
     pub(crate) fn problem(&self) -> &Problem {
         &self.0.problem

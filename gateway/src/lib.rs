@@ -3,7 +3,8 @@
 //! of date; the host that receives a call decides.
 //!
 //! The path of a request:
-//! 1. [`server`] accepts the connection and serves it with hyper.
+//! 1. [`server`] accepts the connection and serves it with hyper. It directs a request to a site to
+//!    the HTTP handler of its class.
 //! 2. [`routes`] lists every route with the scope that it needs, and builds the router.
 //! 3. [`layers`] trace the request, reject those of foreign web pages, identify and authorise the
 //!    caller, apply the [`limits`], and read the body.
@@ -55,6 +56,7 @@ mod zenoh_api;
 pub use auth::{Access, IssuerKeysError, JwtConfig, KeySource, KeySourceError, new_token};
 pub use config::allowed_hosts::{AllowedHosts, HostNameError};
 pub use config::cors_origins::{CorsOrigins, OriginError};
+pub use config::sites::{Site, SiteAddress, SiteError, Sites};
 pub use config::trusted_proxies::{ProxyNetworkError, TrustedProxies};
 pub use config::{GatewayConfig, MetricSources};
 pub use server::{Gateway, GatewayError};

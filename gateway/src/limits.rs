@@ -28,6 +28,8 @@ const ADMIN_REQUESTS_MAX: usize = 256;
 /// Callers, and classes, whose use of their limits is remembered. Beyond that, those that were not
 /// used lately restart.
 const LIMITERS_MAX: usize = 10_000;
+const VISITOR_LIMITS_HINT: &str = "retry after the time in Retry-After; requests without a token are limited by \
+    the settings public-rate and public-concurrency, and to half of the limits of their class";
 
 /// Units of a [`Pool`], which are returned when this is dropped.
 pub(crate) type Permit = OwnedSemaphorePermit;
@@ -85,6 +87,19 @@ impl Pool {
                     "the gateway has reached its limit of {units_max} {name}"
                 ))
             })
+    }
+
+    /// As [`Self::take`]. Visitors get nothing of the second half, which is for callers with a
+    /// token.
+    pub(crate) fn take_for(&self, caller: &Caller, units: usize) -> Result<Permit> {
+        if caller.visitor().is_some() && self.in_use() + units > self.units_max.div_ceil(2) {
+            self.rejected.increment();
+            return Err(ApiError::overloaded(format!(
+                "the gateway has too many {} to admit a request without a token",
+                self.name
+            )));
+        }
+        self.take(units)
     }
 
     pub(crate) fn in_use(&self) -> usize {
@@ -147,7 +162,13 @@ impl Limits {
     pub(crate) fn admit_caller(&self, caller: &Caller, load: Load) -> Result<CallerSlot> {
         let limiter = self.limiter_of(caller).filter(|_| load != Load::Probe);
         let permit = limiter.map(|limiter| limiter.admit()).transpose();
-        let permit = permit.inspect_err(|_| self.calls.rejected.increment())?;
+        let permit = permit.map_err(|error| {
+            self.calls.rejected.increment();
+            match caller.visitor() {
+                Some(_) => error.hint(VISITOR_LIMITS_HINT),
+                None => error,
+            }
+        })?;
         Ok(CallerSlot {
             _permit: permit.map(Arc::new),
         })
@@ -183,6 +204,13 @@ impl Limits {
 
     fn limiter_of(&self, caller: &Caller) -> Option<Arc<Limiter>> {
         let rates = caller.rate_limits();
+        if let Some(visitor) = caller.visitor() {
+            // The names of other callers have a colon, so none is that of a class.
+            let class = visitor.class.as_str();
+            let owner = || (format!("the public part of class {class}"), "public part");
+            return Some(limiter(&self.callers, class, rates, owner));
+        }
+
         let owner = || {
             if caller.name().starts_with(KEY_CALLER_PREFIX) {
                 ("this API key".to_owned(), "key")

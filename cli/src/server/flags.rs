@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::{Arg, Args};
-use oprc_gateway::{AllowedHosts, CorsOrigins, GatewayConfig, TrustedProxies};
+use oprc_gateway::{AllowedHosts, CorsOrigins, GatewayConfig, Sites, TrustedProxies};
 use oprc_types::access::ClassPattern;
 use oprc_types::limits::GRID_PARTITIONS_MAX;
 
@@ -176,17 +176,19 @@ pub(crate) struct RequestArgs {
     /// point to this gateway, and web pages under that name would have full access (DNS rebinding).
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub(crate) allowed_host: Vec<String>,
-    /// Class whose web pages run without a sandbox, such as `Shop` or `Shop*`; can be repeated
+    /// Host name or port at which a class is served at `/`, such as `Shop=shop.example.com` or
+    /// `Shop=:8081`; can be repeated
     ///
-    /// Such pages have the origin of the gateway. They can do everything that the browser of their
-    /// user can do there.
-    #[arg(long, value_name = "CLASS", value_delimiter = ',', value_parser = class_pattern)]
-    pub(crate) trusted_pages: Vec<ClassPattern>,
+    /// A site has only the HTTP handler and the assets of its class, and neither the API nor the
+    /// console. A port is opened on the IP address of --listen, with the same TLS settings.
+    #[arg(long, value_name = "CLASS=ADDRESS", value_delimiter = ',')]
+    pub(crate) site: Vec<String>,
     /// Network of the reverse proxies in front of the gateway, such as `10.0.0.0/8`; can be
     /// repeated
     ///
     /// For requests from this network, the gateway takes the address of the client from
-    /// `X-Forwarded-For`. The audit log records this address.
+    /// `X-Forwarded-For`. The audit log records this address. HTTP handlers get the scheme in
+    /// `X-Forwarded-Proto`.
     #[arg(long, value_name = "NETWORK", value_delimiter = ',')]
     pub(crate) trusted_proxy: Vec<String>,
     /// Consistency of requests that name none
@@ -204,14 +206,15 @@ impl RequestArgs {
     /// Adds these flags to the configuration of a gateway.
     ///
     /// # Errors
-    /// A CORS origin, a host name or a network of proxies is not valid.
+    /// A CORS origin, a host name, a site or a network of proxies is not valid.
     pub(super) fn config(&self, tuned: GatewayConfig) -> Result<GatewayConfig> {
         Ok(GatewayConfig {
             cors_origins: CorsOrigins::parse(&self.cors_origin)
                 .map_err(|error| Failure::Usage(format!("--cors-origin: {error}")))?,
             allowed_hosts: AllowedHosts::parse(&self.allowed_host)
                 .map_err(|error| Failure::Usage(format!("--allowed-host: {error}")))?,
-            trusted_pages: self.trusted_pages.clone(),
+            sites: Sites::parse(&self.site)
+                .map_err(|error| Failure::Usage(format!("--site: {error}")))?,
             trusted_proxies: TrustedProxies::parse(&self.trusted_proxy)
                 .map_err(|error| Failure::Usage(format!("--trusted-proxy: {error}")))?,
             default_consistency: self.default_consistency.into(),
@@ -249,6 +252,7 @@ mod tests {
         for (flag, bad) in [
             ("--cors-origin", "a.example"),
             ("--allowed-host", "http://a.example"),
+            ("--site", "Shop"),
             ("--trusted-proxy", "proxy.example"),
         ] {
             assert!(

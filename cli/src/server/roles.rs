@@ -47,6 +47,9 @@ pub(super) async fn gateway(args: GatewayArgs, tuning: Tuning) -> Result<()> {
     };
     let mesh = mesh_config::open(mesh).await?;
     let gateway = bind(config, mesh.clone()).await?;
+    for (class, url) in gateway.site_urls() {
+        tracing::info!(%class, url, "serving a site");
+    }
     tracing::info!(address = %gateway.local_addr(), version = VERSION, "the gateway is ready");
     let stop = CancellationToken::new();
     let serving = gateway.run(stop.clone().cancelled_owned());

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use oprc_gateway::GatewayConfig;
 use oprc_odgm::Odgm;
+use oprc_types::id::ClassName;
 use tokio_util::sync::CancellationToken;
 
 use super::flags::UpArgs;
@@ -30,6 +31,8 @@ const PORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// A server that accepts requests.
 pub(crate) struct StartedServer {
     pub(crate) url: String,
+    /// The class and the URL of each `--site`.
+    pub(crate) sites: Vec<(ClassName, String)>,
     pub(crate) data_dir: PathBuf,
     /// The file with the root key; `None` without authentication.
     pub(crate) root_key_file: Option<PathBuf>,
@@ -95,6 +98,7 @@ pub(crate) async fn run_until(
     };
     on_ready(&StartedServer {
         url: format!("{scheme}://{}", gateway.local_addr()),
+        sites: gateway.site_urls(),
         root_key_file: authentication::root_key_file(&args.access, Some(&data_dir)),
         data_dir,
         odgm: node.odgm.clone(),
@@ -126,6 +130,9 @@ fn announce(server: &StartedServer) {
     let data_dir = absolute(&server.data_dir).display().to_string();
     let mut text = format!("oprc {VERSION} is ready on {url}, data in {data_dir}\n");
     // writing to a String cannot fail
+    for (class, url) in &server.sites {
+        let _ = writeln!(text, "The site of {class} is on {url}");
+    }
     if url != DEFAULT_SERVER {
         let _ = writeln!(text, "For client commands: export OPRC_SERVER={url}");
     }

@@ -109,6 +109,12 @@ impl Reader {
         self.set("idle-timeout", &mut config.idle_ms, milliseconds);
         self.set("header-timeout", &mut config.header_ms, milliseconds);
         self.set("body-timeout", &mut config.body_ms, milliseconds);
+
+        let visitors = &mut config.visitor_limits;
+        let rate = within(1, CALLS_PER_S.cap);
+        let concurrency = within(1, CONCURRENCY.cap);
+        self.set("public-rate", &mut visitors.calls_per_s, rate);
+        self.set("public-concurrency", &mut visitors.concurrency, concurrency);
         config
     }
 

@@ -12,6 +12,7 @@ use oprc_types::access::{
 };
 use oprc_types::catalog::CatalogView;
 use oprc_types::clock::now_ms;
+use oprc_types::error::Code;
 use oprc_types::id::ClassName;
 use oprc_types::rate_limits::RateLimits;
 use parking_lot::RwLock;
@@ -24,6 +25,7 @@ use super::errors::{
 use super::jwt::{IssuerKeysError, JwtVerifier};
 use super::permission::Permission;
 use super::required_credentials::Access;
+use super::visitor::{Visitor, has_api_key};
 use crate::error::{ApiError, Result};
 
 /// Interval at which open streams check whether their credentials have expired.
@@ -131,6 +133,27 @@ impl Authenticator {
         })
     }
 
+    /// Identifies the sender of a request to a public path. Credentials that the gateway does not
+    /// accept are meant for the handler, and their sender is a visitor.
+    ///
+    /// # Errors
+    /// As [`Self::authenticate`] for an API key, and for a JWT that cannot be verified yet. A
+    /// handler must see neither.
+    pub(crate) async fn authenticate_public(
+        &self,
+        headers: &HeaderMap,
+        view: &CatalogView,
+        visitor: Arc<Visitor>,
+    ) -> Result<Caller> {
+        let has_key = headers.get_all(AUTHORIZATION).iter().any(has_api_key);
+        match self.authenticate(headers, view).await {
+            Err(error) if !has_key && error.problem().kind() != Code::Unavailable => {
+                Ok(Caller::of_visitor(visitor))
+            }
+            result => result,
+        }
+    }
+
     /// The bearer token in the headers; `None` if the gateway requires no credentials.
     fn bearer_token<'h>(&self, headers: &'h HeaderMap) -> Result<Option<&'h str>> {
         match self.access {
@@ -228,6 +251,10 @@ impl Authenticator {
                 Ok(caller.clone())
             }
             (Some(Principal::Jwt(_)), None) => Err(malformed()),
+            (Some(Principal::Visitor(visitor)), _) => visitor
+                .is_valid(view)
+                .then(|| caller.clone())
+                .ok_or_else(|| unauthenticated("the path is no longer public")),
         }
     }
 
@@ -240,7 +267,7 @@ impl Authenticator {
         class: &ClassName,
         directory: &Directory,
     ) -> ApiError {
-        if !caller.is_authenticated() {
+        if caller.principal.is_none() {
             return std::future::pending().await;
         }
         let mut views = directory.watch_catalog();

@@ -9,6 +9,7 @@ use oprc_types::rate_limits::RateLimits;
 
 use super::jwt::VerifiedToken;
 use super::permission::Permission;
+use super::visitor::Visitor;
 use crate::error::{ApiError, Result};
 
 /// The caller of a request. By default it is anonymous and has no permissions.
@@ -28,12 +29,34 @@ pub(super) enum Principal {
         rate_limits: RateLimits,
     },
     Jwt(Arc<VerifiedToken>),
+    /// None, on a public path.
+    Visitor(Arc<Visitor>),
 }
 
 impl Caller {
+    /// A caller without a name, who may send one request to the HTTP handler of a class.
+    pub(super) fn of_visitor(visitor: Arc<Visitor>) -> Self {
+        let scope = format!("{}:{}", Action::Call, visitor.class);
+        Self {
+            principal: Some(Principal::Visitor(visitor)),
+            scopes: Arc::new(Scopes::from_words([scope.as_str()])),
+        }
+    }
+
+    /// Returns `None` if the caller has sent a token, or the gateway requires none.
+    pub(crate) fn visitor(&self) -> Option<&Visitor> {
+        match &self.principal {
+            Some(Principal::Visitor(visitor)) => Some(visitor),
+            _ => None,
+        }
+    }
+
     /// Returns whether the caller has sent credentials, which may expire or be revoked.
     pub(crate) fn is_authenticated(&self) -> bool {
-        self.principal.is_some()
+        matches!(
+            self.principal,
+            Some(Principal::Key { .. } | Principal::Jwt(_))
+        )
     }
 
     /// Returns whether the caller has the scope `admin`. Without authentication, every caller has
@@ -45,7 +68,7 @@ impl Caller {
     /// The name that functions see, such as `key:ci` or `jwt:alice`; empty for an anonymous caller.
     pub(crate) fn name(&self) -> &str {
         match &self.principal {
-            None => "",
+            None | Some(Principal::Visitor(_)) => "",
             Some(Principal::Key { name, .. }) => name,
             Some(Principal::Jwt(token)) => token.caller(),
         }
@@ -68,6 +91,7 @@ impl Caller {
         match &self.principal {
             Some(Principal::Key { rate_limits, .. }) => *rate_limits,
             Some(Principal::Jwt(token)) => token.rate_limits(),
+            Some(Principal::Visitor(visitor)) => visitor.rate_limits,
             None => RateLimits::default(),
         }
     }

@@ -15,6 +15,7 @@ mod required_credentials;
 #[cfg(test)]
 mod tests;
 mod unconfirmed_keys;
+mod visitor;
 
 pub(crate) use authenticator::Authenticator;
 pub(crate) use caller::Caller;
@@ -24,3 +25,4 @@ pub(crate) use permission::Permission;
 pub(crate) use rejection_log::RejectionLog;
 pub use required_credentials::Access;
 pub(crate) use unconfirmed_keys::report_unconfirmed_keys;
+pub(crate) use visitor::{Visitor, has_api_key};

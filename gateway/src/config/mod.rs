@@ -2,6 +2,7 @@
 
 pub(crate) mod allowed_hosts;
 pub(crate) mod cors_origins;
+pub(crate) mod sites;
 pub(crate) mod trusted_proxies;
 
 use std::fmt;
@@ -9,12 +10,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use oprc_telemetry::metrics::MetricSource;
-use oprc_types::access::ClassPattern;
 use oprc_types::limits::MIB;
+use oprc_types::rate_limits::RateLimits;
 use oprc_types::wire::Consistency;
 
 use self::allowed_hosts::AllowedHosts;
 use self::cors_origins::CorsOrigins;
+use self::sites::Sites;
 use self::trusted_proxies::TrustedProxies;
 use crate::auth::Access;
 use crate::tls::TlsFiles;
@@ -32,9 +34,13 @@ pub struct GatewayConfig {
     pub cors_origins: CorsOrigins,
     /// Host names by which clients may address the gateway if it requires no credentials.
     pub allowed_hosts: AllowedHosts,
-    /// Classes whose pages have the origin of the gateway. Browsers show those of others in a
-    /// sandbox.
-    pub trusted_pages: Vec<ClassPattern>,
+    /// Classes that have a host name or a port of their own.
+    pub sites: Sites,
+    /// Every class has a site below `localhost`, such as `shop.localhost`. For development.
+    pub has_local_sites: bool,
+    /// Limits of all requests without a token to the public paths of one class; beyond them,
+    /// `overloaded` (429).
+    pub visitor_limits: RateLimits,
     /// Reverse proxies that may name the client in `X-Forwarded-For`, for the audit log.
     pub trusted_proxies: TrustedProxies,
     /// The consistency of requests that name none.
@@ -85,7 +91,13 @@ impl Default for GatewayConfig {
             tls: None,
             cors_origins: CorsOrigins::default(),
             allowed_hosts: AllowedHosts::default(),
-            trusted_pages: Vec::new(),
+            sites: Sites::default(),
+            has_local_sites: false,
+            visitor_limits: RateLimits {
+                calls_per_s: 1_000,
+                concurrency: 256,
+                ..RateLimits::default()
+            },
             trusted_proxies: TrustedProxies::default(),
             default_consistency: Consistency::Lease,
             concurrency_max: 1_024,

@@ -7,6 +7,7 @@ use axum::http::{HeaderMap, HeaderName};
 use oprc_types::egress::Network;
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 /// Maximum number of configured networks.
 const NETWORKS_MAX: usize = 64;
 
@@ -47,6 +48,13 @@ impl TrustedProxies {
             })
         };
         texts.iter().map(parse).collect::<Result<_, _>>().map(Self)
+    }
+
+    /// Whether `peer` is a proxy, and says that its client has used TLS.
+    pub(crate) fn reports_tls(&self, peer: SocketAddr, headers: &HeaderMap) -> bool {
+        let scheme = headers.get(FORWARDED_PROTO);
+        scheme.is_some_and(|scheme| scheme.as_bytes().starts_with(b"https"))
+            && self.0.iter().any(|network| network.contains(peer.ip()))
     }
 
     /// The address of the client that has sent a request over a connection from `peer`.

@@ -39,6 +39,16 @@ pub(crate) fn authority(parts: &Parts) -> Result<Option<&str>> {
     }
 }
 
+/// Splits `HOST:PORT`. The port can be absent. An IPv6 address is in brackets.
+pub(crate) fn split_port(authority: &str) -> (&str, Option<&str>) {
+    match authority.rsplit_once(':') {
+        Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => {
+            (host, Some(port).filter(|port| !port.is_empty()))
+        }
+        _ => (authority, None),
+    }
+}
+
 fn refused(detail: &str) -> ApiError {
     ApiError::invalid(detail)
         .hint("send the host of the URL once, in the header Host (HTTP/1.1) or in :authority (HTTP/2)")

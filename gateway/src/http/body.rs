@@ -61,7 +61,8 @@ pub(crate) async fn read_to_end(
         }
         while length > reserved {
             // doubles like the capacity of the buffer
-            memory.push(context.state.limits.body_memory.take(reserved / KIB)?);
+            let pool = &context.state.limits.body_memory;
+            memory.push(pool.take_for(&context.caller, reserved / KIB)?);
             reserved *= 2;
         }
         bytes.extend_from_slice(&chunk);

@@ -2,6 +2,7 @@
 
 pub(crate) mod authority;
 pub(crate) mod body;
+pub(crate) mod class_path;
 pub(crate) mod dot_segments;
 pub(crate) mod etag;
 pub(crate) mod header_parameter;

@@ -7,6 +7,7 @@ use std::fmt::Write;
 use axum::extract::{MatchedPath, Request};
 use axum::http::Method;
 use oprc_types::access::Action;
+use oprc_types::id::ClassName;
 use oprc_types::path_segment::unescape;
 use oprc_types::text::truncated;
 use percent_encoding::percent_decode_str;
@@ -85,15 +86,26 @@ impl Operation {
         }
     }
 
+    /// Whether it is the HTTP handler of a class.
+    pub(crate) fn is_class_http(&self) -> bool {
+        self.method.is_none()
+    }
+
+    /// The class in `path`.
+    ///
+    /// # Errors
+    /// `invalid` if there is none, or its name is malformed.
+    pub(crate) fn class(&self, path: &str) -> Result<ClassName> {
+        let class = parameters(&self.route, path).find(|(name, _)| *name == "class");
+        super::path::parse(class.map_or("", |(_, segment)| segment))
+    }
+
     /// Checks that the caller may use this operation at `path`.
     ///
     /// # Errors
     /// `denied`; `invalid` for a malformed name of the class.
     pub(crate) fn authorize(&self, caller: &Caller, path: &str) -> Result<()> {
-        let class = || {
-            let class = parameters(&self.route, path).find(|(name, _)| *name == "class");
-            super::path::parse(class.map_or("", |(_, segment)| segment))
-        };
+        let class = || self.class(path);
         match self.scope {
             Scope::Public | Scope::Authenticated => Ok(()),
             Scope::AnyInClass => caller.check(Permission::AnyInClass(&class()?)),
@@ -129,7 +141,7 @@ impl Operation {
             };
         }
         match subject.is_empty() {
-            false if self.method.is_none() => subject + ".http",
+            false if self.is_class_http() => subject + ".http",
             false => subject,
             true if self.route.starts_with("/api/") && !self.is_web_socket => "cluster".to_owned(),
             true => "gateway".to_owned(),

@@ -1,6 +1,7 @@
 //! Identifies the caller, creates the [`Context`] of the handler, and logs denied requests.
 
 use std::borrow::Cow;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::http::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL};
@@ -8,22 +9,38 @@ use axum::http::{HeaderMap, HeaderValue};
 use axum::response::Response;
 use oprc_types::error::Code;
 
-use crate::auth::Caller;
+use crate::auth::{Caller, Visitor};
 use crate::context::{Addresses, Context};
 use crate::deadline::Deadline;
 use crate::error::{ApiError, Result};
 use crate::grpc;
+use crate::http::class_path::handler_path;
 use crate::http::operation::{Operation, Scope};
 use crate::state::GatewayState;
 
 /// A subprotocol of a WebSocket with this prefix contains the token of an API key, or a JWT.
 const BEARER_PREFIX: &str = "oprc.bearer.";
 
+/// Returns the right of a visitor if the request is for a public path of a class.
+pub(super) fn visitor(
+    state: &GatewayState,
+    operation: &Operation,
+    path: &str,
+) -> Option<Arc<Visitor>> {
+    if !operation.is_class_http() {
+        return None;
+    }
+    let class = operation.class(path).ok()?;
+    let limits = state.config.visitor_limits;
+    Visitor::admit(&state.catalog(), class, handler_path(path), limits).map(Arc::new)
+}
+
 pub(super) async fn identify(
     state: &Arc<GatewayState>,
     operation: &Operation,
     headers: &HeaderMap,
     addresses: Option<Addresses>,
+    visitor: Option<Arc<Visitor>>,
 ) -> Result<Context> {
     let addresses = addresses.map(|ends| Addresses {
         client: state.config.trusted_proxies.client_ip(ends.peer, headers),
@@ -37,6 +54,10 @@ pub(super) async fn identify(
                 .authenticate(&with_credentials(headers), client)
                 .await?
         }
+        // boxed, because it would enlarge the future of every request
+        _ if operation.is_class_http() => {
+            Box::pin(caller_of_handler(state, headers, client, visitor)).await?
+        }
         _ => state.authenticate(headers, client).await?,
     };
     let deadline = if operation.is_grpc() {
@@ -49,6 +70,36 @@ pub(super) async fn identify(
         caller,
         deadline,
         addresses,
+    })
+}
+
+/// Identifies the sender of a request to the HTTP handler of a class.
+async fn caller_of_handler(
+    state: &GatewayState,
+    headers: &HeaderMap,
+    client: Option<IpAddr>,
+    visitor: Option<Arc<Visitor>>,
+) -> Result<Caller> {
+    let Some(visitor) = visitor else {
+        return state.authenticate(headers, client).await.map_err(|error| {
+            if headers.contains_key(AUTHORIZATION) {
+                return error;
+            }
+            error.hint(
+                "send an API key as `Authorization: Bearer oprc_...`, or list the path in `public` \
+                 of [class.http] in the manifest",
+            )
+        });
+    };
+
+    let authenticator = &state.authenticator;
+    let caller = authenticator
+        .authenticate_public(headers, &state.catalog(), visitor)
+        .await;
+    caller.inspect_err(|error| {
+        state
+            .rejections
+            .unauthenticated(headers, client, error.problem());
     })
 }
 

@@ -29,9 +29,12 @@ use tower_http::cors::CorsLayer;
 
 use self::observe::Observation;
 use self::request::{check_form, check_path, check_target, no_operation};
+use crate::auth::Visitor;
 use crate::context::{Addresses, Context};
 use crate::error::{ApiError, Result};
 use crate::grpc;
+use crate::http::authority::authority;
+use crate::http::class_path::OnSite;
 use crate::http::operation::{Operation, Operations};
 use crate::http::read_to_end;
 use crate::rest::calls::invoke;
@@ -49,6 +52,10 @@ pub(crate) struct Destination<'a> {
     /// The error says why the request has no operation. Such a request reaches no handler.
     operation: Result<&'a Operation>,
     addresses: Option<Addresses>,
+    /// `Some` for a public path of a class.
+    visitor: Option<Arc<Visitor>>,
+    /// It is a public path of a site. The class decides which pages may use it, not the gateway.
+    is_open_to_pages: bool,
     /// The handler that the router has chosen. `None` for a plain call.
     next: Option<Next>,
 }
@@ -71,7 +78,11 @@ impl Layers {
     async fn serve_routed(layers: State<Arc<Self>>, request: Request, next: Next) -> Response {
         let found = layers.operations.find(&request);
         let found = found.filter(|operation| operation.is_grpc() == grpc::is_grpc(&request));
+        let path = request.uri().path();
+        let visitor = found.and_then(|operation| auth::visitor(&layers.state, operation, path));
         let to = Destination {
+            is_open_to_pages: visitor.is_some() && request.extensions().get::<OnSite>().is_some(),
+            visitor,
             operation: found.ok_or_else(|| no_operation(&layers.operations, &request)),
             addresses: request.extensions().get().copied(),
             next: Some(next),
@@ -91,6 +102,8 @@ impl Layers {
         Some(Destination {
             operation: Ok(self.operations.post(route)?),
             addresses: Some(ends),
+            visitor: None,
+            is_open_to_pages: false,
             next: None,
         })
     }
@@ -102,7 +115,7 @@ impl Layers {
         let response = pin!(async {
             // outside the check of the origin, so that an allowed page can read why it is rejected
             match &self.cors {
-                Some(rules) if !cors::is_plain_options(&request) => {
+                Some(rules) if !to.is_open_to_pages && !cors::is_plain_options(&request) => {
                     let inner = move |request| self.authorize(to.clone(), request).boxed();
                     cors::apply(rules, request, inner).await
                 }
@@ -120,7 +133,11 @@ impl Layers {
     /// Checks where the request comes from, who sends it, and the scope of its operation.
     async fn authorize(&self, to: Destination<'_>, request: Request) -> Result<Response> {
         let (parts, body) = request.into_parts();
-        origin::check(&self.state.config, &parts)?;
+        if to.is_open_to_pages {
+            authority(&parts)?;
+        } else {
+            origin::check(&self.state.config, &parts)?;
+        }
         check_target(&parts.uri)?;
         let operation = to.operation?;
         let uri = parts.uri.clone();
@@ -128,7 +145,14 @@ impl Layers {
             origin::check_web_socket(&self.state.config, &parts)?;
         }
         check_path(operation, uri.path())?;
-        let context = auth::identify(&self.state, operation, &parts.headers, to.addresses).await?;
+        let context = auth::identify(
+            &self.state,
+            operation,
+            &parts.headers,
+            to.addresses,
+            to.visitor,
+        )
+        .await?;
         let response = match operation.authorize(&context.caller, uri.path()) {
             Ok(()) => admit(operation, &context, parts, body, to.next).await,
             Err(error) => Err(error),

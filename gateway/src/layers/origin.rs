@@ -13,7 +13,9 @@
 //! whatever their host is, which a proxy may have changed.
 //!
 //! A page in a sandbox has no origin, and looks like a page of any other site. So there is no
-//! exception for its requests to its own class.
+//! exception for its requests to its own class. The page of a site has another origin than the
+//! API, also if only its port differs. The public paths of a site are open to all pages, and skip
+//! these rules.
 
 use axum::http::header::ORIGIN;
 use axum::http::request::Parts;
@@ -24,7 +26,8 @@ use crate::auth::Access;
 use crate::config::GatewayConfig;
 use crate::config::cors_origins::CorsOrigins;
 use crate::error::{ApiError, Result};
-use crate::http::authority::authority;
+use crate::http::authority::{authority, split_port};
+use crate::http::class_path::OnSite;
 
 /// How the page that sent the request is related to the gateway (Fetch Metadata). Pages cannot
 /// change it. Browsers send it only to HTTPS URLs and to this machine.
@@ -46,6 +49,7 @@ pub(crate) fn check(config: &GatewayConfig, parts: &Parts) -> Result<()> {
     if !matches!(config.access, Access::Open) {
         if is_foreign(&config.cors_origins, &parts.headers) {
             return Err(other_origin(
+                parts,
                 "a web page of another origin sent the request",
             ));
         }
@@ -53,7 +57,7 @@ pub(crate) fn check(config: &GatewayConfig, parts: &Parts) -> Result<()> {
     }
     if let Some(authority) = authority {
         let (host, _) = split_port(authority);
-        if !config.allowed_hosts.contains(host) {
+        if !config.allowed_hosts.contains(host) && config.sites.class_at(host).is_none() {
             return Err(unknown_host(host));
         }
     }
@@ -61,6 +65,7 @@ pub(crate) fn check(config: &GatewayConfig, parts: &Parts) -> Result<()> {
         return Ok(());
     }
     Err(other_origin(
+        parts,
         "this gateway requires no credentials, and a web page of another origin sent the request",
     ))
 }
@@ -137,16 +142,6 @@ fn is_origin_of(origin: &HeaderValue, authority: &str) -> bool {
         && port.unwrap_or(default_port) == own_port.unwrap_or(default_port)
 }
 
-/// Splits `HOST:PORT`. The port can be absent. An IPv6 address is in brackets.
-fn split_port(authority: &str) -> (&str, Option<&str>) {
-    match authority.rsplit_once(':') {
-        Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => {
-            (host, Some(port).filter(|port| !port.is_empty()))
-        }
-        _ => (authority, None),
-    }
-}
-
 fn unknown_host(host: &str) -> ApiError {
     let host: String = host.chars().take(HOST_CHARS_SHOWN_MAX).collect();
     ApiError::invalid(format!("this gateway requires no credentials, and does not serve the host {host:?}"))
@@ -155,12 +150,15 @@ fn unknown_host(host: &str) -> ApiError {
         .execution(Execution::NotRun)
 }
 
-fn other_origin(detail: &str) -> ApiError {
+fn other_origin(parts: &Parts, detail: &str) -> ApiError {
+    let hint = if parts.extensions.get::<OnSite>().is_some() {
+        "list the path in `public` of [class.http], or start the gateway with --cors-origin ORIGIN"
+    } else {
+        "start the gateway with --cors-origin ORIGIN to allow the page; if a class serves the page, \
+         give it a site with --site CLASS=:PORT, where the page can call its handler"
+    };
     ApiError::new(Code::Denied, detail)
-        .hint(
-            "start the gateway with --cors-origin ORIGIN to allow the page, or with --trusted-pages CLASS if a class \
-             serves it",
-        )
+        .hint(hint)
         .execution(Execution::NotRun)
 }
 

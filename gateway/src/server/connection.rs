@@ -17,19 +17,25 @@ use axum::response::Response;
 use axum_server::accept::Accept;
 use futures::future::BoxFuture;
 use hyper::body::Incoming;
+use oprc_types::id::ClassName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep, sleep};
 use tower::{Service, ServiceExt};
 
 use super::http2_idle::Activity;
+use super::sites;
 use crate::context::Addresses;
 use crate::layers::Layers;
 use crate::limits::Permit;
 
 /// Closes a connection beyond the limit, and adds the [`Addresses`] to the requests of any other.
 #[derive(Clone)]
-pub(super) struct Acceptor(pub(super) Arc<Layers>);
+pub(super) struct Acceptor {
+    pub(super) layers: Arc<Layers>,
+    /// The class whose site has this port; `None` for the port of the API.
+    pub(super) site: Option<ClassName>,
+}
 
 impl Accept<TcpStream, Router> for Acceptor {
     type Stream = Connection;
@@ -38,7 +44,7 @@ impl Accept<TcpStream, Router> for Acceptor {
 
     fn accept(&self, stream: TcpStream, router: Router) -> Self::Future {
         ready(self.open(stream).map(|(connection, addresses)| {
-            let shared = (self.0.clone(), router, connection.activity.clone());
+            let shared = (self.clone(), router, connection.activity.clone());
             (connection, Requests(Arc::new(shared), addresses))
         }))
     }
@@ -47,7 +53,7 @@ impl Accept<TcpStream, Router> for Acceptor {
 /// Serves the requests of one connection. The server clones it for each, so it has a reference
 /// count of its own, which no other thread contends for.
 #[derive(Clone)]
-pub(super) struct Requests(Arc<(Arc<Layers>, Router, Arc<Activity>)>, Addresses);
+pub(super) struct Requests(Arc<(Acceptor, Router, Arc<Activity>)>, Addresses);
 
 impl Service<Request<Incoming>> for Requests {
     type Response = Response;
@@ -62,7 +68,16 @@ impl Service<Request<Incoming>> for Requests {
         let Self(shared, addresses) = self.clone();
         let mut request = request.map(Body::new);
         Box::pin(async move {
-            let (layers, router, activity) = &*shared;
+            let (Acceptor { layers, site }, router, activity) = &*shared;
+            let site = site
+                .clone()
+                .or_else(|| sites::class_by_host(&layers.state, &request));
+            if let Some(class) = site
+                && let Err(error) = sites::direct_to(&class, &mut request)
+            {
+                return Ok(error.on("serve", class).into_problem_response());
+            }
+
             let is_http2 = request.version() == Version::HTTP_2;
             if !is_http2 && let Some(call) = layers.plain_call(&request, addresses) {
                 return Ok(layers.serve(call, request).await);
@@ -78,7 +93,7 @@ impl Service<Request<Incoming>> for Requests {
 
 impl Acceptor {
     fn open(&self, stream: TcpStream) -> io::Result<(Connection, Addresses)> {
-        let permit = self.0.state.limits.connections.take(1);
+        let permit = self.layers.state.limits.connections.take(1);
         let permit = permit.map_err(|_| io::ErrorKind::ConnectionRefused)?;
         stream.set_nodelay(true)?;
         // a socket for IPv6 shows IPv4 addresses in another form
@@ -90,7 +105,7 @@ impl Acceptor {
             gateway: canonical(stream.local_addr()?),
             client: peer.ip(),
         };
-        let timeout = Duration::from_millis(self.0.state.config.idle_ms);
+        let timeout = Duration::from_millis(self.layers.state.config.idle_ms);
         let connection = Connection {
             stream,
             timeout,

@@ -3,18 +3,22 @@
 
 mod connection;
 mod http2_idle;
+mod sites;
 
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Router;
 use axum_server::tls_rustls::RustlsAcceptor;
 use axum_server::{Handle, Server};
-use futures::FutureExt;
 use futures::future::join_all;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use hyper_util::rt::TokioTimer;
 use oprc_mesh::{Mesh, MeshError, QueryServer};
+use oprc_types::id::ClassName;
 use oprc_types::limits::{KIB, MIB};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::time::timeout;
@@ -22,6 +26,8 @@ use tokio::time::timeout;
 use self::connection::Acceptor;
 use crate::auth::{Access, Authenticator, IssuerKeysError, report_unconfirmed_keys};
 use crate::config::GatewayConfig;
+use crate::config::sites::SiteAddress;
+use crate::layers::Layers;
 use crate::state::GatewayState;
 use crate::tls::{Tls, TlsError};
 use crate::{routes, zenoh_api};
@@ -60,9 +66,32 @@ pub enum GatewayError {
     Jwt(#[from] IssuerKeysError),
 }
 
+/// A socket on which the gateway listens.
+struct Port {
+    listener: TcpListener,
+    address: SocketAddr,
+    /// See [`Acceptor::site`].
+    site: Option<ClassName>,
+    /// Ends its connections.
+    handle: Handle<SocketAddr>,
+}
+
+impl Port {
+    fn bind(listen: SocketAddr, site: Option<ClassName>) -> Result<Self, GatewayError> {
+        let listen_error = |source| GatewayError::Listen { listen, source };
+        let listener = bind_listener(listen).map_err(listen_error)?;
+        Ok(Self {
+            address: listener.local_addr().map_err(listen_error)?,
+            listener,
+            site,
+            handle: Handle::new(),
+        })
+    }
+}
+
 /// A gateway that listens; [`Gateway::run`] serves its connections.
 pub struct Gateway {
-    listener: TcpListener,
+    ports: Vec<Port>,
     local_addr: SocketAddr,
     state: Arc<GatewayState>,
     tls: Option<Arc<Tls>>,
@@ -78,14 +107,20 @@ impl Gateway {
     pub async fn bind(config: GatewayConfig, mesh: Mesh) -> Result<Self, GatewayError> {
         let tls = config.tls.clone().map(Tls::load).transpose()?.map(Arc::new);
         let authenticator = Authenticator::new(config.access.clone())?;
-        let listen = config.listen;
-        let listen_error = |source| GatewayError::Listen { listen, source };
-        let listener = bind_listener(listen).map_err(listen_error)?;
-        let local_addr = listener.local_addr().map_err(listen_error)?;
+        let api = Port::bind(config.listen, None)?;
+        let local_addr = api.address;
+        let mut ports = vec![api];
+        for site in config.sites.all() {
+            if let SiteAddress::Port(port) = site.address {
+                let listen = SocketAddr::new(local_addr.ip(), port);
+                ports.push(Port::bind(listen, Some(site.class.clone()))?);
+            }
+        }
+
         let state = Arc::new(GatewayState::new(config, authenticator, mesh));
         let queries = zenoh_api::serve(&state).await?;
         Ok(Self {
-            listener,
+            ports,
             local_addr,
             state,
             tls,
@@ -98,30 +133,55 @@ impl Gateway {
         self.local_addr
     }
 
+    /// The class and the URL of each configured site, with its actual port.
+    pub fn site_urls(&self) -> Vec<(ClassName, String)> {
+        let scheme = if self.tls.is_some() { "https" } else { "http" };
+        let mut urls = Vec::new();
+        for site in self.state.config.sites.all() {
+            if let SiteAddress::Host(name) = &site.address {
+                let port = self.local_addr.port();
+                urls.push((site.class.clone(), format!("{scheme}://{name}:{port}")));
+            }
+        }
+        for port in &self.ports {
+            if let Some(class) = &port.site {
+                urls.push((class.clone(), format!("{scheme}://{}", port.address)));
+            }
+        }
+        urls
+    }
+
     /// Serves until `shutdown` completes. Then the gateway accepts no more connections, waits up to
     /// [`GatewayConfig::drain_ms`] for the requests in progress, and closes the remaining
     /// connections.
     pub async fn run(self, shutdown: impl Future<Output = ()> + Send + 'static) {
         let Self {
-            listener,
+            ports,
             state,
             tls,
             queries,
             ..
         } = self;
         spawn_background_tasks(&state, tls.as_ref());
-        let handle = Handle::new();
-        let mut serving = Box::pin(serve(listener, &state, tls.as_deref(), handle.clone()));
+        let (router, layers) = routes::router(&state);
+        let handles: Vec<_> = ports.iter().map(|port| port.handle.clone()).collect();
+        let mut serving: FuturesUnordered<_> = ports
+            .into_iter()
+            .map(|port| serve(port, router.clone(), layers.clone(), tls.as_deref()))
+            .collect();
         tokio::select! {
             () = shutdown => {}
-            () = &mut serving => return,
+            _ = serving.next() => return,
         }
+
         queries.stop();
         state.shutdown.cancel();
-        handle.graceful_shutdown(None);
+        for handle in &handles {
+            handle.graceful_shutdown(None);
+        }
         state.tasks.close();
         let drained = async {
-            serving.await;
+            serving.collect::<()>().await;
             queries.drained().await;
             state.tasks.wait().await;
         };
@@ -134,7 +194,9 @@ impl Gateway {
                 connections,
                 "drain timeout expired: aborting the requests in progress"
             );
-            handle.shutdown();
+            for handle in &handles {
+                handle.shutdown();
+            }
             state.abort.cancel();
             queries.abort();
             state.tasks.wait().await;
@@ -163,13 +225,15 @@ fn spawn_background_tasks(state: &GatewayState, tls: Option<&Arc<Tls>>) {
     state.spawn(until_shutdown.map(drop));
 }
 
-/// Serves connections until `handle` has ended them all.
-async fn serve(
-    listener: TcpListener,
-    state: &Arc<GatewayState>,
-    tls: Option<&Tls>,
-    handle: Handle<SocketAddr>,
-) {
+/// Serves the connections of a port until its handle has ended them all.
+async fn serve(port: Port, router: Router, layers: Arc<Layers>, tls: Option<&Tls>) {
+    let Port {
+        listener,
+        site,
+        handle,
+        ..
+    } = port;
+    let state = &layers.state;
     let first_request = Duration::from_millis(state.config.header_ms);
     let mut server = Server::from_listener(listener)
         .handle(handle)
@@ -189,9 +253,8 @@ async fn serve(
         .initial_connection_window_size(WINDOW_BYTES)
         .keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_INTERVAL);
-    let (router, layers) = routes::router(state);
     let app = router.into_make_service();
-    let acceptor = Acceptor(layers);
+    let acceptor = Acceptor { layers, site };
     let result = match tls {
         None => server.acceptor(acceptor).serve(app).await,
         Some(tls) => {

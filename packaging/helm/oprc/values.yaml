@@ -62,7 +62,7 @@ gateways:
   resources:
     requests: { cpu: 500m, memory: 512Mi }
     limits: { memory: 6Gi }
-  # More flags of `oprc gateway`, such as --trusted-proxy=10.0.0.0/8.
+  # More flags of `oprc gateway`, such as --trusted-proxy=10.0.0.0/8 or --site=Shop=shop.example.
   args: []
   # Keys of the table [tuning]. Clients can fill these two limits, so change them together with the
   # memory limit: see docs/operate/kubernetes.md.

@@ -16,6 +16,15 @@ pub(crate) fn names_with_interface(class: &ClassDocument) -> impl Iterator<Item 
 pub(crate) fn of_deployment(deployed: &DeployResult) -> String {
     let rows = deployed.methods.iter().map(row);
     with_handlers(rows.collect(), deployed.generic, deployed.serves_http)
+        + &public_paths(&deployed.public_paths)
+}
+
+/// A further paragraph with the HTTP paths that need no token; empty if there are none.
+fn public_paths(paths: &[String]) -> String {
+    if paths.is_empty() {
+        return String::new();
+    }
+    format!("\n\npublic, without a token: {}", paths.join(", "))
 }
 
 /// As [`of_deployment`], with the documentation of each method below its signature, and the types
@@ -28,7 +37,8 @@ pub(super) fn of_class(class: &ClassDocument) -> String {
         rows.push(row(method));
         rows.extend(lines.map(|line| [String::new(), format!("  {line}")]));
     }
-    let methods = with_handlers(rows, class.generic, class.serves_http);
+    let methods =
+        with_handlers(rows, class.generic, class.serves_http) + &public_paths(&class.public_paths);
 
     let definitions = class
         .methods

@@ -58,7 +58,8 @@ pub(crate) async fn run(dir: &Path, client: ClientArgs, settings: &ServerSetting
         Some(listen) => {
             let data_dir = dir.join(DEFAULT_DATA_DIR);
             default_data_dir::check(&data_dir)?;
-            let (args, tuning) = settings.up(listen, data_dir)?;
+            let (args, mut tuning) = settings.up(listen, data_dir)?;
+            tuning.gateway.has_local_sites = true;
             run_with_server(args, tuning, dir, client).await
         }
         None => run_without_server(dir, &Client::new(&client)?).await,
@@ -91,6 +92,7 @@ async fn run_with_server(
     mut client: ClientArgs,
 ) -> Result<()> {
     let stop = CancellationToken::new();
+    let port = args.gateway.listen.port();
     let (ready, started) = oneshot::channel();
     let server = Box::pin(up::run_until(args, tuning, stop.clone(), |started| {
         message::print(&format!(
@@ -109,7 +111,7 @@ async fn run_with_server(
         if client.key.is_none() && client.key_file.is_none() {
             client.key_file = root_key_file;
         }
-        run_session(dir, &Client::new(&client)?).await
+        run_session(dir, &Client::new(&client)?, Some(port)).await
     });
     run_together(server, session, &stop).await
 }
@@ -118,7 +120,7 @@ async fn run_without_server(dir: &Path, client: &Client) -> Result<()> {
     let stop = CancellationToken::new();
     let session = Box::pin(async {
         client.check_ready().await?;
-        run_session(dir, client).await
+        run_session(dir, client, None).await
     });
     run_together(wait_for_signal(&stop), session, &stop).await
 }
@@ -157,12 +159,14 @@ async fn run_together(
 /// Runs the file watcher, the printer of guest output and the prompt. After each attempt to deploy,
 /// the watcher notifies the other two through a channel with the names of the deployed classes.
 /// That list is empty until a deployment succeeds.
-async fn run_session(dir: &Path, client: &Client) -> Result<()> {
+///
+/// `own_port` is that of the server, if it runs in this process.
+async fn run_session(dir: &Path, client: &Client, own_port: Option<u16>) -> Result<()> {
     let (deployed, classes) = watch::channel(Vec::new());
     // the invocation id of the last call whose failure the prompt has printed
     let reported = watch::Sender::new(None);
     tokio::select! {
-        result = Box::pin(watch_loop::run(dir, client, &deployed)) => result,
+        result = Box::pin(watch_loop::run(dir, client, own_port, &deployed)) => result,
         result = Box::pin(prompt::run(classes.clone(), &reported, client)) => result,
         () = Box::pin(class_output::follow(classes, reported.subscribe(), client)) => Ok(()),
     }

@@ -28,6 +28,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(200);
 pub(super) async fn run(
     dir: &Path,
     client: &Client,
+    own_port: Option<u16>,
     deployed: &watch::Sender<Vec<ClassName>>,
 ) -> Result<()> {
     let manifest_file = dir.join(DEFAULT_MANIFEST);
@@ -48,6 +49,11 @@ pub(super) async fn run(
             .flatten()
             .filter_map(|class| Some(class.settings.assets()?.folder.clone()))
             .collect();
+        let sites: Vec<_> = classes
+            .iter()
+            .flatten()
+            .filter_map(|class| site_line(class, own_port))
+            .collect();
         let result = async {
             let built = build_for_dev(dir, &classes?).await;
             // read after the build, which may write them and must not start itself again
@@ -57,6 +63,9 @@ pub(super) async fn run(
         };
         match result.await {
             Ok(names) => {
+                for line in &sites {
+                    message::print(line);
+                }
                 deployed.send_replace(names);
             }
             Err(failure) => {
@@ -70,6 +79,20 @@ pub(super) async fn run(
             changed.strip_prefix(dir).unwrap_or(&changed).display()
         ));
     }
+}
+
+/// Tells where a browser finds a class that has `[class.http]`. Only the server of this process,
+/// which listens on `own_port`, gives each class a site.
+fn site_line(manifest: &Manifest, own_port: Option<u16>) -> Option<String> {
+    manifest.settings.http.as_ref()?;
+    let class = manifest.name.as_ref()?;
+    let label = class.as_str().to_ascii_lowercase();
+    Some(match own_port {
+        Some(port) => format!("the site of {class} is on http://{label}.localhost:{port}"),
+        None => format!(
+            "hint: {class} has a site only if the running server has a flag such as --site {class}=:8081"
+        ),
+    })
 }
 
 /// The component of a class without a build command. Another tool builds it, so it is watched like

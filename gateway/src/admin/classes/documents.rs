@@ -96,6 +96,9 @@ pub struct ClassDocument {
     pub generic: bool,
     /// The component has an HTTP handler for requests to `/api/v1/classes/{class}/http`.
     pub serves_http: bool,
+    /// The HTTP paths that need no credentials. `/app/*` stands for all below `/app/`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub public_paths: Vec<String>,
     /// The version of the state that the objects store; absent if the component does not declare
     /// its state.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -175,6 +178,7 @@ impl ClassDocument {
             grid: class.grid.clone(),
             generic: class.generic,
             serves_http: class.serves_http,
+            public_paths: class.settings.public_paths().to_vec(),
             state_version: class.state.as_ref().map(|state| state.version),
             http_origins: settings.http_origins.clone(),
             http_networks: settings.http_networks.clone(),

@@ -127,6 +127,7 @@ fn settings(class: &Class) -> Settings {
         ("triggers", list(&triggers)),
         ("http", list(&settings.http_origins)),
         ("http_networks", list(&settings.http_networks)),
+        ("http.public", list(settings.public_paths())),
         ("allow.classes", patterns(access.classes)),
         ("allow.callers", patterns(access.callers)),
         ("allow.atomic_callers", patterns(access.atomic_callers)),

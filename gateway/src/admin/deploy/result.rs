@@ -22,6 +22,9 @@ pub struct DeployResult {
     pub generic: bool,
     /// The component has an HTTP handler for requests to `/api/v1/classes/{class}/http`.
     pub serves_http: bool,
+    /// The HTTP paths that need no credentials. `/app/*` stands for all below `/app/`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub public_paths: Vec<String>,
     pub methods: Vec<MethodDocument>,
     /// If the version is a canary, the percentage of objects that it serves.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -69,6 +72,7 @@ impl DeployResult {
             digest: hex(&class.digest),
             generic: class.generic,
             serves_http: class.serves_http,
+            public_paths: class.settings.public_paths().to_vec(),
             methods: methods(class),
             canary: Some(deployed.canary_percent).filter(|share| *share > 0),
             ended_canary: Some(deployed.ended_canary_version).filter(|version| *version > 0),

@@ -1,11 +1,12 @@
 //! Keeps a class's HTTP handler from acting for the whole gateway.
 //!
-//! All classes, the API and the console have one origin. So the gateway checks redirects, removes
-//! headers that apply to the origin, limits cookies to the path of the class, and lets browsers
-//! show its pages in a sandbox. The class does not get the cookies of others, also of a purged
-//! class with its name, or the tokens of a login proxy.
-
-use std::borrow::Cow;
+//! Below `/api`, all classes, the API and the console have one origin. So the gateway checks
+//! redirects, removes headers that apply to the origin, limits cookies to the path of the class,
+//! and lets browsers show its pages in a sandbox. The class does not get the cookies of others,
+//! also of a purged class with its name.
+//!
+//! A site has its own origin, and needs none of this. It can share a proxy with the API, though. So
+//! no class gets the tokens of a login proxy, or gives instructions to a proxy.
 
 use axum::http::StatusCode;
 use axum::http::header::{
@@ -15,12 +16,13 @@ use axum::http::header::{
 use oprc_types::error::{Code, Execution};
 use oprc_types::id::{ClassId, ClassName};
 
-use super::headers::forwarded_value;
+use super::headers::{forwarded_value, instructs_proxy};
 use super::redirects::{
     Credentials, RedirectError, check_repetition, check_target, refresh_target,
 };
 use crate::context::Context;
 use crate::error::{ApiError, INVOCATION_ID, Result};
+use crate::http::class_path::{OnSite, own_path};
 use crate::rest::calls::guest_headers::is_proxy_token;
 use axum::http::request::Parts;
 use axum::response::Response;
@@ -40,23 +42,19 @@ const SECURE_PREFIXES: [&str; 2] = ["__Secure-", "__Http-"];
 /// gets.
 const HOST_PREFIX: &str = "__Host-";
 
-/// Returns the headers of the request that a class may see. For a class whose pages the operator
-/// trusts, these are all.
-pub(super) fn request_headers<'c>(
-    context: &Context,
-    parts: &'c Parts,
-    class: &ClassName,
-    class_id: ClassId,
-) -> Cow<'c, HeaderMap> {
-    if is_trusted(context, class) {
-        Cow::Borrowed(&parts.headers)
+/// Returns the headers of the request that a class may see.
+pub(super) fn request_headers(parts: &Parts, class: &ClassName, class_id: ClassId) -> HeaderMap {
+    if parts.extensions.get::<OnSite>().is_some() {
+        // Browsers send the cookies of a host to all its ports.
+        visible_headers(&parts.headers, |cookie| {
+            (!is_confined(cookie)).then_some(cookie)
+        })
     } else {
-        Cow::Owned(confined_request_headers(class, class_id, &parts.headers))
+        confined_request_headers(class, class_id, &parts.headers)
     }
 }
 
-/// Returns the response of a class as its client gets it. For a class whose pages the operator
-/// trusts, only redirects are checked.
+/// Returns the response of a class as its client gets it.
 ///
 /// # Errors
 /// `denied` with status 502 for a redirect that the class may not send.
@@ -67,6 +65,11 @@ pub(super) fn confine(
     class_id: ClassId,
     mut response: Response,
 ) -> Result<Response> {
+    if parts.extensions.get::<OnSite>().is_some() {
+        *response.headers_mut() = site_headers(response.headers());
+        return Ok(response);
+    }
+
     let path = parts.uri.path();
     let credentials = credentials(context, parts, class);
     let status = response.status();
@@ -90,27 +93,18 @@ pub(super) fn confine(
             .execution(Execution::Unknown) // the handler has run
             .invocation(id.unwrap_or_default()));
     }
-    if !is_trusted(context, class) {
-        *response.headers_mut() = confined_headers(class, class_id, response.headers());
-    }
+    *response.headers_mut() = confined_headers(class, class_id, response.headers());
     Ok(response)
 }
 
 fn credentials<'c>(context: &Context, parts: &'c Parts, class: &ClassName) -> Credentials<'c> {
     if !context.caller.is_authenticated() {
         Credentials::None
-    } else if context.caller.only_uses(class) || is_trusted(context, class) {
+    } else if context.caller.only_uses(class) {
         Credentials::Limited(&parts.method)
     } else {
         Credentials::Powerful
     }
-}
-
-fn is_trusted(context: &Context, class: &ClassName) -> bool {
-    let trusted = &context.state.config.trusted_pages;
-    trusted
-        .iter()
-        .any(|classes| classes.matches(class.as_str()))
 }
 
 /// What clients store before the name of this cookie of a class. No name of a class contains `~`.
@@ -147,33 +141,48 @@ fn confined_request_headers(
     class_id: ClassId,
     headers: &HeaderMap,
 ) -> HeaderMap {
-    let mut confined = HeaderMap::new();
+    visible_headers(headers, |cookie| own_cookie(class, class_id, cookie))
+}
+
+/// Whether a stored cookie has the [`cookie_prefix`] of any class.
+fn is_confined(stored: &[u8]) -> bool {
+    let unsecured = SECURE_PREFIXES
+        .iter()
+        .find_map(|prefix| stored.strip_prefix(prefix.as_bytes()));
+    unsecured.unwrap_or(stored).starts_with(b"oprc~")
+}
+
+/// The headers without the tokens of proxies, and with the cookies as `visible` returns them.
+/// HTTP/2 can send each cookie in its own header, but applications expect one (RFC 9113, 8.2.3).
+fn visible_headers<'h>(
+    headers: &'h HeaderMap,
+    visible: impl Fn(&'h [u8]) -> Option<&'h [u8]>,
+) -> HeaderMap {
+    let mut kept = HeaderMap::new();
+    let mut cookies = Vec::new();
     for (name, value) in headers {
         if name == COOKIE {
-            if let Some(cookies) = own_cookies(class, class_id, value) {
-                confined.append(name, cookies);
-            }
+            let stored = value.as_bytes().split(|byte| *byte == b';');
+            cookies.extend(stored.filter_map(|cookie| visible(cookie.trim_ascii())));
         } else if !is_proxy_token(name.as_str()) {
-            confined.append(name, value.clone());
+            kept.append(name, value.clone());
         }
     }
-    confined
+
+    if let Ok(joined) = HeaderValue::from_bytes(&cookies.join(&b"; "[..]))
+        && !joined.is_empty()
+    {
+        kept.insert(COOKIE, joined);
+    }
+    kept
 }
 
-/// The cookies that the class has set, with the names that it has given them; `None` if there are
-/// none.
-fn own_cookies(class: &ClassName, class_id: ClassId, cookies: &HeaderValue) -> Option<HeaderValue> {
-    let own: Vec<&[u8]> = cookies
-        .as_bytes()
-        .split(|byte| *byte == b';')
-        .filter_map(|cookie| own_cookie(class, class_id, cookie.trim_ascii()))
-        .collect();
-    let own = HeaderValue::from_bytes(&own.join(&b"; "[..])).ok();
-    own.filter(|own| !own.is_empty())
-}
-
-fn own_path(class: &ClassName) -> String {
-    format!("/api/v1/classes/{class}/http")
+fn site_headers(headers: &HeaderMap) -> HeaderMap {
+    headers
+        .iter()
+        .filter(|(name, value)| !instructs_proxy(name, value))
+        .map(|(name, value)| (name.clone(), value.clone()))
+        .collect()
 }
 
 fn check_redirects(
@@ -431,6 +440,7 @@ mod tests {
         let given = headers(&[
             ("clear-site-data", "\"*\""),
             ("strict-transport-security", "max-age=0"),
+            ("service-worker-allowed", "/"),
             ("alt-svc", "h2=\"evil.example:443\""),
             ("access-control-allow-origin", "*"),
             ("content-security-policy", "sandbox allow-same-origin"),

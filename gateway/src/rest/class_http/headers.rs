@@ -22,6 +22,7 @@ const FOR_BROWSERS: &[&str] = &[
     "reporting-endpoints",
     "sec-*",
     "secure-session-*", // Device Bound Session Credentials: the browser posts to any path
+    "service-worker-allowed",
     "set-login",
     "strict-transport-security",
     "uri", // an obsolete name of `Location`, which some clients follow
@@ -45,19 +46,30 @@ const FOR_PROXIES: &[&str] = &[
 /// The beginning of the media types with which the body instructs the proxy of Fly.io.
 const PROXY_MEDIA_TYPE: &[u8] = b"application/vnd.fly.";
 
-/// Returns the value of a response header as the client gets it. `None` if the class may not send
-/// it.
+/// Returns the value of a response header as the client gets it at the origin of the API. `None`
+/// if the class may not send it there.
 pub(super) fn forwarded_value(name: &HeaderName, value: &HeaderValue) -> Option<HeaderValue> {
     if name == CONTENT_SECURITY_POLICY || name == CONTENT_SECURITY_POLICY_REPORT_ONLY {
         return without_reports(value);
     }
-    let matches = |pattern: &&str| match pattern.strip_suffix('*') {
-        Some(prefix) => name.as_str().starts_with(prefix),
-        None => name == pattern,
-    };
-    let is_removed = FOR_BROWSERS.iter().chain(FOR_PROXIES).any(matches)
-        || (name == CONTENT_TYPE && contains(value.as_bytes(), PROXY_MEDIA_TYPE));
+    let is_removed = is_listed(name, FOR_BROWSERS) || instructs_proxy(name, value);
     (!is_removed).then(|| value.clone())
+}
+
+/// Whether a proxy would act on this response header. It may also stand in front of the API, so not
+/// even a site can send one.
+pub(super) fn instructs_proxy(name: &HeaderName, value: &HeaderValue) -> bool {
+    is_listed(name, FOR_PROXIES)
+        || (name == CONTENT_TYPE && contains(value.as_bytes(), PROXY_MEDIA_TYPE))
+}
+
+fn is_listed(name: &HeaderName, patterns: &[&str]) -> bool {
+    patterns
+        .iter()
+        .any(|pattern| match pattern.strip_suffix('*') {
+            Some(prefix) => name.as_str().starts_with(prefix),
+            None => name == pattern,
+        })
 }
 
 /// Policies without `report-uri`. A browser can post the report for `frame-ancestors` before the

@@ -55,8 +55,7 @@ pub(crate) enum RedirectError {
 pub(crate) enum Credentials<'r> {
     /// The request has no key.
     None,
-    /// The key gives the class no further rights, or the operator trusts the class. The request has
-    /// this method.
+    /// The key gives the class no further rights. The request has this method.
     Limited(&'r Method),
     /// Any other key.
     Powerful,

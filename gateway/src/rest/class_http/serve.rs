@@ -28,10 +28,11 @@ use super::confinement::{confine, request_headers};
 use super::guard::HandlerGuard;
 use super::response::{StreamedResponse, read_asset, read_rest};
 use super::upload::{upload, upload_bytes_max};
-use crate::auth::Permission;
+use crate::auth::{Permission, has_api_key};
 use crate::context::Context;
 use crate::deadline::TIMEOUT_HEADER;
 use crate::error::{ApiError, INVOCATION_ID, Result};
+use crate::http::class_path::handler_path;
 use crate::http::{IdempotencyKey, Path, authority, read_to_end};
 use crate::limits::CallerSlot;
 use crate::rest::calls::guest_headers::guest_headers;
@@ -39,9 +40,6 @@ use oprc_types::access::Action;
 
 /// Connection headers for which hyper has no constant.
 const OTHER_CONNECTION_HEADERS: [&str; 3] = ["keep-alive", "proxy-connection", "http2-settings"];
-/// With this header, a script of the class could answer the browser's requests for the console and
-/// for other classes.
-const SERVICE_WORKER_ALLOWED: &str = "service-worker-allowed";
 /// The authority of an HTTP/1.0 request without `Host`.
 const DEFAULT_AUTHORITY: &str = "localhost";
 
@@ -50,7 +48,7 @@ const DEFAULT_AUTHORITY: &str = "localhost";
 /// Accepts any method and any path below `http`, including none. The handler receives the rest of
 /// the path and the query. It determines status, headers and body of the response. Errors of the
 /// platform are problem documents. Only classes that export `wasi:http/incoming-handler` have this
-/// resource.
+/// resource. The paths that the manifest lists in `http.public` need no credentials.
 #[utoipa::path(method(get, put, post, patch, delete), path = "/api/v1/classes/{class}/http/{path}",
     responses((status = 200, description = "The response of the handler.", content(("application/json"), ("application/octet-stream")),
         headers(("Oprc-Invocation-Id"), ("Content-Security-Policy")))))]
@@ -63,14 +61,14 @@ pub(crate) async fn serve(
 ) -> Result<Response> {
     let path = path_and_query(&parts)?;
     let class_id = context.find_class(&class).await?.1.id;
-    let headers = request_headers(&context, &parts, &class, class_id);
+    let headers = request_headers(&parts, &class, class_id);
     let id = IdempotencyKey::generate();
     let mut request = HandleHttp {
         class: class.to_string(),
         invocation: id.invocation.clone(),
         caller: context.caller.name().to_owned(),
         method: parts.method.to_string(),
-        secure: context.state.config.tls.is_some(),
+        secure: is_secure(&context, &parts),
         authority: authority(&parts)?,
         path,
         headers: forwarded_headers(&headers, context.caller.is_authenticated())?,
@@ -89,8 +87,12 @@ pub(crate) async fn serve(
         let _memory;
         (request.body, _memory) = read_to_end(&context, body, REQUEST_BYTES_MAX).await?;
         context.check(Permission::InClass(Action::Call, &class))?;
-        let _permit = context.state.limits.calls.take(1)?;
+        let _permit = context.state.limits.calls.take_for(&context.caller, 1)?;
         forward_whole(handler, request).await
+    };
+    let result = match context.caller.visitor() {
+        Some(_) => result.map_err(ApiError::without_details),
+        None => result,
     };
     let StreamedResponse { head, body } =
         result.map_err(|error| error.invocation(&id.invocation))?;
@@ -133,10 +135,10 @@ async fn forward_whole(mut handler: HandlerGuard, request: HandleHttp) -> Result
 
 /// The path and query that the handler receives: what follows `/api/v1/classes/{class}/http`.
 fn path_and_query(parts: &Parts) -> Result<String> {
-    let path = parts.uri.path().splitn(7, '/').nth(6).unwrap_or_default();
+    let path = handler_path(parts.uri.path());
     let path = match parts.uri.query() {
-        Some(query) => format!("/{path}?{query}"),
-        None => format!("/{path}"),
+        Some(query) => format!("{path}?{query}"),
+        None => path.to_owned(),
     };
     if path.len() > CLASS_HTTP_PATH_BYTES_MAX {
         let detail = format!(
@@ -146,6 +148,14 @@ fn path_and_query(parts: &Parts) -> Result<String> {
         return Err(ApiError::invalid(detail).status(StatusCode::URI_TOO_LONG));
     }
     Ok(path)
+}
+
+/// Whether the client has used TLS, to the gateway or to a trusted proxy.
+fn is_secure(context: &Context, parts: &Parts) -> bool {
+    let config = &context.state.config;
+    let peer = context.addresses.map(|addresses| addresses.peer);
+    config.tls.is_some()
+        || peer.is_some_and(|peer| config.trusted_proxies.reports_tls(peer, &parts.headers))
 }
 
 /// The host and port that the client addressed.
@@ -161,13 +171,14 @@ fn authority(parts: &Parts) -> Result<String> {
 
 /// The request headers that the handler receives. If the gateway authenticated the client
 /// (`authenticated`), the credentials in `Authorization` were for the gateway, and the class must
-/// not see them.
+/// not see them. Neither does it see an API key that the gateway had no need for.
 fn forwarded_headers(headers: &HeaderMap, authenticated: bool) -> Result<Vec<HttpHeader>> {
     let listed = listed_in_connection(headers);
+    let has_token = authenticated || headers.get_all(AUTHORIZATION).iter().any(has_api_key);
     let is_withheld = |name: &HeaderName| {
         [HOST, EXPECT, CONTENT_LENGTH].contains(name)
             || name.as_str() == TIMEOUT_HEADER
-            || (authenticated && *name == AUTHORIZATION)
+            || (has_token && *name == AUTHORIZATION)
             || is_connection_header(name)
             || listed.contains(name)
     };
@@ -248,8 +259,7 @@ fn to_response(response: HttpResponse, method: &Method) -> Result<Response> {
         let is_stated_length =
             states_length && is_length(&value) && !headers.contains_key(CONTENT_LENGTH);
         let is_computed = name == CONTENT_LENGTH && !is_stated_length;
-        let is_reserved = name == INVOCATION_ID || name == SERVICE_WORKER_ALLOWED;
-        if !is_connection_header(&name) && !is_computed && !is_reserved {
+        if !is_connection_header(&name) && !is_computed && name != INVOCATION_ID {
             headers.try_append(name, value).map_err(|_| malformed())?;
         }
     }
@@ -344,7 +354,6 @@ mod tests {
                 header("content-length", "8"),
                 header("connection", "close"),
                 header("oprc-invocation-id", "mine"),
-                header("service-worker-allowed", "/"),
             ],
             body: Bytes::from_static(b"abc"),
             rest: None,

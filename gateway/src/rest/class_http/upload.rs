@@ -88,7 +88,8 @@ pub(super) async fn upload(
             value: declared.to_string().into(),
         });
     }
-    let memory = context.state.limits.body_memory.take(MEMORY_BYTES / KIB)?;
+    let pool = &context.state.limits.body_memory;
+    let memory = pool.take_for(&context.caller, MEMORY_BYTES / KIB)?;
     let timeout = Duration::from_millis(context.state.config.body_ms);
     let source = PieceReader {
         body,

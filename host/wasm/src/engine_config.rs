@@ -16,7 +16,7 @@ use wasmtime::{
     WasmFeatures,
 };
 
-use crate::limits::{SLOTS_PER_CALL_MAX, TABLE_ELEMENTS_MAX, TotalMemory};
+use crate::limits::{GUEST_STACK_BYTES, SLOTS_PER_CALL_MAX, TABLE_ELEMENTS_MAX, TotalMemory};
 
 /// The features of WebAssembly that a component can use. The list is explicit, so that a new
 /// version of the engine adds none.
@@ -47,6 +47,8 @@ const TABLES_PER_SLOT: u32 = 4;
 /// Stacks that the pool of the async engine has for each slot: that of a guest that waits, and one
 /// to pass it a result.
 const ASYNC_STACKS_PER_SLOT: u32 = 2;
+/// What a stack has beyond the limit of the guest, for the functions of the host that it calls.
+const HOST_STACK_BYTES: usize = 1_536 * KIB;
 /// Bytes of a stack that stay resident in a free slot. Overwriting them for the next turn is
 /// cheaper than returning them to the system and faulting them in again. No permit counts them, and
 /// each slot that was ever used keeps them.
@@ -111,6 +113,8 @@ fn host_config(pool: PoolingAllocationConfig) -> Config {
     let mut config = code_config();
     config
         .allocation_strategy(InstanceAllocationStrategy::Pooling(pool))
+        .max_wasm_stack(GUEST_STACK_BYTES)
+        .async_stack_size(GUEST_STACK_BYTES + HOST_STACK_BYTES)
         // otherwise the pool never returns the pages of a stack
         .async_stack_zeroing(true);
     config

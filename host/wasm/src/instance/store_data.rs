@@ -291,9 +291,11 @@ impl StoreData {
     /// Prepares the guest to yield at an interrupt.
     ///
     /// # Errors
-    /// `cpu-limit` if the turn has used its processor time.
+    /// `cpu-limit` if the turn has used its processor time. Otherwise like
+    /// [`MemoryLimiter::count_stack`].
     fn on_interrupt(&mut self) -> Result<(), Problem> {
         self.execution_time.check(&self.call)?;
+        self.memory.count_stack()?;
         // a guest is also interrupted after each wait that has spanned a tick, however little it
         // has computed
         if mem::replace(&mut self.was_interrupted, true) && self.execution_time.used() >= TICK {
@@ -308,6 +310,9 @@ impl StoreData {
         // host.
         if let Some(order) = &self.event_order {
             order.set_guest_idle(false);
+        }
+        if matches!(hook, CallHook::CallingWasm) {
+            self.memory.count_stack()?;
         }
         if matches!(hook, CallHook::ReturningFromHost) {
             // One import creates a request and a later one sends it, so none has left yet.

@@ -5,6 +5,7 @@ use oprc_types::limits::{KIB, MIB};
 use wasmtime::ResourceLimiter;
 
 use super::CallPermit;
+use super::guest_stack::StackUse;
 
 /// Elements of one table.
 pub(crate) const TABLE_ELEMENTS_MAX: usize = 128 * 1024;
@@ -13,7 +14,9 @@ const TABLE_ELEMENT_BYTES: usize = size_of::<usize>();
 /// Tables up to this size do not count, so that the linear memory of an ordinary guest can reach
 /// `memory_mib` exactly.
 const FREE_TABLE_BYTES: usize = 64 * KIB;
-/// What a permit counts for the stack of a call, and for the small allocations of the host.
+/// A stack up to this size is a part of [`CALL_OVERHEAD_BYTES`].
+const ORDINARY_STACK_BYTES: usize = 128 * KIB;
+/// What a permit counts for an ordinary stack, and for the small allocations of the host.
 const CALL_OVERHEAD_BYTES: usize = 256 * KIB;
 /// A task counts one part in this many of its initial linear memory. Instances share those pages
 /// until they write to them, and most are the snapshot of an interpreter: a task with the package
@@ -29,6 +32,7 @@ pub(crate) struct MemoryLimiter {
     bytes_max: usize,
     linear_bytes: usize,
     table_bytes: usize,
+    stack: StackUse,
     /// The part of `linear_bytes` that the permit does not count.
     shared_bytes: usize,
     /// The request and its decoded arguments.
@@ -49,6 +53,7 @@ impl MemoryLimiter {
             bytes_max,
             linear_bytes: self.linear_bytes,
             table_bytes: self.table_bytes,
+            stack: self.stack,
             permit: Some(permit),
             ..Self::default()
         };
@@ -96,8 +101,18 @@ impl MemoryLimiter {
         self.grow_permit()
     }
 
+    /// The same for the native stack of the guest, on which the caller must run.
+    pub(crate) fn count_stack(&mut self) -> Result<(), Problem> {
+        self.stack.sample();
+        if self.stack.bytes <= ORDINARY_STACK_BYTES {
+            return Ok(());
+        }
+        self.grow_permit()
+    }
+
     fn grow_permit(&mut self) -> Result<(), Problem> {
-        let bytes = CALL_OVERHEAD_BYTES + self.bytes() + self.input_bytes + self.buffered_bytes;
+        let overhead = CALL_OVERHEAD_BYTES + self.stack.bytes.saturating_sub(ORDINARY_STACK_BYTES);
+        let bytes = overhead + self.bytes() + self.input_bytes + self.buffered_bytes;
         let permit = self.permit.as_mut();
         permit.map_or(Ok(()), |permit| {
             permit.grow_to(bytes.saturating_sub(self.shared_bytes))

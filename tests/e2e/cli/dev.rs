@@ -181,6 +181,35 @@ fn running_server_and_prebuilt_component_are_used() {
     });
 }
 
+#[test]
+fn assets_are_deployed_after_a_build_and_after_a_change_by_another_tool() {
+    run(async {
+        let server = Server::shared(Kind::Embedded).await;
+        let class = unique("Dev");
+        let manifest = format!(
+            "[class]\nname = '{class}'\ncomponent = 'prober.bin'\nhttp.assets = 'dist'\n\
+             build = 'mkdir -p dist && cp page dist/page'\n"
+        );
+        let project = Project::new(server.url(), &manifest);
+        project.write(".gitignore", "dist");
+        project.write("page", "first");
+        let folder = project.path("project").to_str().unwrap().to_owned();
+        let args = ["dev", &folder, "--server", &project.server].map(str::to_owned);
+        let _dev = Process::spawn("dev", &args, &project.path("log"));
+        project.prints("version 1").await;
+
+        for (file, path) in [("page", "page"), ("dist/a.wasm", "a.wasm")] {
+            project.write(file, "second");
+            let url = format!("/api/v1/classes/{class}/http/{path}");
+            eventually("the changed file is served", || async {
+                (server.http().get(&url).send().await.body == "second").then_some(())
+            })
+            .await;
+        }
+        assert!(!project.log().contains("dist/page has changed"));
+    });
+}
+
 /// A manifest with two classes of one component. The second has one read-only method.
 fn two_classes(first: &str, second: &str, readonly: &str) -> String {
     format!(

@@ -449,7 +449,7 @@ async fn removing_the_handler_is_a_breaking_change(server: Server) {
     class.roll_back(None).await.expect(201);
     class.http.get(at(&class, "/echo")).send().await.expect(200);
     let described = server.cli(&["class", "describe", &class.name]).await.ok();
-    assert!(described.contains("HTTP handler serves"), "{described}");
+    assert!(described.contains("serves HTTP requests"), "{described}");
 }
 
 /// The gateway authenticates callers, and the class does not see their credentials.

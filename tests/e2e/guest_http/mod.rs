@@ -1,5 +1,6 @@
 //! Classes that serve and send HTTP requests.
 
+mod assets;
 pub(crate) mod incoming;
 mod incoming_limits;
 pub(crate) mod incoming_uploads;

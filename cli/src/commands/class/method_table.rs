@@ -69,7 +69,7 @@ fn with_handlers(rows: Vec<[String; 2]>, generic: bool, serves_http: bool) -> St
     let parts = [
         (!rows.is_empty()).then(|| output::table(["access", "method"], rows)),
         accepts_any.then(|| "its handler accepts any method name".to_owned()),
-        serves_http.then(|| "its HTTP handler serves /api/v1/classes/.../http".to_owned()),
+        serves_http.then(|| "it serves HTTP requests at /api/v1/classes/.../http".to_owned()),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join("\n\n")
 }
@@ -132,7 +132,7 @@ mod tests {
             (table(true, false).as_str(), table(false, false).as_str()),
             (handler, handler)
         );
-        let http = "its HTTP handler serves /api/v1/classes/.../http";
+        let http = "it serves HTTP requests at /api/v1/classes/.../http";
         assert_eq!(
             (table(false, true), table(true, true)),
             (http.to_owned(), format!("{handler}\n\n{http}"))

@@ -20,7 +20,7 @@ pub struct DeployResult {
     pub digest: String,
     /// The component has a generic handler, which accepts every method name.
     pub generic: bool,
-    /// The component has an HTTP handler for requests to `/api/v1/classes/{class}/http`.
+    /// The class has an HTTP handler or assets for requests to `/api/v1/classes/{class}/http`.
     pub serves_http: bool,
     /// The HTTP paths that need no credentials. `/app/*` stands for all below `/app/`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -10,7 +10,9 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::Digest;
 
 use super::{Fixture, class, guest, upload};
-use crate::{CompilerConfig, CompilerProgram, LoadPurpose, Runtime, RuntimeConfig};
+use crate::{
+    AssetFile, CompilerConfig, CompilerProgram, LoadPurpose, Runtime, RuntimeConfig, with_assets,
+};
 
 /// A runtime whose compiler is a shell script. The script runs in the directory `dir`.
 fn runtime_with(dir: &Path, script: &str) -> Runtime {
@@ -69,6 +71,30 @@ async fn refused_component_is_not_compiled_again() {
     runtime.compiler().forget_refusal(&digest);
     load_error(&runtime, &digest, LoadPurpose::Deployment).await;
     assert_eq!(starts(), 3);
+}
+
+#[tokio::test]
+async fn change_of_only_the_assets_needs_no_compiler() {
+    let code = guest("guest_empty");
+    let mut fixture = Fixture::new();
+    fixture.load(&code).await.unwrap();
+    fixture.runtime = runtime_with(fixture.dir.path(), "exit 1");
+
+    let mut previous = Digest::of(&code);
+    for content in ["first", "second"] {
+        let file = AssetFile {
+            folder: "dist".into(),
+            path: "index.html".into(),
+            content: content.into(),
+        };
+        let component = with_assets(&code, &[file]);
+        fixture.load(&component).await.unwrap();
+        fixture.runtime.remove(previous).await;
+        previous = Digest::of(&component);
+    }
+
+    let other_code = with_assets(&guest("guest_types"), &[]);
+    assert!(fixture.load(&other_code).await.is_err());
 }
 
 #[tokio::test]

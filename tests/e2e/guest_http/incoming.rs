@@ -230,6 +230,7 @@ async fn sizes_are_bounded(server: Server) {
 /// The headers that the handler has shown, without those that the host adds about the route.
 fn of_client(shown: &Reply) -> String {
     let added = [
+        "oprc-base-path:",
         "oprc-class:",
         "spin-full-url:",
         "spin-path-info:",

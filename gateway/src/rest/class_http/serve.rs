@@ -32,7 +32,7 @@ use crate::auth::{Permission, has_api_key};
 use crate::context::Context;
 use crate::deadline::TIMEOUT_HEADER;
 use crate::error::{ApiError, INVOCATION_ID, Result};
-use crate::http::class_path::handler_path;
+use crate::http::class_path::{OnSite, handler_path, own_path};
 use crate::http::{IdempotencyKey, Path, authority, read_to_end};
 use crate::limits::CallerSlot;
 use crate::rest::calls::guest_headers::guest_headers;
@@ -40,6 +40,8 @@ use oprc_types::access::Action;
 
 /// Connection headers for which hyper has no constant.
 const OTHER_CONNECTION_HEADERS: [&str; 3] = ["keep-alive", "proxy-connection", "http2-settings"];
+/// Tells a handler what precedes its paths in the URLs of its client, so that it can make links.
+const BASE_PATH_HEADER: &str = "oprc-base-path";
 /// The authority of an HTTP/1.0 request without `Host`.
 const DEFAULT_AUTHORITY: &str = "localhost";
 
@@ -78,6 +80,13 @@ pub(crate) async fn serve(
         can_stream: parts.method != Method::HEAD, // its body is dropped
         class_id,
     };
+    if parts.extensions.get::<OnSite>().is_none() {
+        request.headers.push(HttpHeader {
+            name: BASE_PATH_HEADER.to_owned(),
+            value: own_path(&class).into(),
+        });
+    }
+
     let declared = body.size_hint().exact();
     let upload_limit = upload_bytes_max(&context, &class, &request, declared).await?;
     let handler = HandlerGuard::new(&context, &class, slot);
@@ -177,7 +186,7 @@ fn forwarded_headers(headers: &HeaderMap, authenticated: bool) -> Result<Vec<Htt
     let has_token = authenticated || headers.get_all(AUTHORIZATION).iter().any(has_api_key);
     let is_withheld = |name: &HeaderName| {
         [HOST, EXPECT, CONTENT_LENGTH].contains(name)
-            || name.as_str() == TIMEOUT_HEADER
+            || [TIMEOUT_HEADER, BASE_PATH_HEADER].contains(&name.as_str())
             || (has_token && *name == AUTHORIZATION)
             || is_connection_header(name)
             || listed.contains(name)
@@ -301,6 +310,7 @@ mod tests {
             ("content-length", "3"),
             ("expect", "100-continue"),
             (TIMEOUT_HEADER, "5"),
+            (BASE_PATH_HEADER, "/forged"),
             ("authorization", "Bearer s"),
             ("cookie", "a=b"),
             ("x-hub-signature", "c"),

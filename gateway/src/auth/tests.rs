@@ -2,15 +2,20 @@
 
 #![allow(clippy::unwrap_used)]
 
+use std::sync::Arc;
+
 use jsonwebtoken::Algorithm;
 use oprc_types::access::{Action, Token};
-use oprc_types::catalog::CatalogView;
+use oprc_types::catalog::{CatalogView, Class};
 use oprc_types::clock::now_ms;
 use oprc_types::error::Code;
+use oprc_types::id::ClassName;
+use oprc_types::manifest::Manifest;
+use oprc_types::rate_limits::RateLimits;
 use serde_json::{Value, json};
 
 use super::jwt::test_issuer::{TestIssuer, claims, config, key_set};
-use super::{Access, Authenticator, Caller, KeySource, Permission};
+use super::{Access, Authenticator, Caller, KeySource, Permission, Visitor};
 use crate::error::ApiError;
 use crate::testing::headers;
 
@@ -69,6 +74,33 @@ fn valid_claims(changes: &[(&str, Value)]) -> Value {
         claims[*name] = value.clone();
     }
     claims
+}
+
+#[tokio::test]
+async fn jwt_of_another_issuer_makes_a_visitor_while_the_path_is_public() {
+    let issuer = TestIssuer::new("a", Algorithm::EdDSA);
+    let (authenticator, _folder) = with_issuer(&issuer);
+    let manifest = Manifest::parse("class.http.public = ['/']").unwrap();
+    let mut open = view();
+    open.classes.put(Arc::new(Class {
+        name: "Web".into(),
+        settings: manifest.settings,
+        ..Class::default()
+    }));
+    let caller_of = async |issuer: &TestIssuer| {
+        let class = ClassName::parse("Web").unwrap();
+        let visitor = Visitor::admit(&open, class, "/", RateLimits::default()).unwrap();
+        let token = issuer.sign(&valid_claims(&[]));
+        let headers = headers(&[("authorization", &format!("Bearer {token}"))]);
+        let caller = authenticator.authenticate_public(&headers, &open, Arc::new(visitor));
+        caller.await.unwrap()
+    };
+
+    assert_eq!(caller_of(&issuer).await.name(), "jwt:alice");
+    let visitor = caller_of(&TestIssuer::new("a", Algorithm::ES256)).await;
+    assert!(visitor.visitor().is_some() && !visitor.is_authenticated());
+    assert!(authenticator.revalidate(&visitor, &open).is_ok());
+    assert!(authenticator.revalidate(&visitor, &view()).is_err());
 }
 
 #[tokio::test]

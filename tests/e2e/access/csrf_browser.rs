@@ -1,10 +1,10 @@
 //! A web page in a real browser cannot use a server that requires no credentials, whatever it
 //! tries: requests that need no permission, event streams, WebSockets, another port of the same
 //! machine, and a host name that points to the server (DNS rebinding). Pages that the operator
-//! allows can. The same holds for the pages that a class serves.
+//! allows can. The pages that a class serves cannot, whether in a sandbox or on a site.
 
 use oprc_tests::metrics::Metrics;
-use oprc_tests::{Browser, Class, Kind, PageServer, Server, eventually, guests, run};
+use oprc_tests::{Browser, Class, Kind, PageServer, Server, eventually, free_port, guests, run};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 
@@ -22,11 +22,13 @@ fn pages_reach_only_a_server_that_allows_them() {
         let class = Class::deploy(&server, "Visited", guests::counter(), "[class.socket]").await;
         let gateway = server.http().address();
         let sandboxed = Class::deploy(&server, "Sandboxed", guests::web(), "").await;
-        let trusted = Class::deploy(&server, "Trusted", guests::web(), "").await;
+        let public = r#"http.public = ["/page"]"#;
+        let site = Class::deploy(&server, "Site", guests::web(), public).await;
+        let site_port = free_port().to_string();
         let page = PAGE
             .replace("CLASS", &class.name)
             .replace("SANDBOXED", &sandboxed.name)
-            .replace("TRUSTED", &trusted.name);
+            .replace("SITE_PORT", &site_port);
         let pages = PageServer::new(&page, gateway).await;
         let port = pages.port();
         // the port of the page is known only now
@@ -37,14 +39,14 @@ fn pages_reach_only_a_server_that_allows_them() {
             &allowed,
             "--allowed-host",
             "oprc.example",
-            "--trusted-pages",
-            "Trusted*",
+            "--site",
+            &format!("{}=:{site_port}", site.name),
         ]);
         server.launch().await;
 
         let hosts = format!(
             "MAP evil.example 127.0.0.1, MAP rebind.example 127.0.0.1:{port}, MAP oprc.example 127.0.0.1:{port}, \
-             MAP sandboxed.example 127.0.0.1, MAP trusted.example 127.0.0.1, EXCLUDE localhost, EXCLUDE *.localhost, EXCLUDE 127.0.0.1"
+             MAP sandboxed.example 127.0.0.1, MAP site.example 127.0.0.1, EXCLUDE localhost, EXCLUDE *.localhost, EXCLUDE 127.0.0.1"
         );
         let _browser = Browser::open(&format!("http://evil.example:{port}/page"), &hosts);
         let reports = eventually("all pages report", || async {
@@ -90,9 +92,12 @@ fn pages_reach_only_a_server_that_allows_them() {
             json!({ "storage": "blocked", "read": "blocked" })
         );
         class.object(object).get().await.problem(Code::NotFound);
-        let (host, object) = at_page("trusted.example");
-        assert_eq!(reports[&host], json!({ "storage": "secret", "read": 200 }));
-        assert!(class.object(object).version().await >= 1);
+        let (host, object) = at_page("site.example");
+        assert_eq!(
+            reports[&host],
+            json!({ "storage": null, "read": "blocked" })
+        );
+        class.object(object).get().await.problem(Code::NotFound);
     });
 }
 

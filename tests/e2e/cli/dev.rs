@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 
 use oprc_tests::{
-    Cli, Kind, Process, Resources, STOP_PATIENCE, Server, eventually, free_port, guests, run,
+    Cli, Http, Kind, Process, Resources, STOP_PATIENCE, Server, eventually, free_port, guests, run,
     unique,
 };
 use tempfile::TempDir;
@@ -267,6 +267,26 @@ fn deploy_checks_all_classes_before_it_changes_one() {
             );
             server.cli(&["rm", &class, "--purge"]).await.ok();
         }
+    });
+}
+
+#[test]
+fn class_with_an_http_table_gets_a_site() {
+    run(async {
+        let port = free_port();
+        let manifest = "[class]\nname = \"MyShop\"\ncomponent = \"web.wasm\"\n[class.http]\n";
+        let project = Project::new(format!("http://127.0.0.1:{port}"), manifest);
+        project.write("web.wasm", guests::web());
+        let folder = project.path("project").to_str().unwrap().to_owned();
+        let args = ["dev", &folder, "--server", &project.server].map(str::to_owned);
+        let _dev = Process::spawn("dev", &args, &project.path("log"));
+
+        let host = format!("myshop.localhost:{port}");
+        project.prints(&format!("http://{host}")).await;
+        let http = Http::to(port);
+        http.get("/plain").host(&host).send().await.expect(200);
+        let api = http.get("/api/v1/classes").host("removed.localhost");
+        api.send().await.expect(404);
     });
 }
 

@@ -7,4 +7,6 @@ pub(crate) mod incoming_uploads;
 pub(crate) mod outgoing;
 mod outgoing_crashes;
 mod outgoing_turns;
+mod public_paths;
 mod response_replay;
+mod sites;

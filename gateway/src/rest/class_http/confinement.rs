@@ -455,6 +455,18 @@ mod tests {
     }
 
     #[test]
+    fn site_instructs_browsers_but_no_proxy() {
+        let given = [
+            ("x-accel-redirect", "/api/v1/keys"),
+            ("access-control-allow-origin", "*"),
+            ("service-worker-allowed", "/"),
+            ("set-cookie", "__Host-a=b; Secure; Path=/"),
+            ("set-cookie", "c=d"),
+        ];
+        assert_eq!(site_headers(&headers(&given)), headers(&given[1..]));
+    }
+
+    #[test]
     fn cookies_apply_only_to_the_path_of_the_class() {
         for (given, expected) in [
             ("path=b", "path=b; Path=OWN"),

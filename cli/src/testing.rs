@@ -65,7 +65,7 @@ pub(crate) fn cluster_document(given: Value) -> ClusterDocument {
 pub(crate) fn class_document(given: Value) -> ClassDocument {
     let defaults = json!({
         "class": "Counter", "version": 1, "digest": "", "deployed_at_ms": 0, "grid": "default", "limits": {},
-        "generic": false, "serves_http": false, "http_origins": [], "http_networks": [], "readonly": [], "atomic": [],
+        "generic": false, "serves_http": false, "http_origins": [], "tcp_addresses": [], "networks": [], "readonly": [], "atomic": [],
         "indexes": [], "schedules": [],
         "methods": [{ "name": "", "signature": "", "schema": { "name": "" }, "params": [], "atomic": false }],
     });

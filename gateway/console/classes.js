@@ -160,6 +160,7 @@ async function settings({ name, signal }) {
       ["Public HTTP paths", listed(document.public_paths, "none")],
       ["MCP tools", listed(document.mcp?.tools, "none")],
       ["May send HTTP requests to", listed(document.http_origins)],
+      ["May open sockets to", listed(document.tcp_addresses)],
       ["May use the classes", listed(reach?.callable ?? document.allowed_classes, "all")],
       ["May be used by", listed(document.allowed_callers, "all classes")],
       ...document.schedules.map((schedule) => [

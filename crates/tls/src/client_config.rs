@@ -30,7 +30,7 @@ pub fn https_client_config() -> Result<ClientConfig, Error> {
     Ok(config)
 }
 
-fn load_roots() -> RootCertStore {
+pub(crate) fn load_roots() -> RootCertStore {
     let found = rustls_native_certs::load_native_certs();
     for error in found.errors {
         tracing::warn!(%error, "cannot read a trusted root certificate");

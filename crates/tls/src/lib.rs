@@ -2,6 +2,8 @@
 
 mod chain_limit;
 mod client_config;
+mod client_options;
 
 pub use chain_limit::ChainLimit;
 pub use client_config::https_client_config;
+pub use client_options::{ClientOptions, Identity, Verification};

@@ -9,7 +9,7 @@ use proptest::sample::Index;
 use prost::Message as _;
 
 use crate::access::{Scope, Token};
-use crate::egress::{Destination, EgressPolicy, Network, Origin, Scheme};
+use crate::egress::{Destination, Network, Origin, Scheme};
 use crate::error::{Code, Problem};
 use crate::events::EventCursor;
 use crate::manifest::Manifest;
@@ -48,7 +48,8 @@ fn manifest() -> impl Strategy<Value = String> {
         "calls_per_s",
         "burst",
         "http",
-        "http_networks",
+        "tcp",
+        "networks",
         "classes",
         "callers",
         "attempts",
@@ -203,9 +204,10 @@ proptest! {
     #[test]
     fn accepted_manifest_has_valid_settings(text in manifest()) {
         if let Ok(Manifest { settings, .. }) = Manifest::parse(&text) {
-            let egress = EgressPolicy::parse(&settings.http_origins, &settings.http_networks).unwrap();
+            let egress = settings.egress_policy().unwrap();
+            prop_assert_eq!(egress.tcp_addresses(), settings.tcp_addresses);
             prop_assert_eq!(egress.origins(), settings.http_origins);
-            prop_assert_eq!(egress.networks(), settings.http_networks);
+            prop_assert_eq!(egress.networks(), settings.networks);
             prop_assert!(settings.limits.cpu_ms > 0 && settings.limits.memory_mib > 0);
             prop_assert!(settings.indexes.iter().all(|index| !index.fields.is_empty()));
         }

@@ -154,8 +154,12 @@ pub const QUARANTINED_METHODS_MAX: usize = 100;
 pub const ALLOWED_CLASSES_MAX: usize = 64;
 /// Origins that a class can send requests to; more is `invalid`.
 pub const HTTP_ORIGINS_MAX: usize = 64;
-/// Non-public networks that a class can send requests to; more is `invalid`.
-pub const HTTP_NETWORKS_MAX: usize = 64;
+/// Addresses that a class can open sockets to; more is `invalid`.
+pub const TCP_ADDRESSES_MAX: usize = 64;
+/// Open sockets of one run, and its TLS sessions; one more fails.
+pub const SOCKETS_PER_RUN_MAX: usize = 32;
+/// Non-public networks that a class can connect to; more is `invalid`.
+pub const NETWORKS_MAX: usize = 64;
 /// Time for connecting, including TLS. A guest can set less. Beyond it, the request fails with
 /// `connection-timeout`.
 pub const HTTP_CONNECT_MS_MAX: u64 = 5_000;

@@ -163,7 +163,9 @@ struct AllowTable {
     #[serde(default)]
     http: Vec<String>,
     #[serde(default)]
-    http_networks: Vec<String>,
+    tcp: Vec<String>,
+    #[serde(default)]
+    networks: Vec<String>,
 }
 
 #[derive(Deserialize, Default)]
@@ -283,8 +285,9 @@ impl Manifest {
                                         has nothing to commit"
             )));
         }
-        let egress =
-            EgressPolicy::parse(&class.allow.http, &class.allow.http_networks).map_err(invalid)?;
+        let egress = EgressPolicy::parse(&class.allow.http, &class.allow.networks)
+            .and_then(|egress| egress.with_tcp(&class.allow.tcp))
+            .map_err(invalid)?;
         let classes = check_classes("classes", class.allow.classes)?;
         let callers = check_classes("callers", class.allow.callers)?;
         let atomic_callers = check_classes("atomic_callers", class.allow.atomic_callers)?;
@@ -329,7 +332,8 @@ impl Manifest {
                 socket: class.socket.map(SocketTable::check).transpose()?,
                 mcp: class.mcp.map(check_mcp).transpose()?,
                 http_origins: egress.origins(),
-                http_networks: egress.networks(),
+                tcp_addresses: egress.tcp_addresses(),
+                networks: egress.networks(),
             },
         })
     }

@@ -145,21 +145,21 @@ fn origins_are_canonical_and_errors_name_the_entry() {
     let text = |allow: &str| format!("[class.allow]\n{allow}");
     let kept = Manifest::parse(&text(
         "http = [\"HTTPS://API.example.com:443\", \"https://api.example.com\", \"http://127.0.0.1:9000\"]\n\
-         http_networks = [\"10.0.0.0/8\"]",
+         networks = [\"10.0.0.0/8\"]",
     ));
     let settings = kept.unwrap().settings;
     assert_eq!(
         settings.http_origins,
         ["http://127.0.0.1:9000", "https://api.example.com"]
     );
-    assert_eq!(settings.http_networks, ["10.0.0.0/8"]);
+    assert_eq!(settings.networks, ["10.0.0.0/8"]);
     let bad = error(&text("http = [\"https://api.example.com/v1\"]"));
     assert!(
         bad.contains("\"https://api.example.com/v1\" in allow.http") && bad.contains("leave out"),
         "{bad}"
     );
-    assert!(error(&text("http_networks = [\"0.0.0.0/0\"]")).contains("8 to 32"));
-    assert!(error(&text("https = []")).contains("http_networks"));
+    assert!(error(&text("networks = [\"0.0.0.0/0\"]")).contains("8 to 32"));
+    assert!(error(&text("https = []")).contains("networks"));
 }
 
 #[test]

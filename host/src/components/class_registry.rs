@@ -436,12 +436,12 @@ pub(crate) fn not_found(name: &ClassName) -> Problem {
         .hint("`oprc class ls` lists the deployed classes")
 }
 
-/// Returns the origins that the guests of a class may send HTTP requests to.
+/// Returns where the guests of a class may connect.
 ///
 /// # Errors
 /// `invalid` if an origin or network does not parse.
 pub(crate) fn egress_policy(settings: &ClassSettings) -> Result<EgressPolicy, Problem> {
-    let policy = EgressPolicy::parse(&settings.http_origins, &settings.http_networks);
+    let policy = settings.egress_policy();
     policy.map_err(|error| Problem::new(Code::Invalid, error))
 }
 

@@ -32,6 +32,7 @@ pub mod limits;
 pub mod logs;
 mod runtime;
 mod serve;
+mod sockets;
 #[cfg(test)]
 mod tests;
 pub mod value;

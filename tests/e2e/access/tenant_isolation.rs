@@ -267,7 +267,7 @@ async fn manifest_cannot_grant_what_the_key_lacks(kind: Kind) {
             "http:http://127.0.0.1:8080",
         ),
         (
-            "[class.allow]\nhttp_networks = [\"10.0.0.0/8\"]",
+            "[class.allow]\nnetworks = [\"10.0.0.0/8\"]",
             "http:10.0.0.0/8",
         ),
         ("grid = { partitions = 1, replicas = 1 }", "scope deploy"),

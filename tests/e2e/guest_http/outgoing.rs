@@ -124,10 +124,7 @@ async fn name_of_an_internal_address_is_denied(server: Server) {
     let result = fetch(&class, "GET", named(&name)).await;
     if inside {
         assert_eq!(result, "DestinationIpProhibited", "{name}");
-        let more = format!(
-            "http = {:?}\nhttp_networks = [\"127.0.0.0/8\"]",
-            [named(&name)]
-        );
+        let more = format!("http = {:?}\nnetworks = [\"127.0.0.0/8\"]", [named(&name)]);
         let open = Class::deploy(
             &server,
             "Web",
@@ -331,7 +328,7 @@ async fn invalid_origin_is_rejected(server: Server) {
         ),
         ("http = [\"api.example.com\"]", "starts with https://"),
         ("http = [\"https://*.com\"]", "two parts"),
-        ("http_networks = [\"0.0.0.0/0\"]", "8 to 32"),
+        ("networks = [\"0.0.0.0/0\"]", "8 to 32"),
     ] {
         let refused = class
             .redeploy(guests::web(), &format!("[class.allow]\n{allow}"))

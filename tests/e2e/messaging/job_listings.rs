@@ -23,7 +23,7 @@ const DAY_MS: u64 = 86_400_000;
 pub(crate) async fn deploy(server: &Server) -> (Class, String, TcpListener) {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", silent.local_addr().unwrap());
-    let allow = format!("[class.allow]\nhttp = [{url:?}]\nhttp_networks = [\"127.0.0.0/8\"]");
+    let allow = format!("[class.allow]\nhttp = [{url:?}]\nnetworks = [\"127.0.0.0/8\"]");
     let class = saga::deploy(server, &format!("{allow}\n[class.messages]\nattempts = 1")).await;
     (class, url, silent)
 }

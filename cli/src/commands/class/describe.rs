@@ -71,7 +71,7 @@ fn text(class: &ClassDocument, stored: Option<&StorageDocument>) -> String {
 }
 
 /// What the class may use, and who may use it.
-fn access(of: &ClassDocument) -> [Property; 11] {
+fn access(of: &ClassDocument) -> [Property; 12] {
     let names = |names: &Option<Vec<_>>| Some(output::list_or(names.as_ref()?, "none"));
     let classes = |names: Option<&Vec<_>>| Some(output::list_or(names?, "no other class"));
     let tools = |mcp: &McpDocument| format!("{} (object by {})", mcp.tools.join(", "), mcp.object);
@@ -80,7 +80,8 @@ fn access(of: &ClassDocument) -> [Property; 11] {
     let deployable = reach.and_then(|key| key.deployable.as_ref());
     [
         ("http to", list(&of.http_origins)),
-        ("networks", list(&of.http_networks)),
+        ("tcp to", list(&of.tcp_addresses)),
+        ("networks", list(&of.networks)),
         ("public methods", names(&of.public_methods)),
         ("public functions", names(&of.public_functions)),
         ("mcp tools", of.mcp.as_ref().map(tools)),

@@ -4,13 +4,15 @@ use std::fmt;
 
 use super::class_pattern::{ClassPattern, ClassPatterns};
 use super::class_reach::ClassReach;
-use crate::egress::{EgressScope, Network, Origin};
+use crate::egress::{EgressScope, Network, Origin, Scheme};
 use crate::id::ClassName;
 
 /// Most scopes that one key or caller can have.
 pub const SCOPES_MAX: usize = 64;
-/// The first word of a scope for outgoing HTTP requests.
+/// The first word of a scope for destinations. Unless it names an origin, it covers sockets too.
 const HTTP: &str = "http";
+/// The first word of a scope for one address of sockets.
+const TCP: &str = "tcp";
 const METRICS: &str = "metrics";
 
 /// What a scope permits. The catalog parses scopes when it applies its log, so a new action needs a
@@ -62,14 +64,14 @@ impl fmt::Display for Action {
 }
 
 /// A permission: an action in all classes or in some, such as `read`, `invoke:Counter` or
-/// `deploy:Pay*`, or a destination that deployed classes may send HTTP requests to, such as
+/// `deploy:Pay*`, or a destination that deployed classes may connect to, such as
 /// `http:https://api.example.com`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Scope {
     /// An action in the classes that match.
     Classes(Action, ClassPattern),
     /// Destinations for the classes that the holder deploys.
-    Http(EgressScope),
+    Egress(EgressScope),
     /// Reading `/metrics`, and nothing else.
     Metrics,
 }
@@ -77,16 +79,16 @@ pub enum Scope {
 /// The text is not a scope.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{given:?} is not a scope: allowed is read, call, invoke or deploy, alone or with :CLASS or :PREFIX*; admin; metrics; and http, \
-     alone or with :public, :ORIGIN or :NETWORK"
+    "{given:?} is not a scope: allowed is read, call, invoke or deploy, alone or with :CLASS or :PREFIX*; admin; metrics; \
+     tcp:HOST:PORT; and http, alone or with :public, :ORIGIN or :NETWORK"
 )]
 pub struct ScopeError {
     given: String,
 }
 
 impl Scope {
-    /// Parses `ACTION`, `ACTION:*`, `ACTION:CLASS`, `ACTION:PREFIX*`, `metrics`, `http` or
-    /// `http:DESTINATION`.
+    /// Parses `ACTION`, `ACTION:*`, `ACTION:CLASS`, `ACTION:PREFIX*`, `metrics`, `http`,
+    /// `http:DESTINATION` or `tcp:HOST:PORT`.
     ///
     /// # Errors
     /// [`ScopeError`] for any other text. `admin` cannot be limited to classes.
@@ -105,7 +107,11 @@ impl Scope {
             None => (text, None),
         };
         if word == HTTP {
-            return EgressScope::parse(subject).map(Self::Http);
+            return EgressScope::parse(subject).map(Self::Egress);
+        }
+        if word == TCP {
+            let origin = Origin::parse_tcp(subject?).ok()?;
+            return Some(Self::Egress(EgressScope::Origin(origin)));
         }
         let action = Action::ALL
             .into_iter()
@@ -131,8 +137,11 @@ impl fmt::Display for Scope {
         match self {
             Self::Classes(action, classes) if classes.is_all() => write!(f, "{action}"),
             Self::Classes(action, classes) => write!(f, "{action}:{classes}"),
-            Self::Http(EgressScope::All) => f.write_str(HTTP),
-            Self::Http(destination) => write!(f, "{HTTP}:{destination}"),
+            Self::Egress(EgressScope::All) => f.write_str(HTTP),
+            Self::Egress(EgressScope::Origin(origin)) if origin.scheme == Scheme::Tcp => {
+                write!(f, "{TCP}:{origin}")
+            }
+            Self::Egress(destination) => write!(f, "{HTTP}:{destination}"),
             Self::Metrics => f.write_str(METRICS),
         }
     }
@@ -189,7 +198,7 @@ impl Scopes {
                 classes.as_str() == class.as_str()
             }
             Scope::Classes(Action::Deploy | Action::Admin, _) | Scope::Metrics => false,
-            Scope::Http(_) => true, // it has no effect without `deploy`
+            Scope::Egress(_) => true, // it has no effect without `deploy`
         })
     }
 
@@ -239,7 +248,7 @@ impl Scopes {
 
     fn egress(&self) -> impl Iterator<Item = &EgressScope> {
         self.0.iter().filter_map(|scope| match scope {
-            Scope::Http(destination) => Some(destination),
+            Scope::Egress(destination) => Some(destination),
             Scope::Classes(..) | Scope::Metrics => None,
         })
     }

@@ -3,8 +3,8 @@
 use super::class::Class;
 use super::class_access::ClassAccess;
 use super::settings::ClassSettings;
-use crate::access::{Action, ClassPattern, ClassPatterns, ClassReach, Scopes};
-use crate::egress::EgressPolicy;
+use crate::access::{Action, ClassPattern, ClassPatterns, ClassReach, Scope, Scopes};
+use crate::egress::EgressScope;
 use crate::error::{Code, Problem};
 use crate::id::ClassName;
 
@@ -112,21 +112,20 @@ impl ClassSettings {
             return Err(MissingScope(format!("{}:{name}", Action::Call)));
         }
         // settings that do not parse are rejected by the host, and allow nothing
-        let egress =
-            EgressPolicy::parse(&self.http_origins, &self.http_networks).unwrap_or_default();
+        let egress = self.egress_policy().unwrap_or_default();
         let origin = egress
             .allowed_origins()
-            .iter()
             .find(|origin| !deployer.allow_origin(origin));
         let network = egress
             .allowed_networks()
             .iter()
             .find(|network| !deployer.allow_network(**network));
-        match (origin, network) {
-            (Some(origin), _) => Err(MissingScope(format!("http:{origin}"))),
-            (None, Some(network)) => Err(MissingScope(format!("http:{network}"))),
-            (None, None) => Ok(()),
-        }
+        let missing = match (origin, network) {
+            (Some(origin), _) => EgressScope::Origin(origin.clone()),
+            (None, Some(network)) => EgressScope::Network(*network),
+            (None, None) => return Ok(()),
+        };
+        Err(MissingScope(Scope::Egress(missing).to_string()))
     }
 }
 
@@ -210,7 +209,8 @@ mod tests {
                 allow("http = [\"http://localhost:8080\"]"),
                 "http:http://localhost:8080",
             ),
-            (allow("http_networks = [\"10.0.0.0/8\"]"), "http:10.0.0.0/8"),
+            (allow("networks = [\"10.0.0.0/8\"]"), "http:10.0.0.0/8"),
+            (allow("tcp = [\"localhost:5432\"]"), "tcp:localhost:5432"),
             (trigger("Kv"), "call:Kv"),
             (trigger("Stock"), "call:Stock"),
             (

@@ -3,6 +3,7 @@
 use super::class_access::ClassAccess;
 use super::class_config::ConfigEntry;
 use super::http_settings::{AssetSettings, HttpSettings};
+use crate::egress::EgressPolicy;
 use crate::limits::LIMIT_SETTINGS;
 use crate::rate_limits::RateLimits;
 
@@ -81,15 +82,23 @@ pub struct ClassSettings {
     #[prost(message, optional, tag = "42")]
     pub http: Option<HttpSettings>,
     /// Origins that the class may send HTTP requests to, in the form of
-    /// [`crate::egress::EgressPolicy::origins`].
+    /// [`EgressPolicy::origins`].
     #[prost(string, repeated, tag = "79")]
     pub http_origins: Vec<String>,
-    /// Non-public networks that these requests may reach.
+    /// Non-public networks that requests and sockets may reach.
     #[prost(string, repeated, tag = "80")]
-    pub http_networks: Vec<String>,
+    pub networks: Vec<String>,
+    /// Hosts and ports that the class may open sockets to.
+    #[prost(string, repeated, tag = "78")]
+    pub tcp_addresses: Vec<String>,
 }
 
 impl ClassSettings {
+    /// Returns where the class may connect. Fails like [`EgressPolicy::parse`].
+    pub fn egress_policy(&self) -> Result<EgressPolicy, String> {
+        EgressPolicy::parse(&self.http_origins, &self.networks)?.with_tcp(&self.tcp_addresses)
+    }
+
     /// See [`HttpSettings::public`].
     pub fn public_paths(&self) -> &[String] {
         self.http.as_ref().map_or(&[], |http| &http.public)

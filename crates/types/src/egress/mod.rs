@@ -1,6 +1,6 @@
-//! Decides where a class may send HTTP requests, from the destinations that its manifest allows.
+//! Decides where a class may connect, from the destinations that its manifest allows.
 //!
-//! Each request is checked twice. [`EgressPolicy::allows`] checks its URL.
+//! HTTP requests and sockets are checked twice. [`EgressPolicy::allows`] checks host and port.
 //! [`EgressPolicy::allows_address`] checks the IP address that DNS returned for the host. The owner
 //! of a name controls its addresses, so a name leads only to public addresses, unless the manifest
 //! allows a network too.

@@ -1,4 +1,5 @@
-//! Origins in manifests: scheme, host and port (RFC 6454).
+//! Origins in manifests: scheme, host and port (RFC 6454). An address for sockets is an origin
+//! with the scheme [`Scheme::Tcp`].
 
 use std::fmt;
 use std::net::IpAddr;
@@ -10,22 +11,32 @@ const NAME_BYTES_MAX: usize = 253;
 /// Longest part of a DNS name between dots.
 const LABEL_BYTES_MAX: usize = 63;
 
-/// The scheme of a URL.
+/// The protocol of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Scheme {
     /// Without TLS.
     Http,
     /// With TLS.
     Https,
+    /// Whatever a guest speaks on a socket.
+    Tcp,
 }
 
 impl Scheme {
     /// The port if the URL has none.
-    pub const fn default_port(self) -> u16 {
+    const fn default_port(self) -> Option<u16> {
         match self {
-            Self::Http => 80,
-            Self::Https => 443,
+            Self::Http => Some(80),
+            Self::Https => Some(443),
+            Self::Tcp => None,
         }
+    }
+
+    /// Returns the given port, or the default one. Fails if there is neither.
+    pub(super) fn port(self, given: Option<u16>) -> Result<u16, &'static str> {
+        given
+            .or(self.default_port())
+            .ok_or("the port is missing, as in db.example.com:5432")
     }
 
     /// The name in a URL.
@@ -33,6 +44,7 @@ impl Scheme {
         match self {
             Self::Http => "http",
             Self::Https => "https",
+            Self::Tcp => "tcp",
         }
     }
 }
@@ -115,12 +127,12 @@ pub(super) enum HostPattern {
     Subdomains(String),
 }
 
-/// A destination that a class may send requests to.
+/// A destination that a class may connect to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Origin {
-    scheme: Scheme,
+    pub(crate) scheme: Scheme,
     pub(super) hosts: HostPattern,
-    port: u16,
+    pub(super) port: u16,
 }
 
 impl Origin {
@@ -146,7 +158,22 @@ impl Origin {
         if rest.contains('@') {
             return Err("an origin has no user or password".to_owned());
         }
-        let (host, port) = split_port(rest)?;
+        Self::from_authority(scheme, rest)
+    }
+
+    /// Parses `db.example.com:5432`, `[::1]:6379` or `*.example.com:5432`.
+    ///
+    /// # Errors
+    /// What is wrong, in words.
+    pub fn parse_tcp(text: &str) -> Result<Self, String> {
+        if text.contains(['/', '@']) {
+            return Err("give only the host and the port, as in db.example.com:5432".to_owned());
+        }
+        Self::from_authority(Scheme::Tcp, text)
+    }
+
+    fn from_authority(scheme: Scheme, authority: &str) -> Result<Self, String> {
+        let (host, port) = split_port(authority)?;
         let hosts = match host.strip_prefix("*.") {
             Some(parent) => HostPattern::Subdomains(parse_wildcard_parent(parent)?),
             None if host.contains('*') => {
@@ -159,7 +186,7 @@ impl Origin {
         Ok(Self {
             scheme,
             hosts,
-            port: port.unwrap_or(scheme.default_port()),
+            port: scheme.port(port)?,
         })
     }
 
@@ -225,12 +252,14 @@ pub(super) fn split_port(text: &str) -> Result<(&str, Option<u16>), String> {
 
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}://", self.scheme.as_str())?;
+        if self.scheme != Scheme::Tcp {
+            write!(f, "{}://", self.scheme.as_str())?;
+        }
         match &self.hosts {
             HostPattern::Exact(host) => write!(f, "{host}")?,
             HostPattern::Subdomains(parent) => write!(f, "*.{parent}")?,
         }
-        if self.port == self.scheme.default_port() {
+        if Some(self.port) == self.scheme.default_port() {
             Ok(())
         } else {
             write!(f, ":{}", self.port)

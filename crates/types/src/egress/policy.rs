@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use super::ip_classification::{canonical, is_public};
 use super::network::Network;
 use super::origin::{Host, Origin, Scheme, split_port};
-use crate::limits::{HTTP_NETWORKS_MAX, HTTP_ORIGINS_MAX};
+use crate::limits::{HTTP_ORIGINS_MAX, NETWORKS_MAX, TCP_ADDRESSES_MAX};
 
 /// The only name that always means this machine (RFC 6761).
 pub(super) const LOCALHOST: &str = "localhost";
@@ -14,10 +14,11 @@ pub(super) const LOCALHOST: &str = "localhost";
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct EgressPolicy {
     origins: Vec<Origin>,
+    tcp: Vec<Origin>,
     networks: Vec<Network>,
 }
 
-/// The destination of a request, from its URL.
+/// The destination of a request or a socket.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Destination {
     /// Its scheme.
@@ -41,7 +42,7 @@ impl Destination {
         Ok(Self {
             scheme,
             host: Host::parse(host)?,
-            port: port.unwrap_or(scheme.default_port()),
+            port: scheme.port(port)?,
         })
     }
 }
@@ -60,18 +61,34 @@ impl EgressPolicy {
             Origin::parse,
         )?;
         let networks = parse_list(
-            "http_networks",
+            "networks",
             "a network",
             networks,
-            HTTP_NETWORKS_MAX,
+            NETWORKS_MAX,
             Network::parse,
         )?;
-        Ok(Self { origins, networks })
+        Ok(Self {
+            origins,
+            tcp: Vec::new(),
+            networks,
+        })
     }
 
-    /// The origins, sorted.
-    pub fn allowed_origins(&self) -> &[Origin] {
-        &self.origins
+    /// Sets the addresses for sockets. Fails like [`Self::parse`].
+    pub fn with_tcp(self, addresses: &[String]) -> Result<Self, String> {
+        let tcp = parse_list(
+            "tcp",
+            "an address",
+            addresses,
+            TCP_ADDRESSES_MAX,
+            Origin::parse_tcp,
+        )?;
+        Ok(Self { tcp, ..self })
+    }
+
+    /// The origins of HTTP requests and of sockets.
+    pub fn allowed_origins(&self) -> impl Iterator<Item = &Origin> {
+        self.origins.iter().chain(&self.tcp)
     }
 
     /// The networks, sorted.
@@ -84,6 +101,11 @@ impl EgressPolicy {
         self.origins.iter().map(ToString::to_string).collect()
     }
 
+    /// The addresses for sockets in canonical form, sorted and without duplicates.
+    pub fn tcp_addresses(&self) -> Vec<String> {
+        self.tcp.iter().map(ToString::to_string).collect()
+    }
+
     /// The networks in canonical form, sorted and without duplicates.
     pub fn networks(&self) -> Vec<String> {
         self.networks.iter().map(ToString::to_string).collect()
@@ -91,9 +113,16 @@ impl EgressPolicy {
 
     /// Whether an allowed origin matches the destination.
     pub fn allows(&self, to: &Destination) -> bool {
-        self.origins
-            .iter()
+        self.allowed_origins()
             .any(|origin| origin.matches(to.scheme, &to.host, to.port))
+    }
+
+    /// Whether sockets may connect to some port of `host`. A guest can look up no other name,
+    /// because a lookup carries data to the name's owner.
+    pub fn allows_lookup(&self, host: &Host) -> bool {
+        self.tcp
+            .iter()
+            .any(|origin| origin.matches(Scheme::Tcp, host, origin.port))
     }
 
     /// Whether a request to `host`, whose origin is allowed, may connect to `address`.
@@ -165,6 +194,31 @@ mod tests {
         let none = EgressPolicy::default();
         for authority in ["example.com", "localhost", "127.0.0.1:80", "[::1]"] {
             assert!(!none.allows(&to(authority)), "{authority}");
+        }
+    }
+
+    #[test]
+    fn sockets_and_requests_have_separate_lists() {
+        let tcp = ["*.DB.example.com:5432".to_owned()];
+        let egress = egress(&["http://example.com"], &[]).with_tcp(&tcp).unwrap();
+        let socket = |authority| Destination::parse(Scheme::Tcp, authority).unwrap();
+
+        assert_eq!(egress.tcp_addresses(), ["*.db.example.com:5432"]);
+        assert!(egress.allows(&socket("eu.db.example.com:5432")));
+        assert!(!egress.allows(&socket("eu.db.example.com:5433")));
+        assert!(!egress.allows(&socket("example.com:80")));
+        assert!(!egress.allows(&to("eu.db.example.com:5432")));
+        assert!(egress.allows_lookup(&to("eu.db.example.com").host));
+        assert!(!egress.allows_lookup(&to("example.com").host));
+    }
+
+    #[test]
+    fn address_for_sockets_is_a_host_and_a_port() {
+        for text in ["db", "postgres://db:5432", "user@db:5432"] {
+            let error = EgressPolicy::default()
+                .with_tcp(&[text.to_owned()])
+                .unwrap_err();
+            assert!(error.contains("as in db.example.com:5432"), "{error}");
         }
     }
 
@@ -269,8 +323,8 @@ mod tests {
                 .map(|n| format!("10.0.{n}.0/24"))
                 .collect::<Vec<_>>()
         };
-        assert!(EgressPolicy::parse(&[], &networks(HTTP_NETWORKS_MAX)).is_ok());
-        assert!(EgressPolicy::parse(&[], &networks(HTTP_NETWORKS_MAX + 1)).is_err());
+        assert!(EgressPolicy::parse(&[], &networks(NETWORKS_MAX)).is_ok());
+        assert!(EgressPolicy::parse(&[], &networks(NETWORKS_MAX + 1)).is_err());
     }
 
     proptest! {

@@ -105,9 +105,10 @@ pub struct ClassDocument {
     pub state_version: Option<u32>,
     /// Origins to which the class may send HTTP requests.
     pub http_origins: Vec<String>,
-    /// Private networks to which the class may send HTTP requests. The public Internet is always
-    /// allowed.
-    pub http_networks: Vec<String>,
+    /// Hosts and ports to which the class may open sockets.
+    pub tcp_addresses: Vec<String>,
+    /// Private networks to which the names of these origins and hosts may resolve.
+    pub networks: Vec<String>,
     /// Classes that the class may use, as in `allow.classes` of its manifest; absent for all.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub allowed_classes: Option<Vec<String>>,
@@ -181,7 +182,8 @@ impl ClassDocument {
             public_paths: class.settings.public_paths().to_vec(),
             state_version: class.state.as_ref().map(|state| state.version),
             http_origins: settings.http_origins.clone(),
-            http_networks: settings.http_networks.clone(),
+            tcp_addresses: settings.tcp_addresses.clone(),
+            networks: settings.networks.clone(),
             allowed_classes: patterns(access.and_then(|own| own.classes.as_ref())),
             allowed_callers: patterns(access.and_then(|own| own.callers.as_ref())),
             allowed_atomic_callers: patterns(access.and_then(|own| own.atomic_callers.as_ref())),

@@ -74,7 +74,7 @@ pub struct CallContext {
     pub calling_class: Option<String>,
     /// The classes that the guest may use.
     pub access: Arc<ClassAccess>,
-    /// The origins that the guest may send HTTP requests to.
+    /// Where the guest may connect.
     pub egress: Arc<EgressPolicy>,
     /// The configuration that the guest may read.
     pub config: Arc<ClassConfig>,

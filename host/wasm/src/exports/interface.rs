@@ -33,6 +33,7 @@ const LISTED_METHODS_MAX: usize = 50;
 /// How the names of supported imports begin. The linker checks names, versions and types. This list
 /// only serves for a clear error.
 const SUPPORTED_IMPORTS: &[&str] = &[
+    "oprc:net/",
     "oprc:odgm/",
     "wasi:cli/",
     "wasi:clocks/",

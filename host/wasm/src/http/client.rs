@@ -29,7 +29,7 @@ use wasmtime_wasi_http::{Error, WasiBody};
 
 use super::connect::{DnsResolver, TlsClient, connect};
 use super::exchange::{ResponseHead, Timeouts, exchange};
-use crate::limits::ClassPool;
+use crate::limits::{ClassPool, Reservation};
 
 /// Concurrent requests of all tasks of a host. Three quarters can be of one class, which is more
 /// than it can have tasks.
@@ -89,9 +89,24 @@ impl HttpClient {
         self.0.buffer_memory.clone()
     }
 
+    /// Takes the slot of one connection, for a request or a socket. `None` if the class has its
+    /// quota.
+    pub(crate) fn take_slot(&self, class: &ClassName, is_task: bool) -> Option<Reservation> {
+        let slots = if is_task {
+            &self.0.task_slots
+        } else {
+            &self.0.slots
+        };
+        slots.take(class).ok()
+    }
+
+    pub(crate) fn resolver(&self) -> &DnsResolver {
+        &self.0.resolver
+    }
+
     /// Takes all slots that `class` can get.
     #[cfg(test)]
-    pub(crate) fn take_slots(&self, class: &ClassName) -> Vec<crate::limits::Reservation> {
+    pub(crate) fn take_slots(&self, class: &ClassName) -> Vec<Reservation> {
         std::iter::from_fn(|| self.0.slots.take(class).ok()).collect()
     }
 
@@ -132,16 +147,13 @@ impl HttpClient {
             timeouts,
             ..
         } = prepared;
-        let slot = if is_task {
-            self.0.task_slots.take(&class)
-        } else {
-            self.0.slots.take(&class)
-        };
-        let slot = slot.map_err(|_| Error::ConnectionLimitReached)?;
+        let slot = self
+            .take_slot(&class, is_task)
+            .ok_or(Error::ConnectionLimitReached)?;
         let deadline = timeouts.deadline(timeouts.connect);
         let stream = connect(&destination, &egress, &self.0.resolver, &class, deadline).await?;
         match destination.scheme {
-            Scheme::Http => exchange(stream, request, timeouts, permit, slot).await,
+            Scheme::Http | Scheme::Tcp => exchange(stream, request, timeouts, permit, slot).await,
             Scheme::Https => {
                 let handshake = Box::pin(self.0.tls.connect(&destination.host, stream));
                 let handshake = timeout_at(deadline, handshake).await;

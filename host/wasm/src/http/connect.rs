@@ -29,7 +29,7 @@ const ADDRESSES_MAX: usize = 4;
 const LOOKUPS_MAX: usize = 64;
 
 /// The system's DNS resolver, with a limit on concurrent lookups.
-pub(super) struct DnsResolver(ClassPool);
+pub(crate) struct DnsResolver(ClassPool);
 
 impl DnsResolver {
     pub(super) fn new() -> Self {
@@ -38,7 +38,7 @@ impl DnsResolver {
 
     /// Returns all addresses of a name. The task holds the slot, so a caller that times out does
     /// not free the thread early.
-    async fn resolve(
+    pub(crate) async fn resolve(
         &self,
         name: &str,
         port: u16,

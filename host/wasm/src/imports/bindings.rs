@@ -17,6 +17,25 @@ pub(crate) mod config {
     });
 }
 
+/// The package `oprc:net`.
+pub(crate) mod net {
+    /// A TLS session, which counts for the limit of its run.
+    pub struct Session {
+        pub connection: tokio_rustls::rustls::ClientConnection,
+        pub _permit: tokio::sync::OwnedSemaphorePermit,
+    }
+
+    wasmtime::component::bindgen!({
+        path: "../../wit/net",
+        world: "oprc:net/imports",
+        imports: {
+            "oprc:net/tls.[static]session.start": async | trappable,
+            default: trappable,
+        },
+        with: { "oprc:net/tls.session": Session },
+    });
+}
+
 /// The package `wasi:keyvalue@0.2.0-draft2`.
 pub(crate) mod keyvalue {
     use oprc_types::id::{Digest, ObjectId};

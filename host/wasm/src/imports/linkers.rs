@@ -13,7 +13,7 @@ use wasmtime_wasi::p2::bindings::random::random;
 
 use super::bindings::Generic;
 use super::poll::HasRecordedPoll;
-use super::{config, head_response, keyvalue, logging, wasi_p3};
+use super::{config, head_response, keyvalue, logging, sockets, tls, wasi_p3};
 use crate::backtrace::truncated;
 use crate::engine_config::new_async_engine;
 use crate::error::error_chain;
@@ -82,6 +82,7 @@ fn linker(engine: &Engine) -> wasmtime::Result<Linker<StoreData>> {
     Generic::add_to_linker::<StoreData, HasSelf<StoreData>>(&mut linker, |data| data)?;
     config::add_to_linker(&mut linker)?;
     logging::add_to_linker(&mut linker)?;
+    tls::add_to_linker(&mut linker)?;
     keyvalue::add_to_linker(&mut linker)?;
     // replaces implementations of `wasmtime_wasi` and `wasmtime_wasi_http`
     linker.allow_shadowing(true);
@@ -89,6 +90,7 @@ fn linker(engine: &Engine) -> wasmtime::Result<Linker<StoreData>> {
     environment::add_to_linker::<StoreData, HasSelf<StoreData>>(&mut linker, |data| data)?;
     random::add_to_linker::<StoreData, HasSelf<StoreData>>(&mut linker, |data| data)?;
     head_response::add_to_linker(&mut linker)?;
+    sockets::add_to_linker(&mut linker)?;
     linker
         .instance("wasi:io/error@0.2.12")?
         .func_wrap("[method]error.to-debug-string", describe_error)?;

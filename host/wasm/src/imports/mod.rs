@@ -17,8 +17,10 @@ mod messages;
 mod objects;
 mod poll;
 mod random;
+mod sockets;
 mod spin;
 mod tasks;
+mod tls;
 mod wasi_p3;
 mod workflows;
 

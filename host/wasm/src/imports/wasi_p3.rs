@@ -1,5 +1,5 @@
 //! Links WASI 0.3. It shares its contexts with WASI 0.2: the same clocks, random numbers and
-//! output, and no files or sockets.
+//! output, and no files.
 
 use wasmtime::component::{Accessor, HasSelf, Linker};
 use wasmtime_wasi::clocks::{WasiClocks, WasiClocksView as _};
@@ -9,6 +9,7 @@ use wasmtime_wasi::p3::bindings::random::random;
 use wasmtime_wasi_http::WasiHttp;
 use wasmtime_wasi_http::p3::bindings::http::client;
 
+use super::sockets;
 use crate::instance::StoreData;
 use crate::journal::EventOrder;
 
@@ -27,6 +28,7 @@ pub(crate) fn add_to_linker(linker: &mut Linker<StoreData>) -> wasmtime::Result<
     environment::add_to_linker::<StoreData, HasSelf<StoreData>>(linker, |data| data)?;
     random::add_to_linker::<StoreData, HasSelf<StoreData>>(linker, |data| data)?;
     client::add_to_linker::<StoreData, WasiHttp>(linker, StoreData::async_http)?;
+    sockets::add_p3_to_linker(linker)?;
     let mut clock = linker.instance(MONOTONIC_CLOCK)?;
     clock.func_wrap_concurrent("wait-for", |accessor, (nanos,): (u64,)| {
         Box::pin(async move {

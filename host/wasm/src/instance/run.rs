@@ -107,6 +107,7 @@ impl<'p> InstanceRun<'p> {
                 })
             }
         };
+        let result = result.map_err(|problem| name_refusal(problem, data.socket_refusal()));
         let memory_bytes = data.memory.bytes();
         let StoreData { access, call, .. } = self.store.into_data();
         if let Err(problem) = &result {
@@ -246,6 +247,22 @@ fn name_request(mut problem: Problem, request: &OpenRequest, call: &CallContext)
     problem.hint(format!(
         "send the request in a task, which can wait for minutes; or {remedy}"
     ))
+}
+
+/// Adds the reason of a refused socket to the problem of its run. The guest gets only an error
+/// code, which a driver may replace with its own error, or retry until the time is up.
+fn name_refusal(mut problem: Problem, refusal: Option<String>) -> Problem {
+    if let Some(refusal) = refusal
+        && matches!(
+            problem.kind(),
+            Code::FunctionError | Code::Trap | Code::WallLimit | Code::CpuLimit | Code::Deadline
+        )
+        && !problem.detail.contains(&refusal)
+        && !problem.error.contains(&refusal)
+    {
+        problem.detail = format!("a socket was refused ({refusal}), and {}", problem.detail);
+    }
+    problem
 }
 
 /// Whether a run exceeded `wall_ms` during an HTTP request with side effects. A retry would repeat

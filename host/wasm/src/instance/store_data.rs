@@ -25,6 +25,7 @@ use crate::http::{
 };
 use crate::journal::{EventOrder, MonotonicClock, WallClock, WorkflowEnvironment};
 use crate::limits::{CallPermit, ExecutionTime, MemoryLimiter, TICK, mark_preempted};
+use crate::sockets::Sockets;
 
 /// Handles of resources that the instances of one turn may hold at the same time. The memory
 /// limiter does not see them.
@@ -92,6 +93,8 @@ pub(crate) struct StoreData {
     /// Created at its first use.
     http: Option<Box<HttpState>>,
     http_client: HttpClient,
+    /// Created at its first use.
+    sockets: Option<Arc<Sockets>>,
     /// The last field, because it has the guest's requests: `http` must know before they are
     /// dropped that the run has ended.
     pub(crate) table: ResourceTable,
@@ -198,6 +201,7 @@ impl StoreData {
             uuids: None,
             http: None,
             http_client: http_client.clone(),
+            sockets: None,
             table,
         }
     }
@@ -227,7 +231,8 @@ impl StoreData {
     /// Returns whether the instance may run another turn after this successful one.
     ///
     /// Standard libraries never close their standard streams, so those may remain. All other
-    /// streams come from HTTP.
+    /// streams come from HTTP or sockets. A driver keeps its connections and addresses, which are
+    /// valid for one run, so an instance that has used sockets is not reused.
     pub(crate) fn is_reusable(&mut self) -> bool {
         let resources_max = if self.http.is_some() {
             0
@@ -239,7 +244,7 @@ impl StoreData {
                 let is_stream = resource.is::<DynOutputStream>() || resource.is::<DynInputStream>();
                 index < resources_max && (is_stream || resource.is::<DynPollable>())
             });
-        has_only_standard_streams && self.memory.has_capacity_for_reuse()
+        has_only_standard_streams && self.sockets.is_none() && self.memory.has_capacity_for_reuse()
     }
 
     /// In a workflow, notes that the guest reads something that can differ in its next replay.
@@ -286,6 +291,21 @@ impl StoreData {
             })
         });
         (state, &mut self.table)
+    }
+
+    /// Returns the run's access to TCP. Fails like [`Sockets::new`].
+    pub(crate) fn tcp(&mut self) -> Result<Arc<Sockets>, Problem> {
+        if let Some(sockets) = &self.sockets {
+            return Ok(Arc::clone(sockets));
+        }
+        let sockets = Sockets::new(&self.http_client, &self.call, &*self.access)?;
+        self.memory.open_reserve();
+        Ok(Arc::clone(self.sockets.insert(Arc::new(sockets))))
+    }
+
+    /// See [`Sockets::last_refusal`].
+    pub(crate) fn socket_refusal(&self) -> Option<String> {
+        self.sockets.as_ref()?.last_refusal()
     }
 
     /// Prepares the guest to yield at an interrupt.
@@ -340,7 +360,7 @@ impl StoreData {
 
 /// Creates a context with clocks, random numbers and output; without arguments, files or network. A
 /// turn that may have to run again gets its clocks and random numbers from its journal.
-/// `imports/config.rs` has the environment.
+/// `imports/config.rs` has the environment, and each socket has a context of its own.
 fn wasi_ctx(
     [stdout, stderr]: [GuestOutput; 2],
     access: &dyn ObjectAccess,

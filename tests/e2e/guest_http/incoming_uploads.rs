@@ -192,9 +192,7 @@ async fn sizes_of_uploads_are_bounded(server: Server) {
         let post = class.http.post(at(&class, "/measure"));
         post.octets(vec![1; bytes]).send()
     };
-    // only the handler of an upload gets the Content-Length
-    assert_eq!(with_length(64 * KIB).await.expect(200).body, "65536");
-    for bytes in [64 * KIB + 1, MIB] {
+    for bytes in [64 * KIB, 64 * KIB + 1, MIB] {
         let reply = with_length(bytes).await.expect(200);
         assert_eq!(reply.body, format!("{bytes} of {bytes}"));
     }

@@ -12,7 +12,7 @@ use futures::FutureExt as _;
 use futures::future::{Either, select};
 use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt as _, Full};
-use hyper::header::{HeaderMap, HeaderName, HeaderValue, TE, TRAILER};
+use hyper::header::{CONTENT_LENGTH, HeaderMap, HeaderName, HeaderValue, TE, TRAILER};
 use hyper::{Request, Response, Uri};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::limits::{CLASS_HTTP_HEADERS_BYTES_MAX, CLASS_HTTP_HEADERS_MAX, MIB};
@@ -83,6 +83,13 @@ impl HttpRequest {
             request
                 .headers_mut()
                 .try_append(name, value)
+                .map_err(|_| invalid("number of headers"))?;
+        }
+        // The gateway withholds the client's framing. Frameworks need the length for their limits.
+        if body_bytes > 0 {
+            request
+                .headers_mut()
+                .try_insert(CONTENT_LENGTH, HeaderValue::from(body_bytes))
                 .map_err(|_| invalid("number of headers"))?;
         }
         add_route_headers(&mut request, &wire.class).map_err(|_| invalid("number of headers"))?;

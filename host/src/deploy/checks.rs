@@ -98,6 +98,11 @@ async fn check_revision(
     let (methods, doc) = component.declare(&class, &mut deploy.settings)?;
     let generic = component.is_generic();
     let serves_http = component.serves_http(&class) || deploy.settings.assets().is_some();
+    if deploy.settings.http.is_some() && !serves_http {
+        let detail = "the manifest has [class.http], but the class has no HTTP handler or assets";
+        return Err(Problem::new(Code::Invalid, detail)
+            .hint("add a handler to the class, or name a folder in http.assets"));
+    }
     if let Some(settings) = deploy.settings.assets() {
         let assets = host.classes.assets(digest, component).await?;
         check_assets(settings, &assets)?;

@@ -189,10 +189,14 @@ async fn deployment_without_its_files_is_refused(server: Server) {
     let refused = project.deploy(&[]).await;
     assert!(refused.err.contains("not a file in dist"), "{refused:#?}");
 
-    let manifest = "[class.http]\nassets = 'dist'";
-    let upload = project.class.upload(guests::counter(), Some(manifest));
-    let problem = upload.send().await.problem(Code::Invalid);
-    assert!(problem.to_string().contains("`oprc deploy`"), "{problem}");
+    for (manifest, remedy) in [
+        ("[class.http]\nassets = 'dist'", "`oprc deploy`"),
+        ("[class.http]\npublic = ['/*']", "add a handler"),
+    ] {
+        let upload = project.class.upload(guests::counter(), Some(manifest));
+        let problem = upload.send().await.problem(Code::Invalid);
+        assert!(problem.to_string().contains(remedy), "{problem}");
+    }
 
     let problem = Manifest::parse(&format!("[class]\n{FALLBACK}"));
     assert!(problem.unwrap_err().detail.contains("set http.assets"));

@@ -116,6 +116,7 @@ fn settings(class: &Class) -> Settings {
     let reach = access.reach.as_ref();
     let methods = settings.public_methods.as_ref();
     let mcp = settings.mcp.as_ref();
+    let assets = settings.assets();
     let triggers: Vec<_> = settings.triggers.iter().map(trigger_text).collect();
     let is_prefix = settings.colocate() == Colocation::Prefix;
     let pauses = settings.on_stuck() == StuckTurnPolicy::Hold;
@@ -127,6 +128,8 @@ fn settings(class: &Class) -> Settings {
         ("triggers", list(&triggers)),
         ("http", list(&settings.http_origins)),
         ("http.public", list(settings.public_paths())),
+        ("http.assets", assets.map(|it| it.folder.clone())),
+        ("http.fallback", assets.and_then(|it| it.fallback.clone())),
         ("tcp", list(&settings.tcp_addresses)),
         ("networks", list(&settings.networks)),
         ("allow.classes", patterns(access.classes)),

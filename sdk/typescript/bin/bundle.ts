@@ -29,6 +29,7 @@ import {
   nodeModule,
   rejectMissingGlobals,
   sdkModule,
+  warnOfSlowHashes,
 } from "./platform.js";
 import type { ValueClass } from "./schema.js";
 import type { StepTypes } from "./steps.js";
@@ -220,6 +221,7 @@ export async function bundle(entry: string, classes: ValueClass[], stepTypes?: S
   // the modules of the SDK import what they need
   const code = codeOf((id) => !isSdk(id) || id.startsWith(GENERATED));
   rejectMissingGlobals(codeOf(isOwn), code);
+  warnOfSlowHashes(draft.filter(([, module]) => module.code).map(([id]) => id));
   const words = wordsOf(code);
   // the SDK runs a workflow with promises, also one that is not `async`
   if (stepTypes) words.add("Promise");

@@ -11,7 +11,8 @@ export const sdkModule = (name: string): string =>
 
 /**
  * The modules whose exports become globals, in the order in which they load. A bundle has a module
- * if one of its words matches `words`, or if a later module `needs` these globals.
+ * if one of its words matches `words`, or if a later module `needs` these globals. Another word
+ * must match `onlyWith`.
  */
 const GLOBALS = [
   { module: "node/process", words: /^process$/ },
@@ -25,7 +26,13 @@ const GLOBALS = [
   { module: "web/atomics", words: /^Atomics$/ },
   { module: "web/crypto", words: /^(crypto|Crypto)$/ },
   { module: "web/subtle", words: /^(subtle|SubtleCrypto|CryptoKey)$/, usesPromises: true },
-  { module: "web/public_keys", words: /^"?(ECDSA|Ed25519|RSASSA-PKCS1-v1_5)"?$/i },
+  {
+    module: "node/crypto/streams",
+    words: /^create(Hash|Hmac|Cipheriv|Decipheriv|Sign|Verify)$/,
+    onlyWith: /^(pipe|pipeline|on|once)$/,
+    needs: ["process", "Buffer", "AbortController"],
+    usesPromises: true,
+  },
   {
     module: "web/streams",
     words: /^(Readable(Byte)?|Writable|Transform|Text(De|En)coder)Stream|QueuingStrategy$/,
@@ -47,6 +54,7 @@ export function globalsFor(words: Set<string>): { modules: string[]; usesPromise
   const chosen = [];
   for (const part of GLOBALS.toReversed()) {
     if (!wanted.some((word) => part.words.test(word))) continue;
+    if (part.onlyWith && !wanted.some((word) => part.onlyWith.test(word))) continue;
     chosen.unshift(part);
     wanted.push(...(part.needs ?? []));
   }
@@ -71,6 +79,20 @@ export function rejectMissingGlobals(ownCode: string, code: string): void {
     );
     if (!isDeclared) throw new Error(`the project uses ${name}, which is not available in oprc`);
   }
+}
+
+/** Packages that hash passwords in JavaScript, which takes an interpreter many seconds. */
+const SLOW_HASHES =
+  /node_modules.(bcrypt(?:js|-ts|-edge)|scrypt-js|@noble.hashes.(?:esm.)?(?:argon2|scrypt))\b/;
+
+/** Warns if one of the modules at these paths will exceed the default limit of processor time. */
+export function warnOfSlowHashes(paths: string[]): void {
+  const name = SLOW_HASHES.exec(paths.join("\n"))?.[1];
+  if (!name) return;
+  console.warn(
+    `warning: ${name} needs many seconds for each password. Use scrypt of node:crypto, which ` +
+      "runs as machine code. Check existing hashes in a task, which has more time.",
+  );
 }
 
 /**

@@ -1,152 +1,115 @@
-// The hashes, secret keys and random values of `node:crypto`, over the noble libraries.
-import { equalBytes } from "@noble/ciphers/utils.js";
-import { hkdf } from "@noble/hashes/hkdf.js";
-import { hmac } from "@noble/hashes/hmac.js";
-import { md5, sha1 } from "@noble/hashes/legacy.js";
-import { pbkdf2 } from "@noble/hashes/pbkdf2.js";
-import { sha224, sha256, sha384, sha512 } from "@noble/hashes/sha2.js";
-import type { CHash } from "@noble/hashes/utils.js";
-
-import { notAvailable } from "../runtime/missing.js";
-import { crypto } from "../web/crypto.js";
+// `node:crypto`. The folder `crypto` converts arguments and results, and the host computes.
+import { equalBytes } from "../runtime/crypto.js";
 import { bytesOf, type ByteSource } from "../runtime/encoding.js";
-import { Buffer } from "./buffer.js";
+import { crypto } from "../web/crypto.js";
 import { callBack } from "./callback.js";
+import { coded, HASH_BYTES } from "./crypto/arguments.js";
+import {
+  constants,
+  diffieHellman,
+  ECDH,
+  privateDecrypt,
+  publicEncrypt,
+  Sign,
+  sign,
+  Verify,
+  verify,
+} from "./crypto/asymmetric.js";
+import { Cipheriv, Decipheriv, getCiphers } from "./crypto/ciphers.js";
+import { Hash, hash, hkdfSync, Hmac, pbkdf2Sync, scryptSync } from "./crypto/hashes.js";
+import {
+  createSecretKey,
+  CURVES,
+  generateKeyPairSync,
+  generateKeySync,
+  KeyObject,
+  privateKeyOf,
+  publicKeyOf,
+} from "./crypto/keys.js";
+import { randomBytes, randomFillSync, randomInt } from "./crypto/random.js";
 
-type Input = string | ByteSource | KeyObject;
-
-/** What the hashes and the HMAC of the library have in common. */
-interface HashState {
-  update(bytes: Uint8Array): unknown;
-  clone(): HashState;
-  digest(): Uint8Array;
+function factory<Args extends unknown[], T>(Class: new (...args: Args) => T) {
+  return (...args: Args) => new Class(...args);
 }
 
-const HASHES: Record<string, CHash> = { md5, sha1, sha224, sha256, sha384, sha512 };
-const RANDOM_PART_BYTES = 65_536;
-const RANDOM_INT_RANGE = 2 ** 48;
-
-function hashOf(name: string) {
-  const hash = HASHES[name.toLowerCase().replace("-", "")];
-  if (!hash) throw notAvailable(`the hash ${name} of node:crypto`);
-  return hash;
+function withCallback<Args extends unknown[]>(run: (...args: Args) => unknown) {
+  return (...args: unknown[]) => {
+    if (typeof args.at(-1) === "function") return callBack(run, args);
+    throw coded("ERR_INVALID_ARG_TYPE", "the last argument must be a callback", TypeError);
+  };
 }
 
-function input(data: Input, encoding?: string): Uint8Array {
-  if (data instanceof KeyObject) return data.export() as Buffer;
-  return bytesOf(typeof data === "string" ? Buffer.from(data, encoding) : data);
-}
-
-class KeyObject {
-  #secret: Buffer;
-  type = "secret";
-  readonly symmetricKeySize: number;
-
-  constructor(secret: Uint8Array) {
-    this.#secret = Buffer.from(secret);
-    this.symmetricKeySize = secret.length;
-  }
-
-  export({ format }: { format?: "buffer" | "jwk" } = {}) {
-    return format === "jwk"
-      ? { kty: "oct", k: this.#secret.toString("base64url") }
-      : Buffer.from(this.#secret);
-  }
-
-  get [Symbol.toStringTag]() {
-    return "KeyObject";
-  }
-}
-
-function createSecretKey(key: Input, encoding?: string) {
-  const secret = Buffer.from(input(key, encoding));
-  // Libraries for tokens take a key for a secret if `createPublicKey` throws, which it always does
-  // here. Everyone who knows a public key could then sign with it.
-  if (secret.includes("-----BEGIN ")) throw notAvailable("a public or private key in node:crypto");
-  return new KeyObject(secret);
-}
-
-class Hash {
-  #state: HashState;
-
-  constructor(state: HashState) {
-    this.#state = state;
-  }
-
-  update(data: Input, encoding?: string) {
-    this.#state.update(input(data, encoding));
-    return this;
-  }
-
-  copy() {
-    return new Hash(this.#state.clone());
-  }
-
-  digest(encoding = "buffer") {
-    const digest = Buffer.from(this.#state.digest());
-    return encoding === "buffer" ? digest : digest.toString(encoding);
-  }
-}
-
-function randomFillSync<T extends ByteSource & { BYTES_PER_ELEMENT?: number }>(
-  target: T,
-  offset = 0,
-  size = Infinity,
-): T {
-  const unit = target.BYTES_PER_ELEMENT ?? 1;
-  const bytes = bytesOf(target).subarray(offset * unit, (offset + size) * unit);
-  for (let start = 0; start < bytes.length; start += RANDOM_PART_BYTES) {
-    crypto.getRandomValues(bytes.subarray(start, start + RANDOM_PART_BYTES));
-  }
-  return target;
-}
-
-const randomBytes = (size: number) => randomFillSync(Buffer.alloc(size));
-
-function randomInt(...limits: number[]): number {
-  const [min, max] = limits.length === 1 ? [0, ...limits] : limits;
-  const range = max - min;
-  if (!limits.every(Number.isSafeInteger) || !(range > 0 && range < RANDOM_INT_RANGE)) {
-    throw new RangeError("randomInt: invalid range");
-  }
-  for (;;) {
-    // values in the last, incomplete multiple of the range would favour low results
-    const value = randomBytes(6).readUIntBE(0, 6);
-    if (value < RANDOM_INT_RANGE - (RANDOM_INT_RANGE % range)) return min + (value % range);
-  }
-}
-
-const createHash = (name: string) => new Hash(hashOf(name).create());
-const pbkdf2Sync = (password: Input, salt: Input, c: number, dkLen: number, name: string) =>
-  Buffer.from(pbkdf2(hashOf(name), input(password), input(salt), { c, dkLen }));
-const withOptionalCallback =
-  <Args extends unknown[]>(run: (...args: Args) => unknown) =>
-  (...args: unknown[]) =>
+function withOptionalCallback<Args extends unknown[]>(run: (...args: Args) => unknown) {
+  return (...args: unknown[]) =>
     typeof args.at(-1) === "function" ? callBack(run, args) : run(...(args as Args));
+}
+
+/** Its callback gets the two keys as two arguments, and `promisify` returns them as one object. */
+function generateKeyPair(...args: unknown[]): void {
+  const callback = args.pop() as (error: unknown, ...keys: unknown[]) => void;
+  const spread = (error: unknown, pair?: ReturnType<typeof generateKeyPairSync>) =>
+    callback(error, pair?.publicKey, pair?.privateKey);
+  callBack(generateKeyPairSync, [...args, spread]);
+}
+Object.defineProperty(generateKeyPair, Symbol.for("nodejs.util.promisify.custom"), {
+  value: async (...args: Parameters<typeof generateKeyPairSync>) => generateKeyPairSync(...args),
+});
+
+function timingSafeEqual(left: ByteSource, right: ByteSource): boolean {
+  if (bytesOf(left).length !== bytesOf(right).length) {
+    const message = "timingSafeEqual: the buffers have different lengths";
+    throw coded("ERR_CRYPTO_TIMING_SAFE_EQUAL_LENGTH", message, RangeError);
+  }
+  return equalBytes(bytesOf(left), bytesOf(right));
+}
 
 export default {
+  Cipheriv,
+  Decipheriv,
+  ECDH,
+  Hash,
+  Hmac,
   KeyObject,
-  createHash,
-  createHmac: (name: string, key: Input) => new Hash(hmac.create(hashOf(name), input(key))),
+  Sign,
+  Verify,
+  constants,
+  createCipheriv: factory(Cipheriv),
+  createDecipheriv: factory(Decipheriv),
+  createECDH: factory(ECDH),
+  createHash: factory(Hash),
+  createHmac: factory(Hmac),
+  createPrivateKey: (key: unknown) => new KeyObject(privateKeyOf(key)),
+  createPublicKey: (key: unknown) => new KeyObject(publicKeyOf(key)),
   createSecretKey,
-  getHashes: () => Object.keys(HASHES),
+  createSign: factory(Sign),
+  createVerify: factory(Verify),
+  diffieHellman: withOptionalCallback(diffieHellman),
+  generateKey: withCallback(generateKeySync),
+  generateKeyPair,
+  generateKeyPairSync,
+  generateKeySync,
+  getCiphers,
+  getCurves: () => CURVES.map(({ name }) => name),
+  getFips: () => 0,
+  getHashes: () => Object.keys(HASH_BYTES),
   getRandomValues: crypto.getRandomValues,
-  hash: (name: string, data: Input, encoding = "hex") =>
-    createHash(name).update(data).digest(encoding),
-  hkdfSync: (name: string, key: Input, salt: Input, info: Input, size: number) =>
-    hkdf(hashOf(name), input(key), input(salt), input(info), size).slice().buffer,
-  pbkdf2: (...args: unknown[]) => callBack(pbkdf2Sync, args),
+  hash,
+  hkdf: withCallback(hkdfSync),
+  hkdfSync,
+  pbkdf2: withCallback(pbkdf2Sync),
   pbkdf2Sync,
+  privateDecrypt,
+  publicEncrypt,
   randomBytes: withOptionalCallback(randomBytes),
+  randomFill: withCallback(randomFillSync),
   randomFillSync,
   randomInt: withOptionalCallback(randomInt),
   randomUUID: crypto.randomUUID,
+  scrypt: withCallback(scryptSync),
+  scryptSync,
+  sign: withOptionalCallback(sign),
   subtle: crypto.subtle,
-  timingSafeEqual(a: ByteSource, b: ByteSource) {
-    if (a.byteLength !== b.byteLength) {
-      throw new RangeError("timingSafeEqual: the buffers have different lengths");
-    }
-    return equalBytes(bytesOf(a), bytesOf(b));
-  },
+  timingSafeEqual,
+  verify: withOptionalCallback(verify),
   webcrypto: crypto,
 };

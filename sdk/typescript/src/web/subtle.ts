@@ -1,261 +1,133 @@
-// `crypto.subtle` with the algorithms for secret keys, over the noble libraries.
-import { cbc, ctr, gcm } from "@noble/ciphers/aes.js";
-import { equalBytes, type Cipher } from "@noble/ciphers/utils.js";
-import { hkdf } from "@noble/hashes/hkdf.js";
-import { hmac } from "@noble/hashes/hmac.js";
-import { pbkdf2 } from "@noble/hashes/pbkdf2.js";
-
-import { notAvailable } from "../runtime/missing.js";
-import {
-  BASE64URL,
-  HASHES,
-  nameOf,
-  PUBLIC_KEYS,
-  select,
-  type AlgorithmParams,
-  type KeyData,
-  type KeyDescription,
-  type Named,
-  type Verify,
-} from "./algorithms.js";
+// `crypto.subtle` of the Web Cryptography API. The folder `subtle` checks arguments as the standard
+// says, and the host computes.
+import { bytesOf, TextDecoder, TextEncoder } from "../runtime/encoding.js";
 import { crypto } from "./crypto.js";
-import { bytesOf, type ByteSource } from "../runtime/encoding.js";
+import {
+  accessError,
+  dataError,
+  HASHES,
+  nameIn,
+  normalize,
+  unsigned,
+  type Params,
+} from "./subtle/algorithms.js";
+import { slotsOf, type Slots } from "./subtle/crypto_key.js";
+import { exportKey, generateKey, importKey, rightsOf, secretBits } from "./subtle/keys.js";
+import { decrypt, derive, digest, encrypt, sign, verify } from "./subtle/operations.js";
 
-/** `size` is that of the data or of the output, in bytes. */
-type Operation<T> = (secret: Uint8Array, params: AlgorithmParams, size: number) => T;
+export { CryptoKey } from "./subtle/crypto_key.js";
 
-const SIGNATURES = {
-  HMAC: (secret: Uint8Array, { hash }: KeyDescription, data: ByteSource) =>
-    hmac(select(HASHES, hash), secret, bytesOf(data)),
-};
-const CIPHERS: Record<string, Operation<Cipher>> = {
-  "AES-CBC": (secret, { iv }) => cbc(secret, bytesOf(iv)),
-  "AES-CTR"(secret, { counter, length }, size) {
-    // the library counts with all 128 bits
-    const first = BigInt.asUintN(length, BigInt(`0x${bytesOf(counter).toHex()}`));
-    if (first + BigInt(Math.ceil(size / 16)) > 1n << BigInt(length)) {
-      throw notAvailable("AES-CTR with a counter that wraps around");
-    }
-    return ctr(secret, bytesOf(counter));
-  },
-  "AES-GCM"(secret, { iv, additionalData, tagLength = 128 }) {
-    if (tagLength !== 128) throw notAvailable(`AES-GCM with the tagLength ${tagLength}`);
-    return gcm(secret, bytesOf(iv), additionalData && bytesOf(additionalData));
-  },
-};
-const DERIVATIONS: Record<string, Operation<Uint8Array>> = {
-  HKDF: (secret, { hash, salt, info }, size) =>
-    hkdf(select(HASHES, hash), secret, bytesOf(salt), bytesOf(info), size),
-  PBKDF2: (secret, { hash, salt, iterations }, size) =>
-    pbkdf2(select(HASHES, hash), secret, bytesOf(salt), { c: iterations, dkLen: size }),
-};
-const WITH_KEYS = { ...SIGNATURES, ...CIPHERS, ...DERIVATIONS };
-
-const bufferOf = (bytes: Uint8Array) => bytes.slice().buffer;
-
-/** The bytes of each secret key, and the function `verify` of each public one. */
-const secrets = new WeakMap<CryptoKey, Uint8Array | Verify>();
-
-export class CryptoKey {
-  declare readonly type: KeyType;
-  declare readonly algorithm: KeyDescription;
-  declare readonly extractable: boolean;
-  declare readonly usages: KeyUsage[];
-
-  get [Symbol.toStringTag]() {
-    return "CryptoKey";
-  }
+/** Returns the slots of a key that has this usage and algorithm. */
+function keyFor(usage: KeyUsage, { name }: Params, key: unknown): Slots {
+  const slots = slotsOf(key);
+  if (slots.algorithm.name === name && slots.usages.includes(usage)) return slots;
+  throw accessError(`the key does not allow ${usage} with ${name}`);
 }
 
-function newKey(
-  secret: Uint8Array,
-  parameters: AlgorithmParams,
-  extractable: boolean,
-  usages: KeyUsage[],
-): CryptoKey {
-  const name = nameOf(parameters);
-  const length = secret.length * 8;
-  const algorithm: KeyDescription = name in DERIVATIONS ? { name } : { name, length };
-  if (name === "HMAC") {
-    algorithm.hash = select(HASHES, parameters.hash) && { name: nameOf(parameters.hash) };
-  }
-  const isValid =
-    name === "HMAC"
-      ? length > 0 && length === (parameters.length ?? length)
-      : name in DERIVATIONS || [128, 192, 256].includes(length);
-  if (!isValid) {
-    throw new DOMException(`this key for ${name} cannot have ${length} bits`, "DataError");
-  }
-  return keyOf("secret", secret, algorithm, extractable, usages);
+/** AES-KW takes only whole blocks of 8 bytes, so the standard allows spaces after the JSON. */
+function encodeJwk(jwk: JsonWebKey, { name }: Params): Uint8Array {
+  const json = JSON.stringify(jwk);
+  const padded = name === "AES-KW" ? json.padEnd(Math.ceil(json.length / 8) * 8) : json;
+  return new TextEncoder().encode(padded);
 }
 
-function keyOf(
-  type: KeyType,
-  secret: Uint8Array | Verify,
-  algorithm: KeyDescription,
-  extractable: boolean,
-  usages: KeyUsage[],
-): CryptoKey {
-  const key = Object.freeze(
-    Object.assign(new CryptoKey(), { type, algorithm, extractable, usages: [...usages] }),
-  );
-  secrets.set(key, secret);
-  return key;
-}
-
-function secretFor<Secret extends Uint8Array | Verify = Uint8Array>(
-  usage: KeyUsage,
-  key: CryptoKey,
-  algorithm: Named,
-): Secret {
-  if (nameOf(key.algorithm) === nameOf(algorithm) && key.usages.includes(usage)) {
-    return secrets.get(key) as Secret;
-  }
-  throw new DOMException(
-    `the key does not allow ${usage} with ${nameOf(algorithm)}`,
-    "InvalidAccessError",
-  );
-}
-
-function keyBits(algorithm: AlgorithmParams): number {
-  select(WITH_KEYS, algorithm);
-  return algorithm.length ?? select(HASHES, algorithm.hash).blockLen * 8;
-}
-
-function crypt(
-  usage: "encrypt" | "decrypt",
-  algorithm: AlgorithmParams,
-  key: CryptoKey,
-  data: ByteSource,
-) {
-  const cipher = select(CIPHERS, algorithm)(
-    secretFor(usage, key, algorithm),
-    algorithm,
-    data.byteLength,
-  );
+function decodeJwk(bytes: Uint8Array): JsonWebKey {
   try {
-    return bufferOf(cipher[usage](bytesOf(data)));
-  } catch (error) {
-    throw new DOMException((error as Error).message, "OperationError");
+    return JSON.parse(new TextDecoder().decode(bytes));
+  } catch {
+    throw dataError("the unwrapped key is not JSON");
   }
 }
-
-const sign = (usage: KeyUsage, algorithm: Named, key: CryptoKey, data: ByteSource) =>
-  select(SIGNATURES, algorithm)(secretFor(usage, key, algorithm), key.algorithm, data);
-const derive = (usage: KeyUsage, algorithm: AlgorithmParams, key: CryptoKey, bits: number) =>
-  select(DERIVATIONS, algorithm)(secretFor(usage, key, algorithm), algorithm, bits / 8);
 
 export class SubtleCrypto {
-  async digest(algorithm: Named, data: ByteSource) {
-    return bufferOf(select(HASHES, algorithm)(bytesOf(data)));
+  async digest(algorithm: unknown, data: unknown) {
+    return digest(nameIn(HASHES, algorithm), bytesOf(data)).buffer;
   }
 
-  async generateKey(algorithm: AlgorithmParams, extractable: boolean, usages: KeyUsage[]) {
-    return newKey(
-      crypto.getRandomValues(new Uint8Array(keyBits(algorithm) / 8)),
-      algorithm,
-      extractable,
-      usages,
-    );
+  async generateKey(algorithm: unknown, extractable: boolean, usages: KeyUsage[]) {
+    return generateKey(normalize(algorithm, "generate"), rightsOf(extractable, usages));
   }
 
   async importKey(
     format: KeyFormat,
-    data: KeyData,
-    algorithm: AlgorithmParams,
+    data: unknown,
+    algorithm: unknown,
     extractable: boolean,
     usages: KeyUsage[],
   ) {
-    const jwk = data as JsonWebKey;
-    if (format === "pkcs8" || jwk.d) {
-      throw notAvailable(`a private key for ${nameOf(algorithm)} in crypto.subtle`);
-    }
-    const imported = PUBLIC_KEYS[nameOf(algorithm)]?.(format, data, algorithm);
-    if (imported) return keyOf("public", imported.verify, imported.algorithm, extractable, usages);
-    select(WITH_KEYS, algorithm);
-    if (format !== "raw" && format !== "jwk") throw notAvailable(`the key format ${format}`);
-    if (format === "jwk" && jwk.kty !== "oct") {
-      throw new DOMException("the `kty` of a secret key is `oct`", "DataError");
-    }
-    return newKey(
-      format === "raw" ? bytesOf(data).slice() : Uint8Array.fromBase64(jwk.k!, BASE64URL),
-      algorithm,
-      extractable,
-      usages,
-    );
+    return importKey(format, data, normalize(algorithm, "import"), rightsOf(extractable, usages));
   }
 
-  async exportKey(format: KeyFormat, key: CryptoKey) {
-    select(WITH_KEYS, key.algorithm);
-    if (!key.extractable) {
-      throw new DOMException("the key is not extractable", "InvalidAccessError");
-    }
-    if (format === "raw") return bufferOf(secrets.get(key) as Uint8Array);
-    if (format !== "jwk") throw notAvailable(`the key format ${format}`);
-    const { name, hash, length } = key.algorithm;
-    const alg = hash ? hash.name.replace("SHA-", "HS") : name.replace("AES-", `A${length}`);
-    return {
-      kty: "oct",
-      k: (secrets.get(key) as Uint8Array).toBase64(BASE64URL),
-      alg,
-      ext: true,
-      key_ops: [...key.usages],
-    };
+  async exportKey(format: KeyFormat, key: unknown) {
+    const exported = exportKey(format, slotsOf(key));
+    return exported instanceof Uint8Array ? exported.buffer : exported;
   }
 
-  async sign(algorithm: AlgorithmParams, key: CryptoKey, data: ByteSource) {
-    return bufferOf(sign("sign", algorithm, key, data));
+  async sign(algorithm: unknown, key: unknown, data: unknown) {
+    const params = normalize(algorithm, "sign");
+    return sign(params, keyFor("sign", params, key), bytesOf(data)).buffer;
   }
 
-  async verify(
-    algorithm: AlgorithmParams,
-    key: CryptoKey,
-    signature: ByteSource,
-    data: ByteSource,
-  ) {
-    if (key.type === "public") {
-      return secretFor<Verify>("verify", key, algorithm)(
-        bytesOf(signature),
-        bytesOf(data),
-        algorithm,
-      );
-    }
-    return equalBytes(sign("verify", algorithm, key, data), bytesOf(signature));
+  async verify(algorithm: unknown, key: unknown, signature: unknown, data: unknown) {
+    const params = normalize(algorithm, "sign");
+    return verify(params, keyFor("verify", params, key), bytesOf(signature), bytesOf(data));
   }
 
-  async encrypt(algorithm: AlgorithmParams, key: CryptoKey, data: ByteSource) {
-    return crypt("encrypt", algorithm, key, data);
+  async encrypt(algorithm: unknown, key: unknown, data: unknown) {
+    const params = normalize(algorithm, "encrypt");
+    return encrypt(params, keyFor("encrypt", params, key), bytesOf(data)).buffer;
   }
 
-  async decrypt(algorithm: AlgorithmParams, key: CryptoKey, data: ByteSource) {
-    return crypt("decrypt", algorithm, key, data);
+  async decrypt(algorithm: unknown, key: unknown, data: unknown) {
+    const params = normalize(algorithm, "encrypt");
+    return decrypt(params, keyFor("decrypt", params, key), bytesOf(data)).buffer;
   }
 
-  async deriveBits(algorithm: AlgorithmParams, key: CryptoKey, bits: number) {
-    return bufferOf(derive("deriveBits", algorithm, key, bits));
+  async deriveBits(algorithm: unknown, key: unknown, length: unknown = null) {
+    const params = normalize(algorithm, "derive");
+    const bits = length === null ? null : unsigned(32)(length, "length");
+    return derive(params, keyFor("deriveBits", params, key), bits).buffer;
   }
 
   async deriveKey(
-    algorithm: AlgorithmParams,
-    key: CryptoKey,
-    derived: AlgorithmParams,
+    algorithm: unknown,
+    key: unknown,
+    keyAlgorithm: unknown,
     extractable: boolean,
     usages: KeyUsage[],
   ) {
-    return newKey(
-      derive("deriveKey", algorithm, key, keyBits(derived)),
-      derived,
-      extractable,
-      usages,
-    );
+    const params = normalize(algorithm, "derive");
+    const keyParams = normalize(keyAlgorithm, "length");
+    const secret = derive(params, keyFor("deriveKey", params, key), secretBits(keyParams));
+    return importKey("raw", secret, keyParams, rightsOf(extractable, usages));
   }
 
-  async wrapKey() {
-    throw notAvailable("crypto.subtle.wrapKey");
+  async wrapKey(format: KeyFormat, key: unknown, wrappingKey: unknown, algorithm: unknown) {
+    const params = normalize(algorithm, "wrap", "encrypt");
+    const wrapping = keyFor("wrapKey", params, wrappingKey);
+    const exported = exportKey(format, slotsOf(key));
+    const bytes = exported instanceof Uint8Array ? exported : encodeJwk(exported, params);
+    return encrypt(params, wrapping, bytes).buffer;
   }
 
-  async unwrapKey() {
-    throw notAvailable("crypto.subtle.unwrapKey");
+  async unwrapKey(
+    format: KeyFormat,
+    wrapped: unknown,
+    wrappingKey: unknown,
+    algorithm: unknown,
+    keyAlgorithm: unknown,
+    extractable: boolean,
+    usages: KeyUsage[],
+  ) {
+    const params = normalize(algorithm, "wrap", "encrypt");
+    const keyParams = normalize(keyAlgorithm, "import");
+    const bytes = decrypt(params, keyFor("unwrapKey", params, wrappingKey), bytesOf(wrapped));
+    const data = format === "jwk" ? decodeJwk(bytes) : bytes;
+    return importKey(format, data, keyParams, rightsOf(extractable, usages));
+  }
+
+  get [Symbol.toStringTag]() {
+    return "SubtleCrypto";
   }
 }
 

@@ -1,5 +1,7 @@
 // One case for each package of the table in docs/build/npm-packages.md. It gets the origin of a
 // server.
+import { generateKeyPairSync } from "node:crypto";
+
 import { createOpenAI } from "@ai-sdk/openai";
 import { generateText, streamText } from "ai";
 import Ajv from "ajv";
@@ -9,7 +11,7 @@ import createDebug from "debug";
 import Decimal from "decimal.js";
 import { XMLParser } from "fast-xml-parser";
 import iconv from "iconv-lite";
-import { jwtVerify, SignJWT } from "jose";
+import { EncryptJWT, importPKCS8, importSPKI, jwtDecrypt, jwtVerify, SignJWT } from "jose";
 import * as yaml from "js-yaml";
 import jwt from "jsonwebtoken";
 import _ from "lodash";
@@ -29,6 +31,15 @@ import { z } from "zod";
 
 const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 const bytes = (text) => new TextEncoder().encode(text);
+
+/** Returns a new key pair in PEM for an algorithm of RFC 7518. */
+const keysFor = (algorithm) =>
+  generateKeyPairSync(algorithm.startsWith("E") ? "ec" : "rsa", {
+    modulusLength: 2048,
+    namedCurve: "P-256",
+    publicKeyEncoding: { type: "spki", format: "pem" },
+    privateKeyEncoding: { type: "pkcs8", format: "pem" },
+  });
 
 export const cases = {
   semver: () => semver.maxSatisfying(["1.2.3", "1.10.0", "2.0.0"], "^1.2"),
@@ -108,7 +119,17 @@ export const cases = {
     const token = await new SignJWT({ sub: "ann" })
       .setProtectedHeader({ alg: "HS256" })
       .sign(bytes("secret"));
+    const { privateKey, publicKey } = keysFor("ES256");
+    const signed = await new SignJWT({ sub: "bob" })
+      .setProtectedHeader({ alg: "ES256" })
+      .sign(await importPKCS8(privateKey, "ES256"));
+    const alg = "ECDH-ES+A256KW";
+    const sealed = await new EncryptJWT({ sub: "eve" })
+      .setProtectedHeader({ alg, enc: "A256GCM" })
+      .encrypt(await importSPKI(publicKey, alg));
     return [
+      await jwtVerify(signed, await importSPKI(publicKey, "ES256")),
+      (await jwtDecrypt(sealed, await importPKCS8(privateKey, alg))).payload,
       token,
       await jwtVerify(token, bytes("secret")),
       await jwtVerify(token, bytes("other")).catch(({ code }) => code),
@@ -116,7 +137,17 @@ export const cases = {
   },
   jsonwebtoken() {
     const token = jwt.sign({ sub: "ann", iat: 1 }, "secret");
-    return [token, jwt.verify(token, "secret"), _.attempt(jwt.verify, token, "other").message];
+    const withPairs = ["RS256", "ES256"].map((algorithm) => {
+      const { privateKey, publicKey } = keysFor(algorithm);
+      const signed = jwt.sign({ sub: "bob", iat: 1 }, privateKey, { algorithm });
+      return [jwt.verify(signed, publicKey), _.attempt(jwt.verify, token, publicKey).message];
+    });
+    return [
+      withPairs,
+      token,
+      jwt.verify(token, "secret"),
+      _.attempt(jwt.verify, token, "other").message,
+    ];
   },
   async openai(api) {
     const { completions } = new OpenAI({ apiKey: "key", baseURL: `${api}/v1` }).chat;

@@ -1,6 +1,7 @@
-import { createSecretKey, createSign } from "node:crypto";
+import { createDiffieHellman, createHmac, createSecretKey } from "node:crypto";
 import { context, MethodError, remote } from "oprc-sdk";
 
+import { outcomesOf } from "./crypto_cases.js";
 import { cases } from "./platform_cases.js";
 
 async function greet(user?: { name: string }) {
@@ -22,8 +23,9 @@ const failures: Record<string, () => unknown> = {
   timer: () => new Promise(() => setTimeout(() => JSON.parse("{"))), // line: timer
   denied: async () => await fetch("http://127.0.0.1:1/?secret"), // line: denied
   refused: () => Promise.reject(new MethodError("no")),
-  algorithm: () => crypto.subtle.generateKey({ name: "X25519" }, true, []),
-  node: () => createSign("sha256"),
+  algorithm: () => crypto.subtle.generateKey({ name: "X448" }, true, []),
+  node: () => createDiffieHellman(2048),
+  publicKeyForHmac: () => createHmac("sha256", "-----BEGIN RSA PUBLIC KEY-----"),
   publicKeyAsSecret: () => createSecretKey("-----BEGIN PUBLIC KEY-----"),
   locale: () => (1).toLocaleString(["fr", "FR"].join("-")),
   zone: () => new Date().toLocaleString("en-US", { timeZone: "Mars/Olympus" }),
@@ -34,6 +36,10 @@ export default class Cases {
 
   async run(name: string, origins: string[]): Promise<string> {
     return JSON.stringify(await cases[name](...origins));
+  }
+
+  async cryptography(name: string, inputs: string): Promise<string> {
+    return outcomesOf(name, inputs);
   }
 
   async fail(name: string): Promise<void> {

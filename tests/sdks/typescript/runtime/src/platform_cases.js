@@ -181,34 +181,6 @@ export const cases = {
     }
     return results;
   },
-  async "public keys"(api) {
-    const results = { Ed25519: [], ECDSA: [], "RSASSA-PKCS1-v1_5": [] };
-    for (const { algorithm, jwk, spki, signature } of await json(`${api}/signatures`)) {
-      for (const [keyFormat, data, text] of [
-        ["jwk", jwk, "signed"],
-        ["spki", Buffer.from(spki), "signed"],
-        ["jwk", jwk, "forged"],
-      ]) {
-        const key = await crypto.subtle.importKey(keyFormat, data, algorithm, false, ["verify"]);
-        results[key.algorithm.name].push(
-          await crypto.subtle.verify(algorithm, key, Buffer.from(signature), bytes(text)),
-        );
-      }
-      for (const other of [
-        { use: "enc" },
-        { key_ops: ["encrypt"] },
-        { kty: "oct" },
-        jwk.crv ? { crv: "X25519" } : { alg: "RS1" },
-      ]) {
-        results[algorithm.name].push(
-          await errorOf(() =>
-            crypto.subtle.importKey("jwk", { ...jwk, ...other }, algorithm, false, ["verify"]),
-          ),
-        );
-      }
-    }
-    return results;
-  },
   async "request bodies"(api) {
     const bodies = [
       "ü",

@@ -3,6 +3,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
 
 import { cases } from "../src/platform_cases.js";
+import { testCryptography } from "./cryptography.js";
 import { build, deploy, startApi } from "./support.js";
 
 const origins = [await startApi(), await startApi()];
@@ -17,6 +18,8 @@ for (const [name, run] of Object.entries(cases)) {
     );
   });
 }
+
+testCryptography(server);
 
 const lines = readFileSync("src/platform.ts", "utf8").split("\n");
 const at = (name) =>
@@ -33,9 +36,10 @@ for (const [name, message] of Object.entries({
   timer: `SyntaxError.*${at("timer")}`,
   denied: `fetch http://127.0.0.1:1: HTTP-request-denied.*${at("denied")}`,
   refused: "function-error",
-  algorithm: "X25519 of crypto.subtle is not available",
-  node: "node:crypto.createSign is not available",
-  publicKeyAsSecret: "a public or private key in node:crypto is not available",
+  algorithm: "X448 is not available in crypto.subtle",
+  node: "node:crypto.createDiffieHellman is not available",
+  publicKeyAsSecret: "a public key cannot be a secret",
+  publicKeyForHmac: "a public key cannot be a secret",
   locale: "the locale fr-FR is not in the component",
   zone: "RangeError",
 })) {
@@ -77,6 +81,10 @@ for (const [code, message] of [
     'import { config } from "oprc-sdk"; const value = config("A");',
     /^error: use config\(\) in a method.*small.ts:1\)\n$/,
   ],
+  [
+    'import { hash } from "node:crypto"; const value = hash("sha1", "a");',
+    /use hashes, .* in a method.*small.ts:1/,
+  ],
   ["const value = Math.random();", /use Math.random\(\) in a method.*small.ts:1/],
   ['const value = () => new WebSocket("ws://a");', /uses WebSocket, which is not available/],
   ['import value from "node:fs";', /small.ts imports node:fs, which is not available/],
@@ -88,5 +96,6 @@ test("a class without promises needs no WASI 0.3, and stays small", async () => 
   await buildWith('const value = "async fetch of a URL";');
   const component = readFileSync("target/small.wasm");
   assert.ok(!component.includes("@0.3.0"));
+  assert.ok(!component.includes("oprc:primitives"));
   assert.ok(component.length < 2_500_000, `${component.length} bytes`);
 });

@@ -30,40 +30,10 @@ export async function deploy(name, ...origins) {
   return TestServer.start(folder);
 }
 
-const SIGNERS = [
-  ...[256, 384, 512].map((bits) => ({
-    name: "RSASSA-PKCS1-v1_5",
-    hash: `SHA-${bits}`,
-    modulusLength: 2048,
-  })),
-  ...[256, 384].map((bits) => ({ name: "ECDSA", hash: `SHA-${bits}`, namedCurve: `P-${bits}` })),
-  { name: "Ed25519" },
-];
-
-/** Signs the text "signed" with a new key. */
-async function signature(algorithm) {
-  const { subtle } = crypto;
-  const { privateKey, publicKey } = await subtle.generateKey(
-    { ...algorithm, publicExponent: Uint8Array.of(1, 0, 1) },
-    true,
-    ["sign", "verify"],
-  );
-  const [jwk, spki] = await Promise.all(
-    ["jwk", "spki"].map((format) => subtle.exportKey(format, publicKey)),
-  );
-  return {
-    algorithm,
-    jwk,
-    spki: Buffer.from(spki),
-    signature: Buffer.from(await subtle.sign(algorithm, privateKey, Buffer.from("signed"))),
-  };
-}
-
 /** Starts an HTTP server for the cases, and returns its origin. */
 export async function startApi() {
   /** The response of the last request to `/held`, and a promise for the end of its connection. */
   let held, closed;
-  let signatures;
   const server = createServer(async (request, response) => {
     const { pathname, searchParams } = new URL(request.url, "http://api");
     const body = await text(request);
@@ -81,7 +51,6 @@ export async function startApi() {
           .end(),
       "/gzip": () => response.setHeader("content-encoding", "gzip").end(gzipSync("packed")),
       "/broken": () => response.write("begun", () => sleep(50).then(() => response.destroy())),
-      "/signatures": async () => json(await (signatures ??= Promise.all(SIGNERS.map(signature)))),
       "/silent"() {},
       "/held"() {
         [held, closed] = [response, once(response, "close")];

@@ -17,6 +17,7 @@ import {
   type Plugin,
   type SourceMap,
 } from "rolldown";
+import { ResolverFactory } from "rolldown/experimental";
 
 import { BLOCK_LINES, type SourceTable } from "../src/runtime/stack.js";
 import { inserted, instrumented } from "./instrument.js";
@@ -40,6 +41,11 @@ interface PassOptions {
   classes: ValueClass[];
   /** The code of the modules that run before `entry`. */
   prelude: string[];
+  /**
+   * The packages whose variant for workers needs the sockets of Cloudflare. A pass adds those that
+   * it finds, and later passes take their variant for Node.js.
+   */
+  nodePackages: Set<string>;
   usesPromises?: boolean;
   /** Undefined if the project has no workflows. */
   stepTypes?: StepTypes;
@@ -54,6 +60,9 @@ const GENERATED = join(SDK_SOURCE, "generated") + sep;
 const ENTRY = resolve("oprc-entry.js");
 /** These variants for browsers rely on the `TextDecoder` that their package is to provide here. */
 const NEEDS_BROWSER = /@exodus.bytes.*\.browser\.js$/;
+const FINISH_TOP_LEVEL = `
+  import { finishTopLevel } from ${JSON.stringify(sdkModule("runtime/top_level"))};
+  await finishTopLevel();`;
 
 const isSdk = (path: string) => path.startsWith(SDK_SOURCE) || path === ENTRY || !isAbsolute(path);
 const isOwn = (path: string) => !isSdk(path) && !path.includes(`${sep}node_modules${sep}`);
@@ -61,6 +70,17 @@ const shown = (path: string) =>
   relative(".", path)
     .replaceAll(sep, "/")
     .replace(/^.*?(?=node_modules\/)/, "");
+
+/** The name of the package that a path or an import belongs to. */
+function packageOf(path: string): string {
+  const parts = path.replaceAll(sep, "/").split("node_modules/").at(-1)!.split("/");
+  return parts.slice(0, parts[0].startsWith("@") ? 2 : 1).join("/");
+}
+
+function resolveAsNode(id: string, importer: string, kind: string): string | undefined {
+  const conditionNames = ["node", kind === "require-call" ? "require" : "import"];
+  return new ResolverFactory({ conditionNames }).sync(dirname(importer), id).path;
+}
 
 /** Makes the classes of stored values known to the SDK. Their modules need not export them. */
 function withRegistrations(code: string, id: string, classes: ValueClass[]): string {
@@ -76,7 +96,9 @@ function withRegistrations(code: string, id: string, classes: ValueClass[]): str
   ].join("\n");
 }
 
-function plugin({ entry, classes, prelude, usesPromises, stepTypes }: PassOptions): Plugin {
+function plugin(options: PassOptions): Plugin {
+  const { entry, classes, prelude, nodePackages, usesPromises, stepTypes } = options;
+  const knownNodePackages = new Set(nodePackages);
   const generated = new Map(prelude.map((code, index) => [`${GENERATED}${index}.js`, code]));
   const first = [sdkModule("runtime/globals"), "oprc-sdk:mode", ...generated.keys()];
   generated.set(
@@ -100,6 +122,12 @@ function plugin({ entry, classes, prelude, usesPromises, stepTypes }: PassOption
         // its variant for browsers only passes the globals on
         if (id === "formdata-node" && isSdk(importer)) {
           return fileURLToPath(import.meta.resolve(id));
+        }
+        if (knownNodePackages.has(packageOf(id))) return resolveAsNode(id, importer, kind);
+        const needsCloudflare = id === "cloudflare:sockets" && !isOwn(importer);
+        if (needsCloudflare && !knownNodePackages.has(packageOf(importer))) {
+          nodePackages.add(packageOf(importer));
+          return { id, external: true };
         }
         if (FETCH_PACKAGES.includes(id)) return generate("fetch.cjs", FETCH_MODULE);
         const name = id.replace(/^node:/, "").replace(/^process\/$/, "process");
@@ -166,6 +194,9 @@ async function pass(options: PassOptions, sourcemap: "hidden" | false): Promise<
       codeSplitting: false,
       comments: false,
       keepNames: true,
+      // It would move the loading of a package into the line that uses it, and the package's reads
+      // of `process.env` would count as the project's own.
+      minify: sourcemap ? false : "dce-only",
       sourcemap,
     });
     return output[0];
@@ -215,7 +246,10 @@ function sourceTable({ sources, mappings }: SourceMap): SourceTable {
 
 /** Returns the `code` of the bundle, its source `table`, and whether it `usesPromises`. */
 export async function bundle(entry: string, classes: ValueClass[], stepTypes?: StepTypes) {
-  const draft = Object.entries((await pass({ entry, classes, prelude: [] }, false)).modules);
+  const options = { entry, classes, prelude: [], nodePackages: new Set<string>() };
+  let first = await pass(options, false);
+  if (options.nodePackages.size > 0) first = await pass(options, false);
+  const draft = Object.entries(first.modules);
   const codeOf = (isWanted: (id: string) => boolean) =>
     draft.flatMap(([id, { code }]) => (isWanted(id) ? code : [])).join(";\n");
   // the modules of the SDK import what they need
@@ -225,13 +259,17 @@ export async function bundle(entry: string, classes: ValueClass[], stepTypes?: S
   const words = wordsOf(code);
   // the SDK runs a workflow with promises, also one that is not `async`
   if (stepTypes) words.add("Promise");
+  if (first.imports.some((name) => name.startsWith("wasi:sockets/"))) {
+    words.add("Promise");
+    options.entry += FINISH_TOP_LEVEL;
+  }
   const { modules, usesPromises } = globalsFor(words);
   const prelude = modules.map(
     (path) =>
       `import * as globals from ${JSON.stringify(path)}; Object.assign(globalThis, globals);`,
   );
   prelude.push(...intlModules(code, codeOf(isOwn)));
-  const chunk = await pass({ entry, classes, prelude, usesPromises, stepTypes }, "hidden");
+  const chunk = await pass({ ...options, prelude, usesPromises, stepTypes }, "hidden");
   const table = sourceTable(chunk.map!);
   return {
     code: `${chunk.code}\nfunction oprcSourceTable$() { return ${JSON.stringify(table)}; }`,

@@ -20,6 +20,19 @@ import type { ValueClass } from "./schema.js";
 import type { StepTypes } from "./steps.js";
 import { withTypesInInterface } from "./world_types.js";
 
+/** The files of the SDK's folder `wit` with packages that its worlds import. */
+const PACKAGES = [
+  "cli",
+  "clocks",
+  "config",
+  "http",
+  "io",
+  "net",
+  "primitives",
+  "random",
+  "sockets",
+];
+
 interface ComponentOptions {
   /** The text of the module with the exports. */
   entry: string;
@@ -54,7 +67,7 @@ function hasPackage(wit: string, sdkFile: string): boolean {
  */
 function assembleWit(wit: string, folder: string, usesPromises: boolean): void {
   const packages = join(folder, "deps");
-  for (const name of ["cli", "clocks", "config", "http", "io", "primitives", "random"]) {
+  for (const name of PACKAGES) {
     const file = join(SDK_WIT, `${name}.wit`);
     if (!hasPackage(wit, file)) cpSync(file, join(packages, `oprc-sdk-${name}.wit`));
   }

@@ -109,10 +109,16 @@ const own = (name: string): string => `require(${JSON.stringify(sdkModule(name))
 const NODE_MODULES: Record<string, string> = {
   assert: 'require("assert/build/assert.js")',
   "assert/strict": 'require("node:assert").strict',
+  async_hooks: '{ AsyncResource: require("unenv/node/async_hooks").AsyncResource }',
   buffer: `{ ...require("buffer/index.js"), ...${own("node/buffer")}, atob, btoa }`,
   console: "console",
   crypto: `${own("node/crypto")}.default`,
+  diagnostics_channel: `{ ...${own("node/diagnostics_channel")} }`,
+  dns: `${own("node/net/dns")}.default`,
+  "dns/promises": 'require("node:dns").promises',
   events: 'require("events/events.js")',
+  net: `${own("node/net/net")}.default`,
+  os: `${own("node/os")}.default`,
   path: 'require("path-browserify")',
   "path/posix": 'require("path-browserify")',
   perf_hooks: "{ performance }",
@@ -124,6 +130,7 @@ const NODE_MODULES: Record<string, string> = {
   string_decoder: 'require("string_decoder/lib/string_decoder.js")',
   timers: "{ setTimeout, setInterval, setImmediate, clearTimeout, clearInterval, clearImmediate }",
   "timers/promises": `{ ...${own("node/timers_promises")} }`,
+  tls: `${own("node/net/tls")}.default`,
   tty: "{ isatty: () => false }",
   url: 'require("unenv/node/url").default',
   util: `${own("node/util")}.default`,
@@ -150,6 +157,6 @@ export function nodeModule(name: string): string {
   const objects = names(({ value, get }) => get !== undefined || typeof value === "object");
   // packages look at the members of these two to find out where they run
   if (name === "process" || name === "console") return `module.exports = ${NODE_MODULES[name]};`;
-  const module = NODE_MODULES[name] ?? (name === "os" ? '{ EOL: "\\n" }' : "{}");
+  const module = NODE_MODULES[name] ?? "{}";
   return `module.exports = ${own("runtime/missing")}.completed("node:${name}", ${module}, ${functions}, ${objects});`;
 }

@@ -47,14 +47,21 @@ export function setHost(interfaces: ProvidedImports): void {
  * The build runs the top level of all modules, and each instance starts from a snapshot of the
  * result.
  */
-export const phase = { isBuild: false, isWorkflow: false };
+export const phase: {
+  isBuild: boolean;
+  isWorkflow: boolean;
+  /** The first error of `requireCall`, which a package may have caught. */
+  refusal?: Error;
+} = { isBuild: false, isWorkflow: false };
 
 /** Throws during the build, because `what` needs a call. */
 export function requireCall(what: string): void {
   if (phase.isBuild) {
-    throw new Error(
+    const error = new Error(
       `use ${what} in a method: the top level of a module runs only once, during the build`,
     );
+    phase.refusal ??= error;
+    throw error;
   }
 }
 

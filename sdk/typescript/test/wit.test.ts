@@ -22,5 +22,6 @@ test("the SDK has the package oprc:odgm of the repository", () => {
       .split("\n")
       .filter((line) => !/^\s*(\/\/|$)/.test(line));
   assert.deepEqual(lines("../wit/odgm.wit"), lines("../../../wit/odgm.wit"));
+  assert.deepEqual(lines("../wit/net.wit"), lines("../../../wit/net/net.wit"));
   assert.deepEqual(lines("../wit/primitives.wit"), lines("../../../wit/primitives/primitives.wit"));
 });

@@ -13,7 +13,11 @@ import { currentFrames } from "../runtime/stack.js";
 function configuration(): Map<string, string> {
   noteAccess("process.env");
   if (!phase.isBuild) return new Map(host("config").getAll());
-  if (currentFrames().some(({ isOwn }) => isOwn)) requireCall("process.env");
+
+  const frames = currentFrames();
+  if (frames.some(({ isOwn }) => isOwn)) {
+    requireCall(frames[0].isOwn ? "process.env" : `${frames[0].file}, which reads process.env,`);
+  }
   return new Map();
 }
 
@@ -52,6 +56,7 @@ export const process: Members = {
   version: "",
   versions: {},
   cwd: () => "/",
+  uptime: () => performance.now() / 1000,
   emitWarning: (warning: unknown) => console.warn(warning),
   exit: missing("process.exit"),
   nextTick: (callback: (...args: unknown[]) => void, ...args: unknown[]) =>

@@ -131,7 +131,8 @@ declare namespace wit {
   }
 
   interface ByteWriter {
-    write(bytes: Uint8Array): Promise<unknown>;
+    write(bytes: Uint8Array): Promise<number>;
+    cancelWrite(): void;
     drop(): void;
   }
 

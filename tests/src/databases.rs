@@ -2,7 +2,7 @@
 //! installs.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 
@@ -21,7 +21,7 @@ pub struct Databases {
     /// The issuer of the servers' certificate for `localhost` and 127.0.0.1, in PEM.
     pub authority: String,
     _process: Process,
-    _folder: TempDir,
+    folder: TempDir,
 }
 
 impl Databases {
@@ -67,7 +67,7 @@ impl Databases {
             redis_tls_port,
             authority: fs::read_to_string(folder.path().join("ca.pem")).unwrap(),
             _process: process,
-            _folder: folder,
+            folder,
         }
     }
 
@@ -75,6 +75,11 @@ impl Databases {
     pub fn allow_tcp(&self) -> String {
         let ports = [self.postgres_port, self.redis_port, self.redis_tls_port];
         format!("tcp = {:?}", ports.map(|port| format!("localhost:{port}")))
+    }
+
+    /// The folder with `ca.pem`, and with the servers' `server.pem` and `server.key`.
+    pub fn certificates(&self) -> &Path {
+        self.folder.path()
     }
 
     pub fn postgres_url(&self) -> String {

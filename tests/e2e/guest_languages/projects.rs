@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 
 use bytes::Bytes;
 use oprc_tests::guests::{self, Project};
-use oprc_tests::{oprc, require_program, root};
+use oprc_tests::{Databases, oprc, require_program, root};
 
 pub(super) const NODE_VERSION_CHECK: &str = "const [major, minor] = process.versions.node.split('.').map(Number); \
                                   process.exit(major > 20 || (major === 20 && minor >= 19) ? 0 : 1)";
@@ -212,13 +212,18 @@ fn python_classes_need_no_wit() {
     shell(folder.path(), &commands);
 }
 
-#[test]
-#[ignore = "needs Node.js"]
-fn web_platform_and_npm_packages_work_as_in_node() {
+#[tokio::test]
+#[ignore = "needs Node.js, PostgreSQL and Redis"]
+async fn web_platform_and_npm_packages_work_as_in_node() {
     require_program("node", &["-e", NODE_VERSION_CHECK]);
+    let databases = Databases::start().await;
     let commands = format!(
-        "npm ci && OPRC_BINARY={} npm test && rm -r node_modules target",
-        oprc().display()
+        "npm ci && OPRC_BINARY={} POSTGRES_URL={} REDIS_URL={} CERTIFICATES={} npm test && \
+         rm -r node_modules target",
+        oprc().display(),
+        databases.postgres_url(),
+        databases.redis_url(),
+        databases.certificates().display()
     );
     shell(&root().join("tests/sdks/typescript/runtime"), &commands);
 }

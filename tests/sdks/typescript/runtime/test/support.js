@@ -13,17 +13,19 @@ export const build = (source, component) =>
   promisify(execFile)("node_modules/.bin/oprc-sdk", ["build", source, component]);
 
 /**
- * Deploys `src/NAME.ts` as the class `Cases`, which can reach these origins. Its memory has the
- * default limit.
+ * Deploys `src/NAME.ts` as the class `Cases`, which can reach these origins and TCP addresses. Its
+ * memory has the default limit.
  */
-export async function deploy(name, ...origins) {
+export async function deploy(name, ...targets) {
+  const isOrigin = (target) => target.startsWith("http:");
   const folder = `target/${name}`;
   mkdirSync(folder, { recursive: true });
   await build(`src/${name}.ts`, `${folder}/cases.wasm`);
   const manifest = `[class]
     name = "Cases"
     component = "cases.wasm"
-    allow.http = ${JSON.stringify(origins)}
+    allow.http = ${JSON.stringify(targets.filter(isOrigin))}
+    allow.tcp = ${JSON.stringify(targets.filter((target) => !isOrigin(target)))}
     config.GREETING = "hello"
     limits = { wall_ms = 30000, cpu_ms = 5000 } # for a busy machine`;
   writeFileSync(`${folder}/oprc.toml`, manifest);

@@ -106,6 +106,11 @@ pub fn waiter() -> Bytes {
     built("tests/guests/waiter")
 }
 
+/// From `tests/guests`: uses the crates `postgres` and `redis`.
+pub fn drivers() -> Bytes {
+    built("tests/guests/drivers")
+}
+
 /// From `tests/guests`: sends and serves HTTP requests.
 pub fn web() -> Bytes {
     built("tests/guests/web")

@@ -6,6 +6,7 @@ use oprc_types::error::Code;
 use oprc_types::limits::HTTP_REQUESTS_PER_TURN_MAX;
 use serde_json::{Value, json};
 
+use super::sockets::sockets_obey_the_rules;
 use crate::durable::nested_call_crashes::dies_at;
 use crate::guest_http::incoming::at;
 use crate::guest_http::incoming_uploads::echoes_an_upload;
@@ -43,6 +44,7 @@ fn component_for_wasi_0_3_runs_with_the_same_rules() {
         echoes_an_upload(&class, "/echo").await;
         failures_of_the_handler_are_problems(&class).await;
         requests_obey_the_manifest(&class, &origin).await;
+        sockets_obey_the_rules(&server).await;
         replay_gets_the_same_inputs_in_the_same_order(&server, &class, &origin).await;
     });
 }
@@ -73,7 +75,8 @@ async fn async_function_is_one_turn(class: &Class) {
 async fn imports_are_those_of_the_class(server: &Server, class: &Class) {
     let environment = result(class, "environment", json!({})).await;
     assert_eq!(environment, json!([["UNIT", "kg"]]));
-    assert_eq!(result(class, "escape", json!({})).await, json!([0, false]));
+    let escaped = class.function("escape").send().await;
+    assert_eq!(escaped.expect(200).json(), json!([0, false]));
     let line = unique("said");
     let object = class.object("a");
     object

@@ -6,4 +6,5 @@ mod exported_resources;
 mod keyvalue;
 mod other_hosts;
 mod sandbox_isolation;
+mod sockets;
 mod wit_types;

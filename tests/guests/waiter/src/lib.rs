@@ -1,6 +1,7 @@
 //! Does what `wit/world.wit` says of each function. `http.rs` sends and serves requests.
 
 mod http;
+mod sockets;
 
 use std::cell::RefCell;
 use std::hint::black_box;
@@ -11,7 +12,6 @@ use http::Handler;
 use oprc::odgm::fields;
 use oprc::odgm::objects::{self, ObjectRef};
 use wasip3::clocks::{monotonic_clock, system_clock};
-use wasip3::sockets::types::{IpAddressFamily, TcpSocket};
 use wasip3::{cli, filesystem, random};
 use wit_bindgen::{spawn_local, yield_async};
 
@@ -69,10 +69,19 @@ impl Guest for Waiter {
 
     async fn escape() -> (u32, bool) {
         let directories = filesystem::preopens::get_directories().len() as u32;
-        (
-            directories,
-            TcpSocket::create(IpAddressFamily::Ipv4).is_ok(),
-        )
+        (directories, sockets::can_listen_or_use_udp())
+    }
+
+    async fn connect(host: String, port: u16, count: u32, keep: bool) -> Result<u32, String> {
+        for _ in 0..count {
+            let socket = sockets::connect(&host, port)
+                .await
+                .map_err(|error| error.to_string())?;
+            if keep {
+                std::mem::forget(socket);
+            }
+        }
+        Ok(count)
     }
 
     async fn leave_tasks() -> String {

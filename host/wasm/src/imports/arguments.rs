@@ -28,6 +28,10 @@ impl StoreData {
                 ),
             );
         }
+        if self.http_method.is_some() {
+            return Err(misuse(operation, "an HTTP handler has no object")
+                .hint("call a method of an object from the handler, and do it there"));
+        }
         if self.access.object().is_none() {
             let detail = format!(
                 "the function used {operation}, but no object is bound: it was called as a function"

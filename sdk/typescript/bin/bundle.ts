@@ -6,7 +6,6 @@
 import { readFileSync } from "node:fs";
 import { isBuiltin } from "node:module";
 import { dirname, isAbsolute, join, relative, resolve, sep } from "node:path";
-import { fileURLToPath } from "node:url";
 
 import { decode } from "@jridgewell/sourcemap-codec";
 import tokens from "js-tokens";
@@ -58,11 +57,23 @@ const SDK_SOURCE = dirname(sdkModule("index")) + sep;
  */
 const GENERATED = join(SDK_SOURCE, "generated") + sep;
 const ENTRY = resolve("oprc-entry.js");
-/** These variants for browsers rely on the `TextDecoder` that their package is to provide here. */
-const NEEDS_BROWSER = /@exodus.bytes.*\.browser\.js$/;
 const FINISH_TOP_LEVEL = `
   import { finishTopLevel } from ${JSON.stringify(sdkModule("runtime/top_level"))};
   await finishTopLevel();`;
+/** Modules for browsers that give way to another variant from their own package. */
+const VARIANTS: { module: RegExp; code(path: string): string }[] = [
+  {
+    // These rely on the `TextDecoder` that their package is to provide here.
+    module: /@exodus.bytes.*\.browser\.js$/,
+    code: (path) => readFileSync(path.replace(/browser\.js$/, "js"), "utf8"),
+  },
+  {
+    // It has only asynchronous functions, so `webhooks.constructEvent` would always throw.
+    module: /node_modules.stripe.esm.crypto.SubtleCryptoProvider\.js$/,
+    code: () =>
+      'export { NodeCryptoProvider as SubtleCryptoProvider } from "./NodeCryptoProvider.js";',
+  },
+];
 
 const isSdk = (path: string) => path.startsWith(SDK_SOURCE) || path === ENTRY || !isAbsolute(path);
 const isOwn = (path: string) => !isSdk(path) && !path.includes(`${sep}node_modules${sep}`);
@@ -119,10 +130,6 @@ function plugin(options: PassOptions): Plugin {
           return sdkModule(usesPromises ? "runtime/with_promises" : "runtime/without_promises");
         }
         if (/^(oprc|wasi):/.test(id)) return { id, external: true };
-        // its variant for browsers only passes the globals on
-        if (id === "formdata-node" && isSdk(importer)) {
-          return fileURLToPath(import.meta.resolve(id));
-        }
         if (knownNodePackages.has(packageOf(id))) return resolveAsNode(id, importer, kind);
         const needsCloudflare = id === "cloudflare:sockets" && !isOwn(importer);
         if (needsCloudflare && !knownNodePackages.has(packageOf(importer))) {
@@ -151,11 +158,9 @@ function plugin(options: PassOptions): Plugin {
       },
     },
     load: {
-      filter: { id: [/generated|oprc-entry/, NEEDS_BROWSER] },
+      filter: { id: [/generated|oprc-entry/, ...VARIANTS.map(({ module }) => module)] },
       handler: (id) =>
-        NEEDS_BROWSER.test(id)
-          ? readFileSync(id.replace(/browser\.js$/, "js"), "utf8")
-          : generated.get(id),
+        VARIANTS.find(({ module }) => module.test(id))?.code(id) ?? generated.get(id),
     },
     transform: {
       filter: { id: { include: /\.[cm]?[jt]sx?$/, exclude: /node_modules/ } },
@@ -244,7 +249,10 @@ function sourceTable({ sources, mappings }: SourceMap): SourceTable {
   return { files, blocks };
 }
 
-/** Returns the `code` of the bundle, its source `table`, and whether it `usesPromises`. */
+/**
+ * Returns the `code` of the bundle, its source `table`, and whether it `usesPromises` and
+ * `servesHttp`.
+ */
 export async function bundle(entry: string, classes: ValueClass[], stepTypes?: StepTypes) {
   const options = { entry, classes, prelude: [], nodePackages: new Set<string>() };
   let first = await pass(options, false);
@@ -263,6 +271,8 @@ export async function bundle(entry: string, classes: ValueClass[], stepTypes?: S
     words.add("Promise");
     options.entry += FINISH_TOP_LEVEL;
   }
+  const servesHttp = draft.some(([id]) => id === sdkModule("web/handler"));
+  if (servesHttp) words.add("Request");
   const { modules, usesPromises } = globalsFor(words);
   const prelude = modules.map(
     (path) =>
@@ -275,5 +285,6 @@ export async function bundle(entry: string, classes: ValueClass[], stepTypes?: S
     code: `${chunk.code}\nfunction oprcSourceTable$() { return ${JSON.stringify(table)}; }`,
     table,
     usesPromises,
+    servesHttp,
   };
 }

@@ -99,12 +99,13 @@ export async function buildComponent({
   stepTypes,
   isDevelopment,
 }: ComponentOptions): Promise<Uint8Array> {
-  const { code, table, usesPromises } = await bundle(entry, classes, stepTypes);
+  const { code, table, usesPromises, servesHttp } = await bundle(entry, classes, stepTypes);
   const witPath = mkdtempSync(join(tmpdir(), "oprc-sdk-"));
   try {
     assembleWit(wit, witPath, usesPromises);
     writeFileSync(join(witPath, "component.wit"), worldsFor(code));
-    const world = usesPromises ? "async-component" : "component";
+    const methodsWorld = usesPromises ? "async-component" : "component";
+    const world = servesHttp ? "http-component" : methodsWorld;
     return (
       await componentize({
         witPath,

@@ -11,6 +11,7 @@ import {
   type Declared,
   type DeclaredClass,
   type DeclaredMethod,
+  type HandlerOwner,
   type MethodMarks,
   type MethodTypes,
   type ParamType,
@@ -20,6 +21,7 @@ import type { StateSchema } from "../src/state.js";
 import type { Schema } from "../src/values.js";
 import { cacheCompiledCode, createProgram, place, ts } from "./compiler.js";
 import { declaredErrors, descriptionOf, hasTag, resultDescription } from "./doc_comments.js";
+import { exportsApplication, hasHandlerTypes, isStaticHandler } from "./handlers.js";
 import {
   Deriver,
   described,
@@ -46,6 +48,7 @@ const TYPES =
  * methods.
  */
 const CALLING = ["remote", "functions", "message", "call"];
+const NO_STATE: StateSchema = { type: "object", properties: {}, $defs: {} };
 
 /**
  * Reads the classes with these `names` from the module `source`. `worldFunctions` are the exports
@@ -68,16 +71,34 @@ export function readDeclaration(
   }
 
   const reader = new Reader(program.getTypeChecker(), files);
-  const found = reader.findClasses(file, names);
+  const hasApplication = exportsApplication(program.getTypeChecker(), file);
+  const { found, absent } = reader.findClasses(file, names);
+  // The default export serves the one name that is no class, or else all classes without a handler.
+  if (absent.length > (hasApplication ? 1 : 0)) {
+    throw new Error(
+      `${relative(".", file.fileName)} exports no class ${absent.join(" or ")}\nhint: export each class that oprc.toml names`,
+    );
+  }
+  const sharedHandler = hasApplication && absent.length === 0 ? "application" : undefined;
+
   // The states come first, so that a change of a method cannot change the name under which a class
   // of values is stored.
   const states = found.map(({ name, type }) => reader.state(name, type));
   const declared = found.map(
     ({ name, exportName, type, statics }, index): [string, DeclaredClass] => {
       const methods = reader.methods(name, type, statics, worldFunctions);
-      return [name, { exportName, doc: reader.doc(type.symbol), state: states[index], methods }];
+      const handler = reader.handler(name, type, statics) ?? sharedHandler;
+      if (!handler && Object.keys(methods).length === 0) {
+        throw new Error(`the class ${name} has no public methods`);
+      }
+      const doc = reader.doc(type.symbol);
+      return [name, { exportName, doc, state: states[index], methods, handler }];
     },
   );
+  for (const name of absent) {
+    declared.push([name, { state: NO_STATE, methods: {}, handler: "application" }]);
+  }
+
   const classes = Object.fromEntries(declared);
   const callees = reader.callees((name) => Object.hasOwn(classes, name));
   const stepTypes = reader.stepTypes();
@@ -104,7 +125,7 @@ class Reader {
 
   /**
    * A name stands for the export with this name. One name can instead stand for the default export,
-   * or for the only class.
+   * or for the only class. Returns the classes that are `found`, and the names that are `absent`.
    */
   findClasses(file: TS.SourceFile, names: string[]) {
     const checker = this.#checker;
@@ -130,15 +151,25 @@ class Reader {
         ? undefined
         : (byDefault ?? (exported.length === 1 ? exported[0] : undefined));
     checkClashes("the classes", names);
-    return (names.length > 0 ? names : [defaultName]).map((name) => {
-      const found = named(name) ?? single;
-      if (!found) {
-        throw new Error(
-          `${relative(".", file.fileName)} exports no class ${name}\nhint: export each class that oprc.toml names`,
-        );
-      }
-      return { name, ...found };
+    const wanted = names.length > 0 ? names : [defaultName];
+    const found = wanted.flatMap((name) => {
+      const match = named(name) ?? single;
+      return match ? [{ name, ...match }] : [];
     });
+    return { found, absent: wanted.filter((name) => !found.some((it) => it.name === name)) };
+  }
+
+  /** Says which `fetch` of a class is its HTTP handler, if it has one. */
+  handler(className: string, type: TS.Type, statics: TS.Type): HandlerOwner | undefined {
+    const member = statics.getProperty("fetch");
+    const isStatic =
+      member && isPublic(member) && !this.#isTask(member) && isStaticHandler(this.#checker, member);
+    const isOfInstance = type.getProperties().some((it) => this.#isHandler(it));
+    if (isStatic && isOfInstance) {
+      throw new Error(`${className} has two HTTP handlers; remove the fetch that is not static`);
+    }
+    if (isStatic) return "class";
+    return isOfInstance ? "instance" : undefined;
   }
 
   state(className: string, type: TS.Type): StateSchema {
@@ -165,9 +196,7 @@ class Reader {
     worldFunctions?: string[],
   ): DeclaredClass["methods"] {
     // Other static methods are helpers, whose types need not be ones that can be passed.
-    const tasks = statics
-      .getProperties()
-      .filter((it) => this.#isCallable(it) && (hasTag(it, "task") || this.#starts(it).length > 0));
+    const tasks = statics.getProperties().filter((it) => this.#isTask(it));
     const marks = (member: TS.Symbol): MethodMarks => ({
       doc: this.doc(member),
       readonly: hasTag(member, "readonly"),
@@ -192,7 +221,6 @@ class Reader {
     }
     for (const task of tasks) this.#checkReplies(className, type, task);
     const members = [...this.#publicMethods(type), ...tasks];
-    if (members.length === 0) throw new Error(`the class ${className} has no public methods`);
     checkClashes(
       `in ${className}, the methods`,
       members.map((member) => member.name),
@@ -210,7 +238,10 @@ class Reader {
         return [member.name, { ...marks(member), types }];
       } catch (error) {
         if (!(error instanceof UnsupportedType)) throw error;
-        const hint = `hint: a call can pass ${TYPES}. If only the class itself uses the method, make it private`;
+        const remedy = hasHandlerTypes(this.#checker, member)
+          ? "only the method `fetch` serves HTTP"
+          : `a call can pass ${TYPES}`;
+        const hint = `hint: ${remedy}. If only the class itself uses the method, make it private`;
         throw new Error(`${where}: ${error.path} cannot be passed: ${error.message}\n${hint}`, {
           cause: error,
         });
@@ -315,16 +346,18 @@ class Reader {
     );
   }
 
+  #isTask(member: TS.Symbol): boolean {
+    return this.#isCallable(member) && (hasTag(member, "task") || this.#starts(member).length > 0);
+  }
+
+  #isHandler(member: TS.Symbol): boolean {
+    return member.name === "fetch" && isPublic(member) && hasHandlerTypes(this.#checker, member);
+  }
+
   #publicMethods(type: TS.Type): TS.Symbol[] {
-    const isHidden = (node: TS.Declaration) =>
-      ts.getCombinedModifierFlags(node) & ts.ModifierFlags.NonPublicAccessibilityModifier;
-    // `__@` begins the name of a member whose key is a symbol
     return type
       .getProperties()
-      .filter(
-        (it) =>
-          !/^(#|__@)/.test(it.name) && !it.declarations?.some(isHidden) && this.#isCallable(it),
-      );
+      .filter((it) => isPublic(it) && this.#isCallable(it) && !this.#isHandler(it));
   }
 
   #signature(member: TS.Symbol): MethodTypes {
@@ -401,6 +434,13 @@ function optionOf(options: TS.Expression | undefined, wanted: string): TS.Expres
   return initializerOf(
     options.properties.find(({ name }) => name && "text" in name && name.text === wanted),
   );
+}
+
+function isPublic({ name, declarations }: TS.Symbol): boolean {
+  const isHidden = (node: TS.Declaration) =>
+    ts.getCombinedModifierFlags(node) & ts.ModifierFlags.NonPublicAccessibilityModifier;
+  // `__@` begins the name of a member whose key is a symbol
+  return !/^(#|__@)/.test(name) && !declarations?.some(isHidden);
 }
 
 const hasBody = (node: TS.Declaration): node is TS.FunctionLikeDeclaration =>

@@ -10,6 +10,7 @@ import { parseArgs } from "node:util";
 import { carrierSignature, type Declared, type DeclaredMethod } from "../src/declaration.js";
 import { camel } from "../src/names.js";
 import { interfaceName, printWorld } from "./derived_world.js";
+import { sdkModule } from "./platform.js";
 import { BUILD_FOLDER, readManifest, SDK_WIT, writeFile } from "./project.js";
 import { publishedSchema } from "./published_schema.js";
 import { readWorld, witTexts, type WorldFunctions } from "./written_world.js";
@@ -116,18 +117,33 @@ function entry(source: string, declaration: Declared): string {
   const constructors = classes.map(([name], index) => `${quoted(name)}: Class${index}`);
   return [
     'import { connect } from "oprc-sdk/component";',
-    ...classes.map(
-      ([, { exportName }], index) =>
-        `import { ${exportName} as Class${index} } from ${quoted(resolve(source))};`,
+    ...classes.map(([, { exportName }], index) =>
+      exportName
+        ? `import { ${exportName} as Class${index} } from ${quoted(resolve(source))};`
+        : `class Class${index} {}`,
     ),
-    `const { method, state } = connect({ ${constructors.join(", ")} }, JSON.parse(${quoted(quoted(declaration))}));`,
+    `const { method, handlerOwner, state } = connect({ ${constructors.join(", ")} }, JSON.parse(${quoted(quoted(declaration))}));`,
     "export { state as storedState };",
+    ...handlerExport(source, declaration),
     // reserved words such as `delete` can be names of exports, but not of variables
     ...exports.map(
       ([name, value], index) =>
         `const export${index} = ${value};\nexport { export${index} as ${name} };`,
     ),
   ].join("\n");
+}
+
+/** The lines of the entry that export `wasi:http/handler`, if a class has a handler. */
+function handlerExport(source: string, { classes }: Declared): string[] {
+  const owners = Object.values(classes).flatMap(({ handler }) => handler ?? []);
+  if (owners.length === 0) return [];
+  return [
+    `import { httpHandler } from ${JSON.stringify(sdkModule("web/handler"))};`,
+    owners.includes("application")
+      ? `import application from ${JSON.stringify(resolve(source))};`
+      : "let application;",
+    "export const handler = httpHandler((name) => handlerOwner(name, application));",
+  ];
 }
 
 /**
@@ -142,13 +158,15 @@ function describeClasses(classes: Declared["classes"], world?: WorldFunctions): 
     const schema = types && publishedSchema(name, types);
     return [world?.get(name) ?? signature!.name, { doc, schema, readonly, atomic, task, workflow }];
   };
-  const described = Object.entries(classes).map(([name, { doc, methods }]) => {
+  const servesHttp = Object.values(classes).some(({ handler }) => handler);
+  const described = Object.entries(classes).map(([name, { doc, handler, methods }]) => {
     const exported = world ? undefined : `local:guest/${interfaceName(name)}`;
     return [
       name,
       {
         interface: exported,
         doc,
+        http: servesHttp && !handler ? false : undefined,
         methods: Object.fromEntries(Object.entries(methods).map(method)),
       },
     ];

@@ -40,6 +40,7 @@ const GLOBALS = [
     usesPromises: true,
   },
   { module: "web/compression", words: /^(C|Dec)ompressionStream$/, needs: ["ReadableStream"] },
+  { module: "web/websocket", words: /^WebSocket$/ },
   { module: "web/files", words: /^(Blob|File|FormData)$/, needs: ["ReadableStream"] },
   { module: "web/fetch", words: /^(fetch|Headers|Request|Response)$/, needs: ["Blob"] },
 ];

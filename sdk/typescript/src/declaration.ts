@@ -63,8 +63,13 @@ export interface DeclaredMethod extends MethodMarks {
   signature?: Signature;
 }
 
+/** What has the `fetch` that serves a class: the class, an instance, or the default export. */
+export type HandlerOwner = "class" | "instance" | "application";
+
 export interface DeclaredClass {
-  exportName: string;
+  /** Undefined if the source has no such class, but only a handler for it. */
+  exportName?: string;
+  handler?: HandlerOwner;
   doc?: string;
   state: StateSchema;
   /** By their names in the source. */

@@ -13,6 +13,9 @@
  * Work that takes long is a {@link task}, or a workflow: a method whose first parameter is a
  * {@link Flow}.
  *
+ * With `static fetch(request: Request): Promise<Response>`, a class also serves HTTP. This handler
+ * has no object, and calls objects with {@link remote}.
+ *
  * To change the stored shape, declare `static stateVersion = 2` and
  * `static upgradeState(from: number, state: StoredState)`.
  *

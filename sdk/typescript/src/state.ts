@@ -69,6 +69,10 @@ export const unloadState = (): void => running?.unload();
 /** The method does something that makes its object exist, such as setting a timer. */
 export const noteWrite = (): void => running?.noteWrite();
 
+const stateInFunction = (property: string): string =>
+  `the method uses the stored property ${property}, but the call names no object; ` +
+  "call it on CLASS/ID";
+
 /** A class with the schema of its state. */
 export class StateModel {
   readonly Class: GuestClass;
@@ -105,17 +109,15 @@ export class StateModel {
   }
 
   /**
-   * The instance on which a function runs. Its stored properties throw: a read would give initial
-   * values, and a write would be lost.
+   * The instance on which a function or an HTTP handler runs. Its stored properties throw: a read
+   * would give initial values, and a write would be lost.
    */
-  withoutObject(): object {
+  withoutObject(refusal: (property: string) => string = stateInFunction): object {
     const instance = new this.Class();
     for (const entry of Object.keys(this.schema.properties)) {
       const [name] = entry.split("/");
       const fail = () => {
-        throw new ValueError(
-          `the method uses the stored property ${name}, but the call names no object; call it on CLASS/ID`,
-        );
+        throw new ValueError(refusal(name));
       };
       Object.defineProperty(instance, name, { get: fail, set: fail });
     }

@@ -229,6 +229,15 @@ export class TestServer {
   }
 
   /**
+   * Sends a request to the HTTP handler of a class, which sees this `path`:
+   * `server.fetch("Shop", "/cart", { method: "POST", body })`. Redirects are not followed.
+   */
+  fetch(className: string, path = "/", options?: RequestInit): Promise<Response> {
+    const url = `${this.url}/api/v1/classes/${className}/http/${path.replace(/^\//, "")}`;
+    return fetch(url, { redirect: "manual", ...options });
+  }
+
+  /**
    * What an object and its tasks have emitted, from the beginning. It waits for more until the loop
    * is left.
    */

@@ -53,7 +53,7 @@ function nativeBytes(value: unknown, encoding: unknown): Uint8Array | undefined 
 }
 
 const { byteLength, from, isEncoding } = Buffer;
-const { fill, toString, write } = Buffer.prototype;
+const { fill, indexOf, toString, write } = Buffer.prototype;
 
 Buffer.isEncoding = (encoding) => isEncoding(readable(encoding));
 
@@ -99,6 +99,26 @@ Buffer.prototype.fill = function (value: unknown, ...rest: unknown[]) {
 Buffer.prototype.equals = function (other: Uint8Array) {
   if (!(other instanceof Uint8Array)) throw new TypeError("expected a Buffer or a Uint8Array");
   return this.length === other.length && this.toBase64() === other.toBase64();
+};
+
+/** Lets the engine find each candidate by its first byte. `wanted` is not empty. */
+function search(bytes: Uint8Array, wanted: Uint8Array, start?: number): number {
+  const indexOfByte = Uint8Array.prototype.indexOf;
+  let at = indexOfByte.call(bytes, wanted[0], start);
+  while (at >= 0) {
+    let length = 1;
+    while (length < wanted.length && bytes[at + length] === wanted[length]) length++;
+    if (length === wanted.length) return at;
+    at = indexOfByte.call(bytes, wanted[0], at + 1);
+  }
+  return -1;
+}
+
+// The package's search rejects a plain `Uint8Array`, and is too slow for a multipart body.
+Buffer.prototype.indexOf = function (value, start, encoding) {
+  return value instanceof Uint8Array && value.length > 0 && !encoding
+    ? search(this, value, start)
+    : indexOf.call(this, value, start, encoding);
 };
 
 export { Buffer };

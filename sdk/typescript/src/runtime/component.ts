@@ -54,7 +54,8 @@ export function connect(constructors: Record<string, GuestClass>, declared: Decl
   );
   setModels(models);
   // the only class of a component can be deployed under any name
-  const modelOf = (name: string) => models.get(names.length === 1 ? names[0] : name)!;
+  const declaredName = (name: string) => (names.length === 1 ? names[0] : name);
+  const modelOf = (name: string) => models.get(declaredName(name))!;
   // all modules have loaded, so whatever runs from now on is a part of a call
   phase.isBuild = false;
   return {
@@ -63,6 +64,17 @@ export function connect(constructors: Record<string, GuestClass>, declared: Decl
       const signature = declaration.exported(className, name);
       const marks = declared.classes[className].methods[name];
       return (...args: unknown[]) => run(model, name, args, signature, marks);
+    },
+    /** Returns the object whose `fetch` serves a class. `application` is the default export. */
+    handlerOwner(name: string, application?: object) {
+      const { handler } = declared.classes[declaredName(name)];
+      if (handler === "application") return application;
+      if (handler === "class") return modelOf(name).Class;
+      return modelOf(name).withoutObject(
+        (property) =>
+          `fetch uses the stored property ${property}, but an HTTP handler has no object; ` +
+          `call a method of one with remote<${declaredName(name)}>("${name}", id)`,
+      );
     },
     state: {
       describe: (name: string) => modelOf(name).describe(),

@@ -49,6 +49,10 @@ declare module "wasi:cli/stderr@0.2.12" {
   export function getStderr(): wit.OutputStream;
 }
 
+declare module "wasi:cli/exit@0.2.12" {
+  export function exit(status: wit.Variant): never;
+}
+
 declare module "wasi:random/random@0.2.12" {
   export function getRandomBytes(length: bigint): Uint8Array;
   export function getRandomU64(): bigint;
@@ -60,6 +64,7 @@ declare module "wasi:clocks/monotonic-clock@0.3.0" {
 
 declare module "wasi:http/types@0.3.0" {
   type Completion = wit.FutureReader<import("../imports.js").Result<unknown, wit.Variant>>;
+  type Body = [wit.ByteReader, Completion];
 
   export class Fields {
     static fromList(entries: [string, Uint8Array][]): Fields;
@@ -74,6 +79,13 @@ declare module "wasi:http/types@0.3.0" {
       trailers: wit.FutureReader<unknown>,
       options: null,
     ) => [Request, Completion];
+    static consumeBody(request: Request, result: wit.FutureReader<unknown>): Body;
+    // The host sets all of these in a request for a handler.
+    getMethod(): wit.Variant;
+    getScheme(): wit.Variant;
+    getAuthority(): string;
+    getPathWithQuery(): string;
+    getHeaders(): Fields;
     setMethod(method: wit.Variant): void;
     setScheme(scheme: wit.Variant): void;
     setAuthority(authority: string): void;
@@ -81,10 +93,13 @@ declare module "wasi:http/types@0.3.0" {
   }
 
   export class Response {
-    static consumeBody(
-      response: Response,
-      result: wit.FutureReader<unknown>,
-    ): [wit.ByteReader, Completion];
+    static "new": (
+      headers: Fields,
+      contents: wit.ByteReader | null,
+      trailers: wit.FutureReader<unknown>,
+    ) => [Response, Completion];
+    static consumeBody(response: Response, result: wit.FutureReader<unknown>): Body;
+    setStatusCode(status: number): void;
     getStatusCode(): number;
     getHeaders(): Fields;
   }
@@ -133,6 +148,7 @@ declare namespace wit {
   interface ByteWriter {
     write(bytes: Uint8Array): Promise<number>;
     cancelWrite(): void;
+    writeAll(bytes: Uint8Array): Promise<number>;
     drop(): void;
   }
 

@@ -21,6 +21,8 @@ interface Watched {
 
 /** The watched promises that are not fulfilled. */
 const watched = new Map<Promise<unknown>, Watched>();
+/** Called when a watched promise is rejected. */
+let onRejection: (() => void) | undefined;
 /** A promise for each request that has no response yet. */
 export const requests = new Set<Promise<unknown>>();
 
@@ -83,7 +85,10 @@ export function watch(value: unknown, file: string, line: number, name: string):
   observe(
     value,
     () => watched.delete(value),
-    (error) => (entry.error = error),
+    (error) => {
+      entry.error = error;
+      onRejection?.();
+    },
   );
   return value;
 }
@@ -139,6 +144,20 @@ export function failIfUnhandled(isIgnored: (error: unknown) => boolean): void {
   const rejected = unhandled().find((entry) => "error" in entry && !isIgnored(entry.error));
   if (rejected) failWith(rejected);
   watched.clear();
+}
+
+/**
+ * From now on, fails as soon as all jobs have run and a rejection has no handler, as Node.js does.
+ */
+export function failOnRejections(): void {
+  const rejected = () => unhandled().find((entry) => "error" in entry);
+  onRejection = async () => {
+    if (!rejected()) return;
+    await wait(0);
+    const entry = rejected();
+    if (entry) failWith(entry);
+  };
+  onRejection();
 }
 
 /**

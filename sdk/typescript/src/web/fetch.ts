@@ -7,18 +7,19 @@ import type { Members } from "../json.js";
 import { notAvailable } from "../runtime/missing.js";
 import { requests } from "../runtime/with_promises.js";
 import { saveBeforeEffect } from "../state.js";
-import { fromLatin1, toLatin1 } from "../runtime/encoding.js";
 import { Headers } from "./headers.js";
-import {
-  REDIRECTS,
-  Request,
-  Response,
-  STATUSES_WITHOUT_BODY,
-  type RequestInput,
-  type RequestOptions,
-} from "./messages.js";
-import { ReadableStream, type ReadableWritablePair, type UnderlyingSource } from "./streams.js";
+import { Request, type RequestInput, type RequestOptions } from "./request.js";
+import { platformResponse, REDIRECTS, Response, STATUSES_WITHOUT_BODY } from "./response.js";
+import type { ReadableStream, ReadableWritablePair } from "./streams.js";
 import { URL } from "./url.js";
+import {
+  bodyStream,
+  CONNECTION_HEADERS,
+  headersOf,
+  noTrailers,
+  success,
+  toFields,
+} from "./wasi_http.js";
 
 /** One request on the wire. Each redirect leads to another one. */
 interface Hop {
@@ -27,28 +28,20 @@ interface Hop {
   headers: Headers;
   body: Uint8Array;
   signal: Request["signal"];
+  redirected: boolean;
 }
 
 export { Headers, Request, Response };
 
 const METHODS = ["GET", "HEAD", "POST", "PUT", "DELETE", "OPTIONS", "PATCH"];
 const REDIRECTS_MAX = 20;
-const READ_BYTES = 65_536;
-/**
- * The host manages the connection. Compressed responses are not requested, because an interpreter
- * inflates them slowly.
- */
-const IGNORED_HEADERS = [
-  "accept-encoding",
-  "connection",
-  "content-length",
-  "host",
-  "keep-alive",
-  "transfer-encoding",
-];
+/** A short response frees its connection even if the class ignores its body. */
+const READ_AHEAD_BYTES = 65_536;
+/** Compressed responses are not requested, because not every component has the decoder. */
+const IGNORED_HEADERS = [...CONNECTION_HEADERS, "accept-encoding"];
 const BODY_HEADERS = ["content-encoding", "content-language", "content-location", "content-type"];
 const CREDENTIAL_HEADERS = ["authorization", "cookie", "proxy-authorization"];
-const { Future, Stream } = globalThis.wit;
+const { Stream } = globalThis.wit;
 
 export function fetch(input: RequestInput, options?: RequestOptions): Promise<Response> {
   requireCall("fetch()");
@@ -64,6 +57,7 @@ export function fetch(input: RequestInput, options?: RequestOptions): Promise<Re
 /** Sends a request, and follows its redirects. */
 async function follow(input: RequestInput, options?: RequestOptions): Promise<Response> {
   const request = new Request(input, options);
+  if (request.integrity) throw notAvailable("the option `integrity` of a request");
   const { headers, signal } = request;
   let { method } = request;
   let url = new URL(request.url);
@@ -73,15 +67,9 @@ async function follow(input: RequestInput, options?: RequestOptions): Promise<Re
   if (!headers.has("accept")) headers.set("accept", "*/*");
   if (!headers.has("user-agent")) headers.set("user-agent", navigator.userAgent);
   for (let count = 0; count <= REDIRECTS_MAX; count++) {
-    const response = await exchange({ url, method, headers, body, signal });
+    const response = await exchange({ url, method, headers, body, signal, redirected: count > 0 });
     const location = REDIRECTS.includes(response.status) ? response.headers.get("location") : null;
-    if (location === null || request.redirect === "manual") {
-      return Object.assign(response, {
-        type: "basic",
-        url: url.href.split("#")[0],
-        redirected: count > 0,
-      });
-    }
+    if (location === null || request.redirect === "manual") return response;
     await response.body?.cancel();
     if (request.redirect === "error") throw failure(url, "unexpected-redirect");
     if (response.status === 303 ? method !== "HEAD" : response.status < 303 && method === "POST") {
@@ -97,7 +85,7 @@ async function follow(input: RequestInput, options?: RequestOptions): Promise<Re
 }
 
 async function exchange(request: Hop): Promise<Response> {
-  const { url, method, signal } = request;
+  const { url, method, signal, redirected } = request;
   if (!["http:", "https:"].includes(url.protocol)) {
     throw notAvailable(`fetch of a ${url.protocol} URL`);
   }
@@ -116,24 +104,32 @@ async function exchange(request: Hop): Promise<Response> {
     signal.removeEventListener("abort", cancel);
   }
   const status = incoming.getStatusCode();
-  const fields = incoming.getHeaders();
-  const headers = new Headers(
-    fields.copyAll().map(([name, value]): [string, string] => [name, toLatin1(value)]),
-  );
-  fields[Symbol.dispose]();
-  const body = bodyOf(incoming, request);
+  const headers = new Headers(headersOf(incoming));
+  const body = bodyStream(http.Response.consumeBody(incoming, success()), {
+    failure: (code) => failure(url, code),
+    readAhead: READ_AHEAD_BYTES,
+    signal,
+  });
   const isEmpty = method === "HEAD" || STATUSES_WITHOUT_BODY.includes(status);
-  const content = isEmpty ? null : decoded(body, headers.get("content-encoding")?.toLowerCase());
-  return Object.assign(new Response(content), { headers, status });
+  const content = isEmpty ? null : decoded(body, headers);
+  const [address] = url.href.split("#");
+  return platformResponse(content, headers, { type: "basic", url: address, redirected, status });
 }
 
-function decoded(body: ReadableStream<Uint8Array>, coding = ""): ReadableStream<Uint8Array> {
+/**
+ * Decompresses a body. It removes the headers that describe the compressed one, because a handler
+ * can pass the response on to its client.
+ */
+function decoded(body: ReadableStream<Uint8Array>, headers: Headers): ReadableStream<Uint8Array> {
+  const coding = headers.get("content-encoding")?.toLowerCase() ?? "";
   if (!["br", "deflate", "gzip", "zstd"].includes(coding)) return body;
   if (!globalThis.DecompressionStream) {
     throw notAvailable(
       `a response in ${coding} for code that does not mention DecompressionStream`,
     );
   }
+  headers.delete("content-encoding");
+  headers.delete("content-length");
   // The global is that of compression.ts, so it has the streams of the polyfill.
   const decoder: unknown = new DecompressionStream(coding as CompressionFormat);
   return body.pipeThrough(decoder as ReadableWritablePair<Uint8Array, Uint8Array>);
@@ -152,15 +148,9 @@ function outgoing({ url, method, headers, body }: Hop): http.Request {
   if (body.length > 0 || ["POST", "PUT", "PATCH"].includes(method)) {
     entries.push(["content-length", String(body.length)]);
   }
-  const fields = attempt("invalid-header", () =>
-    http.Fields.fromList(entries.map(([name, value]) => [name, fromLatin1(value)])),
-  );
+  const fields = attempt("invalid-header", () => toFields(entries));
   const contents = body.length > 0 ? Stream.from([body], Stream.U8).readable : null;
-  const trailers = Future.from(
-    { tag: "ok", val: null },
-    Future.RESULT_OPTION_OTHER_ERROR_CODE,
-  ).readable;
-  const [request, sent] = http.Request.new(fields, contents, trailers, null);
+  const [request, sent] = http.Request.new(fields, contents, noTrailers(), null);
   // the response says whether the request has failed
   sent.drop();
   const witMethod = METHODS.includes(method)
@@ -173,49 +163,6 @@ function outgoing({ url, method, headers, body }: Hop): http.Request {
     request.setPathWithQuery(url.pathname + url.search);
   });
   return request;
-}
-
-/**
- * The body of a response. It is read ahead, so that a short one frees its connection even if the
- * class ignores it.
- */
-function bodyOf(incoming: http.Response, { url, signal }: Hop): ReadableStream<Uint8Array> {
-  const [stream, end] = http.Response.consumeBody(
-    incoming,
-    Future.from({ tag: "ok" }, Future.RESULT_VOID_ERROR_CODE).readable,
-  );
-  let abort: () => void;
-  let isOpen = true;
-  let isEnding = false;
-  const close = async () => {
-    if (!isOpen) return;
-    isOpen = false;
-    signal.removeEventListener("abort", abort);
-    await stream.return();
-    if (!isEnding) end.drop();
-  };
-  const source: UnderlyingSource<Uint8Array> = {
-    start(controller) {
-      abort = () => (controller.error(signal.reason), close());
-      if (signal.aborted) abort();
-      else signal.addEventListener("abort", abort);
-    },
-    async pull(controller) {
-      let part;
-      do part = await stream.next();
-      while (!part.done && part.value.length === 0);
-      if (!isOpen) return;
-      if (!part.done) return controller.enqueue(part.value);
-      isEnding = true;
-      const outcome = await end.read();
-      end.drop();
-      await close();
-      if (outcome.tag === "err") throw failure(url, outcome.val.tag);
-      controller.close();
-    },
-    cancel: close,
-  };
-  return new ReadableStream(source, { highWaterMark: READ_BYTES, size: (part) => part.length });
 }
 
 /** The error shows only the origin, because the rest of a URL may contain a secret. */

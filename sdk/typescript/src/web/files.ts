@@ -1,1 +1,2 @@
-export { Blob, File, FormData } from "formdata-node";
+export { Blob, File } from "./blob.js";
+export { FormData } from "./form_data.js";

@@ -58,6 +58,9 @@ test.each([
     "the step changes a, but",
   ],
   ["run(flow: Flow) { try { flow.continueAsNew(); } finally {} }", "finally block would not run"],
+  ["serve(request: Request) {}", "only the method `fetch` serves HTTP"],
+  ["static fetch(a: Request) {} fetch(a: Request) {}", "Probe has two HTTP handlers"],
+  ["static fetch(url: string) { return fetch(url); }", "Probe has no public methods"],
   ["run( {}", "target/probe.ts:2: "],
 ])("the build rejects %s", (members, error) => {
   expect(() => read(members)).toThrow(error);

@@ -3,6 +3,7 @@
 import { generateKeyPairSync } from "node:crypto";
 
 import { createOpenAI } from "@ai-sdk/openai";
+import { createClient } from "@supabase/supabase-js";
 import { generateText, streamText } from "ai";
 import Ajv from "ajv";
 import axios from "axios";
@@ -166,6 +167,13 @@ export const cases = {
     const parts = [(await generateText(request)).text];
     for await (const part of streamText(request).textStream) parts.push(part);
     return parts;
+  },
+  async "@supabase/supabase-js"(api) {
+    // Node.js 20 has no global WebSocket
+    const realtime = process.versions.node ? { transport: WebSocket } : {};
+    const client = createClient(api, "key", { auth: { persistSession: false }, realtime });
+    const { data } = await client.from("users").select("name").eq("id", 1).throwOnError();
+    return data;
   },
   yjs() {
     const [first, second] = [new Y.Doc(), new Y.Doc()];

@@ -17,6 +17,8 @@ import { parse } from "node:url";
 import { format, inspect, promisify } from "node:util";
 import { gunzipSync, gzipSync } from "node:zlib";
 
+import { fetchCases } from "./fetch_cases.js";
+
 const bytes = (text) => new TextEncoder().encode(text);
 const hex = (buffer) => Buffer.from(buffer).toString("hex");
 const json = async (...args) => (await fetch(...args)).json();
@@ -29,6 +31,7 @@ const errorOf = (work) =>
     );
 
 export const cases = {
+  ...fetchCases,
   async timers() {
     const order = [];
     setTimeout(() => order.push("never"), 3_600_000).unref();

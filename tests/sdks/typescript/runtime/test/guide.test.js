@@ -26,10 +26,27 @@ const inWorkflow = (code) => `
     }
   }`;
 
-test("the classes and workflows of the guide compile in a new project", () => {
+function newProject() {
   rmSync(PROJECT, { recursive: true, force: true });
   mkdirSync(`${PROJECT}/src`, { recursive: true });
   copyFileSync(`${ROOT}/cli/templates/typescript/tsconfig.json`, `${PROJECT}/tsconfig.json`);
+}
+
+function assertCompiles() {
+  const { status, stdout } = spawnSync("node_modules/typescript6/bin/tsc", ["--project", PROJECT], {
+    encoding: "utf8",
+  });
+  assert.equal(status, 0, stdout);
+}
+
+test("a new project has the types of the globals without an import of the SDK", () => {
+  newProject();
+  writeFileSync(`${PROJECT}/src/index.ts`, 'console.log(fetch(new URL("http://a")));');
+  assertCompiles();
+});
+
+test("the classes and workflows of the guide compile in a new project", () => {
+  newProject();
   for (const page of readdirSync(PAGES)) {
     for (const { 1: code, index } of readFileSync(`${PAGES}/${page}`, "utf8").matchAll(
       /^```ts(?: file=\S+)?\n(.*?)^```/gms,
@@ -44,8 +61,5 @@ test("the classes and workflows of the guide compile in a new project", () => {
     }
   }
   assert.ok(readdirSync(`${PROJECT}/src`).length >= 10);
-  const { status, stdout } = spawnSync("node_modules/typescript6/bin/tsc", ["--project", PROJECT], {
-    encoding: "utf8",
-  });
-  assert.equal(status, 0, stdout);
+  assertCompiles();
 });

@@ -53,6 +53,7 @@ export async function startApi() {
           .end(),
       "/gzip": () => response.setHeader("content-encoding", "gzip").end(gzipSync("packed")),
       "/broken": () => response.write("begun", () => sleep(50).then(() => response.destroy())),
+      "/rest/v1/users": () => json([...searchParams]),
       "/silent"() {},
       "/held"() {
         [held, closed] = [response, once(response, "close")];

@@ -96,6 +96,11 @@ pub fn spin_handler() -> Bytes {
     built("tests/guests/spin_handler")
 }
 
+/// From `tests/guests`: the same for WASI 0.3.
+pub fn spin_async_handler() -> Bytes {
+    built("tests/guests/spin_async_handler")
+}
+
 /// From `tests/guests`: an HTTP handler that is built with the SDK of wasmCloud.
 pub fn wasmcloud_handler() -> Bytes {
     built("tests/guests/wasmcloud_handler")

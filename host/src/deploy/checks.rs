@@ -20,6 +20,8 @@ use crate::components::class_registry::{component_missing, egress_policy};
 pub(super) struct Checked {
     /// The classes that fit their components.
     pub(super) revisions: Vec<NewRevision>,
+    /// For each class, the imports that can only trap.
+    pub(super) missing_imports: Vec<Vec<String>>,
     /// What the catalog would deploy, or all reasons against the deployment.
     pub(super) verdict: Result<Vec<Deployed>, Problem>,
 }
@@ -35,8 +37,10 @@ pub(super) async fn check_deployment(
 ) -> Result<Checked, Problem> {
     let mut revisions = Vec::new();
     let mut refusals = Vec::new();
+    let mut missing_imports = Vec::new();
     for part in &deploy.classes {
         let component = load_uploaded(host, part, deploy.force, deadline).await?;
+        missing_imports.push(component.missing_imports());
         match check_revision(host, &component, deploy, part.clone()).await {
             Ok(revision) => revisions.push(revision),
             Err(problem) if deploy.classes.len() == 1 => refusals.push(problem),
@@ -52,7 +56,11 @@ pub(super) async fn check_deployment(
     let planned = host.odgm.catalog().preview(changes, now_ms());
     refusals.extend(planned.as_ref().err().cloned());
     let verdict = Problem::combine(&refusals).map_or(planned, Err);
-    Ok(Checked { revisions, verdict })
+    Ok(Checked {
+        revisions,
+        missing_imports,
+        verdict,
+    })
 }
 
 /// Compiles and loads the component of a class. `force` tries one again that was refused before.

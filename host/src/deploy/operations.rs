@@ -58,11 +58,16 @@ pub(crate) async fn deploy(
         let host = host.clone();
         Box::pin(async move {
             let steps = Box::pin(prepare(&host, &deploy, starts, &progress));
-            let changes = progress.unless_replaced(steps).await?;
+            let (changes, missing_imports) = progress.unless_replaced(steps).await?;
             failpoint("before-revision");
             let deployed = commit(&host, changes, &operations).await;
             failpoint("after-revision");
-            deployed
+
+            let mut deployed = deployed?;
+            for (class, missing) in deployed.items.iter_mut().zip(missing_imports) {
+                class.missing_imports = missing;
+            }
+            Ok(deployed)
         })
     })?;
     let until = deadline - RESPONSE_MARGIN;
@@ -81,16 +86,18 @@ pub(crate) async fn deploy(
     }
 }
 
-/// The steps of a deployment before its commit. `starts` has an item for each class.
+/// The steps of a deployment before its commit. `starts` has an item for each class. Returns the
+/// changes, and [`Checked::missing_imports`].
 async fn prepare(
     host: &DeployContext,
     deploy: &Deploy,
     starts: Vec<DeploymentStart>,
     progress: &Progress,
-) -> Result<Vec<ClassChange>, Problem> {
+) -> Result<(Vec<ClassChange>, Vec<Vec<String>>), Problem> {
     let deadline = Instant::now() + DEPLOYMENT_TIME_MAX;
     let Checked {
         mut revisions,
+        missing_imports,
         verdict,
     } = check_deployment(host, deploy, deadline).await?;
     let planned = verdict?;
@@ -105,7 +112,8 @@ async fn prepare(
     for (revision, start) in revisions.iter_mut().zip(starts) {
         revision.start = Some(start);
     }
-    Ok(revisions.into_iter().map(ClassChange::from).collect())
+    let changes = revisions.into_iter().map(ClassChange::from).collect();
+    Ok((changes, missing_imports))
 }
 
 async fn commit(

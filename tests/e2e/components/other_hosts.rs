@@ -12,6 +12,35 @@ fn get(class: &Class, path: &str) -> Call {
     class.http.get(format!("{}/http{path}", class.path()))
 }
 
+/// One guest reads the value from the body, the other from the query.
+async fn check_store(class: &Class) {
+    for (key, value, report) in [
+        ("a", "", ";false;"),
+        ("a", "1", ";true;a"),
+        ("b", "2", ";true;a,b"),
+        ("a", "", "1;false;b"),
+    ] {
+        let post = class
+            .http
+            .post(format!("{}/http/store/{key}?{value}", class.path()));
+        let reply = post
+            .body("text/plain", value.as_bytes().to_vec())
+            .send()
+            .await;
+        assert_eq!(reply.expect(200).body, report);
+    }
+    assert_eq!(class.object("default").fields().await, json!({ "b": 2 }));
+}
+
+#[test]
+#[ignore = "slow"]
+fn spin_component_for_wasi_0_3_has_its_store() {
+    run_on(Kind::Embedded, |server| async move {
+        let component = guests::spin_async_handler();
+        check_store(&Class::deploy(&server, "Spin", component, MANIFEST).await).await;
+    });
+}
+
 #[test]
 #[ignore = "slow"]
 fn spin_component_has_its_route_variables_and_store_but_no_databases() {
@@ -28,22 +57,7 @@ fn spin_component_has_its_route_variables_and_store_but_no_databases() {
         assert_eq!(known.expect(200).body, "hello");
         let unknown = get(&class, "/variables/other").send().await;
         assert_eq!(unknown.expect(404).body, "other");
-        for (key, value, report) in [
-            ("a", "", ";false;"),
-            ("a", "1", ";true;a"),
-            ("b", "2", ";true;a,b"),
-            ("a", "", "1;false;b"),
-        ] {
-            let post = class
-                .http
-                .post(format!("{}/http/store/{key}", class.path()));
-            let reply = post
-                .body("text/plain", value.as_bytes().to_vec())
-                .send()
-                .await;
-            assert_eq!(reply.expect(200).body, report);
-        }
-        assert_eq!(class.object("default").fields().await, json!({ "b": 2 }));
+        check_store(&class).await;
         let problem = get(&class, "/database").send().await.problem(Code::Trap);
         let detail = problem["detail"].as_str().unwrap();
         assert!(

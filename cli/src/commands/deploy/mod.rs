@@ -336,6 +336,12 @@ impl LoadedDeployment {
         let text = format!("{result} {class} version {version}{canary} from {origin}\n\n{methods}");
         client.print(deployed, &text)?;
 
+        if !deployed.missing_imports.is_empty() {
+            let names = deployed.missing_imports.join(", ");
+            client.note(&format!(
+                "warning: {class} imports what only Spin provides, and traps if it calls: {names}"
+            ));
+        }
         for field in &deployed.lost_state {
             client.note(&format!(
                 "warning: this version gives up the stored values of {class}.{field}"

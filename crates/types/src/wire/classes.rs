@@ -148,6 +148,9 @@ pub struct Deployed {
     /// The fields whose stored values this version loses or misreads, with the deployer's consent.
     #[prost(string, repeated, tag = "6")]
     pub lost_state: Vec<String>,
+    /// The interfaces that an uploaded component imports, and whose functions can only trap.
+    #[prost(string, repeated, tag = "7")]
+    pub missing_imports: Vec<String>,
 }
 
 /// The classes that one entry of the catalog has deployed.

@@ -3,7 +3,7 @@
 use std::future::poll_fn;
 
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassName, FieldKey, ObjectId};
+use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::indexes::ObjectQuery;
 use oprc_types::limits::{OBJECT_ID_BYTES_MAX, QUERY_CONDITIONS_MAX};
 use oprc_types::wire::{Condition, ConditionOperator, QueryMatch};
@@ -30,7 +30,9 @@ impl objects::Host for StoreData {
         let class = class(&object.class, operation)?;
         let id = ObjectId::parse(&object.id).map_err(|error| misuse(operation, error))?;
         let key = field_key(&name, operation)?;
-        Ok(self.read_field(&class, id, key).await?)
+        Ok(field_value(
+            self.read(&class, ObjectRead::Field(id, key)).await?,
+        )?)
     }
 
     async fn list(
@@ -112,19 +114,6 @@ impl StoreData {
         answer.await
     }
 
-    /// The committed value of a field of any object.
-    pub(super) async fn read_field(
-        &mut self,
-        class: &ClassName,
-        object: ObjectId,
-        key: FieldKey,
-    ) -> Result<Option<Vec<u8>>, Problem> {
-        match self.read(class, ObjectRead::Field(object, key)).await? {
-            Answer::Field(field) => Ok(field.value.map(Vec::from)),
-            _ => Err(Answer::unexpected()),
-        }
-    }
-
     /// Calls a method or function for the guest. The wait counts towards the turn's `wall_ms`, but
     /// not its `cpu_ms`.
     async fn nested_call(&mut self, callee: Callee) -> CallResult {
@@ -140,6 +129,14 @@ impl StoreData {
             CallOutcome::Returned(payload) => Ok(payload.into()),
             CallOutcome::Failed(problem) => Err(guest_error(problem)),
         })
+    }
+}
+
+/// Returns the value in the answer to [`ObjectRead::Field`].
+pub(super) fn field_value(answer: Answer) -> Result<Option<Vec<u8>>, Problem> {
+    match answer {
+        Answer::Field(field) => Ok(field.value.map(Vec::from)),
+        _ => Err(Answer::unexpected()),
     }
 }
 

@@ -2,7 +2,8 @@
 //!
 //! Spin's variables are the configuration of the class. [`crate::imports::keyvalue`] has its
 //! key-value store. Its databases and other services do not exist here. A component may still
-//! import them, because toolchains such as componentize-py import a whole world. Only a call fails.
+//! import them, because toolchains such as componentize-py import a whole world. The deployment
+//! reports them, and only a call fails.
 
 use std::borrow::Cow;
 
@@ -17,8 +18,11 @@ use crate::instance::StoreData;
 /// The interfaces for variables, without their versions.
 const VARIABLES: [&str; 2] = ["fermyon:spin/variables@", "spin:variables/variables@"];
 
-/// The interface that every linker has.
-const KEY_VALUE: &str = "fermyon:spin/key-value@2.0.0";
+/// The interfaces that the linkers have.
+const KEY_VALUE: [&str; 2] = [
+    "fermyon:spin/key-value@2.0.0",
+    "spin:key-value/key-value@3.0.0",
+];
 
 /// The type `error` of Spin's variables.
 #[derive(ComponentType, Lower)]
@@ -40,6 +44,28 @@ pub(crate) fn is_spin_interface(name: &str) -> bool {
     name.starts_with("fermyon:spin/") || name.starts_with("spin:")
 }
 
+fn has_variables(name: &str) -> bool {
+    VARIABLES.iter().any(|prefix| name.starts_with(prefix))
+}
+
+/// Returns the names of the interfaces that `component` imports, and whose functions can only trap.
+pub(crate) fn missing_spin_imports(component: &Component) -> Vec<String> {
+    let engine = component.engine();
+    let has_functions = |item: &ComponentItem| match item {
+        ComponentItem::ComponentInstance(interface) => interface
+            .exports(engine)
+            .any(|(_, export)| matches!(export.ty, ComponentItem::ComponentFunc(_))),
+        _ => false,
+    };
+
+    let ty = component.component_type();
+    ty.imports(engine)
+        .filter(|(name, import)| is_spin_interface(name) && has_functions(&import.ty))
+        .filter(|(name, _)| !KEY_VALUE.contains(name) && !has_variables(name))
+        .map(|(name, _)| name.to_owned())
+        .collect()
+}
+
 /// Returns `linker` with the interfaces of Spin that `component` imports.
 pub(crate) fn with_spin_imports<'l>(
     linker: &'l Linker<StoreData>,
@@ -52,14 +78,13 @@ pub(crate) fn with_spin_imports<'l>(
         let ComponentItem::ComponentInstance(interface) = import.ty else {
             continue;
         };
-        if !is_spin_interface(name) || name == KEY_VALUE {
+        if !is_spin_interface(name) || KEY_VALUE.contains(&name) {
             continue;
         }
-        let has_variables = VARIABLES.iter().any(|prefix| name.starts_with(prefix));
         let mut instance = extended.to_mut().instance(name)?;
         for (item, export) in interface.exports(engine) {
             match export.ty {
-                ComponentItem::ComponentFunc(func) if has_variables && item == "get" => {
+                ComponentItem::ComponentFunc(func) if has_variables(name) && item == "get" => {
                     define_variables(&mut instance, func.async_())?;
                 }
                 ComponentItem::ComponentFunc(func) => {
@@ -107,7 +132,7 @@ fn define_failure(
 ) -> wasmtime::Result<()> {
     let detail = format!("the function called `{interface}`, which only Spin provides");
     let problem = Problem::new(Code::Trap, detail)
-        .hint("keep data in the fields of objects, and reach other services with wasi:http");
+        .hint("keep data in objects, and reach other services with wasi:http or wasi:sockets");
     let fail = move || Err(problem.clone().into());
     if is_async {
         return instance

@@ -23,7 +23,7 @@ use crate::exports::{
     ComponentExports, ComponentInterface, ExportedFunction, Guest, StateExport, check_imports,
     names, record_version, unknown_method,
 };
-use crate::imports::with_spin_imports;
+use crate::imports::{missing_spin_imports, with_spin_imports};
 use crate::instance::{
     InstanceRun, RunResources, RunResult, StoreData, arguments_bytes_max, check_request,
     check_result_size,
@@ -114,6 +114,11 @@ impl LoadedComponent {
     /// methods.
     pub fn is_generic(&self) -> bool {
         self.exports.is_generic
+    }
+
+    /// Returns the imported interfaces that link, but whose functions can only trap.
+    pub fn missing_imports(&self) -> Vec<String> {
+        missing_spin_imports(self.pre.component())
     }
 
     /// Returns whether `class` has this method, or accepts any.

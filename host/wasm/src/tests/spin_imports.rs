@@ -20,10 +20,14 @@ fn importing(items: usize) -> String {
 }
 
 #[tokio::test]
-async fn unused_imports_are_accepted() {
+async fn unused_imports_are_accepted_and_reported() {
     let fixture = Fixture::new();
     let component = fixture.load_text(&importing(10)).await.unwrap();
     assert_eq!(call_json(&component, "go", "").await, "7");
+    assert_eq!(
+        component.missing_imports(),
+        ["spin:postgres/postgres@4.0.0"]
+    );
 }
 
 #[tokio::test]

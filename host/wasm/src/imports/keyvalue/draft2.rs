@@ -77,7 +77,7 @@ impl atomics::Host for StoreData {
     ) -> ImportResult<(), atomics::CasError> {
         let cas = self.table.delete(cas)?;
         let mut bucket = OpenBucket {
-            data: self,
+            data: &mut *self,
             object: cas.object.clone(),
             operation: "atomics.swap",
         };
@@ -115,7 +115,7 @@ impl atomics::HostCas for StoreData {
         let is_named = handle.object.is_some();
         let mut bucket = OpenBucket {
             object: handle.object.clone(),
-            data: self,
+            data: &mut *self,
             operation: "cas.current",
         };
         let value = bucket.get(&key).await;

@@ -4,15 +4,17 @@
 //! The package has two versions with different types, and components use both. An interface has
 //! only the conversion of its types; [`open_bucket`] does the work.
 
+mod data_access;
 mod draft;
 mod draft2;
 mod open_bucket;
 mod spin;
+mod spin_async;
 
 use oprc_types::error::{Code, Problem};
 use wasmtime::component::{HasSelf, Linker};
 
-use super::bindings::{keyvalue, keyvalue_draft, spin_key_value};
+use super::bindings::{keyvalue, keyvalue_draft, spin_key_value, spin_key_value_async};
 use crate::instance::StoreData;
 
 /// The problems of an operation that changed nothing, because the guest may not do it.
@@ -32,6 +34,9 @@ struct RejectedOperation(String);
 
 /// Adds the interfaces of both versions, and Spin's.
 pub(crate) fn add_to_linker(linker: &mut Linker<StoreData>) -> wasmtime::Result<()> {
+    if linker.engine().get_concurrency_support() {
+        spin_key_value_async::Imports::add_to_linker::<_, HasSelf<StoreData>>(linker, |data| data)?;
+    }
     spin_key_value::Imports::add_to_linker::<_, HasSelf<StoreData>>(linker, |data| data)?;
     keyvalue_draft::Imports::add_to_linker::<_, HasSelf<StoreData>>(linker, |data| data)?;
     keyvalue::Imports::add_to_linker::<_, HasSelf<StoreData>>(linker, |data| data)

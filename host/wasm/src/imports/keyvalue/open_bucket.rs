@@ -2,6 +2,7 @@
 //! read or a commit of its own.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use oprc_types::error::Problem;
@@ -10,17 +11,19 @@ use oprc_types::limits::{FIELD_KEY_BYTES_MAX, PAGE_ITEMS_MAX};
 use oprc_types::wire::{FieldWrite, Precondition};
 use wasmtime::component::Resource;
 
-use crate::call::{BucketWrite, KeyRange};
+use super::data_access::DataAccess;
+use crate::call::{BucketWrite, KeyRange, ObjectRead};
 use crate::error::misuse;
 use crate::imports::arguments::{check_range, check_values_bytes, field_key, field_keys};
 use crate::imports::bindings::keyvalue::Bucket;
 use crate::imports::fields;
+use crate::imports::objects::field_value;
 use crate::instance::StoreData;
 
 /// The bucket that the empty name stands for.
 const DEFAULT: &str = "default";
 
-/// The guest's handle of a bucket, in all three interfaces.
+/// The guest's handle of a bucket, in all interfaces.
 pub(super) type Handle = Resource<Bucket>;
 /// A key with its value.
 pub(super) type Entry = (String, Vec<u8>);
@@ -28,8 +31,8 @@ pub(super) type Entry = (String, Vec<u8>);
 pub(super) type Value = Option<Vec<u8>>;
 
 /// A bucket, for one call of an import.
-pub(super) struct OpenBucket<'a> {
-    pub(super) data: &'a mut StoreData,
+pub(super) struct OpenBucket<D> {
+    pub(super) data: D,
     /// `None` for the object that the method runs on.
     pub(super) object: Option<ObjectId>,
     /// The import, for error messages.
@@ -65,26 +68,41 @@ impl StoreData {
         &mut self,
         handle: &Handle,
         operation: &'static str,
-    ) -> wasmtime::Result<OpenBucket<'_>> {
-        let object = self.table.get(handle)?.object.clone();
-        Ok(OpenBucket {
-            data: self,
+    ) -> wasmtime::Result<OpenBucket<&mut Self>> {
+        OpenBucket::new(self, handle, operation)
+    }
+}
+
+impl<D: DataAccess> OpenBucket<D> {
+    /// Returns the bucket of a handle for `operation`.
+    pub(super) fn new(
+        mut data: D,
+        handle: &Handle,
+        operation: &'static str,
+    ) -> wasmtime::Result<Self> {
+        let object = data.with_data(|data| data.table.get(handle).map(|it| it.object.clone()))?;
+        Ok(Self {
+            data,
             object,
             operation,
         })
     }
-}
 
-impl OpenBucket<'_> {
     /// A key's value.
     pub(super) async fn get(&mut self, name: &str) -> Result<Value, Problem> {
-        let data = &mut *self.data;
         let key = field_key(name, self.operation)?;
-        let Some(object) = &self.object else {
-            return Ok(data.access.get(&key)?.map(Vec::from));
+        let Some(object) = self.object.clone() else {
+            return self
+                .data
+                .with_data(|data| Ok(data.access.get(&key)?.map(Vec::from)));
         };
-        let class = data.call.class.clone();
-        data.read_field(&class, object.clone(), key).await
+
+        let call = self.data.with_data(|data| Arc::clone(&data.call));
+        let read = ObjectRead::Field(object, key);
+        let answer = self
+            .data
+            .with_data(|data| data.access.read(&call, &call.class, read, data.deadline));
+        field_value(answer.await?)
     }
 
     /// The values of several keys, in their order.
@@ -119,20 +137,20 @@ impl OpenBucket<'_> {
     /// A page of the keys after `after`, and whether more follow.
     pub(super) async fn list_keys(&mut self, after: &str) -> Result<(Vec<String>, bool), Problem> {
         check_range("", after, FIELD_KEY_BYTES_MAX, self.operation)?;
-        let data = &mut *self.data;
         let (items, more) = if let Some(object) = self.object.clone() {
             let range = KeyRange {
                 prefix: String::new(),
                 after: after.to_owned(),
                 limit: PAGE_ITEMS_MAX,
             };
-            let page = data
-                .access
-                .read_bucket(&data.call, object, range, data.deadline);
+            let page = self.data.with_data(|data| {
+                data.access
+                    .read_bucket(&data.call, object, range, data.deadline)
+            });
             let page = page.await?.unwrap_or_default();
             (page.items, page.more)
         } else {
-            data.access.list("", after, PAGE_ITEMS_MAX).await?
+            self.data.own_fields(after).await?
         };
         Ok((items.into_iter().map(|field| field.key).collect(), more))
     }
@@ -197,10 +215,9 @@ impl OpenBucket<'_> {
         &mut self,
         name: &str,
     ) -> Result<(Option<Bytes>, Option<Precondition>), Problem> {
-        let data = &mut *self.data;
         let key = field_key(name, self.operation)?;
         let Some(object) = self.object.clone() else {
-            return Ok((data.access.get(&key)?, None));
+            return Ok((self.data.with_data(|data| data.access.get(&key))?, None));
         };
         // unlike the read of a field, a page has the object's version also if the field is missing
         let range = KeyRange {
@@ -208,9 +225,10 @@ impl OpenBucket<'_> {
             after: String::new(),
             limit: 1,
         };
-        let page = data
-            .access
-            .read_bucket(&data.call, object, range, data.deadline);
+        let page = self.data.with_data(|data| {
+            data.access
+                .read_bucket(&data.call, object, range, data.deadline)
+        });
         let page = page.await?;
         let unchanged = Precondition {
             absent: page.is_none(),
@@ -229,14 +247,13 @@ impl OpenBucket<'_> {
         items: Vec<(String, Option<Bytes>)>,
         precondition: Option<Precondition>,
     ) -> Result<bool, Problem> {
-        let data = &mut *self.data;
         let Some(object) = self.object.clone() else {
             for (name, value) in items {
                 let key = field_key(&name, self.operation)?;
-                match value {
-                    Some(value) => fields::set(&mut *data.access, key, value)?,
-                    None => _ = data.access.delete(&key)?,
-                }
+                self.data.with_data(|data| match value {
+                    Some(value) => fields::set(&mut *data.access, key, value),
+                    None => data.access.delete(&key).map(drop),
+                })?;
             }
             return Ok(true);
         };
@@ -248,7 +265,9 @@ impl OpenBucket<'_> {
             fields: fields.collect(),
             precondition,
         };
-        let written = data.access.write_bucket(&data.call, write, data.deadline);
+        let written = self
+            .data
+            .with_data(|data| data.access.write_bucket(&data.call, write, data.deadline));
         written.await
     }
 }

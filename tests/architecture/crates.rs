@@ -16,6 +16,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("oprc-types", &[]),
     ("oprc-system", &[]),
     ("oprc-tls", &[]),
+    ("oprc-primitives", &[]),
     ("oprc-test-runner", &[]),
     ("oprc-bench", &["oprc-types"]),
     ("oprc-telemetry", &["oprc-types"]),
@@ -29,7 +30,13 @@ const LAYERS: &[(&str, &[&str])] = &[
     ),
     (
         "oprc-wasm",
-        &["oprc-system", "oprc-types", "oprc-tls", "oprc-telemetry"],
+        &[
+            "oprc-system",
+            "oprc-types",
+            "oprc-tls",
+            "oprc-telemetry",
+            "oprc-primitives",
+        ],
     ),
     (
         "oprc-host",

@@ -2,14 +2,17 @@
 
 #![allow(clippy::unwrap_used)]
 
+use std::hash::{BuildHasher as _, RandomState};
 use std::sync::LazyLock;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use chacha20::ChaCha20Rng;
+use chacha20::rand_core::SeedableRng as _;
 use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{Algorithm, AlgorithmFamily, EncodingKey, crypto};
 use oprc_types::rate_limits::RateLimits;
-use rsa::RsaPrivateKey;
+use rsa::PrivateKey;
 use rsa::pkcs1::EncodeRsaPrivateKey as _;
 use serde_json::{Value, json};
 
@@ -32,8 +35,8 @@ pub(crate) struct TestIssuer {
 }
 
 pub(crate) fn rsa_der(bits: usize) -> Vec<u8> {
-    let mut random = rsa::rand_core::UnwrapErr(rsa::getrandom::SysRng);
-    let key = RsaPrivateKey::new(&mut random, bits).unwrap();
+    let mut random = ChaCha20Rng::seed_from_u64(RandomState::new().hash_one(bits));
+    let key = PrivateKey::new(&mut random, bits).unwrap();
     key.to_pkcs1_der().unwrap().as_bytes().to_vec()
 }
 
@@ -53,7 +56,7 @@ impl TestIssuer {
                 let secret: [u8; 32] = rand::random();
                 EncodingKey::from_ed_der(&[&ED25519_PREFIX[..], &secret].concat())
             }
-            (AlgorithmFamily::Hmac, _) => EncodingKey::from_secret(b"a shared secret"),
+            (AlgorithmFamily::Hmac, _) => EncodingKey::from_secret(b"a shared secret").unwrap(),
         };
         Self {
             kid,

@@ -97,7 +97,7 @@ fn unsigned_and_symmetric_tokens_are_rejected() {
             let forger = TestIssuer {
                 kid: "a",
                 algorithm,
-                secret: EncodingKey::from_secret(&secret),
+                secret: EncodingKey::from_secret(&secret).unwrap(),
             };
             assert_eq!(rejection(&forger.sign(&claims())), JwtRejection::UnknownKey);
         }

@@ -35,6 +35,7 @@ const LISTED_METHODS_MAX: usize = 50;
 const SUPPORTED_IMPORTS: &[&str] = &[
     "oprc:net/",
     "oprc:odgm/",
+    "oprc:primitives/",
     "wasi:cli/",
     "wasi:clocks/",
     "wasi:config/",
@@ -94,7 +95,7 @@ pub(crate) fn check_imports(component: &Component, engine: &Engine) -> Result<()
     let names = unsupported.join("`, `");
     let detail = format!("the component imports `{names}`, which this host does not support");
     let hint = "supported are WASI 0.2 and 0.3 (cli, clocks, config, filesystem, http, io, keyvalue, logging, random, sockets) and \
-                oprc:odgm@0.1";
+                version 0.1 of oprc:odgm, oprc:net and oprc:primitives";
     Err(invalid(detail).hint(hint))
 }
 

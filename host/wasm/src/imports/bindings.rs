@@ -94,6 +94,40 @@ pub(crate) mod spin_key_value {
     });
 }
 
+/// The interface `spin:key-value/key-value@3.0.0`.
+pub(crate) mod spin_key_value_async {
+    pub use crate::imports::bindings::keyvalue::Bucket;
+
+    wasmtime::component::bindgen!({
+        path: "../wit/spin-key-value-async",
+        world: "spin:key-value/imports",
+        imports: { default: trappable },
+        with: { "spin:key-value/key-value.store": Bucket },
+    });
+}
+
+/// The package `oprc:primitives`. Its resources are shared with the thread that works on them.
+pub(crate) mod primitives {
+    use std::sync::Arc;
+
+    use oprc_primitives::compression::Codec;
+    use oprc_primitives::hash::Hasher;
+    use parking_lot::Mutex;
+
+    pub type SharedCodec = Arc<Mutex<Codec>>;
+    pub type SharedHasher = Arc<Mutex<Box<dyn Hasher>>>;
+
+    wasmtime::component::bindgen!({
+        path: "../../wit/primitives",
+        world: "oprc:primitives/imports",
+        imports: { default: async | trappable },
+        with: {
+            "oprc:primitives/compression.codec": SharedCodec,
+            "oprc:primitives/crypto.hasher": SharedHasher,
+        },
+    });
+}
+
 wasmtime::component::bindgen!({
     path: "../../wit",
     world: "oprc:odgm/generic",

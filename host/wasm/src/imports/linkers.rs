@@ -11,7 +11,7 @@ use wasmtime_wasi::p2::bindings::cli::environment;
 use wasmtime_wasi::p2::bindings::io::poll;
 use wasmtime_wasi::p2::bindings::random::random;
 
-use super::bindings::Generic;
+use super::bindings::{Generic, primitives};
 use super::poll::HasRecordedPoll;
 use super::{config, head_response, keyvalue, logging, sockets, tls, wasi_p3};
 use crate::backtrace::truncated;
@@ -80,6 +80,7 @@ fn linker(engine: &Engine) -> wasmtime::Result<Linker<StoreData>> {
     wasmtime_wasi::p2::add_to_linker_async(&mut linker)?;
     wasmtime_wasi_http::p2::add_only_http_to_linker_async(&mut linker)?;
     Generic::add_to_linker::<StoreData, HasSelf<StoreData>>(&mut linker, |data| data)?;
+    primitives::Imports::add_to_linker::<_, HasSelf<StoreData>>(&mut linker, |data| data)?;
     config::add_to_linker(&mut linker)?;
     logging::add_to_linker(&mut linker)?;
     tls::add_to_linker(&mut linker)?;

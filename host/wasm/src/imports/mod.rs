@@ -16,6 +16,7 @@ mod logging;
 mod messages;
 mod objects;
 mod poll;
+mod primitives;
 mod random;
 mod sockets;
 mod spin;
@@ -25,4 +26,4 @@ mod wasi_p3;
 mod workflows;
 
 pub(crate) use linkers::Linkers;
-pub(crate) use spin::{is_spin_interface, with_spin_imports};
+pub(crate) use spin::{is_spin_interface, missing_spin_imports, with_spin_imports};

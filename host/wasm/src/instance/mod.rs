@@ -3,6 +3,7 @@
 mod event_loop;
 mod idle;
 mod panic_report;
+mod primitives_state;
 mod run;
 mod stdio;
 mod store_data;

@@ -17,7 +17,7 @@ use crate::call::{CallContext, ObjectAccess};
 use crate::http::{HttpClient, OpenRequest};
 use crate::journal::without_secrets;
 use crate::limits::{
-    CallPermit, CallPermits, EpochTicker, ExecutionTime, TickerGuard, queued_time,
+    CallPermit, CallPermits, EpochTicker, ExecutionTime, Scheduler, TickerGuard, queued_time,
 };
 use crate::value::too_large;
 
@@ -34,6 +34,7 @@ const RETRY_AFTER_MS: u64 = 1_000;
 #[derive(Clone)]
 pub(crate) struct RunResources {
     pub(crate) ticker: Arc<EpochTicker>,
+    pub(crate) scheduler: Arc<Scheduler>,
     pub(crate) permits: CallPermits,
     pub(crate) idle: Arc<IdleInstances>,
     pub(crate) http_client: HttpClient,
@@ -68,7 +69,14 @@ impl<'p> InstanceRun<'p> {
         let execution_time = Arc::new(ExecutionTime::new());
         let call = Arc::clone(call);
         let time = Arc::clone(&execution_time);
-        let data = StoreData::new(&limits.http_client, call, access, wall_deadline, time);
+        let data = StoreData::new(
+            &limits.http_client,
+            &limits.scheduler,
+            call,
+            access,
+            wall_deadline,
+            time,
+        );
         let mut store = match idle {
             Some(mut store) => {
                 store.data_mut().replace_turn(data);
@@ -99,7 +107,7 @@ impl<'p> InstanceRun<'p> {
                     data.deadline,
                     callee.as_deref(),
                     data.has_waited(),
-                    queued_time(),
+                    queued_time() + data.primitives.queued_time(),
                 );
                 Err(match data.open_request() {
                     Some(request) => name_request(problem, &request, &data.call),

@@ -18,13 +18,14 @@ use wasmtime_wasi::p2::{DynInputStream, DynOutputStream, DynPollable};
 use wasmtime_wasi::{WasiCtx, WasiCtxView, WasiView};
 use wasmtime_wasi_http::{WasiHttpCtx, WasiHttpCtxView, WasiHttpView};
 
+use super::primitives_state::PrimitivesState;
 use super::stdio::{GuestOutput, guest_logger};
 use crate::call::{CallContext, Callee, NoAccess, ObjectAccess};
 use crate::http::{
     AsyncRequests, GeneratedUuids, HttpClient, HttpState, OpenRequest, OutgoingRequests,
 };
 use crate::journal::{EventOrder, MonotonicClock, WallClock, WorkflowEnvironment};
-use crate::limits::{CallPermit, ExecutionTime, MemoryLimiter, TICK, mark_preempted};
+use crate::limits::{CallPermit, ExecutionTime, MemoryLimiter, Scheduler, TICK, mark_preempted};
 use crate::sockets::Sockets;
 
 /// Handles of resources that the instances of one turn may hold at the same time. The memory
@@ -72,6 +73,8 @@ pub(crate) struct StoreData {
     /// The guest has used a pollable, or a timer of WASI 0.3.
     pub(crate) has_polled: bool,
     pub(crate) execution_time: Arc<ExecutionTime>,
+    pub(crate) scheduler: Arc<Scheduler>,
+    pub(crate) primitives: PrimitivesState,
     /// The first interrupt can come right after the start of a call. So its first time slice ends
     /// with a later one.
     was_interrupted: bool,
@@ -175,6 +178,7 @@ impl StoreData {
     /// Creates the data of one turn.
     pub(crate) fn new(
         http_client: &HttpClient,
+        scheduler: &Arc<Scheduler>,
         call: Arc<CallContext>,
         access: Box<dyn ObjectAccess>,
         deadline: Instant,
@@ -191,6 +195,8 @@ impl StoreData {
             pending_callee: None,
             has_polled: false,
             execution_time,
+            scheduler: Arc::clone(scheduler),
+            primitives: PrimitivesState::default(),
             was_interrupted: false,
             config: None,
             http_method: None,
@@ -211,7 +217,14 @@ impl StoreData {
         let call = Arc::clone(&IDLE_CALL);
         let access = Box::new(NoAccess);
         let time = Arc::clone(&self.execution_time);
-        Self::new(&self.http_client, call, access, self.deadline, time)
+        Self::new(
+            &self.http_client,
+            &self.scheduler,
+            call,
+            access,
+            self.deadline,
+            time,
+        )
     }
 
     /// Gives the instance to the turn of `next`, and returns the data of the previous one. Only
@@ -407,6 +420,7 @@ mod tests {
         let call = Arc::new(call("Bench", "run").unwrap());
         let data = StoreData::new(
             &HttpClient::new(),
+            &Arc::new(Scheduler::start().unwrap()),
             Arc::clone(&call),
             Box::new(MapObject::default()),
             call.deadline,

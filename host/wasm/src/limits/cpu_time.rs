@@ -71,6 +71,11 @@ impl ExecutionTime {
         output
     }
 
+    /// Counts the time that another thread has worked for the turn.
+    pub(crate) fn add(&self, time: Duration) {
+        self.completed.fetch_add(nanos(time), Ordering::Relaxed);
+    }
+
     /// Checks the processor time so far. Call it from within a poll.
     ///
     /// # Errors

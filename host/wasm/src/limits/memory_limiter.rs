@@ -39,6 +39,8 @@ pub(crate) struct MemoryLimiter {
     input_bytes: usize,
     /// What the run has written, sent and recorded.
     buffered_bytes: usize,
+    /// What the primitives of the host occupy for the run.
+    native_bytes: usize,
     /// `None` until [`Self::begin_call`].
     permit: Option<CallPermit>,
     /// The guest requested more than its own limit, or the system had none left.
@@ -110,9 +112,16 @@ impl MemoryLimiter {
         self.grow_permit()
     }
 
+    /// The same for what its primitives occupy now.
+    pub(crate) fn count_native(&mut self, bytes: usize) -> Result<(), Problem> {
+        self.native_bytes = bytes;
+        self.grow_permit()
+    }
+
     fn grow_permit(&mut self) -> Result<(), Problem> {
         let overhead = CALL_OVERHEAD_BYTES + self.stack.bytes.saturating_sub(ORDINARY_STACK_BYTES);
-        let bytes = overhead + self.bytes() + self.input_bytes + self.buffered_bytes;
+        let bytes =
+            overhead + self.bytes() + self.native_bytes + self.input_bytes + self.buffered_bytes;
         let permit = self.permit.as_mut();
         permit.map_or(Ok(()), |permit| {
             permit.grow_to(bytes.saturating_sub(self.shared_bytes))

@@ -14,6 +14,9 @@
 //! A task of a class is in the pool from its start to its end, so that thousands of small polls do
 //! not delay requests. It takes a permit for each poll. So the tasks of a class take turns,
 //! whatever processor time they have used before.
+//!
+//! Machine code of the host, such as the hash of a password, cannot take turns. The guest waits
+//! while it runs in a [`BlockingThread`] of the pool, which the operating system preempts.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -28,11 +31,11 @@ use oprc_types::catalog::MethodKind;
 use oprc_types::id::ClassName;
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle, Runtime};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::task::{JoinError, JoinHandle, yield_now};
 use tokio::time::{Instant, timeout_at};
 
-use super::{ClassSemaphores, runtime_threads};
+use super::{ClassSemaphores, KeyedSemaphores, runtime_threads};
 use crate::call::CallContext;
 
 /// Computing guests of one class, for each thread of the pool. With more than one, a few long calls
@@ -67,6 +70,35 @@ pub struct Scheduler {
     /// attempt.
     recoveries: ClassSemaphores,
     tasks: ClassSemaphores,
+    /// By class, and by whether the call is a recovery.
+    blocking: KeyedSemaphores<(ClassName, bool)>,
+}
+
+/// The right of a class to occupy one thread with work that cannot be interrupted.
+pub(crate) struct BlockingThread {
+    pool: Handle,
+    permit: Option<OwnedSemaphorePermit>,
+}
+
+impl BlockingThread {
+    /// Returns the output of `work` and its processor time. If the future is dropped, the work
+    /// keeps its permit until it ends.
+    ///
+    /// # Errors
+    /// If `work` panics, or the host stops.
+    pub(crate) async fn run<T: Send + 'static>(
+        self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<(T, Duration), JoinError> {
+        let Self { pool, permit } = self;
+        let task = pool.spawn_blocking(move || {
+            let _permit = permit;
+            let start = oprc_system::thread_time();
+            let output = work();
+            (output, oprc_system::thread_time().saturating_sub(start))
+        });
+        task.await
+    }
 }
 
 /// What the scheduler must know about a call.
@@ -123,7 +155,18 @@ impl Scheduler {
             calls: ClassSemaphores::new(GUESTS_PER_THREAD * count),
             tasks: ClassSemaphores::new(GUESTS_PER_THREAD * count),
             recoveries: ClassSemaphores::new(GUESTS_PER_THREAD * count),
+            blocking: KeyedSemaphores::new(count),
         })
+    }
+
+    /// Waits until the class of `call` occupies fewer blocking threads than the pool has workers.
+    pub(crate) async fn blocking_thread(&self, call: &CallContext) -> BlockingThread {
+        let key = (call.class.clone(), call.is_part_of_recovery());
+        let permit = self.blocking.of(&key).acquire_owned().await.ok();
+        BlockingThread {
+            pool: self.pool.clone(),
+            permit,
+        }
     }
 
     /// Drives the `run` of a guest to its end. When the future is dropped, the run has been dropped

@@ -35,7 +35,6 @@ pub struct Runtime(Arc<Shared>);
 struct Shared {
     linkers: Linkers,
     limits: RunResources,
-    scheduler: Scheduler,
     compiler: Arc<Compiler>,
     loaded: LoadedComponents,
     /// A lock for each component that is being loaded.
@@ -88,6 +87,7 @@ impl Runtime {
         let scheduler = Scheduler::start().map_err(|error| engine_error(error.into()))?;
         let limits = RunResources {
             ticker: Arc::new(ticker),
+            scheduler: Arc::new(scheduler),
             idle: Arc::new(IdleInstances::new(permits.clone())),
             permits,
             http_client: HttpClient::new(),
@@ -101,7 +101,6 @@ impl Runtime {
         let compiler_mib = config.memory.compiler_mib();
         Ok(Self(Arc::new(Shared {
             linkers,
-            scheduler,
             limits,
             compiler: Compiler::new(config.compiler.clone(), compiler_mib, components, cache),
             loading: KeyedSemaphores::new(1),
@@ -119,7 +118,7 @@ impl Runtime {
 
     /// Decides on which threads guests run.
     pub fn scheduler(&self) -> &Scheduler {
-        &self.0.scheduler
+        &self.0.limits.scheduler
     }
 
     /// The compiler of this host.

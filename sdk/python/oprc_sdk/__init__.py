@@ -11,7 +11,8 @@ its arguments and its result.
 To change the stored shape, declare `STATE_VERSION = 2` and the static method
 `upgrade_state(from_version, state)`.
 
-For work that takes minutes, see `task`. For a method that waits for days, see `workflow`.
+For work that takes minutes, see `task`. For a method that waits for days, see `workflow`. For
+webhooks and pages, see `http.serve`.
 
 A unit test creates the class and calls its methods. Messages, timers, events and signals then have
 no effect, and tasks do not start. Calls of other objects and HTTP requests raise an exception. The

@@ -25,6 +25,7 @@ from typing import Any
 from . import development, hash_seed, host, json_text, packages
 from .classes import marks_of, public_methods, with_module_tasks
 from .declarations import DeclarationError, Interface, interfaces_of, section_entry
+from .handlers import handlers
 from .lazy_table import with_lazy_table
 from .wasm import custom_section
 
@@ -51,11 +52,21 @@ world component {
     import wasi:clocks/monotonic-clock@0.2.1;
     import wasi:config/store@0.2.0-rc.1;
     import wasi:http/outgoing-handler@0.2.1;
+    $optional
 }
 """
 
+# What only a component has that needs it.
+_SOCKETS_WIT = """
+    include oprc:net/imports@0.1.0;
+    import wasi:sockets/instance-network@0.2.1;
+    import wasi:sockets/ip-name-lookup@0.2.1;
+    import wasi:sockets/tcp-create-socket@0.2.1;
+"""
+_HANDLER_WIT = "export wasi:http/incoming-handler@0.2.1;"
+
 # The files in `wit`, each after those that it uses.
-_PACKAGES = ["config.wit", "io.wit", "clocks.wit", "http.wit"]
+_PACKAGES = ["config.wit", "io.wit", "clocks.wit", "http.wit", "sockets.wit", "net.wit"]
 # Names of modules. Other packages have interfaces `store` and `types` too.
 _MODULES = {
     "oprc:odgm/types@0.1.0": "types",
@@ -154,7 +165,9 @@ def _declarations(classes: dict[str, type], interfaces: dict[str, Interface]) ->
     return {name: section_entry(cls, exports) for name, cls in classes.items()}
 
 
-def _write_wit(folder: Path, interfaces: list[Interface]) -> list[str | Path]:
+def _write_wit(
+    folder: Path, interfaces: list[Interface], has_handler: bool, has_sockets: bool
+) -> list[str | Path]:
     """Writes the WIT that the project lacks into `folder`.
 
     Returns the options of componentize-py for it.
@@ -180,8 +193,13 @@ def _write_wit(folder: Path, interfaces: list[Interface]) -> list[str | Path]:
         options += ["--wit-path", _WORLD.parent]
     for name in _PACKAGES:
         options += package(name)
+
+    optional = _SOCKETS_WIT if has_sockets else ""
+    if has_handler:
+        optional += _HANDLER_WIT
+        options += ["--features", "handler"]
     options += [
-        *written("component.wit", _WIT.replace("$guest", guest)),
+        *written("component.wit", _WIT.replace("$guest", guest).replace("$optional", optional)),
         "--world",
         "oprc:sdk/component",
     ]
@@ -299,13 +317,17 @@ def _build(component: Path, names: list[str], folder: Path) -> bytes:
         sys.exit(f"error: {error}")
     if any(map(_has_workflow, classes.values())):
         hash_seed.fix(folder)
-    world = _write_wit(folder, list(interfaces.values()))
+    servers = sorted({handlers[cls].protocol for cls in classes.values() if cls in handlers})
+    has_sockets = packages.Project(Path()).may_use_sockets()
+    world = _write_wit(folder, list(interfaces.values()), bool(servers), has_sockets)
     arguments = {
         "names": names,
         "signatures": {name: interface.signatures for name, interface in interfaces.items()}
         or None,
         "has_marks": bool(classes),
         "is_base": bool(sources),
+        "servers": servers,
+        "has_sockets": has_sockets,
     }
     (folder / "oprc_entry.py").write_text(_ENTRY.format(arguments=arguments), encoding="utf-8")
     if not sources:

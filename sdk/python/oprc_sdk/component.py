@@ -10,7 +10,7 @@ from typing import Any
 
 # componentize-py generates these modules in each build.
 import wit_world  # type: ignore[import-not-found]
-from componentize_py_types import Err  # type: ignore[import-not-found]
+from componentize_py_types import Err, Ok  # type: ignore[import-not-found]
 from wit_world import imports
 from wit_world.exports.stored_state import Shape  # type: ignore[import-not-found]
 from wit_world.imports import (  # type: ignore[import-not-found]  # noqa: F401
@@ -38,6 +38,7 @@ from .classes import (
     public_methods,
     with_module_tasks,
 )
+from .handlers import Handler, handlers
 from .hints import hints_of
 from .methods import InvalidArgument, Method, PropagatedError, ReturnedError
 from .names import letters
@@ -45,10 +46,20 @@ from .state import StateModel
 from .wit_values import Signature
 
 # Importing an interface above has made it a member of `imports`.
-host.use(SimpleNamespace(**vars(imports), Err=Err))
+host.use(SimpleNamespace(**vars(imports), Err=Err, Ok=Ok))
 
 # CPython has specialised the instructions of a function after this many calls.
 _WARM_UP_CALLS = 64
+
+_SOCKET_INTERFACES = (
+    "instance_network",
+    "ip_name_lookup",
+    "network",
+    "refusals",
+    "tcp",
+    "tcp_create_socket",
+    "tls",
+)
 
 
 @dataclass
@@ -62,6 +73,10 @@ class Component:
     has_marks: bool
     #: whether this is the base of development builds, which imports the project in its first call
     is_base: bool
+    #: the modules of `runtime` that the HTTP handlers of the classes need
+    servers: list[str]
+    #: whether the world imports the interfaces for sockets
+    has_sockets: bool
 
     def exports(self) -> dict[str, type]:
         """Prepares the snapshot.
@@ -74,7 +89,9 @@ class Component:
         protocols = (
             [wit_world.WitWorld]
             if self.signatures is None
-            else [_protocol(index) for index in range(len(self.names))]
+            else [
+                _protocol(index) for index, name in enumerate(self.names) if self.signatures[name]
+            ]
         )
         exports = {
             protocol.__name__: {
@@ -86,6 +103,12 @@ class Component:
             "describe": self._guarded(self._describe),
             "upgrade": self._guarded(self._upgrade),
         }
+        if self.servers:
+            exports["IncomingHandler"] = {"handle": self._http_export()}
+        if self.has_sockets:
+            for name in _SOCKET_INTERFACES:
+                setattr(host.imports(), name, importlib.import_module(f"wit_world.imports.{name}"))
+
         if self.is_base:
             self._sources = patched_sources.empty_buffer()
         else:
@@ -104,7 +127,8 @@ class Component:
             self._bind_world()
             return
         for index, (name, model) in enumerate(self._models.items()):
-            self._bind_interface(index, model, self.signatures[name])
+            if self.signatures[name]:
+                self._bind_interface(index, model, self.signatures[name])
 
     def _bind_interface(self, index: int, model: StateModel, texts: dict[str, str]) -> None:
         protocol = _protocol(index)
@@ -135,6 +159,8 @@ class Component:
                 f"{' or '.join(self.names)} needs a method for each export of wit/world.wit; "
                 f"missing: {', '.join(missing)}"
             )
+        if handlers and not self.has_marks:
+            raise TypeError("http.serve needs an app.py that your own Python can import")
         for cls in models:
             exported[cls] = dict.fromkeys(functions)
             if not self.has_marks and any(
@@ -155,6 +181,18 @@ class Component:
             return self._methods[key](this).run(fields if this else None, args)
 
         return self._guarded(run)
+
+    def _http_export(self) -> Callable[..., Any]:
+        """Also imports the servers, so that only the snapshot of a handler has them."""
+        from .runtime import serving
+
+        for server in self.servers:
+            importlib.import_module(f".{server}", runtime.__name__)
+
+        def handler_of(deployed: str) -> Handler:
+            return handlers[self._model(deployed).cls]
+
+        return self._guarded(functools.partial(serving.handle, handler_of))
 
     def _guarded(self, function: Callable[..., Any]) -> Callable[..., Any]:
         """Returns an export that runs `function`, and reports its exceptions to the host."""

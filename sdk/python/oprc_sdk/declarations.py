@@ -16,6 +16,7 @@ from .classes import errors_of, marks_of, parameters_of, public_methods
 from .codec import Schema
 from .descriptions import description_of, docstring_of
 from .errors import ValueMismatch
+from .handlers import handlers
 from .hints import type_hints
 from .names import letters, wit_name
 from .outcomes import Outcome, is_reply, passed_type, payload_codec
@@ -49,7 +50,7 @@ class Interface:
         self.name = wit_name(name)
         self._cls = cls
         methods = public_methods(cls)
-        if not methods:
+        if not methods and cls not in handlers:
             raise DeclarationError(f"{name} has no public method")
         _check_distinct(f"the methods of {name}", methods)
 
@@ -92,7 +93,7 @@ class Interface:
             for name, method in public_methods(self._cls).items()
         }
         interface = f"local:guest/{self.name}"
-        return _doc(docstring_of(self._cls)) | {"interface": interface, "methods": methods}
+        return _class_entry(self._cls) | {"interface": interface, "methods": methods}
 
     def _function(self, method: str, json: str) -> str:
         """`json` is the type that carries JSON. Any name may have a `%`, which keywords need."""
@@ -212,7 +213,13 @@ def section_entry(cls: type, exports: Collection[str]) -> dict[str, Any]:
                 f"{cls.__name__}.{name} is marked as {min(marks_of(method))}, "
                 "but wit/world.wit does not export it"
             )
-    return _doc(docstring_of(cls)) | {"methods": methods}
+    return _class_entry(cls) | {"methods": methods}
+
+
+def _class_entry(cls: type) -> dict[str, Any]:
+    """By default, the handler that a component exports serves all of its classes."""
+    lacks_handler = handlers and cls not in handlers
+    return _doc(docstring_of(cls)) | ({"http": False} if lacks_handler else {})
 
 
 def _method_entry(method: Any, doc: str) -> dict[str, Any]:

@@ -20,11 +20,12 @@ Headers = list[tuple[str, bytes]]
 
 MAX_CONCURRENT_REQUESTS = 32
 """The host's limit for one turn."""
+READ_BYTES = 65_536
+"""The size of one read from a stream."""
 
 _METHODS = ("GET", "HEAD", "POST", "PUT", "DELETE", "OPTIONS", "PATCH")
 # The host manages the connection.
 _CONNECTION_HEADERS = ("connection", "expect", "keep-alive", "transfer-encoding")
-_READ_BYTES = 65_536
 _WORD = re.compile("[A-Z][a-z]*")
 _LONGEST_WAIT_SECONDS = 86_400
 
@@ -82,6 +83,16 @@ def wait_for_any(pollables: list[Any], seconds: float | None) -> list[int]:
         ]
 
 
+def write_all(stream: Any, data: bytes) -> Operation[None]:
+    """Writes to an output stream of WASI, and yields to wait for the stream's pollable."""
+    start = 0
+    while start < len(data):
+        yield
+        end = start + stream.check_write()
+        stream.write(bytes(data[start:end]))
+        start = end
+
+
 class Exchange:
     """A request that has begun.
 
@@ -125,12 +136,8 @@ class Exchange:
             raise self.error("HTTP-request-length-required")
         # if the request has failed or the server has responded early, the response says which
         with suppress(imports().Err):
-            start = 0
-            while start < len(data):
-                yield
-                end = start + self._output.check_write()
-                self._output.write(bytes(data[start:end]))
-                start = end
+            if self._body:
+                yield from write_all(self._output, data)
 
     def response(self) -> Operation[tuple[int, Headers]]:
         """Ends the request. Returns the status and the headers, whose names are in lower case."""
@@ -143,7 +150,7 @@ class Exchange:
         yield
         result = self._future.get().value
         if isinstance(result, imports().Err):
-            raise self.error(_code(result.value))
+            raise self.error(case_name(result.value))
         response = hold(result.value)
         headers = hold(response.headers()).entries()
         length = dict(headers).get("content-length", b"")
@@ -160,9 +167,9 @@ class Exchange:
         while not self._is_complete and (not data or len(data) == self._unread):
             yield
             try:
-                data += self._input.read(_READ_BYTES)
+                data += self._input.read(READ_BYTES)
             except imports().Err as error:
-                if _code(error.value) != "closed":
+                if case_name(error.value) != "closed":
                     raise self.error("HTTP-response-incomplete") from None
                 self._is_complete = True
                 self.close()
@@ -230,7 +237,7 @@ class Exchange:
         try:
             yield
         except imports().Err as error:
-            raise self.error(code or _code(error.value)) from None
+            raise self.error(code or case_name(error.value)) from None
 
 
 def _end_upload(streams: ExitStack, _body: Any) -> None:
@@ -241,7 +248,7 @@ def _end_upload(streams: ExitStack, _body: Any) -> None:
     streams.close()
 
 
-def _code(case: Any) -> str:
+def case_name(case: Any) -> str:
     """Returns the name in WIT of a variant's case: `HTTP-request-denied` for
     `ErrorCode_HttpRequestDenied`.
     """

@@ -1,4 +1,4 @@
-"""HTTP requests, over `wasi:http`.
+"""HTTP requests, over `wasi:http`. To receive requests, see `serve`.
 
 ```python
 http.post(url, headers={"Authorization": token}, json=order).json()
@@ -10,15 +10,16 @@ test cannot send requests: replace `oprc_sdk.http.request`, which `get` and `pos
 
 import re
 import string
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, TypeVar, overload
 from urllib.parse import quote
 
 from .exchange import Exchange, RequestError
+from .handlers import serve
 from .values import from_json, to_json
 
-__all__ = ["RequestError", "Response", "get", "post", "request"]
+__all__ = ["RequestError", "Response", "get", "post", "request", "serve"]
 
 T = TypeVar("T")
 
@@ -88,6 +89,25 @@ def request(
     parts = _URL.fullmatch(url)
     if not parts:
         raise ValueError("a URL has the form http[s]://HOST[:PORT][/PATH][?QUERY]")
+    fields, body = encoded_request(method, headers, data, json)
+    exchange = Exchange(
+        f"{parts[1]}://{parts[2]}",
+        method.upper(),
+        encoded_target(parts[3] or ""),
+        [(name, value.encode()) for name, value in fields.items()],
+    )
+    exchange.run(exchange.write(body or b""))
+
+    status, entries = exchange.run(exchange.response())
+    content = b"".join(iter(lambda: exchange.run(exchange.read()), b""))
+    texts = [(name, value.decode("latin-1")) for name, value in entries]
+    return Response(status, content, joined_headers(texts))
+
+
+def encoded_request(
+    method: str, headers: Mapping[str, str] | None, data: bytes | str | None, json: object
+) -> tuple[dict[str, str], bytes | None]:
+    """Returns the headers and the body for the arguments of `request`."""
     if data is not None and json is not None:
         raise TypeError("pass data or json, not both")
     fields = {name.lower(): value for name, value in (headers or {}).items()}
@@ -98,21 +118,17 @@ def request(
     # some servers reject these methods without a length
     if body is not None or method.upper() in ("POST", "PUT", "PATCH"):
         fields["content-length"] = str(len(body or b""))
-    target = "/" + quote((parts[3] or "").removeprefix("/"), safe=_UNQUOTED)
-    exchange = Exchange(
-        f"{parts[1]}://{parts[2]}",
-        method.upper(),
-        target,
-        [(name, value.encode()) for name, value in fields.items()],
-    )
-    exchange.run(exchange.write(body or b""))
-    return _receive(exchange)
+    return fields, body
 
 
-def _receive(exchange: Exchange) -> Response:
-    status, entries = exchange.run(exchange.response())
+def encoded_target(path_with_query: str) -> str:
+    return "/" + quote(path_with_query.removeprefix("/"), safe=_UNQUOTED)
+
+
+def joined_headers(entries: Iterable[tuple[str, str]]) -> dict[str, str]:
+    """Returns headers in the form of `Response.headers`."""
     headers: dict[str, str] = {}
-    for name, value in entries:
-        text = value.decode("latin-1")
-        headers[name] = f"{headers[name]}, {text}" if name in headers else text
-    return Response(status, b"".join(iter(lambda: exchange.run(exchange.read()), b"")), headers)
+    for name, text in entries:
+        key = name.lower()
+        headers[key] = f"{headers[key]}, {text}" if key in headers else text
+    return headers

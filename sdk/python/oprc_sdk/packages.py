@@ -4,6 +4,7 @@ import ast
 import csv
 import json
 import re
+import sys
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from importlib import metadata
@@ -17,6 +18,9 @@ _CATALOGUE_FOLDERS = 100
 _CATALOGUE_BYTES = 8 << 20
 
 _FALSE_IN_COMPONENT = re.compile(r"(\w+\.)?TYPE_CHECKING|__name__ == '__main__'")
+
+# The modules of the standard library that open connections, other than for HTTP.
+_SOCKET_MODULES = {"asyncio", "ftplib", "imaplib", "poplib", "smtplib", "socket", "ssl"}
 
 
 def prepare(folder: Path) -> None:
@@ -56,6 +60,11 @@ class Project:
         """
         self.strings: set[str] = set()
         self._add("app", "", is_optional=False)
+
+    def may_use_sockets(self) -> bool:
+        """Whether it imports an installed package, or a standard module that opens connections."""
+        tops = {module.partition(".")[0] for module, _, _ in self.imports}
+        return bool(tops & _SOCKET_MODULES or tops - sys.stdlib_module_names)
 
     def _add(self, module: str, member: str, is_optional: bool) -> None:
         parts = f"{module}.{member}".strip(".").split(".")

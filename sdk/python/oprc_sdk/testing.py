@@ -13,7 +13,7 @@ import sysconfig
 import time
 import urllib.parse
 import uuid
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import closing
 from dataclasses import dataclass
 from datetime import timedelta
@@ -23,6 +23,7 @@ from typing import Any, Self, TypeVar, cast
 from . import json_text
 from .calls import Call, Methods
 from .errors import CallError
+from .http import Response, encoded_request, encoded_target, joined_headers
 from .names import letters
 
 __all__ = ["Event", "TestServer"]
@@ -106,6 +107,28 @@ class TestServer:
     def functions(self, cls: type[T]) -> T:
         """Returns the functions of a class, which run without an object."""
         return self._methods(cls, f"{cls.__name__}.", f"classes/{cls.__name__}/functions")
+
+    def request(
+        self,
+        cls: type,
+        method: str,
+        path: str,
+        *,
+        headers: Mapping[str, str] | None = None,
+        data: bytes | str | None = None,
+        json: Any = None,
+    ) -> Response:
+        """Sends a request to the HTTP handler of a class, like `oprc_sdk.http.request`.
+
+        `path` is that of a route, with any query: `oprc.request(Shop, "GET", "/items?page=2")`.
+        """
+        fields, body = encoded_request(method, headers, data, json)
+        target = f"/api/v1/classes/{cls.__name__}/http{encoded_target(path)}"
+        address = urllib.parse.urlsplit(self.url).netloc
+        with closing(http.client.HTTPConnection(address)) as connection:
+            connection.request(method.upper(), target, body, fields)
+            response = connection.getresponse()
+            return Response(response.status, response.read(), joined_headers(response.getheaders()))
 
     def events(self, target: Any) -> Iterator[Event]:
         """Yields the events of a result of `object`, from its first one.

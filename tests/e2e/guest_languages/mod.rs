@@ -13,7 +13,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use oprc_tests::{Class, Kind, require_program, root, run_on};
+use oprc_tests::{Class, Databases, Kind, require_program, root, run, run_on};
 use serde_json::json;
 
 use self::projects::{NODE_VERSION_CHECK, PYTHON_VERSION_CHECK};
@@ -89,18 +89,25 @@ fn generated_python_client_passes_its_tests() {
 }
 
 #[test]
-#[ignore = "needs Python"]
+#[ignore = "needs Python, PostgreSQL and Redis"]
 fn python_library_and_packages_work_in_a_class() {
     require_program("python3", &["-c", PYTHON_VERSION_CHECK]);
     let script = r#"python3 -m venv "$0" && . "$0/bin/activate" && pip install --no-compile -r requirements.txt &&
         OPRC_BINARY="$1" python -B -m pytest"#;
     let venv = concat!(env!("CARGO_TARGET_TMPDIR"), "/python-library");
     let binary = oprc_tests::oprc().display().to_string();
-    succeeds(
-        "tests/sdks/python-library",
-        "sh",
-        &["-c", script, venv, &binary],
-    );
+
+    let databases = run(Databases::start());
+    let variables = [
+        format!("POSTGRES_PORT={}", databases.postgres_port),
+        format!("REDIS_PORT={}", databases.redis_port),
+        format!("REDIS_TLS_PORT={}", databases.redis_tls_port),
+        format!("DATABASE_PASSWORD={}", Databases::PASSWORD),
+        format!("DATABASE_AUTHORITY={}", databases.authority),
+    ];
+    let mut args: Vec<_> = variables.iter().map(String::as_str).collect();
+    args.extend(["sh", "-c", script, venv, &binary]);
+    succeeds("tests/sdks/python-library", "env", &args);
 }
 
 #[test]

@@ -3,20 +3,14 @@
 import inspect
 import json
 import random
-import shutil
-import sys
 from importlib import metadata
-from pathlib import Path
 
 import httpx
 import pytest
 
-from api import Api
 from app import PROBES
-from oprc_sdk.testing import TestServer
+from sources import ROOT, place
 
-HERE = Path(__file__).parent
-ROOT = HERE.parents[2]
 PACKAGES = [
     "boto3",
     "urllib3",
@@ -29,27 +23,11 @@ PACKAGES = [
     "click",
     "httpx",
 ]
-MANIFEST = """
-[class]
-name = "Probe"
-component = "target/probe.wasm"
-build = "'{python}' -m oprc_sdk.build"
-limits.wall_ms = 30000
-allow.http = ["{api}"]
-"""
 
 
 @pytest.fixture(scope="module")
-def call(tmp_path_factory):
-    project = tmp_path_factory.mktemp("project")
-    api = Api()
-    shutil.copytree(HERE, project, dirs_exist_ok=True)
-    shutil.copytree(ROOT / "sdk/python/oprc_sdk", project / "oprc_sdk")
-    (project / "oprc.toml").write_text(MANIFEST.format(python=sys.executable, api=api.url))
-    with (
-        TestServer(project) as server,
-        httpx.Client(base_url=server.url, timeout=60, trust_env=False) as client,
-    ):
+def call(server, api):
+    with httpx.Client(base_url=server.url, timeout=60, trust_env=False) as client:
 
         def call(name):
             """Returns the result of a probe as text, or the problem."""
@@ -59,15 +37,6 @@ def call(tmp_path_factory):
             ).json()
 
         yield call
-
-
-def place(file, code, function):
-    number = next(
-        number
-        for number, line in enumerate((HERE / file).read_text().splitlines(), 1)
-        if code in line
-    )
-    return f"{file}:{number} in {function}"
 
 
 @pytest.mark.parametrize("name", [name for name in PROBES if name.startswith("check_")])

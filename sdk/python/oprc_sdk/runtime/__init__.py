@@ -1,5 +1,5 @@
-"""Python's ordinary library inside a component, which has no files, sockets or threads, and starts
-from a snapshot.
+"""Python's ordinary library inside a component, which has no files or threads, and starts from a
+snapshot.
 
 The build runs the interpreter with access to the sources, imports the project, and stores the
 memory as the snapshot. What is done until then costs nothing in a call.

@@ -7,16 +7,21 @@ import os
 import sys
 from collections.abc import Callable, Sequence
 from importlib import import_module
-from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
+from importlib.machinery import BuiltinImporter, ModuleSpec, PathFinder, SourceFileLoader
 from types import ModuleType
 from typing import Any
 
-from .refusals import NO_SOCKETS, refusal
+from .refusals import refusal
+
+# The interpreter has loaded these built-in modules before any use. They are imported anew.
+_BUILT_IN = ("_socket", "select")
 
 
 def install() -> None:
     """Adapts the modules that are loaded, and the others when they are imported."""
     sys.meta_path.insert(0, _Finder())
+    for name in _BUILT_IN:
+        sys.modules.pop(name, None)
     for name in [name for name in _ADAPTERS if name in sys.modules]:
         _ADAPTERS[name](sys.modules[name])
 
@@ -25,7 +30,9 @@ class _Finder:
     def find_spec(
         self, name: str, path: Sequence[str] | None, target: Any = None
     ) -> ModuleSpec | None:
-        if name == "ssl":
+        if name in _BUILT_IN:
+            return ModuleSpec(name, _BuiltinLoader(), origin="built-in")
+        if name == "_ssl":
             return ModuleSpec(name, SourceFileLoader(name, f"{os.path.dirname(__file__)}/tls.py"))
         spec = PathFinder.find_spec(name, path) if name in _ADAPTERS else None
         if spec and spec.origin:
@@ -39,10 +46,11 @@ class _Loader(SourceFileLoader):
         _ADAPTERS[self.name](module)
 
 
-def _socket(socket: Any) -> None:
-    socket.socket.__init__ = socket.getaddrinfo = socket.gethostbyname = socket.gethostbyaddr = (
-        refusal(OSError, NO_SOCKETS)
-    )
+class _BuiltinLoader(BuiltinImporter):
+    @staticmethod
+    def exec_module(module: ModuleType) -> None:
+        BuiltinImporter.exec_module(module)
+        _ADAPTERS[module.__name__](module)
 
 
 def _threading(threading: Any) -> None:
@@ -56,6 +64,8 @@ def _tempfile(tempfile: Any) -> None:
     tempfile._get_default_tempdir = refusal(
         FileNotFoundError, "a class has no temporary files; use io.BytesIO"
     )
+    # Web frameworks keep uploaded files in it. They stay in memory, whatever their size.
+    tempfile.SpooledTemporaryFile.rollover = lambda _: None
 
 
 def _adapter_in(module: str, function: str) -> Callable[[Any], None]:
@@ -78,13 +88,18 @@ def _asyncio(asyncio: Any) -> None:
 
 
 _ADAPTERS: dict[str, Callable[[Any], object]] = {
+    "_socket": _adapter_in("sockets", "adapt"),
     "aiohttp": _adapter_in("http_transport", "adapt"),
+    "anyio.from_thread": _adapter_in("worker_threads", "adapt_from_thread"),
+    "anyio.to_thread": _adapter_in("worker_threads", "adapt_to_thread"),
     "asyncio": _asyncio,
+    "asyncio.sslproto": _adapter_in("tls_session", "adapt_asyncio"),
     "http.client": _adapter_in("http_client", "adapt_http_client"),
     "httpcore": _adapter_in("http_core", "adapt"),
     "httpx": _imports_ahead("httpcore", "certifi", "encodings.idna"),
     "requests": _imports_ahead("netrc"),
-    "socket": _socket,
+    "select": _adapter_in("selecting", "adapt"),
+    "starlette": _imports_ahead("anyio._backends._asyncio"),
     "tempfile": _tempfile,
     "threading": _threading,
     "urllib.request": _adapter_in("http_client", "adapt_urllib"),

@@ -20,8 +20,13 @@ _REASONS = {status.value: status.phrase for status in HTTPStatus}
 
 def adapt_http_client(client: Any) -> None:
     """Replaces the sockets of `http.client`."""
+
+    def connect_with_tls(self: Any) -> None:
+        check_context(self._context)
+        _connect(self, "https")
+
     client.HTTPConnection.connect = lambda self: _connect(self, "http")
-    client.HTTPSConnection.connect = lambda self: _connect(self, "https")
+    client.HTTPSConnection.connect = connect_with_tls
 
 
 def adapt_urllib3(module: Any) -> None:
@@ -29,12 +34,15 @@ def adapt_urllib3(module: Any) -> None:
     receive = module.HTTPConnection.getresponse
 
     def connect_with_tls(self: Any) -> None:
-        ssl.create_default_context(
-            cafile=self.ca_certs, capath=self.ca_cert_dir, cadata=self.ca_cert_data
+        check_context(self.ssl_context)
+        check_context(
+            ssl.create_default_context(
+                cafile=self.ca_certs, capath=self.ca_cert_dir, cadata=self.ca_cert_data
+            )
         )
         if self.cert_file or self.assert_fingerprint or self.assert_hostname:
             raise ssl.SSLError(
-                "a class cannot use client certificates, or check those of a server itself"
+                "an HTTP client cannot use client certificates, or check those of a server itself"
             )
         _connect(self, "https")
         self.is_verified = True
@@ -75,6 +83,12 @@ def adapt_urllib(module: Any) -> None:
             raise module.URLError(error) from None
 
     module.AbstractHTTPHandler.do_open = do_open
+
+
+def check_context(context: Any) -> None:
+    """Raises an error if a client has an `ssl.SSLContext` with certificates of its own."""
+    if context:
+        context.check_for_http()
 
 
 def _connect(connection: Any, scheme: str) -> None:

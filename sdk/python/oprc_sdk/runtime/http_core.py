@@ -10,6 +10,7 @@ import httpcore
 
 from ..exchange import MAX_CONCURRENT_REQUESTS, Exchange, Headers, RequestError, origin_of
 from .event_loop import finish
+from .http_client import check_context
 
 _Pool = httpcore.ConnectionPool | httpcore.AsyncConnectionPool
 
@@ -90,6 +91,8 @@ def _begin(pool: _Pool, request: httpcore.Request, cleanup: ExitStack) -> Exchan
         raise httpcore.UnsupportedProtocol("a URL must begin with http:// or https://")
     if any(getattr(pool, name, None) for name in ("_proxy", "_proxy_url", "_uds")):
         raise httpcore.ProxyError("a class cannot use a proxy or a Unix socket")
+    if url.scheme == b"https":
+        check_context(pool._ssl_context)
     origin = origin_of(url.scheme.decode(), url.host.decode(), url.port)
     exchange = Exchange(
         origin,

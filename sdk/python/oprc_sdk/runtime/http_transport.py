@@ -8,7 +8,7 @@ from typing import Any
 
 from ..exchange import MAX_CONCURRENT_REQUESTS, Exchange, RequestError, origin_of
 from .event_loop import finish
-from .http_client import chunk, parse_request_head, response_head
+from .http_client import check_context, chunk, parse_request_head, response_head
 
 
 def adapt(aiohttp: Any) -> None:
@@ -25,6 +25,7 @@ def adapt(aiohttp: Any) -> None:
             raise aiohttp.ClientConnectionError(
                 "a class cannot use a proxy, or check the certificate of a server itself"
             )
+        check_context(self._get_ssl_context(request))
         protocol = self._factory()
 
         def fail(error: Exception) -> None:

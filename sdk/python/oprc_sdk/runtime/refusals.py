@@ -3,8 +3,9 @@
 from collections.abc import Callable
 from typing import Any, NoReturn
 
-NO_SOCKETS = (
-    "a class has no sockets; it can send HTTP requests with httpx, requests, aiohttp or urllib"
+ONLY_TCP_CLIENTS = (
+    "a socket of a class can only connect to a host and port with TCP; "
+    "to receive requests, use oprc_sdk.http.serve"
 )
 
 

@@ -17,7 +17,7 @@ from collections.abc import Awaitable, Callable, Generator, Iterable, KeysView
 from typing import Any, NoReturn, Self
 
 from .call_stack import is_undoing, place
-from .event_loop import EventLoop
+from .event_loop import EventLoop, Events
 from .failures import refuse
 
 Future = asyncio.Future[Any]
@@ -145,10 +145,18 @@ class WorkflowLoop(EventLoop):
         self.survivors: set[Future] = set()
         self._unfinished: set[Future] = set()
 
-    def select(self, timeout: float | None) -> list[asyncio.Future[None]]:
+    def select(self, timeout: float | None) -> Events:
         if timeout is None:
             self.stop()
         return []
+
+    def _start_job(self, job: Callable[[], Any]) -> Branch:
+        """A job is a branch, so that the rules of a workflow apply to it."""
+
+        async def call() -> Any:
+            return job()
+
+        return self.create_task(call())
 
     def call_at(self, *_: Any, **__: Any) -> NoReturn:  # type: ignore[override]
         refuse(_NO_TIMERS + place())

@@ -58,8 +58,13 @@ def check_errors_have_the_types_of_the_client(api):
 
 
 def check_settings_that_the_host_would_ignore_are_errors(api):
+    context = ssl.create_default_context(cafile=__file__)
     with raises(ssl.SSLError, "certificates that it trusts"):
-        ssl.create_default_context(cafile=__file__)
+        httpx.get(DENIED, verify=context)
+    with raises(urllib.error.URLError, "certificates that it trusts"):
+        urllib.request.urlopen(DENIED, context=context)
+    with raises(requests.exceptions.SSLError, "certificates that it trusts"):
+        requests.get(DENIED, verify=__file__)
     with raises(requests.exceptions.SSLError, "client certificates"):
         requests.get(DENIED, cert=__file__)
     with raises(httpx.ProxyError):
@@ -125,6 +130,8 @@ async def check_aiohttp(api):
             equal(await response.content.read(), b"second\n")
         with raises(aiohttp.ClientConnectorError, "HTTP-request-denied"):
             await session.get(DENIED)
+        with raises(OSError, "certificates that it trusts"):
+            await session.get(DENIED, ssl=ssl.create_default_context(cafile=__file__))
         with raises(TimeoutError):
             await session.get(f"{api}/silent", timeout=aiohttp.ClientTimeout(0.05))
         with raises(aiohttp.ClientPayloadError):

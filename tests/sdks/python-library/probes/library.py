@@ -74,8 +74,10 @@ def check_missing_features_are_named(_):
     import tempfile
     import threading
 
-    with raises(OSError, "no sockets"):
-        socket.create_connection(("localhost", 5432))
+    with raises(OSError, "use oprc_sdk.http.serve"):
+        socket.create_server(("127.0.0.1", 8000))
+    with raises(OSError, "with TCP"):
+        socket.socket(type=socket.SOCK_DGRAM)
     with raises(RuntimeError, "no threads"):
         threading.Thread(target=print).start()
     with raises(OSError, "processes"):

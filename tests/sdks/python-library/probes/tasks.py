@@ -18,8 +18,7 @@ async def check_tasks_run_by_their_timers(_):
     with raises(TimeoutError):
         await asyncio.wait_for(asyncio.sleep(1000), 0.01)
     equal(await asyncio.to_thread(pow, 2, 3), 8)
-    with raises(OSError, "no sockets"):
-        await asyncio.open_connection("localhost", 5432)
+    equal(await asyncio.to_thread(asyncio.run, asyncio.sleep(0, "own loop")), "own loop")
     # the call must not wait for it
     asyncio.create_task(asyncio.sleep(1000))  # noqa: RUF006 (the end of the call must cancel it)
 

@@ -117,7 +117,7 @@ const NODE_MODULES: Record<string, string> = {
   diagnostics_channel: `{ ...${own("node/diagnostics_channel")} }`,
   dns: `${own("node/net/dns")}.default`,
   "dns/promises": 'require("node:dns").promises',
-  events: 'require("events/events.js")',
+  events: `Object.assign(require("events/events.js"), ${own("node/events")})`,
   net: `${own("node/net/net")}.default`,
   os: `${own("node/os")}.default`,
   path: 'require("path-browserify")',

@@ -166,6 +166,7 @@ declare namespace wit {
   const Future: {
     from<T>(value: T, type: number): { readable: FutureReader<T> };
     RESULT_OPTION_OTHER_ERROR_CODE: number;
-    RESULT_VOID_ERROR_CODE: number;
+    RESULT_VOID_ERROR_CODE?: number;
+    RESULT_VOID_WASI_HTTP_TYPES_0_3_0_ERROR_CODE?: number;
   };
 }

@@ -39,9 +39,13 @@ export const toFields = (headers: HeaderList): http.Fields =>
 export const noTrailers = (): wit.FutureReader<unknown> =>
   Future.from({ tag: "ok", val: null }, Future.RESULT_OPTION_OTHER_ERROR_CODE).readable;
 
+/** The engine qualifies the name if the world also has the `error-code` of `wasi:sockets`. */
+const COMPLETION =
+  Future.RESULT_VOID_ERROR_CODE ?? Future.RESULT_VOID_WASI_HTTP_TYPES_0_3_0_ERROR_CODE!;
+
 /** The second argument of `consume-body`, which says that the guest has had no error. */
 export const success = (): wit.FutureReader<unknown> =>
-  Future.from({ tag: "ok" }, Future.RESULT_VOID_ERROR_CODE).readable;
+  Future.from({ tag: "ok" }, COMPLETION).readable;
 
 /** Makes a stream of the result of `consume-body`. It ends only if the body is complete. */
 export function bodyStream(

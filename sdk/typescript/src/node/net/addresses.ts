@@ -16,8 +16,9 @@ function parseIpv6(text: string): number[] | undefined {
   const halves = hexadecimal.split("::").map((half) => (half ? half.split(":") : []));
   const omitted = 8 - halves.flat().length;
   const isComplete = halves.length === 1 ? omitted === 0 : halves.length === 2 && omitted > 0;
-  if (!isComplete || !halves.flat().every((group) => /^[\da-f]{1,4}$/i.test(group)))
+  if (!isComplete || !halves.flat().every((group) => /^[\da-f]{1,4}$/i.test(group))) {
     return undefined;
+  }
 
   const [head, tail = []] = halves;
   return [...head, ...Array(omitted).fill("0"), ...tail].map((group) => parseInt(group, 16));

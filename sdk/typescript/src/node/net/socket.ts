@@ -56,7 +56,7 @@ export class Socket extends Duplex {
   bytesWritten = 0;
   timeout?: number;
   /** The name that was connected to, which TLS verifies by default. */
-  _host?: string;
+  targetHost?: string;
   #state: State = { name: "idle" };
   /** What runs when the connection opens, or when the socket is destroyed before that. */
   #waiting: Listener[] = [];
@@ -86,16 +86,17 @@ export class Socket extends Duplex {
 
     if (listener) this.once("connect", listener);
     const target = { host: options.host || "localhost", port, family: options.family };
-    this._host = target.host;
-    this._open(new TcpTransport(target), ["connect", "ready"]);
+    this.targetHost = target.host;
+    this.openTransport(new TcpTransport(target), ["connect", "ready"]);
     return this;
   }
 
   /** Opens the transport, and then emits these events. */
-  protected _open(transport: Transport, events: string[]): void {
+  protected openTransport(transport: Transport, events: string[]): void {
     requireNetwork();
     if (this.#transport) throw codedError("EISCONN", "the socket already has a connection");
     if (this.#signal?.aborted) return;
+    // oxlint-disable-next-line no-underscore-dangle -- the name is that of Node.js
     if (this.destroyed) this._undestroy();
     const frames = currentFrames();
     this.#origin = frames.find(({ isOwn }) => isOwn) ?? frames[0];

@@ -26,6 +26,11 @@ interface Connection {
 /** The time that an address gets if the name has another one. It allows for one lost SYN. */
 const ATTEMPT_MS = 2000;
 const { Stream } = globalThis.wit;
+/**
+ * The engine has a type `stream<u8>` for each package, in the order of wit/component.wit. Only the
+ * first one, that of `wasi:http`, gets a name.
+ */
+const SOCKET_BYTES = Stream.U8 + 1;
 
 const described = (address: IpAddress, port: number): AddressInfo => ({
   address: formatAddress(address),
@@ -89,7 +94,7 @@ export class TcpTransport implements Transport {
       this.remote = described(address, port);
 
       const [input, received] = socket.receive();
-      const { readable, writable: output } = Stream(Stream.U8);
+      const { readable, writable: output } = Stream(SOCKET_BYTES);
       this.#connection = { socket, input, received, output, sent: socket.send(readable) };
     } finally {
       clearTimeout(timer);

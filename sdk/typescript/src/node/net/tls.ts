@@ -94,7 +94,8 @@ class TLSSocket extends Socket {
     if (!stream) throw notAvailable("a TLSSocket without a socket, in place of tls.connect,");
     rejectOptions("node:tls", options, ["isServer"]);
     const { ca, cert, key, minVersion } = options.secureContext ?? createSecureContext(options);
-    this.servername = options.servername || options.host || (stream as Socket)._host || "localhost";
+    this.servername =
+      options.servername || options.host || (stream as Socket).targetHost || "localhost";
     const session = {
       serverName: this.servername,
       verification: verificationOf(options),
@@ -109,7 +110,11 @@ class TLSSocket extends Socket {
     // After an orderly end of the stream, plaintext may remain to be read.
     stream.on("close", () => stream.readableEnded || this.destroy());
     const accept = (negotiated: Negotiated) => this.#accept(negotiated, { ...options, minVersion });
-    this._open(new TlsTransport(stream, session, accept), ["secure", "secureConnect", "ready"]);
+    this.openTransport(new TlsTransport(stream, session, accept), [
+      "secure",
+      "secureConnect",
+      "ready",
+    ]);
   }
 
   /** Makes the checks that the host has not made. */

@@ -55,14 +55,19 @@ export class TlsTransport implements Transport {
     const stream = this.#stream;
     const [session, hello] = withNodeErrors(() => Session.start(this.#options));
     this.#session = session;
+
+    // A caller may resume the stream after handing it over, which would discard its data.
+    await afterJobs();
+    stream.pause();
     stream.write(hello);
     do {
       await this.#receive();
     } while (this.#progress && !this.#progress.established && !this.#progress.closed);
 
     const negotiated = session.handshake();
-    if (!negotiated)
+    if (!negotiated) {
       throw codedError("ECONNRESET", "the connection ended during the TLS handshake");
+    }
     this.#accept(negotiated);
 
     if (stream instanceof Socket) {

@@ -16,6 +16,11 @@ export default class Cases {
     return JSON.stringify(await cases[name](JSON.parse(servers)).catch(failure));
   }
 
+  static async fetch(request: Request): Promise<Response> {
+    const { name, servers } = await request.json();
+    return Response.json(await cases[name](servers));
+  }
+
   ended(outcome: Outcome<string>): void {
     emit("ended", outcome.ok ? outcome.value : JSON.stringify(outcome));
   }

@@ -25,7 +25,7 @@ async function textOf(socket) {
   return text;
 }
 
-/** Echoes several MiB in one write, and returns whether they came back. */
+/** Echoes almost 2 MiB in one write, and returns whether they came back. */
 async function echoesMuch(socket) {
   const sent = "0123456789abcde".repeat(MIB / 8);
   return (await textOf(socket.end(sent))) === sent;
@@ -109,7 +109,8 @@ export const cases = {
   async "closed sockets are freed, and can connect again"({ echo }) {
     const socket = new net.Socket();
     let text = "";
-    for (let count = 0; count < 150; count++) {
+    // more than a run may have at a time
+    for (let count = 0; count < 40; count++) {
       socket.connect(echo, HOST).write("a");
       text += await once(socket, "data");
       await once(socket.destroy(), "close");
@@ -153,7 +154,7 @@ export const cases = {
   },
 
   "a server that closes during the handshake": ({ closing }) =>
-    textOf(tls.connect(closing, HOST)).catch(({ code }) => code),
+    once(tls.connect(closing, HOST), "secureConnect").catch(({ code }) => code),
 
   lookups: async () => [
     await dns.promises.lookup("localhost", 4),

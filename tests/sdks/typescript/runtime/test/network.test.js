@@ -56,6 +56,15 @@ test("a task ends while its socket still reads and writes", async () => {
   assert.equal(await inTask("leftOpen"), "returned");
 });
 
+test("an HTTP handler ends while its socket still reads and writes", async () => {
+  const body = JSON.stringify({ name: "leftOpen", servers });
+  const response = await fetch(`${server.url}/api/v1/classes/Cases/http/`, {
+    method: "POST",
+    body,
+  });
+  assert.equal(await response.json(), "returned");
+});
+
 test("a driver that retries is told in a turn to use a task", () =>
   assert.rejects(server.object("Cases").inTurn("ioredis", JSON.stringify(servers)), /a task/));
 

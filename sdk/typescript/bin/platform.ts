@@ -23,6 +23,13 @@ const GLOBALS = [
   { module: "web/url", words: /^URL(SearchParams)?$/ },
   { module: "web/url_pattern", words: /^URLPattern$/, needs: ["URL"] },
   { module: "web/clone", words: /^structuredClone$/ },
+  {
+    module: "node/zlib/streams",
+    words: /^(create)?(Brotli(C|Dec)ompress|(De|In)flate(Raw)?|Gunzip|Gzip|Unzip)$/,
+    onlyWith: /^"node:zlib"$/,
+    needs: ["process", "Buffer", "AbortController"],
+    usesPromises: true,
+  },
   { module: "web/atomics", words: /^Atomics$/ },
   { module: "web/crypto", words: /^(crypto|Crypto)$/ },
   { module: "web/subtle", words: /^(subtle|SubtleCrypto|CryptoKey)$/, usesPromises: true },
@@ -106,12 +113,15 @@ export const FETCH_MODULE =
 
 const own = (name: string): string => `require(${JSON.stringify(sdkModule(name))})`;
 
+/** Those of QuickJS. */
+const BUFFER_LIMITS = "{ MAX_LENGTH: 2 ** 31 - 1, MAX_STRING_LENGTH: 2 ** 30 - 1 }";
+
 /** An expression for each module of Node.js that a component has. */
 const NODE_MODULES: Record<string, string> = {
   assert: 'require("assert/build/assert.js")',
   "assert/strict": 'require("node:assert").strict',
   async_hooks: '{ AsyncResource: require("unenv/node/async_hooks").AsyncResource }',
-  buffer: `{ ...require("buffer/index.js"), ...${own("node/buffer")}, atob, btoa }`,
+  buffer: `{ ...require("buffer/index.js"), ...${own("node/buffer")}, atob, btoa, constants: ${BUFFER_LIMITS} }`,
   console: "console",
   crypto: `${own("node/crypto")}.default`,
   diagnostics_channel: `{ ...${own("node/diagnostics_channel")} }`,
@@ -136,7 +146,7 @@ const NODE_MODULES: Record<string, string> = {
   url: 'require("unenv/node/url").default',
   util: `${own("node/util")}.default`,
   "util/types": 'require("node:util").types',
-  zlib: `${own("node/zlib")}.default`,
+  zlib: `${own("node/zlib/index")}.default`,
 };
 
 export const hasNodeModule = (name: string): boolean => Object.hasOwn(NODE_MODULES, name);

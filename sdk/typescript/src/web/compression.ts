@@ -1,31 +1,42 @@
-import { Deflate, Inflate } from "pako";
+import type { Flush, Format } from "oprc:primitives/compression@0.1.0";
 
+import { Codec } from "../runtime/codec.js";
 import { bytesOf, type ByteSource } from "../runtime/encoding.js";
-import { TransformStream, type ReadableStream, type WritableStream } from "./streams.js";
+import {
+  TransformStream,
+  type ReadableStream,
+  type TransformStreamDefaultController,
+  type WritableStream,
+} from "./streams.js";
 
-/** zlib selects the format by its parameter `windowBits`. */
-const WINDOW_BITS: Record<string, number> = { deflate: 15, "deflate-raw": -15, gzip: 31 };
+type Controller = TransformStreamDefaultController<Uint8Array>;
 
-function ends(Codec: typeof Deflate | typeof Inflate, format: string) {
-  if (!Object.hasOwn(WINDOW_BITS, format)) {
-    throw new TypeError(`the compression format ${format} is not available in oprc`);
-  }
-  // Both classes have the members that are used here, but only `Inflate` declares `ended` as
-  // public.
-  const codec = new Codec({ windowBits: WINDOW_BITS[format] }) as Inflate;
-  const push = (bytes: Uint8Array, isLast: boolean) => {
-    if (codec.ended && bytes.length > 0) {
-      throw new TypeError(`${format}: there are bytes after the end of the data`);
-    }
-    codec.push(bytes, isLast);
-    if (codec.err || (isLast && !codec.ended)) {
-      throw new TypeError(`${format}: ${codec.msg || "the data is incomplete"}`);
+const FORMATS: Record<string, Format> = {
+  brotli: "brotli",
+  deflate: "zlib",
+  "deflate-raw": "deflate",
+  gzip: "gzip",
+};
+
+function formatOf(name: string): Format {
+  if (Object.hasOwn(FORMATS, name)) return FORMATS[name];
+  throw new TypeError(`the compression format ${name} is not available in oprc`);
+}
+
+function ends(codec: Codec) {
+  const push = (chunk: ByteSource, flush: Flush, controller: Controller) => {
+    try {
+      const output = codec.push(bytesOf(chunk), flush);
+      if (output.length > 0) controller.enqueue(output);
+    } catch (error) {
+      codec.close();
+      throw new TypeError((error as Error).message, { cause: error });
     }
   };
   const { readable, writable } = new TransformStream<ByteSource, Uint8Array>({
-    start: (controller) => void (codec.onData = (bytes) => controller.enqueue(bytes.slice())),
-    transform: (chunk) => push(bytesOf(chunk), false),
-    flush: () => push(new Uint8Array(), true),
+    transform: (chunk, controller) => push(chunk, "none", controller),
+    flush: (controller) => push(new Uint8Array(), "finish", controller),
+    cancel: () => codec.close(),
   });
   return { readable, writable };
 }
@@ -35,7 +46,7 @@ export class CompressionStream {
   declare readonly writable: WritableStream<ByteSource>;
 
   constructor(format: string) {
-    Object.assign(this, ends(Deflate, format));
+    Object.assign(this, ends(new Codec({ compress: formatOf(format) })));
   }
 }
 
@@ -44,6 +55,6 @@ export class DecompressionStream {
   declare readonly writable: WritableStream<ByteSource>;
 
   constructor(format: string) {
-    Object.assign(this, ends(Inflate, format));
+    Object.assign(this, ends(new Codec({ decompress: formatOf(format) })));
   }
 }

@@ -19,6 +19,7 @@ import {
 import { ResolverFactory } from "rolldown/experimental";
 
 import { BLOCK_LINES, type SourceTable } from "../src/runtime/stack.js";
+import { withCallees } from "./callees.js";
 import { inserted, instrumented } from "./instrument.js";
 import { intlModules } from "./intl.js";
 import {
@@ -230,23 +231,30 @@ function wordsOf(code: string): Set<string> {
 /**
  * Reduces a source map to files and lines, without the code of the SDK. `blocks` are texts, which
  * need little memory and no parsing. For each line of the bundle they have `;NUMBER`, followed by
- * spans of the form ` FIRST_COLUMN,FILE_INDEX,SOURCE_LINE`.
+ * spans of the form ` FIRST_COLUMN,FILE_INDEX,SOURCE_LINE`. `callees` has the entries of
+ * callees.ts in place of the spans.
  */
-function sourceTable({ sources, mappings }: SourceMap): SourceTable {
+function sourceTable({ sources, mappings }: SourceMap, callees: string[][]): SourceTable {
   const files = sources.map((source) =>
     source === null || isSdk(resolve(source)) ? "" : shown(source),
   );
-  const lines = decode(mappings).map((segments, index) => {
+  const lines = decode(mappings).map((segments) => {
     const spans = segments.filter(
       ([, file, line], at) => file !== undefined && files[file] && line !== segments[at - 1]?.[2],
     );
-    return spans.length > 0
-      ? `;${index + 1} ${spans.map(([column, file, line]) => [column, file, line! + 1]).join(" ")}`
-      : "";
+    return spans.map(([column, file, line]) => [column, file, line! + 1].join());
   });
+  const outsideSdk = lines.map((spans, index) => (spans.length > 0 ? callees[index] : []));
+  return { files, blocks: blocksOf(lines), callees: blocksOf(outsideSdk) };
+}
+
+function blocksOf(entriesByLine: string[][]): string[] {
+  const lines = entriesByLine.map((entries, index) =>
+    entries.length > 0 ? `;${index + 1} ${entries.join(" ")}` : "",
+  );
   const blocks = [];
   while (lines.length > 0) blocks.push(`${lines.splice(0, BLOCK_LINES).join("")};`);
-  return { files, blocks };
+  return blocks;
 }
 
 /**
@@ -280,9 +288,10 @@ export async function bundle(entry: string, classes: ValueClass[], stepTypes?: S
   );
   prelude.push(...intlModules(code, codeOf(isOwn)));
   const chunk = await pass({ ...options, prelude, usesPromises, stepTypes }, "hidden");
-  const table = sourceTable(chunk.map!);
+  const named = withCallees(chunk.code);
+  const table = sourceTable(chunk.map!, named.callees);
   return {
-    code: `${chunk.code}\nfunction oprcSourceTable$() { return ${JSON.stringify(table)}; }`,
+    code: `${named.code}\nfunction oprcSourceTable$() { return ${JSON.stringify(table)}; }`,
     table,
     usesPromises,
     servesHttp,

@@ -29,10 +29,10 @@ const MAY_IGNORE = [
   "VariableDeclarator",
 ];
 
-const isNode = (value: unknown): value is Node =>
+export const isNode = (value: unknown): value is Node =>
   typeof value === "object" && value !== null && "type" in value;
 
-const isFunction = (node: Node): node is ESTree.Function | ESTree.ArrowFunctionExpression =>
+export const isFunction = (node: Node): node is ESTree.Function | ESTree.ArrowFunctionExpression =>
   node.type === "ArrowFunctionExpression" ||
   node.type === "FunctionDeclaration" ||
   node.type === "FunctionExpression";

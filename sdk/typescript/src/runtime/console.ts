@@ -3,7 +3,7 @@ import { getStdout } from "wasi:cli/stdout@0.2.12";
 
 import { phase } from "../host.js";
 import { toBytes } from "../json.js";
-import { traceOf } from "./stack.js";
+import { nameCallee, traceOf } from "./stack.js";
 
 /** WASI accepts 4,096 bytes in one write. */
 const WRITE_BYTES = 4096;
@@ -25,6 +25,7 @@ export const stderr = { write: writer(getStderr) };
 
 export function inspect(value: unknown): string {
   if (typeof value !== "object") return typeof value === "bigint" ? `${value}n` : String(value);
+  nameCallee(value);
   if (value instanceof Error) return `${value}\n${traceOf(value)}`;
   const parents: { member: object; shown: object }[] = [];
   return JSON.stringify(value, function (this: unknown, _key, member: unknown) {

@@ -1,12 +1,13 @@
 import { host } from "../host.js";
 import { inspect } from "./console.js";
-import { framesOfError, located, traceOf } from "./stack.js";
+import { framesOfError, located, nameCallee, traceOf } from "./stack.js";
 
 /** The host cuts a message after 1,000 characters, and the source line is at its end. */
 const MESSAGE_MAX = 800;
 
 /** Ends the turn because of an exception that nothing has caught. Does not return. */
 export function fail(error: unknown, prefix = ""): never {
+  nameCallee(error);
   const text =
     prefix +
     (error instanceof Error ? `${error.name}: ${error.message}` : `uncaught ${inspect(error)}`);

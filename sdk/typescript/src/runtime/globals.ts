@@ -5,9 +5,10 @@ import { getRandomU64 } from "wasi:random/random@0.2.12";
 import { phase, requireCall } from "../host.js";
 import { TextDecoder, TextEncoder } from "./encoding.js";
 import { console } from "./console.js";
+import { Date } from "./date.js";
 import { fail } from "./failure.js";
 import { missing } from "./missing.js";
-import { currentFrames } from "./stack.js";
+import { currentFrames, nameCallee } from "./stack.js";
 
 phase.isBuild = true;
 // enough to reach the project's code from inside a package
@@ -19,12 +20,15 @@ let origin: { monotonic: number; time: number } | undefined;
 const startClock = () => (origin ??= { monotonic: clock() - 1, time: Date.now() - 1 });
 
 Object.assign(globalThis, {
+  Date,
   TextDecoder,
   TextEncoder,
   console,
   global: globalThis,
   self: globalThis,
   navigator: { userAgent: "oprc" },
+  // for the code that `bin/callees.ts` inserts
+  oprcNameCallee$: nameCallee,
   reportError: (error: unknown) => fail(error),
   performance: {
     now: () => (phase.isBuild ? 0 : -startClock().monotonic + clock()),

@@ -13,12 +13,15 @@ export interface Frame {
 export interface SourceTable {
   files: string[];
   blocks: string[];
+  callees: string[];
 }
 
 /** The build appends this function to the bundle. */
 declare function oprcSourceTable$(): SourceTable;
 
 const FRAME = /^\s*at (?:(.*) \()?componentize-qjs:user\.js:(\d+):(\d+)\)?$/gm;
+/** All that QuickJS says about a call of a missing function or class. */
+export const NOT_A_FUNCTION = "not a function";
 /** Lines of the bundle in one block of the source table. */
 export const BLOCK_LINES = 256;
 /** Frames that a report shows. */
@@ -30,20 +33,42 @@ const FRAMES_MAX = 20;
  */
 export const awaitedAt = new WeakMap<object, Frame[]>();
 
+/** The entries for a line of the bundle. The first member of each is the column where it begins. */
+function entriesAt(blocks: string[], bundleLine: string): string[][] {
+  const lines = blocks[Math.floor((Number(bundleLine) - 1) / BLOCK_LINES)] ?? "";
+  const start = lines.indexOf(`;${bundleLine} `);
+  if (start < 0) return [];
+  const entries = lines.slice(start, lines.indexOf(";", start + 1)).split(" ");
+  return entries.slice(1).map((entry) => entry.split(","));
+}
+
+/** Returns the message for a failed call with this stack, as in "blob.bytes is not a function". */
+export function calleeMessage(stack: string, { callees } = oprcSourceTable$()): string {
+  // If the innermost frame is a builtin, the fault is in one of its arguments.
+  const innermost = /^ *at .*/m.exec(stack)?.[0] ?? "";
+  const [frame] = innermost.matchAll(FRAME);
+  if (!frame) return NOT_A_FUNCTION;
+
+  const [, , bundleLine, column] = frame;
+  const entry = entriesAt(callees, bundleLine).findLast(([at]) => Number(at) < Number(column));
+  return entry ? `${entry.slice(1).join(" or ")} is ${NOT_A_FUNCTION}` : NOT_A_FUNCTION;
+}
+
+/** Completes the message of QuickJS for a call of something that is not a function. */
+export function nameCallee(error: unknown): void {
+  if (error instanceof TypeError && error.message === NOT_A_FUNCTION) {
+    error.message = calleeMessage(String(error.stack));
+  }
+}
+
 /** Returns the frames of a stack, without those of the SDK. */
 export function framesOf(
   stack: string | undefined,
   { files, blocks } = oprcSourceTable$(),
 ): Frame[] {
   return [...String(stack).matchAll(FRAME)].flatMap(([, name = "", bundleLine, column]) => {
-    const lines = blocks[Math.floor((Number(bundleLine) - 1) / BLOCK_LINES)] ?? "";
-    const start = lines.indexOf(`;${bundleLine} `);
-    if (start < 0) return [];
-    const spans = lines
-      .slice(start, lines.indexOf(";", start + 1))
-      .split(" ")
-      .slice(1)
-      .map((span) => span.split(",").map(Number));
+    const spans = entriesAt(blocks, bundleLine).map((span) => span.map(Number));
+    if (spans.length === 0) return [];
     const [, index, line] = spans.findLast(([first]) => first < Number(column)) ?? spans[0];
     const file = files[index];
     return {

@@ -7,7 +7,7 @@ import { waitFor } from "wasi:clocks/monotonic-clock@0.3.0";
 import { phase } from "../host.js";
 import { isHandled, noteDiscarded, noteSubscription, observe } from "../workflow/promises.js";
 import { callOrFail, fail } from "./failure.js";
-import { awaitedAt, located, type Frame } from "./stack.js";
+import { awaitedAt, located, nameCallee, type Frame } from "./stack.js";
 
 export { enterHandler, protection, setProtection } from "../workflow/protection.js";
 
@@ -127,6 +127,7 @@ export function awaited(value: unknown, file: string, line: number, name: string
 }
 
 function addFrame(error: unknown, frame: Frame): void {
+  nameCallee(error);
   const key: object = Object(error);
   if (key === error) awaitedAt.set(key, [...(awaitedAt.get(key) ?? []), frame]);
 }

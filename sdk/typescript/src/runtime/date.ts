@@ -1,0 +1,34 @@
+// `Date` with the parser of date_parser.ts. That of QuickJS reads some common formats as another
+// time.
+import { parseDate } from "./date_parser.js";
+
+const NativeDate = globalThis.Date;
+const parseNatively = NativeDate.parse;
+
+/** The form of `toISOString`, and so of stored dates. QuickJS reads it rightly, and much faster. */
+const CANONICAL =
+  /^\d{4}-(?:0[1-9]|1[0-2])-(?:0[1-9]|[12]\d|3[01])T(?:[01]\d|2[0-3]):[0-5]\d:[0-5]\d\.\d{3}Z$/;
+
+const parse = (text: string) => (CANONICAL.test(text) ? parseNatively(text) : parseDate(text));
+
+/** `ToPrimitive` of ECMA-262, without a preferred type. A date stays as it is. */
+function primitiveOf(value: unknown): unknown {
+  if (typeof value !== "object" || value === null || value instanceof NativeDate) return value;
+  const object = Object(value);
+  if (object[Symbol.toPrimitive]) return object[Symbol.toPrimitive]("default");
+  const inner = object.valueOf();
+  return Object(inner) === inner ? object.toString() : inner;
+}
+
+export function Date(...args: unknown[]): unknown {
+  if (!new.target) return NativeDate();
+  if (args.length === 1) {
+    const value = primitiveOf(args[0]);
+    args[0] = typeof value === "string" ? parse(value) : value;
+  }
+  return Reflect.construct(NativeDate, args, new.target);
+}
+
+NativeDate.parse = (text) => parse(`${text}`);
+NativeDate.prototype.constructor = Date;
+Object.defineProperties(Date, Object.getOwnPropertyDescriptors(NativeDate));

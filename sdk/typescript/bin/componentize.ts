@@ -11,12 +11,20 @@ import {
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
-import { componentize } from "componentize-qjs";
+import { componentize, type ComponentizeOpts } from "componentize-qjs";
 
-import { framesOf, located } from "../src/runtime/stack.js";
+import { requestedRanks, type Ranks } from "../src/intl/build_order.js";
+import {
+  calleeMessage,
+  framesOf,
+  located,
+  NOT_A_FUNCTION,
+  type SourceTable,
+} from "../src/runtime/stack.js";
 import { bundle } from "./bundle.js";
 import { SDK_WIT } from "./project.js";
 import type { ValueClass } from "./schema.js";
+import { withStackLimit } from "./stack_limit.js";
 import type { StepTypes } from "./steps.js";
 import { withTypesInInterface } from "./world_types.js";
 
@@ -91,6 +99,39 @@ function worldsFor(code: string): string {
   );
 }
 
+/** Each run after the first has the order of more texts; see src/intl/build_order.ts. */
+const RUNS_MAX = 5;
+/** The report of an exception at the top level of a module. */
+const EXCEPTION =
+  /Failed to (?:finish JavaScript module evaluation|declare JavaScript module): (?:Error: )?([^]*?)(?:\n +at |$)/;
+
+/** Runs the top level of the bundle, and returns a component that starts from the result. */
+async function snapshot(options: ComponentizeOpts, table: SourceTable): Promise<Buffer> {
+  let ranks: Ranks | undefined = {};
+  for (let run = 0; run < RUNS_MAX; run++) {
+    const jsSource = [
+      options.jsSource,
+      `function oprcRanks$() { return ${JSON.stringify(ranks)}; }`,
+      "globalThis.oprcRequestRanks$?.();",
+    ].join("\n");
+    try {
+      return (await componentize({ ...options, jsSource })).component;
+    } catch (error) {
+      const report = (error as Error).message;
+      const message = EXCEPTION.exec(report)?.[1];
+      if (!message) throw error;
+
+      ranks = requestedRanks(message);
+      if (ranks) continue;
+      const named = message === NOT_A_FUNCTION ? calleeMessage(report, table) : message;
+      throw new Error(located(named, framesOf(report, table)), { cause: error });
+    }
+  }
+  throw new Error(
+    "the top level of a module compares other texts in each run; use localeCompare and Intl.Collator in a method",
+  );
+}
+
 /** Returns the bytes of the component. */
 export async function buildComponent({
   entry,
@@ -106,23 +147,8 @@ export async function buildComponent({
     writeFileSync(join(witPath, "component.wit"), worldsFor(code));
     const methodsWorld = usesPromises ? "async-component" : "component";
     const world = servesHttp ? "http-component" : methodsWorld;
-    return (
-      await componentize({
-        witPath,
-        world,
-        jsSource: code,
-        sync: !usesPromises,
-        optSize: isDevelopment,
-      })
-    ).component;
-  } catch (error) {
-    const report = (error as Error).message;
-    // an exception at the top level of a module
-    const [, message] =
-      /Failed to (?:finish JavaScript module evaluation|declare JavaScript module): (?:Error: )?([^]*?)(?:\n +at |$)/.exec(
-        report,
-      ) ?? [];
-    throw message ? new Error(located(message, framesOf(report, table))) : error;
+    const options = { witPath, world, jsSource: code, sync: !usesPromises, optSize: isDevelopment };
+    return withStackLimit(await snapshot(options, table));
   } finally {
     rmSync(witPath, { recursive: true });
   }

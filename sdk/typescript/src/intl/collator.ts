@@ -1,118 +1,124 @@
-// `Intl.Collator` and `localeCompare` for the Latin script, in the root order of CLDR (UTS 10).
-// Other text throws.
-import { notAvailable } from "../runtime/missing.js";
+// `Intl.Collator` and `localeCompare` of ECMA-402. The host compares the texts.
+import { compare } from "oprc:primitives/collation@0.1.0";
 
-type Options = Required<Omit<Intl.CollatorOptions, "localeMatcher" | "collation">> & {
-  locale: string;
-  collation: string;
-};
+import { phase } from "../host.js";
+import { compareInBuild, requestMissingRanks } from "./build_order.js";
+
 type Args = [locales?: Intl.LocalesArgument, options?: Intl.CollatorOptions];
+type Resolved = Intl.ResolvedCollatorOptions;
 
-/** The languages whose order is the root order. */
-const LANGUAGES = /^(de|en|fr(?!-CA)|ga|id|it|ms|nl|pt|sw)(-[a-z]{2})?$/i;
-/**
- * Characters and accents in ascending order. The private character is the secondary weight inside
- * of a ligature.
- */
-const LETTERS =
-  "\t\n\v\f\r _-–—,;:!¡?¿.·'\"«»()[]{}§¶@*/\\&#%•`^°©®+±÷×<=>|~¢$£¥€0123456789abcdefghijklmnopqrstuvwxyzþ";
-const ACCENTS =
-  "\u0301\u0300\u0306\u0302\u030c\u030a\u0308\u030b\u0303\u0307\u0338\u0327\u0328\u0304\u0335\u0309\u031b\u0323\u0326\ue000";
-const EXPANSIONS: Record<string, string> = {
-  ß: "s\ue000s",
-  æ: "a\ue000e",
-  œ: "o\ue000e",
-  ø: "o\u0338",
-  ł: "l\u0335",
-  đ: "d\u0335",
+/** A tag of BCP 47: language, script, region, variants and extensions. */
+const TAG =
+  /^([a-z]{2,3})(-[a-z]{4})?(-[a-z]{2}|-\d{3})?((?:-[a-z\d]{5,8}|-\d[a-z\d]{3})*(?:-[a-wyz\d](?:-[a-z\d]{2,8})+)*(?:-x(?:-[a-z\d]{1,8})+)?)$/;
+/** The keywords of UTS #35 for each sensitivity. */
+const STRENGTHS: Record<string, string> = {
+  base: "ks-level1",
+  accent: "ks-level2",
+  case: "kc-ks-level1",
+  variant: "ks-level3",
 };
-/** The levels that each sensitivity compares: letters, accents, case. */
-const LEVELS = { base: [0], accent: [0, 1], case: [0, 2], variant: [0, 1, 2] };
-const KEYS_MAX = 10_000;
+/** The languages for which CLDR has other defaults. */
+const UPPER_FIRST = /^(da|mt)\b/;
+const IGNORES_PUNCTUATION = /^th\b/;
+/** Collators that `localeCompare` keeps. */
+const COLLATORS_MAX = 64;
 
-/** Returns a string for each level. They compare as the text does. */
-function keysOf(text: string, { numeric, caseFirst }: Options): string[] {
-  let [letters, accents, cases] = ["", "", ""];
-  // a number begins with its length
-  const spelled = numeric
-    ? text.replace(/0*(\d+)/g, (_, digits) => String(digits.length).padStart(9, "0") + digits)
-    : text;
-  for (const character of spelled.normalize("NFD")) {
-    const lower = character.toLowerCase();
-    for (const part of EXPANSIONS[lower] ?? lower) {
-      const [letter, accent] = [LETTERS.indexOf(part), ACCENTS.indexOf(part)];
-      if (letter < 0 && accent < 0) {
-        throw notAvailable(`sorting of the character ${JSON.stringify(character)} by locale`);
-      }
-      accents += String.fromCharCode(accent + 1);
-      if (letter < 0) continue;
-      letters += String.fromCharCode(letter);
-      cases += Number((lower !== character) !== (caseFirst === "upper"));
-    }
-  }
-  return [letters, accents, cases];
+/** Checks the tags, and returns them in their usual case. */
+function tagsOf(locales: Intl.LocalesArgument = []): string[] {
+  return [locales].flat().map((locale) => {
+    const match = TAG.exec(String(locale).toLowerCase());
+    if (!match) throw new RangeError(`the locale "${locale}" is not a tag such as en-US`);
+    const [, language, script = "", region = "", rest] = match;
+    const titled = script.slice(0, 2).toUpperCase() + script.slice(2);
+    return language + titled + region.toUpperCase() + rest;
+  });
 }
 
-export class Collator {
-  #options: Options;
-  #keys = new Map<string, string[]>();
+/** The value of a keyword in the extension `u` of a tag, if it matches `values`. */
+function keywordOf(tag: string, key: string, values: RegExp): string | undefined {
+  const match = new RegExp(`-u(?:-\\w{2,})*?-${key}\\b(?:-(\\w{3,}))?`).exec(tag.split("-x-")[0]);
+  const value = match ? (match[1] ?? "true") : undefined;
+  return value !== undefined && values.test(value) ? value : undefined;
+}
 
-  constructor(
-    locales?: Intl.LocalesArgument,
-    {
-      sensitivity = "variant",
-      numeric = false,
-      caseFirst = "false",
-      usage = "sort",
-      ...others
-    }: Intl.CollatorOptions = {},
-  ) {
-    const locale = String([locales].flat()[0] ?? "en-US");
-    if (!LANGUAGES.test(locale)) throw notAvailable(`sorting for the locale ${locale}`);
-    if (usage !== "sort" || others.ignorePunctuation || others.collation) {
-      throw notAvailable("`usage`, `ignorePunctuation` or `collation`");
-    }
-    if (!LEVELS[sensitivity]) throw new RangeError(`invalid sensitivity ${sensitivity}`);
-    this.#options = {
-      locale,
-      usage,
-      sensitivity,
-      ignorePunctuation: false,
-      collation: "default",
-      numeric,
-      caseFirst,
-    };
+function resolve(...[locales, options = {}]: Args): Resolved {
+  const [locale = "en-US"] = tagsOf(locales);
+  const choose = (name: keyof Intl.CollatorOptions, values: RegExp, key?: string) => {
+    if (options[name] === undefined) return key && keywordOf(locale, key, values);
+    const value = String(options[name]);
+    if (values.test(value)) return value;
+    throw new RangeError(`"${value}" is not a value for the option ${name} of Intl.Collator`);
+  };
+  const usualCaseFirst = UPPER_FIRST.test(locale) ? "upper" : "false";
+  return {
+    locale,
+    usage: choose("usage", /^(sort|search)$/) ?? "sort",
+    sensitivity: choose("sensitivity", /^(base|accent|case|variant)$/) ?? "variant",
+    ignorePunctuation: Boolean(options.ignorePunctuation ?? IGNORES_PUNCTUATION.test(locale)),
+    collation: choose("collation", /^[a-z\d]{3,8}$/i, "co") ?? "default",
+    numeric: Boolean(options.numeric ?? keywordOf(locale, "kn", /^true$/)),
+    caseFirst: choose("caseFirst", /^(upper|lower|false)$/, "kf") ?? usualCaseFirst,
+  };
+}
+
+/** The tag for the host, which holds all options. */
+function hostTagOf(options: Resolved): string {
+  const [locale] = options.locale.split(/-\w-/);
+  // The host has no orders for searching. That of German takes "ä" for "ae", like its phone books.
+  const searchOrder = /^de\b/.test(locale) ? "phonebk" : "default";
+  const collation = options.usage === "search" ? searchOrder : options.collation;
+  const keywords = [
+    ...(collation === "default" ? [] : [`co-${collation}`]),
+    options.ignorePunctuation ? "ka-shifted" : "ka-noignore",
+    `kf-${options.caseFirst}`,
+    `kn-${options.numeric}`,
+    STRENGTHS[options.sensitivity],
+  ];
+  return `${locale}-u-${keywords.join("-")}`;
+}
+
+class Collator {
+  #options: Resolved;
+  #tag: string;
+
+  constructor(...args: Args) {
+    this.#options = resolve(...args);
+    this.#tag = hostTagOf(this.#options);
   }
 
-  compare = (first: string, second: string): number => {
-    if (first === second) return 0;
-    const a = this.#keysOf(String(first));
-    const b = this.#keysOf(String(second));
-    for (const level of LEVELS[this.#options.sensitivity]) {
-      if (a[level] !== b[level]) return a[level] < b[level] ? -1 : 1;
-    }
-    return 0;
+  /** A language without rules of its own has the root order of CLDR. */
+  static supportedLocalesOf(locales?: Intl.LocalesArgument): string[] {
+    return [...new Set(tagsOf(locales))];
+  }
+
+  compare = (first: unknown, second: unknown): number => {
+    const left = `${first}`.toWellFormed();
+    const right = `${second}`.toWellFormed();
+    if (left === right) return 0;
+    if (phase.isBuild) return compareInBuild(this.#options, left, right);
+    return compare(this.#tag, left, right);
   };
 
-  resolvedOptions() {
+  resolvedOptions(): Resolved {
     return { ...this.#options };
-  }
-
-  #keysOf(text: string): string[] {
-    if (this.#keys.size > KEYS_MAX) this.#keys.clear();
-    return this.#keys.get(text) ?? this.#keys.set(text, keysOf(text, this.#options)).get(text)!;
   }
 }
 
-const collators = new Map<string | false, Collator>();
+const usual = new Collator();
+const collators = new Map<string, Collator>();
+
+function collatorFor(...[locales, options]: Args): Collator {
+  // an `Intl.Locale` has no members for JSON
+  const key = `${locales} ${JSON.stringify(options)}`;
+  if (collators.size > COLLATORS_MAX) collators.clear();
+  if (!collators.has(key)) collators.set(key, new Collator(locales, options));
+  return collators.get(key)!;
+}
 
 Object.assign(Intl, {
   Collator: new Proxy(Collator, { apply: (_class, _this, args: Args) => new Collator(...args) }),
 });
+Object.assign(globalThis, { oprcRequestRanks$: requestMissingRanks });
 String.prototype.localeCompare = function (this: string, other: string, ...args: Args) {
-  const key = args.length > 0 && JSON.stringify(args);
-  return (collators.get(key) ?? collators.set(key, new Collator(...args)).get(key)!).compare(
-    this,
-    other,
-  );
+  return (args.length === 0 ? usual : collatorFor(...args)).compare(this, other);
 };

@@ -2,6 +2,7 @@ import { createDiffieHellman, createHmac, createSecretKey } from "node:crypto";
 import { context, MethodError, remote } from "oprc-sdk";
 
 import { outcomesOf } from "./crypto_cases.js";
+import { engineCases } from "./engine_cases.js";
 import { cases } from "./platform_cases.js";
 
 async function greet(user?: { name: string }) {
@@ -28,6 +29,8 @@ const failures: Record<string, () => unknown> = {
   publicKeyForHmac: () => createHmac("sha256", "-----BEGIN RSA PUBLIC KEY-----"),
   publicKeyAsSecret: () => createSecretKey("-----BEGIN PUBLIC KEY-----"),
   locale: () => (1).toLocaleString(["fr", "FR"].join("-")),
+  overflow: () => [failures.overflow()], // line: overflow
+  member: () => navigator.sendBeacon("/"), // line: member
   zone: () => new Date().toLocaleString("en-US", { timeZone: "Mars/Olympus" }),
 };
 
@@ -45,6 +48,10 @@ export default class Cases {
   async fail(name: string): Promise<void> {
     this.notes.push(name);
     await failures[name]();
+  }
+
+  async engine(name: string, input: string): Promise<string> {
+    return JSON.stringify(await engineCases[name](JSON.parse(input)));
   }
 
   /** What Node.js 20 cannot be compared with. */

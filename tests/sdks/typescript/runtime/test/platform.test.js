@@ -4,6 +4,7 @@ import { test } from "node:test";
 
 import { cases } from "../src/platform_cases.js";
 import { testCryptography } from "./cryptography.js";
+import { testEngine } from "./engine.js";
 import { build, deploy, startApi } from "./support.js";
 
 const origins = [await startApi(), await startApi()];
@@ -20,6 +21,7 @@ for (const [name, run] of Object.entries(cases)) {
 }
 
 testCryptography(server);
+testEngine(server);
 
 const lines = readFileSync("src/platform.ts", "utf8").split("\n");
 const at = (name) =>
@@ -41,6 +43,8 @@ for (const [name, message] of Object.entries({
   publicKeyAsSecret: "a public key cannot be a secret",
   publicKeyForHmac: "a public key cannot be a secret",
   locale: "the locale fr-FR is not in the component",
+  overflow: `RangeError: Maximum call stack size exceeded ${at("overflow")}`,
+  member: `TypeError: navigator.sendBeacon is not a function ${at("member")}`,
   zone: "RangeError",
 })) {
   test(`a failure is named, and stores nothing: ${name}`, async () => {

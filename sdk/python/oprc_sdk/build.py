@@ -49,6 +49,7 @@ world component {
     $guest
     include oprc:odgm/imports@0.1.0;
     include oprc:odgm/declared-state@0.1.0;
+    import oprc:primitives/crypto@0.1.0;
     import wasi:clocks/monotonic-clock@0.2.1;
     import wasi:config/store@0.2.0-rc.1;
     import wasi:http/outgoing-handler@0.2.1;
@@ -66,10 +67,19 @@ _SOCKETS_WIT = """
 _HANDLER_WIT = "export wasi:http/incoming-handler@0.2.1;"
 
 # The files in `wit`, each after those that it uses.
-_PACKAGES = ["config.wit", "io.wit", "clocks.wit", "http.wit", "sockets.wit", "net.wit"]
+_PACKAGES = [
+    "config.wit",
+    "io.wit",
+    "clocks.wit",
+    "http.wit",
+    "sockets.wit",
+    "net.wit",
+    "primitives.wit",
+]
 # Names of modules. Other packages have interfaces `store` and `types` too.
 _MODULES = {
     "oprc:odgm/types@0.1.0": "types",
+    "oprc:primitives/types@0.1.0": "primitives_types",
     "wasi:config/store@0.2.0-rc.1": "config_store",
     "wasi:http/outgoing-handler@0.2.1": "http_handler",
     "wasi:http/types@0.2.1": "http_types",

@@ -16,6 +16,7 @@ from wit_world.exports.stored_state import Shape  # type: ignore[import-not-foun
 from wit_world.imports import (  # type: ignore[import-not-found]  # noqa: F401
     config_store,
     context,
+    crypto,
     events,
     fields,
     http_handler,

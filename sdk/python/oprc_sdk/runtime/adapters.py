@@ -94,6 +94,7 @@ _ADAPTERS: dict[str, Callable[[Any], object]] = {
     "anyio.to_thread": _adapter_in("worker_threads", "adapt_to_thread"),
     "asyncio": _asyncio,
     "asyncio.sslproto": _adapter_in("tls_session", "adapt_asyncio"),
+    "hashlib": _adapter_in("key_derivation", "adapt"),
     "http.client": _adapter_in("http_client", "adapt_http_client"),
     "httpcore": _adapter_in("http_core", "adapt"),
     "httpx": _imports_ahead("httpcore", "certifi", "encodings.idna"),

@@ -58,6 +58,25 @@ def check_codecs(_):
     equal("bücher.example".encode("idna"), b"xn--bcher-kva.example")
 
 
+def check_password_hashes(_):
+    from hashlib import pbkdf2_hmac, scrypt
+
+    # the values of CPython with OpenSSL
+    equal(
+        pbkdf2_hmac("SHA256", b"password", b"salt", 100_000).hex(),
+        "0394a2ede332c9a13eb82e9b24631604c31df978b4e2f0fbd2c549944f9d79a5",
+    )
+    equal(pbkdf2_hmac("sha3_256", bytearray(), b"salt", 2, 8).hex(), "049614ae83decfdb")
+    equal(scrypt(b"password", salt=b"salt", n=2**14, r=8, p=1, dklen=8).hex(), "745731af4484f323")
+
+    with raises(ValueError, "the limit is 5000000"):
+        pbkdf2_hmac("sha256", b"", b"", 10**9)
+    with raises(ValueError, "raise maxmem"):
+        scrypt(b"", salt=b"", n=2**15, r=8, p=1)
+    with raises(TypeError):
+        pbkdf2_hmac("sha256", "text", b"", 1)
+
+
 def check_dates(_):
     from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 

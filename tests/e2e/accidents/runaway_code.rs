@@ -23,6 +23,19 @@ async fn call_objects(class: &Class, method: &str, objects: usize) -> Vec<Reply>
     join_all((0..objects).map(call)).await
 }
 
+/// Starts an endless loop in 64 objects of a class with the default limits.
+async fn assert_loops_end(class: &Class) {
+    for reply in call_objects(class, "spin", 64).await {
+        // 64 loops need 32 s of processor time, so most are still queued at their deadline. On
+        // a busy machine, even the first ones can reach the default `wall_ms` before their
+        // `cpu_ms`.
+        let code = reply.json()["code"].take();
+        if code != "overloaded" && code != "wall-limit" {
+            reply.problem(Code::CpuLimit);
+        }
+    }
+}
+
 /// The largest resident memory that a process has had.
 fn peak_mib(pid: u32) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
@@ -40,19 +53,58 @@ fn endless_loops_in_64_objects_end_at_the_cpu_limit() {
         let _logs_on_panic = server.show_logs_on_panic();
         let class = Class::deploy(&server, "Buggy", guests::prober(), "").await;
         let neighbour = Neighbour::start(&server).await;
-        for reply in call_objects(&class, "spin", 64).await {
-            // 64 loops need 32 s of processor time, so most are still queued at their deadline. On
-            // a busy machine, even the first ones can reach the default `wall_ms` before their
-            // `cpu_ms`.
-            let code = reply.json()["code"].take();
-            if code != "overloaded" && code != "wall-limit" {
-                reply.problem(Code::CpuLimit);
-            }
-        }
+        assert_loops_end(&class).await;
         let patient = Class::deploy(&server, "Buggy", guests::prober(), SHORT_LOOPS).await;
         for reply in call_objects(&patient, "spin", 16).await {
             reply.problem(Code::CpuLimit);
         }
+        neighbour.assert_unharmed().await;
+    });
+}
+
+/// A component whose method `spin` derives keys with a million iterations of PBKDF2, without end.
+const ENDLESS_HASHING: &str = r#"(component
+    (import "oprc:primitives/crypto@0.1.0" (instance $crypto
+        (type $codes (enum "unsupported" "too-large" "invalid-key" "invalid-data"))
+        (export "error-code" (type $code (eq $codes)))
+        (type $fields (record (field "code" $code) (field "message" string)))
+        (export "error" (type $error (eq $fields)))
+        (export "pbkdf2" (func
+            (param "hash" string) (param "password" (list u8)) (param "salt" (list u8))
+            (param "iterations" u32) (param "length" u32)
+            (result (result (list u8) (error $error)))))))
+    (core module $heap
+        (memory (export "memory") 1)
+        (data (i32.const 0) "sha256")
+        (func (export "realloc") (param i32 i32 i32 i32) (result i32) (i32.const 1024)))
+    (core instance $heap (instantiate $heap))
+    (alias core export $heap "memory" (core memory $memory))
+    (alias core export $heap "realloc" (core func $realloc))
+    (core func $derive (canon lower (func $crypto "pbkdf2") (memory $memory) (realloc $realloc)))
+    (core module $code
+        (import "host" "derive" (func $derive (param i32 i32 i32 i32 i32 i32 i32 i32 i32)))
+        (func (export "spin") (loop $again
+            (call $derive
+                (i32.const 0) (i32.const 6) (i32.const 0) (i32.const 0) (i32.const 0) (i32.const 0)
+                (i32.const 1000000) (i32.const 32) (i32.const 16))
+            (br $again))))
+    (core instance $code
+        (instantiate $code (with "host" (instance (export "derive" (func $derive))))))
+    (func (export "spin") (canon lift (core func $code "spin"))))"#;
+
+#[test]
+#[ignore = "slow"]
+fn endless_password_hashing_in_64_objects_harms_no_neighbour() {
+    run(async {
+        let server = Server::start(Kind::Apart).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let component = || wat::parse_str(ENDLESS_HASHING).unwrap().into();
+        let patient = Class::deploy(&server, "Buggy", component(), SHORT_LOOPS).await;
+        let class = Class::deploy(&server, "Buggy", component(), "").await;
+        let neighbour = Neighbour::start(&server).await;
+
+        call_objects(&patient, "spin", 1).await[0].problem(Code::CpuLimit);
+        assert_loops_end(&class).await;
         neighbour.assert_unharmed().await;
     });
 }

@@ -46,6 +46,12 @@ fn spin_component_for_wasi_0_3_has_its_store() {
 fn spin_component_has_its_route_variables_and_store_but_no_databases() {
     run_on(Kind::Embedded, |server| async move {
         let class = Class::deploy(&server, "Spin", guests::spin_handler(), MANIFEST).await;
+        let deployed = class.redeploy(guests::spin_handler(), MANIFEST).await;
+        assert_eq!(
+            deployed.json()["missing_imports"],
+            json!(["fermyon:spin/sqlite@2.0.0"])
+        );
+
         let forged = get(&class, "/url?a=1")
             .header("spin-path-info", "/database")
             .header("spin-full-url", "http://forged.example/");

@@ -76,10 +76,13 @@ export default class Cases {
     );
     const echoed = fetch(`${api}/echo`).then((response) => response.text());
     await Promise.all([...timers, echoed].map(async (event) => order.push(await event)));
+    const curve = { name: "ECDSA", namedCurve: "P-256" };
+    const { publicKey } = await crypto.subtle.generateKey(curve, false, ["sign"]);
     const drawn = JSON.stringify([
       Math.random(),
       crypto.randomUUID(),
       Date.now(),
+      (await crypto.subtle.exportKey("jwk", publicKey)).x,
       performance.now(),
       order,
     ]);

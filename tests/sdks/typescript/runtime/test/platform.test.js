@@ -64,12 +64,12 @@ test("a method that has returned waits for its requests, but not for its timers"
   assert.deepEqual(await object.read(), ["200"]);
 });
 
-test("clocks, random numbers and the order of timers are repeated in a replay, and only there", async () => {
+test("clocks, random numbers, keys and the order of timers are repeated in a replay, and only there", async () => {
   const other = JSON.parse(await server.object("Cases").draw(origins[0]));
   await server.crashAt("after-call");
   const drawn = await server.object("Cases", "replayed").draw(origins[0]);
   assert.deepEqual(await server.object("Cases", "replayed-witness").read(), [drawn]);
-  for (const index of [0, 1, 2]) assert.notEqual(JSON.parse(drawn)[index], other[index]);
+  for (const index of [0, 1, 2, 3]) assert.notEqual(JSON.parse(drawn)[index], other[index]);
 });
 
 const buildWith = (code) => {

@@ -7,10 +7,11 @@ import type { Members } from "../json.js";
 import { notAvailable } from "../runtime/missing.js";
 import { requests } from "../runtime/with_promises.js";
 import { saveBeforeEffect } from "../state.js";
+import { DecompressionStream } from "./compression.js";
 import { Headers } from "./headers.js";
 import { Request, type RequestInput, type RequestOptions } from "./request.js";
 import { platformResponse, REDIRECTS, Response, STATUSES_WITHOUT_BODY } from "./response.js";
-import type { ReadableStream, ReadableWritablePair } from "./streams.js";
+import type { ReadableStream } from "./streams.js";
 import { URL } from "./url.js";
 import {
   bodyStream,
@@ -123,16 +124,9 @@ async function exchange(request: Hop): Promise<Response> {
 function decoded(body: ReadableStream<Uint8Array>, headers: Headers): ReadableStream<Uint8Array> {
   const coding = headers.get("content-encoding")?.toLowerCase() ?? "";
   if (!["br", "deflate", "gzip", "zstd"].includes(coding)) return body;
-  if (!globalThis.DecompressionStream) {
-    throw notAvailable(
-      `a response in ${coding} for code that does not mention DecompressionStream`,
-    );
-  }
   headers.delete("content-encoding");
   headers.delete("content-length");
-  // The global is that of compression.ts, so it has the streams of the polyfill.
-  const decoder: unknown = new DecompressionStream(coding as CompressionFormat);
-  return body.pipeThrough(decoder as ReadableWritablePair<Uint8Array, Uint8Array>);
+  return body.pipeThrough(new DecompressionStream(coding === "br" ? "brotli" : coding));
 }
 
 function outgoing({ url, method, headers, body }: Hop): http.Request {

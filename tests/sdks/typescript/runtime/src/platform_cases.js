@@ -11,7 +11,7 @@ import {
 import { EventEmitter, once } from "node:events";
 import path from "node:path";
 import querystring from "node:querystring";
-import { Readable } from "node:stream";
+import Stream, { Readable } from "node:stream";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parse } from "node:url";
 import { format, inspect, promisify } from "node:util";
@@ -260,6 +260,7 @@ export const cases = {
     process.nextTick(() => emitter.emit("a", 1));
     return [
       await once(emitter, "a"),
+      Object.getPrototypeOf(Readable) === Stream,
       await Readable.from([1, 2])
         .map((item) => item * 2)
         .toArray(),
@@ -286,6 +287,7 @@ export const cases = {
       [Buffer.from("_-8", "base64url"), await errorOf(() => assert.deepStrictEqual([1], ["1"]))],
     ];
   },
+  "fetch of Brotli": async (api) => (await fetch(`${api}/brotli`)).text(),
   dates() {
     const summer = new Date("2040-07-01T22:05:09Z");
     return [

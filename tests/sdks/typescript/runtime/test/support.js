@@ -5,7 +5,7 @@ import { createServer } from "node:http";
 import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
-import { gzipSync } from "node:zlib";
+import { brotliCompressSync, gzipSync } from "node:zlib";
 
 import { TestServer } from "oprc-sdk/testing";
 
@@ -52,6 +52,8 @@ export async function startApi() {
           })
           .end(),
       "/gzip": () => response.setHeader("content-encoding", "gzip").end(gzipSync("packed")),
+      "/brotli": () =>
+        response.setHeader("content-encoding", "br").end(brotliCompressSync("packed")),
       "/broken": () => response.write("begun", () => sleep(50).then(() => response.destroy())),
       "/rest/v1/users": () => json([...searchParams]),
       "/silent"() {},

@@ -15,6 +15,7 @@ export const sdkModule = (name: string): string =>
  * must match `onlyWith`.
  */
 const GLOBALS = [
+  { module: "runtime/date", words: /^Date$/ },
   { module: "node/process", words: /^process$/ },
   { module: "node/buffer", words: /^Buffer$/ },
   { module: "web/legacy_encodings", words: /^TextDecoder(Stream)?$/ },

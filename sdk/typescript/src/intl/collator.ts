@@ -21,7 +21,7 @@ const STRENGTHS: Record<string, string> = {
 const UPPER_FIRST = /^(da|mt)\b/;
 const IGNORES_PUNCTUATION = /^th\b/;
 /** Collators that `localeCompare` keeps. */
-const COLLATORS_MAX = 64;
+const COLLATORS_MAX = 8;
 
 /** Checks the tags, and returns them in their usual case. */
 function tagsOf(locales: Intl.LocalesArgument = []): string[] {
@@ -105,14 +105,27 @@ class Collator {
 }
 
 const usual = new Collator();
-const collators = new Map<string, Collator>();
+/** A sort passes equal arguments to each `localeCompare`, so their collators are kept. */
+const recent: { locales: string; options: Intl.CollatorOptions; collator: Collator }[] = [];
 
-function collatorFor(...[locales, options]: Args): Collator {
-  // an `Intl.Locale` has no members for JSON
-  const key = `${locales} ${JSON.stringify(options)}`;
-  if (collators.size > COLLATORS_MAX) collators.clear();
-  if (!collators.has(key)) collators.set(key, new Collator(locales, options));
-  return collators.get(key)!;
+const areEqual = (a: Intl.CollatorOptions, b: Intl.CollatorOptions) =>
+  a.usage === b.usage &&
+  a.sensitivity === b.sensitivity &&
+  a.ignorePunctuation === b.ignorePunctuation &&
+  a.collation === b.collation &&
+  a.numeric === b.numeric &&
+  a.caseFirst === b.caseFirst;
+
+function collatorFor(requested: Intl.LocalesArgument, options: Intl.CollatorOptions): Collator {
+  const locales = String(requested);
+  for (const entry of recent) {
+    if (entry.locales === locales && areEqual(entry.options, options)) return entry.collator;
+  }
+
+  const collator = new Collator(requested, options);
+  recent.unshift({ locales, options: { ...options }, collator });
+  recent.splice(COLLATORS_MAX);
+  return collator;
 }
 
 Object.assign(Intl, {
@@ -120,5 +133,5 @@ Object.assign(Intl, {
 });
 Object.assign(globalThis, { oprcRequestRanks$: requestMissingRanks });
 String.prototype.localeCompare = function (this: string, other: string, ...args: Args) {
-  return (args.length === 0 ? usual : collatorFor(...args)).compare(this, other);
+  return (args.length === 0 ? usual : collatorFor(args[0], args[1] ?? {})).compare(this, other);
 };

@@ -5,11 +5,12 @@ import { parseDate } from "./date_parser.js";
 const NativeDate = globalThis.Date;
 const parseNatively = NativeDate.parse;
 
-/** The form of `toISOString`, and so of stored dates. QuickJS reads it rightly, and much faster. */
-const CANONICAL =
-  /^\d{4}-(?:0[1-9]|1[0-2])-(?:0[1-9]|[12]\d|3[01])T(?:[01]\d|2[0-3]):[0-5]\d:[0-5]\d\.\d{3}Z$/;
+/** The usual forms of ISO 8601. With a "T", QuickJS reads them correctly, and much faster. */
+const USUAL =
+  /^[12]\d{3}-(?:0[1-9]|1[0-2])-(?:0[1-9]|[12]\d|3[01])(?:[T ](?:[01]\d|2[0-3]):[0-5]\d:[0-5]\d(?:\.\d{3,9})?(?:Z|[+-][01]\d:[0-5]\d)?)?$/;
 
-const parse = (text: string) => (CANONICAL.test(text) ? parseNatively(text) : parseDate(text));
+const parse = (text: string) =>
+  USUAL.test(text) ? parseNatively(text.replace(" ", "T")) : parseDate(text);
 
 /** `ToPrimitive` of ECMA-262, without a preferred type. A date stays as it is. */
 function primitiveOf(value: unknown): unknown {

@@ -5,7 +5,6 @@ import { getRandomU64 } from "wasi:random/random@0.2.12";
 import { phase, requireCall } from "../host.js";
 import { TextDecoder, TextEncoder } from "./encoding.js";
 import { console } from "./console.js";
-import { Date } from "./date.js";
 import { fail } from "./failure.js";
 import { missing } from "./missing.js";
 import { currentFrames, nameCallee } from "./stack.js";
@@ -20,7 +19,6 @@ let origin: { monotonic: number; time: number } | undefined;
 const startClock = () => (origin ??= { monotonic: clock() - 1, time: Date.now() - 1 });
 
 Object.assign(globalThis, {
-  Date,
   TextDecoder,
   TextEncoder,
   console,

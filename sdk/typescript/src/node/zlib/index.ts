@@ -20,8 +20,10 @@ const CRC_TABLE = Int32Array.from({ length: 256 }, (_, byte) => {
 });
 
 function crc32(data: Input, previous = 0): number {
+  const bytes = inputOf(data);
+  const { length } = bytes;
   let crc = ~previous;
-  for (const byte of inputOf(data)) crc = CRC_TABLE[(crc ^ byte) & 0xff] ^ (crc >>> 8);
+  for (let at = 0; at < length; at++) crc = CRC_TABLE[(crc ^ bytes[at]) & 0xff] ^ (crc >>> 8);
   return ~crc >>> 0;
 }
 

@@ -1,5 +1,5 @@
-//! What a turn takes besides linear memory counts for its class: its tables, handles and slots of
-//! the pool.
+//! What a turn takes besides linear memory counts for its class: its stack, tables, handles and
+//! slots of the pool.
 
 use std::time::Duration;
 
@@ -60,6 +60,29 @@ async fn assert_needs(text: &str, mib: u64) {
     let component = fixture.load_text(text).await.unwrap();
     run(&component, call("run", "", mib)).await.unwrap();
     call_error(&component, call("run", "", mib - 1), Code::MemoryLimit).await;
+}
+
+#[tokio::test]
+async fn deep_stack_counts() {
+    // A frame has at least 16 bytes.
+    let text = r#"(component
+        (core module $m
+            (func $descend (export "spin") (param $levels i32)
+                (loop (br_if 0 (i32.eqz (local.get $levels))))
+                (call $descend (i32.sub (local.get $levels) (i32.const 1)))))
+        (core instance $i (instantiate $m))
+        (func (export "spin") (param "levels" u32) (canon lift (core func $i "spin"))))"#;
+    let fixture = Fixture::new();
+    let component = fixture.load_text(text).await.unwrap();
+    let mut deep = call("spin", "[131072]", 64);
+    deep.limits.cpu_ms = 10_000;
+
+    let mut turn = run(&component, deep).boxed();
+    while fixture.runtime.usage().memory.in_use < 2 * MIB {
+        let ended = (&mut turn).now_or_never();
+        assert!(ended.is_none(), "{ended:?}");
+        tokio::task::yield_now().await;
+    }
 }
 
 #[tokio::test]

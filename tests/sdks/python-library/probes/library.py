@@ -32,6 +32,15 @@ def check_imports_in_functions(_):
     equal(statistics.median([1, 9, 4]), 4)
 
 
+def check_recursion_through_builtins(_):
+    def count(levels):
+        return levels and 1 + max(map(count, [levels - 1]))
+
+    equal(count(800), 800)
+    with raises(RecursionError):
+        count(-1)
+
+
 def check_package_data(_):
     import pkgutil
     from importlib import metadata, resources

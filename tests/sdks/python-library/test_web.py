@@ -59,6 +59,7 @@ def test_file_of_a_package_is_served(server):
     assert server.request(Web, "GET", "/static/greeting.txt").text == "Grüße\n"
     head = server.request(Web, "HEAD", "/static/greeting.txt")
     assert (head.status_code, head.headers["content-length"]) == (200, "8")
+    assert "1970" not in head.headers["last-modified"]
     assert server.request(Web, "GET", "/static/missing.txt").status_code == 404
 
 

@@ -7,10 +7,12 @@ reads.
 
 import errno
 import io
+import itertools
 import marshal
 import os
 import stat
 import sys
+import time
 import zlib
 from collections.abc import Callable, Iterator
 from importlib.machinery import PathFinder, SourceFileLoader
@@ -22,6 +24,12 @@ contents: dict[str, tuple[int, bytes | None]] = {}
 bytecode: dict[str, bytes] = {}
 """The compressed code of each source file."""
 _is_mounted = False
+# The time of each file. Web frameworks derive entity tags from it, which must change with a build.
+_BUILT_AT = int(time.time())
+
+# The files of `os.open`, by descriptors that neither the C library nor `tcp` reaches.
+_opened: dict[int, io.BufferedReader] = {}
+_descriptors = itertools.count(1 << 30)
 
 _READ_ONLY = "a class cannot write files; keep the data in its attributes or in io.BytesIO"
 _NOT_FOUND = "No such file: a class has only the files inside of the packages that it imports"
@@ -64,6 +72,7 @@ def intercept() -> None:
         os.access: lambda _, mode, **__: not mode & os.W_OK,
         os.listdir: _listdir,
         os.lstat: _stat,
+        os.open: _open_descriptor,
         os.scandir: _Entries,
         os.stat: _stat,
     }
@@ -73,6 +82,16 @@ def intercept() -> None:
     replacements = {
         id(system): _overlay(system, own) for system, own in (readers | writers).items()
     }
+    by_descriptor: dict[Any, Callable[..., Any]] = {
+        os.close: lambda fd: _opened.pop(fd).close(),
+        os.fstat: lambda fd: _stat(_opened[fd].name),
+        os.lseek: lambda fd, position, whence: _opened[fd].seek(position, whence),
+        os.read: lambda fd, size: _opened[fd].read(size),
+    }
+    replacements |= {
+        id(system): _descriptor_overlay(system, own) for system, own in by_descriptor.items()
+    }
+
     for module in list(sys.modules.values()):
         if type(module) is type(sys):
             vars(module).update(
@@ -95,16 +114,16 @@ def mount() -> None:
 def _overlay(system: Callable[..., Any], own: Callable[..., Any]) -> Callable[..., Any]:
     """Returns a function that calls `own` for the files here.
 
-    `system` serves descriptors, and the rest of the build.
+    `system` serves its own descriptors, and the rest of the build.
     """
 
     def function(path: Any = ".", *args: Any, **options: Any) -> Any:
         path = options.pop("file", path)
+        if own is _open and isinstance(path, int) and path in _opened:
+            return _open(path, *args, **options)
         if not _is_mounted or isinstance(path, int):
             return system(path, *args, **options)
-        if own is _refuse_write or (
-            own is _open and set(args[0] if args else options.get("mode", "r")) & set("wax+")
-        ):
+        if _would_write(own, args, options):
             _refuse_write(path)
         if (key := _key(path)) in contents or key in folders:
             return own(path, *args, **options)
@@ -115,6 +134,18 @@ def _overlay(system: Callable[..., Any], own: Callable[..., Any]) -> Callable[..
 
     # like a built-in function, it must not become a method if a class has it as an attribute
     return staticmethod(function)
+
+
+def _descriptor_overlay(system: Callable[..., Any], own: Callable[..., Any]) -> Callable[..., Any]:
+    return staticmethod(lambda fd, *args: (own if fd in _opened else system)(fd, *args))
+
+
+def _would_write(own: Callable[..., Any], args: tuple[Any, ...], options: dict[str, Any]) -> bool:
+    if own is _open:
+        return bool(set(args[0] if args else options.get("mode", "r")) & set("wax+"))
+    if own is _open_descriptor:
+        return bool((args[0] if args else options["flags"]) & (os.O_WRONLY | os.O_CREAT))
+    return own is _refuse_write
 
 
 def _key(path: Any) -> str:
@@ -132,8 +163,26 @@ def _open(
     encoding: str | None = None,
     errors: str | None = None,
     newline: str | None = None,
-    **_: Any,
+    closefd: bool = True,
+    *_: Any,
+    **__: Any,
 ) -> Any:
+    if isinstance(path, int):
+        source = _opened.pop(path) if closefd else _opened[path]
+        reader = _reader(source.name)
+        reader.seek(source.tell())
+    else:
+        reader = _reader(path)
+    return reader if "b" in mode else io.TextIOWrapper(reader, encoding or "utf-8", errors, newline)
+
+
+def _open_descriptor(path: Any, *_: Any, **__: Any) -> int:
+    fd = next(_descriptors)
+    _opened[fd] = _reader(path)
+    return fd
+
+
+def _reader(path: Any) -> io.BufferedReader:
     key = _key(path)
     if key in folders:
         raise IsADirectoryError(errno.EISDIR, "Is a directory", key)
@@ -148,8 +197,7 @@ def _open(
         )
     file = io.BytesIO(zlib.decompress(compressed))
     file.name = os.fspath(path)
-    reader = io.BufferedReader(file)
-    return reader if "b" in mode else io.TextIOWrapper(reader, encoding or "utf-8", errors, newline)
+    return io.BufferedReader(file)
 
 
 def _stat(path: Any, **_: Any) -> os.stat_result:
@@ -157,9 +205,8 @@ def _stat(path: Any, **_: Any) -> os.stat_result:
     mode, size = (
         (stat.S_IFDIR | 0o555, 0) if key in folders else (stat.S_IFREG | 0o444, contents[key][0])
     )
-    return os.stat_result(
-        (mode, zlib.crc32(os.fsencode(key)), 0, 1, 0, 0, size, 0, 0, 0, 0.0, 0.0, 0.0, 0, 0, 0)
-    )
+    times = [_BUILT_AT] * 3 + [float(_BUILT_AT)] * 3 + [_BUILT_AT * 10**9] * 3
+    return os.stat_result((mode, zlib.crc32(os.fsencode(key)), 0, 1, 0, 0, size, *times))
 
 
 def _listdir(path: Any) -> list[str]:

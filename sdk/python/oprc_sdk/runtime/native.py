@@ -14,7 +14,7 @@ _ALTERNATIVES = {
     "jiter msgspec orjson ujson": "json",
     "lxml": "xml.etree.ElementTree or html.parser",
     "numpy pandas polars pyarrow scipy": "math, statistics and csv, or a class in Rust",
-    "pydantic-core": 'dataclasses, or "pydantic<2"',
+    "pydantic-core": 'dataclasses, or "pydantic<2" (and "fastapi<0.119")',
     "regex": "re",
     "rpds-py": '"jsonschema<4.18" or fastjsonschema',
 }

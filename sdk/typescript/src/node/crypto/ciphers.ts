@@ -28,7 +28,8 @@ abstract class Mode {
   protected readonly direction: Direction;
   protected readonly key: Uint8Array;
   protected iv: Uint8Array;
-  #offset = 0;
+  /** The position of the next piece in the message. */
+  protected offset = 0;
 
   constructor(direction: Direction, key: Uint8Array, iv: Uint8Array) {
     this.direction = direction;
@@ -44,8 +45,8 @@ abstract class Mode {
   }
 
   protected convertNextPiece(cipher: Cipher, data: Uint8Array): Uint8Array {
-    const offset = this.#offset;
-    this.#offset += data.length;
+    const { offset } = this;
+    this.offset += data.length;
     return withHost((host) => host.applyKeystream(cipher, this.key, offset, data), nodeError);
   }
 }
@@ -93,6 +94,8 @@ class Gcm extends Mode {
   tag?: Uint8Array;
   #additionalData: Uint8Array = NO_BYTES;
   #pieces: Uint8Array[] = [];
+  /** The tag of the first piece. Most messages have no other, and then need only one pass. */
+  #firstTag?: Uint8Array;
 
   authenticate(data: Uint8Array): void {
     if (this.#pieces.length > 0) throw invalidState("call setAAD before update");
@@ -108,17 +111,26 @@ class Gcm extends Mode {
 
   update(data: Uint8Array): Uint8Array {
     this.#pieces.push(data.slice());
-    return this.convertNextPiece(this.#cipher(), data);
+    if (this.direction === "decrypt" || this.#pieces.length > 1) {
+      return this.convertNextPiece(this.#cipher(), data);
+    }
+
+    const sealed = this.convertMessage(this.#cipher(), data);
+    this.offset = data.length;
+    this.#firstTag = sealed.slice(data.length);
+    // Two tags for one IV allow forgeries, so this one must not remain in the caller's buffer.
+    return sealed.fill(0, data.length).subarray(0, data.length);
   }
 
   final(): Uint8Array {
     const pieces = this.#pieces.splice(0);
-    if (this.direction === "encrypt") {
-      const message = pieces.length === 1 ? pieces[0] : concat(pieces);
-      this.tag = this.convertMessage(this.#cipher(), message).slice(message.length);
-    } else {
+    if (this.direction === "decrypt") {
       if (!this.tag) throw invalidState("call setAuthTag before final");
       this.convertMessage(this.#cipher(), concat([...pieces, this.tag]));
+    } else if (pieces.length === 1) {
+      this.tag = this.#firstTag;
+    } else {
+      this.tag = this.convertMessage(this.#cipher(), concat(pieces)).slice(this.offset);
     }
     return NO_BYTES;
   }

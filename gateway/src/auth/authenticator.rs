@@ -5,14 +5,13 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::header::{AUTHORIZATION, HeaderMap};
+use axum::http::header::{AUTHORIZATION, HeaderMap, HeaderValue};
 use oprc_mesh::Directory;
 use oprc_types::access::{
     Action, ApiKey, KEY_CALLER_PREFIX, ROOT_KEY, Scopes, Token, TokenHash, bearer_token,
 };
 use oprc_types::catalog::CatalogView;
 use oprc_types::clock::now_ms;
-use oprc_types::error::Code;
 use oprc_types::id::ClassName;
 use oprc_types::rate_limits::RateLimits;
 use parking_lot::RwLock;
@@ -20,7 +19,7 @@ use tokio::time::sleep;
 
 use super::caller::{Caller, Principal};
 use super::errors::{
-    jwt_rejected, keys_not_loaded, malformed, no_scopes, unauthenticated, unconfirmed,
+    jwt_rejected, keys_not_loaded, malformed, no_scopes, not_public, unauthenticated, unconfirmed,
 };
 use super::jwt::{IssuerKeysError, JwtVerifier};
 use super::permission::Permission;
@@ -133,25 +132,36 @@ impl Authenticator {
         })
     }
 
-    /// Identifies the sender of a request to a public path. Credentials that the gateway does not
-    /// accept are meant for the handler, and their sender is a visitor.
+    /// Identifies the sender of a request to the HTTP handler of a class. `visitor` is `Some` for a
+    /// public path, where credentials that are not meant for the gateway are left to the handler.
     ///
     /// # Errors
-    /// As [`Self::authenticate`] for an API key, and for a JWT that cannot be verified yet. A
-    /// handler must see neither.
-    pub(crate) async fn authenticate_public(
+    /// As [`Self::authenticate`]; `unavailable` until the gateway knows which paths are public.
+    pub(crate) async fn authenticate_for_handler(
         &self,
         headers: &HeaderMap,
         view: &CatalogView,
-        visitor: Arc<Visitor>,
+        visitor: Option<Arc<Visitor>>,
     ) -> Result<Caller> {
-        let has_key = headers.get_all(AUTHORIZATION).iter().any(has_api_key);
-        match self.authenticate(headers, view).await {
-            Err(error) if !has_key && error.problem().kind() != Code::Unavailable => {
-                Ok(Caller::of_visitor(visitor))
-            }
-            result => result,
+        let mut credentials = headers.get_all(AUTHORIZATION).iter();
+        if matches!(self.access, Access::Open) || credentials.any(|value| self.is_own(value)) {
+            return self.authenticate(headers, view).await;
         }
+
+        match visitor {
+            Some(visitor) => Ok(Caller::of_visitor(visitor)),
+            None if view.revision == 0 => Err(keys_not_loaded("the public paths of its classes")),
+            None if headers.contains_key(AUTHORIZATION) => self.authenticate(headers, view).await,
+            None => Err(not_public()),
+        }
+    }
+
+    /// Whether a value of `Authorization` has a token for this gateway. A handler must not get even
+    /// a rejected one, which can be valid later or under another scheme.
+    fn is_own(&self, value: &HeaderValue) -> bool {
+        let text = String::from_utf8_lossy(value.as_bytes());
+        let is_own_jwt = |word: &str| self.jwt.as_ref().is_some_and(|jwt| jwt.claims_scopes(word));
+        has_api_key(value) || text.split_whitespace().any(is_own_jwt)
     }
 
     /// The bearer token in the headers; `None` if the gateway requires no credentials.

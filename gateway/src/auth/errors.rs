@@ -13,6 +13,14 @@ pub(super) fn unauthenticated(detail: &str) -> ApiError {
         .execution(Execution::NotRun)
 }
 
+/// A request to the HTTP handler of a class has no credentials, and needs some.
+pub(super) fn not_public() -> ApiError {
+    unauthenticated("the request has no credentials").hint(
+        "send an API key as `Authorization: Bearer oprc_...`, or list the path in `public` of \
+         [class.http] in the manifest",
+    )
+}
+
 /// The caller has a key that was created without authentication.
 pub(super) fn unconfirmed(key: &str) -> ApiError {
     let detail = format!(

@@ -76,10 +76,8 @@ fn valid_claims(changes: &[(&str, Value)]) -> Value {
     claims
 }
 
-#[tokio::test]
-async fn jwt_of_another_issuer_makes_a_visitor_while_the_path_is_public() {
-    let issuer = TestIssuer::new("a", Algorithm::EdDSA);
-    let (authenticator, _folder) = with_issuer(&issuer);
+/// A catalog in which the class `Web` has the public path `/`.
+fn public_view() -> CatalogView {
     let manifest = Manifest::parse("class.http.public = ['/']").unwrap();
     let mut open = view();
     open.classes.put(Arc::new(Class {
@@ -87,20 +85,66 @@ async fn jwt_of_another_issuer_makes_a_visitor_while_the_path_is_public() {
         settings: manifest.settings,
         ..Class::default()
     }));
-    let caller_of = async |issuer: &TestIssuer| {
-        let class = ClassName::parse("Web").unwrap();
-        let visitor = Visitor::admit(&open, class, "/", RateLimits::default()).unwrap();
-        let token = issuer.sign(&valid_claims(&[]));
-        let headers = headers(&[("authorization", &format!("Bearer {token}"))]);
-        let caller = authenticator.authenticate_public(&headers, &open, Arc::new(visitor));
-        caller.await.unwrap()
-    };
+    open
+}
 
-    assert_eq!(caller_of(&issuer).await.name(), "jwt:alice");
-    let visitor = caller_of(&TestIssuer::new("a", Algorithm::ES256)).await;
-    assert!(visitor.visitor().is_some() && !visitor.is_authenticated());
-    assert!(authenticator.revalidate(&visitor, &open).is_ok());
-    assert!(authenticator.revalidate(&visitor, &view()).is_err());
+/// The caller of that path.
+async fn visit(authenticator: &Authenticator, credentials: &str) -> Result<Caller, ApiError> {
+    let open = public_view();
+    let class = ClassName::parse("Web").unwrap();
+    let visitor = Visitor::admit(&open, class, "/", RateLimits::default()).map(Arc::new);
+    let headers = headers(&[("authorization", credentials)]);
+    authenticator
+        .authenticate_for_handler(&headers, &open, visitor)
+        .await
+}
+
+#[tokio::test]
+async fn jwt_for_another_service_makes_a_visitor_while_the_path_is_public() {
+    let issuer = TestIssuer::new("a", Algorithm::EdDSA);
+    let (authenticator, _folder) = with_issuer(&issuer);
+    for claim in ["iss", "aud", "scope"] {
+        let token = issuer.sign(&valid_claims(&[(claim, json!("other"))]));
+        let visitor = visit(&authenticator, &format!("Bearer {token}"))
+            .await
+            .unwrap();
+        assert!(visitor.visitor().is_some() && !visitor.is_authenticated());
+        assert!(authenticator.revalidate(&visitor, &public_view()).is_ok());
+        assert!(authenticator.revalidate(&visitor, &view()).is_err());
+    }
+}
+
+#[tokio::test]
+async fn jwt_for_the_gateway_never_makes_a_visitor() {
+    let issuer = TestIssuer::new("a", Algorithm::EdDSA);
+    let (authenticator, _folder) = with_issuer(&issuer);
+    let valid = issuer.sign(&valid_claims(&[]));
+    let caller = visit(&authenticator, &format!("Bearer {valid}")).await;
+    assert_eq!(caller.unwrap().name(), "jwt:alice");
+
+    let early = issuer.sign(&valid_claims(&[("nbf", json!(now_ms() / 1_000 + 600))]));
+    let with_next_key = TestIssuer::new("a", Algorithm::ES256).sign(&valid_claims(&[]));
+    for (scheme, token) in [
+        ("Token", valid),
+        ("Bearer", early),
+        ("Bearer", with_next_key),
+    ] {
+        let caller = visit(&authenticator, &format!("{scheme} {token}")).await;
+        assert_eq!(caller.unwrap_err().problem().kind(), Code::Unauthenticated);
+    }
+}
+
+#[tokio::test]
+async fn handler_is_unavailable_to_visitors_until_the_catalog_is_loaded() {
+    let (authenticator, _folder) = with_issuer(&TestIssuer::new("a", Algorithm::EdDSA));
+    let headers = headers(&[]);
+    for (view, code) in [
+        (CatalogView::default(), Code::Unavailable),
+        (view(), Code::Unauthenticated),
+    ] {
+        let caller = authenticator.authenticate_for_handler(&headers, &view, None);
+        assert_eq!(caller.await.unwrap_err().problem().kind(), code);
+    }
 }
 
 #[tokio::test]

@@ -80,21 +80,9 @@ async fn caller_of_handler(
     client: Option<IpAddr>,
     visitor: Option<Arc<Visitor>>,
 ) -> Result<Caller> {
-    let Some(visitor) = visitor else {
-        return state.authenticate(headers, client).await.map_err(|error| {
-            if headers.contains_key(AUTHORIZATION) {
-                return error;
-            }
-            error.hint(
-                "send an API key as `Authorization: Bearer oprc_...`, or list the path in `public` \
-                 of [class.http] in the manifest",
-            )
-        });
-    };
-
     let authenticator = &state.authenticator;
     let caller = authenticator
-        .authenticate_public(headers, &state.catalog(), visitor)
+        .authenticate_for_handler(headers, &state.catalog(), visitor)
         .await;
     caller.inspect_err(|error| {
         state

@@ -118,6 +118,15 @@ impl JwtVerifier {
         self.keys.clone().refresh_forever().await;
     }
 
+    /// Whether a token claims scopes of this gateway. Nothing is verified.
+    pub(crate) fn claims_scopes(&self, text: &str) -> bool {
+        unverified_claims(text).is_some_and(|claims| {
+            texts(claims.get("iss")).any(|issuer| issuer == self.config.issuer)
+                && texts(claims.get("aud")).any(|audience| audience == self.config.audience)
+                && !scopes(&claims, &self.config).is_empty()
+        })
+    }
+
     /// Verifies a token. If the issuer may have a new key for it, refreshes the keys and tries
     /// again.
     ///
@@ -221,8 +230,6 @@ pub(super) fn verify_uncached(
     let subject = find(&claims, &config.subject_claim).and_then(Value::as_str);
     let subject = subject.filter(|name| (1..=SUBJECT_BYTES_MAX).contains(&name.len()));
     let subject = utf8_percent_encode(subject.ok_or(JwtRejection::Subject)?, ESCAPED);
-    let scopes = texts(find(&claims, &config.scopes_claim)).flat_map(str::split_ascii_whitespace);
-    let scopes = scopes.filter_map(|scope| scope.strip_prefix(config.scope_prefix.as_str()));
     #[allow(
         clippy::cast_sign_loss,
         reason = "it is in the future, and the cast saturates"
@@ -230,11 +237,25 @@ pub(super) fn verify_uncached(
     let expires_at_ms = (claims["exp"].as_f64().unwrap_or_default() * 1_000.0) as u64;
     Ok(VerifiedToken {
         caller: format!("{JWT_CALLER_PREFIX}{subject}"),
-        scopes: Arc::new(Scopes::from_words(scopes)),
+        scopes: Arc::new(scopes(&claims, config)),
         rate_limits: config.rate_limits,
         expires_at_ms: expires_at_ms.saturating_add(LEEWAY_S * 1_000),
         signed_by: key.thumbprint,
     })
+}
+
+fn unverified_claims(text: &str) -> Option<Value> {
+    if text.len() > TOKEN_BYTES_MAX {
+        return None;
+    }
+    let json = URL_SAFE_NO_PAD.decode(text.split('.').nth(1)?).ok()?;
+    let PlainJson(claims) = serde_json::from_slice(&json).ok()?;
+    Some(claims)
+}
+
+fn scopes(claims: &Value, config: &JwtConfig) -> Scopes {
+    let words = texts(find(claims, &config.scopes_claim)).flat_map(str::split_ascii_whitespace);
+    Scopes::from_words(words.filter_map(|word| word.strip_prefix(config.scope_prefix.as_str())))
 }
 
 /// The texts in a claim that is either a text or an array.

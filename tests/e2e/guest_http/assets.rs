@@ -231,7 +231,8 @@ fn only_files_with_a_public_path_need_no_token() {
     run(async {
         let (server, admin) = closed(Kind::Embedded).await;
         let _logs_on_panic = server.show_logs_on_panic();
-        let project = Project::new(&server, &guests::counter(), "http.public = ['/open/*']");
+        let settings = format!("http.public = ['/open/*']\n{FALLBACK}");
+        let project = Project::new(&server, &guests::counter(), &settings);
         project.write("dist/open/large", vec![0; 2 * MIB]);
         project.deploy_as_root().await;
 
@@ -242,6 +243,12 @@ fn only_files_with_a_public_path_need_no_token() {
         let escape = project.get("/open/..%2Findex.html");
         escape.send().await.problem(Code::Invalid);
         assert_eq!(admin.get(at(&project.class, "/")).send().await.body, "home");
+
+        project.navigate("/open/missing").send().await.expect(404);
+        let settings = format!("http.public = ['/', '/open/*']\n{FALLBACK}");
+        let opened = Project::new(&server, &guests::counter(), &settings);
+        opened.deploy_as_root().await;
+        assert_eq!(opened.navigate("/open/missing").send().await.body, "home");
     });
 }
 

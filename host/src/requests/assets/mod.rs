@@ -11,7 +11,7 @@ mod response;
 
 use std::sync::Arc;
 
-use oprc_types::catalog::{AssetSettings, CallTarget, HTTP_HANDLER_METHOD};
+use oprc_types::catalog::{AssetSettings, CallTarget, HTTP_HANDLER_METHOD, HttpSettings};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, Digest, MethodName};
 use oprc_types::limits::COMPONENT_CHUNK_BYTES;
@@ -44,6 +44,8 @@ struct Folder {
     component: Digest,
     assets: Arc<Assets>,
     settings: AssetSettings,
+    /// See [`hides_fallback`].
+    hides_fallback: bool,
 }
 
 impl Folder {
@@ -93,13 +95,17 @@ impl<'a> AssetLookup<'a> {
             // a script of such a page.
             let is_visible = [main.version, serving.version].contains(&version.version)
                 || !is_navigation(request);
-            if is_visible && let Some(settings) = version.settings.assets() {
+            if is_visible
+                && let Some(http) = &version.settings.http
+                && let Some(settings) = &http.assets
+            {
                 let loaded = turns.classes.get_or_load(name, version).await?;
                 let component = Digest::from_bytes(&version.digest)?;
                 folders.push(Folder {
                     component,
                     assets: turns.classes.assets(component, &loaded.component).await?,
                     settings: settings.clone(),
+                    hides_fallback: hides_fallback(http, settings, request),
                 });
             }
         }
@@ -143,6 +149,7 @@ impl<'a> AssetLookup<'a> {
         }
         for folder in &self.folders {
             if let Some(path) = &folder.settings.fallback
+                && !folder.hides_fallback
                 && let Some(asset) = folder.get(path)
             {
                 let mut response = self.respond(folder, path, asset).await?;
@@ -189,6 +196,18 @@ impl<'a> AssetLookup<'a> {
         }
         Ok(head)
     }
+}
+
+/// Whether the path of a request is public, and the fallback page is not. Otherwise the 404 of a
+/// public webhook would give a private page to anyone.
+fn hides_fallback(http: &HttpSettings, assets: &AssetSettings, request: &HandleHttp) -> bool {
+    let requested = request.path.split('?').next().unwrap_or_default();
+    assets.fallback.as_ref().is_some_and(|page| {
+        let file = format!("/{page}");
+        let folder = file.strip_suffix(INDEX).filter(|rest| rest.ends_with('/'));
+        let is_public = http.is_public(&file) || folder.is_some_and(|path| http.is_public(path));
+        http.is_public(requested) && !is_public
+    })
 }
 
 /// The file that a path with a query names. Dot segments are not resolved and so match nothing:

@@ -1,4 +1,5 @@
 import * as timers from "../web/timers.js";
+import { abortError } from "./abort_error.js";
 
 interface TimerOptions {
   signal?: AbortSignal;
@@ -13,12 +14,7 @@ export function setTimeout(
     const timer = timers.setTimeout(resolve, delay, value);
     const abort = () => {
       timers.clearTimeout(timer);
-      reject(
-        Object.assign(new Error("The operation was aborted", { cause: signal?.reason }), {
-          name: "AbortError",
-          code: "ABORT_ERR",
-        }),
-      );
+      reject(abortError(signal!));
     };
     if (signal?.aborted) abort();
     else signal?.addEventListener("abort", abort);

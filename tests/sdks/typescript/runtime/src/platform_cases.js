@@ -255,6 +255,16 @@ export const cases = {
       await errorOf(timeout),
     ];
   },
+  async "the wait for an event ends with an error or a signal"() {
+    const emitter = new EventEmitter();
+    process.nextTick(() => emitter.emit("error", new RangeError("failed")));
+    return [
+      await once(emitter, "a").catch(({ name }) => name),
+      await errorOf(() => once(emitter, "a", { signal: AbortSignal.abort() })),
+      await errorOf(() => once(emitter, "a", { signal: AbortSignal.timeout(1) })),
+      emitter.eventNames(),
+    ];
+  },
   async "modules of Node.js"() {
     const emitter = new EventEmitter();
     process.nextTick(() => emitter.emit("a", 1));

@@ -254,3 +254,20 @@ fn locale_carries_the_options_of_its_order() {
     }
     assert!(Collator::new("en-u-ks-level9".to_owned()).is_err());
 }
+
+#[test]
+fn combining_marks_are_ordered_in_groups_of_thirty() {
+    let collator = Collator::new("en".to_owned()).unwrap();
+    for mark in ["\u{301}", "\u{f71}", "\u{f73}"] {
+        let is_reordered = |count| {
+            let marks = mark.repeat(count);
+            let order = collator.compare(&format!("a{marks}\u{334}"), &format!("a\u{334}{marks}"));
+            order.is_eq()
+        };
+        assert!(is_reordered(29) && !is_reordered(30), "{mark:?}");
+
+        let marks = mark.repeat(1_000);
+        let order = collator.compare(&format!("A{marks}y"), &format!("a{marks}z"));
+        assert_eq!(order, Ordering::Less);
+    }
+}

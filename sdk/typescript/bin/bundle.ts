@@ -47,6 +47,8 @@ interface PassOptions {
    */
   nodePackages: Set<string>;
   usesPromises?: boolean;
+  /** Whether the first pass has found code that is neither the project's nor the SDK's. */
+  hasPackages?: boolean;
   /** Undefined if the project has no workflows. */
   stepTypes?: StepTypes;
 }
@@ -188,6 +190,8 @@ async function pass(options: PassOptions, sourcemap: "hidden" | false): Promise<
       aliasFields: [["browser"]],
     },
     transform: { define: { "process.env.NODE_ENV": '"production"' } },
+    // comments with the paths of the modules would remain in the snapshot
+    experimental: { attachDebugInfo: "none" },
     plugins: [plugin(options)],
     onLog(level, log, report) {
       if (log.id && isOwn(log.id)) report(level, log);
@@ -202,7 +206,7 @@ async function pass(options: PassOptions, sourcemap: "hidden" | false): Promise<
       keepNames: true,
       // It would move the loading of a package into the line that uses it, and the package's reads
       // of `process.env` would count as the project's own.
-      minify: sourcemap ? false : "dce-only",
+      minify: options.hasPackages ? false : "dce-only",
       sourcemap,
     });
     return output[0];
@@ -287,7 +291,8 @@ export async function bundle(entry: string, classes: ValueClass[], stepTypes?: S
       `import * as globals from ${JSON.stringify(path)}; Object.assign(globalThis, globals);`,
   );
   prelude.push(...intlModules(code, codeOf(isOwn)));
-  const chunk = await pass({ ...options, prelude, usesPromises, stepTypes }, "hidden");
+  const hasPackages = draft.some(([id]) => !isSdk(id) && !isOwn(id));
+  const chunk = await pass({ ...options, prelude, usesPromises, hasPackages, stepTypes }, "hidden");
   const named = withCallees(chunk.code);
   const table = sourceTable(chunk.map!, named.callees);
   return {

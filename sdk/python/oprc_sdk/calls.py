@@ -36,7 +36,7 @@ def remote(cls: type[T], id: str) -> T:
     `remote(Stock, "apple").reserve(3)`. The call is committed when its result arrives, also if this
     method fails later. So make calls last.
     """
-    object_ref = imports().types.ObjectRef(cls.__name__, id)
+    object_ref = _reference(cls.__name__, id)
     return cast(
         T,
         _waiting(
@@ -86,7 +86,7 @@ def message(
 
     def send(call: Call) -> None:
         note_write()
-        to = imports().types.ObjectRef(cls.__name__, id)
+        to = _reference(cls.__name__, id)
         imports().messages.request(to, call.method, call.payload, reply_name, key or id)
 
     return cast(T, Methods(cls, lambda name: imports().objects.signature(cls.__name__, name), send))
@@ -369,6 +369,14 @@ def _waiting(
     )
 
 
+def _reference(class_name: str, id: object) -> Any:
+    """Names an object. Its id often comes from JSON or a database, unseen by the type checker."""
+    if not isinstance(id, str):
+        raise TypeError(f"the id of {class_name} must be a str, not {type(id).__name__}")
+    id.encode()  # raises for a lone surrogate
+    return imports().types.ObjectRef(class_name, id)
+
+
 def _sending(
     cls: type,
     class_name: str,
@@ -381,7 +389,7 @@ def _sending(
         messages = imports().messages
         due = due_of(at or delay)
         messages.send(
-            imports().types.ObjectRef(class_name, id),
+            _reference(class_name, id),
             call.method,
             call.payload,
             messages.Options(due, key),

@@ -108,6 +108,15 @@ class CallsTest(unittest.TestCase):
             )
         )
 
+    def test_id_must_be_a_text(self) -> None:
+        number: Any = 5
+        with self.assertRaisesRegex(TypeError, "the id of Stock must be a str, not int"):
+            remote(Stock, number).clear()
+        with self.assertRaisesRegex(TypeError, "the id of Stock must be a str, not int"):
+            message(Stock, number).clear()
+        with self.assertRaises(UnicodeEncodeError):
+            remote(Stock, "\ud800").clear()
+
     def test_names_are_converted(self) -> None:
         self.answer = b'{"unit-price":5}'
         self.assertEqual(remote(Stock, "apple").take_all(Line(4), 2), Line(5))

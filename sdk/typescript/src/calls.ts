@@ -7,7 +7,7 @@ import type { Later, Remote } from "./method_types.js";
 import { kebab } from "./names.js";
 import { noteWrite, saveBeforeEffect, type GuestClass } from "./state.js";
 import { own } from "./values.js";
-import { errorFromJson, fromJsonText, toJsonText, type Signature } from "./wit.js";
+import { checkedText, errorFromJson, fromJsonText, toJsonText, type Signature } from "./wit.js";
 
 /** When a message is due: now, after some milliseconds, or at a time. */
 export type Due = { delay?: number; at?: never } | { at?: Date; delay?: never };
@@ -175,6 +175,11 @@ export function callOf(className: string, name: string, args: unknown[]): Call {
   return new Call(project, declared, name, signature, args);
 }
 
+/** Names an object. Its id often comes from JSON or a database, unseen by the type checker. */
+export function objectRef(className: string, id: string): ObjectRef {
+  return { class: className, id: checkedText(`the id of ${className}`, id) };
+}
+
 function result(target: string, call: Call, invoke: Invoke): unknown {
   saveBeforeEffect();
   let bytes;
@@ -206,8 +211,8 @@ function result(target: string, call: Call, invoke: Invoke): unknown {
  * last.
  */
 export function remote<T>(className: string, id: string): Remote<T> {
-  const invoke: Invoke = (method, payload) =>
-    host("objects").invoke({ class: className, id }, method, payload);
+  const to = objectRef(className, id);
+  const invoke: Invoke = (method, payload) => host("objects").invoke(to, method, payload);
   return methodsOf(className, (call) => result(`${className}/${id}`, call, invoke));
 }
 
@@ -246,13 +251,19 @@ export function message<T>(
 ): Later<T> {
   if (args.length === 0) return send(ownObject("messages"));
   const [className, id, { reply, key, ...due } = {}] = args;
-  const to = { class: className, id };
+  const to = objectRef(className, id);
   if (reply === undefined) return send(to, due);
   if (dueOf(due).tag !== "now") {
     throw new TypeError("a message with a reply is due at once; to delay it, send it from a timer");
   }
   return methodsOf(className, (call) =>
-    host("messages").request(to, call.method, call.payload, replyName(reply), key ?? call.method),
+    host("messages").request(
+      to,
+      call.method,
+      call.payload,
+      replyName(reply),
+      checkedText("a key", key ?? call.method),
+    ),
   );
 }
 
@@ -306,6 +317,7 @@ export function task<A extends unknown[]>(
   { key, reply }: TaskOptions = {},
 ): (...args: A) => void {
   return (...args) => {
+    if (key != null) checkedText("a key", key);
     const call = taskCaller(method)(args);
     noteWrite();
     host("tasks").start(call.method, call.payload, key, reply && replyName(reply));
@@ -317,7 +329,7 @@ export function task<A extends unknown[]>(
  * whether it was.
  */
 export function cancelTask(key: string): void {
-  host("tasks").cancel(key);
+  host("tasks").cancel(checkedText("a key", key));
 }
 
 /**
@@ -327,12 +339,12 @@ export function cancelTask(key: string): void {
 export function timer<T>(key: string, due: Due): Later<T> {
   const self = ownObject("timers");
   noteWrite();
-  return send(self, due, key);
+  return send(self, due, checkedText("a key", key));
 }
 
 /** Cancels a timer of this object. Returns whether there was one that was not due yet. */
 export function cancelTimer(key: string): boolean {
-  return host("messages").cancel(key);
+  return host("messages").cancel(checkedText("a key", key));
 }
 
 /**

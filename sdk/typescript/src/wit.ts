@@ -376,6 +376,12 @@ const isList = (value: unknown): value is ArrayLike<unknown> =>
 const isObject = (value: unknown): value is Members =>
   typeof value === "object" && value !== null && !isList(value);
 
+/** Checks a string for the host. The engine traps on any other value, without a source line. */
+export function checkedText(what: string, value: unknown): string {
+  if (!isText(value)) throw new TypeError(`${what} must be a valid string, not ${shown(value)}`);
+  return value;
+}
+
 function write(type: WitType, given: unknown, form: Form): unknown {
   const { kind, of } = type;
   const converter = converterOf(type);
@@ -398,6 +404,7 @@ function write(type: WitType, given: unknown, form: Form): unknown {
     case "bool":
       return check(typeof value === "boolean");
     case "string":
+      check(typeof value === "string", "a string");
       return check(isText(value), "a string without lone surrogates");
     case "char":
       return check(isText(value) && [...value].length === 1);

@@ -64,6 +64,21 @@ test("arguments and results are converted by the signature", () => {
   ]);
 });
 
+test("an id or key that is no string does not reach the host", () => {
+  for (const wrong of [undefined, 5, "\ud800"] as string[]) {
+    assert.throws(() => remote<Untyped>("Stock", wrong).clear(), /the id of Stock must be/);
+    assert.throws(() => message<Untyped>("Stock", wrong).clear(), /the id of Stock must be/);
+    assert.throws(() => timer<Untyped>(wrong, { delay: 1 }).clear(), /a key must be/);
+    assert.throws(() => cancelTimer(wrong), /a key must be/);
+  }
+  assert.deepEqual(calls, []);
+});
+
+test("a missing string is reported as such", () => {
+  signature = "check: func(password: string)";
+  assert.throws(() => remote<Untyped>("User", "ann").check(), /expected a string, found undefined/);
+});
+
 test("each integer type ends at its range", () => {
   for (const bits of [8n, 16n, 32n, 64n]) {
     for (const [kind, min] of [

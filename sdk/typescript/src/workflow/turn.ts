@@ -5,7 +5,15 @@
 // the host for one step that has ended, and settles its promise. So concurrent branches interleave
 // in the same way in each turn. If no step can end, the host ends the turn.
 import { watchAccess, withAccess } from "../access.js";
-import { callOf, dueOf, methodsOf, milliseconds, taskCaller, type Call } from "../calls.js";
+import {
+  callOf,
+  dueOf,
+  methodsOf,
+  milliseconds,
+  objectRef,
+  taskCaller,
+  type Call,
+} from "../calls.js";
 import { MethodError, StepError } from "../errors.js";
 import { host } from "../host.js";
 import { toBytes, toText } from "../json.js";
@@ -117,7 +125,7 @@ class TurnFlow implements Flow {
   call<T>(step: string | StepOptions, className: string, id: string): Steps<T> {
     const options = optionsOf(step);
     const stub = methodsOf<Steps<T>>(className, (call) => {
-      host("workflows").call(options.name, { class: className, id }, call.method, call.payload);
+      host("workflows").call(options.name, objectRef(className, id), call.method, call.payload);
       return this.#reply(options, "call", call);
     });
     const then = () => {

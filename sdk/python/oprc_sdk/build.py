@@ -25,6 +25,7 @@ from typing import Any
 from . import development, hash_seed, host, json_text, packages
 from .classes import marks_of, public_methods, with_module_tasks
 from .declarations import DeclarationError, Interface, interfaces_of, section_entry
+from .environment import unreadable_for
 from .handlers import handlers
 from .lazy_table import with_lazy_table
 from .wasm import custom_section
@@ -131,7 +132,7 @@ def _import_classes(names: list[str]) -> dict[str, type]:
     # same second.
     sys.dont_write_bytecode = True
     try:
-        with host.importing():
+        with host.importing(), unreadable_for(development.project_files()):
             app = importlib.import_module("app")
     except Exception as error:
         # Generated bindings, and extensions that are compiled for WASI, exist only in the

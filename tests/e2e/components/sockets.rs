@@ -1,6 +1,6 @@
 //! A class connects with TCP only outside of turns, and only to the addresses of its manifest.
 
-use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 
 use oprc_tests::{Class, Databases, Kind, PATIENCE, Reply, Server, eventually, guests, run};
 use oprc_types::error::Code;
@@ -42,7 +42,7 @@ pub(super) async fn sockets_obey_the_rules(server: &Server) {
     only_listed_addresses_are_reached(server).await;
     private_address_of_a_name_needs_its_network(server).await;
     sockets_are_bounded_and_end_with_their_run(server).await;
-    turn_is_told_to_use_a_task(server).await;
+    error_in_a_turn_names_tasks(server).await;
 }
 
 async fn only_listed_addresses_are_reached(server: &Server) {
@@ -74,16 +74,23 @@ async fn only_listed_addresses_are_reached(server: &Server) {
     );
 }
 
-/// Uses the name of this machine, which its hosts file usually maps to a private address.
-async fn private_address_of_a_name_needs_its_network(server: &Server) {
-    let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap();
-    let name = name.trim();
-    let mut addresses = (name, 0).to_socket_addrs().into_iter().flatten();
-    let address = addresses.find(SocketAddr::is_ipv4).map(|found| found.ip());
-    let Some(address) = address.filter(|found| !oprc_types::egress::is_public(*found)) else {
-        println!("skipped: {name} has no private address");
-        return;
+/// Returns a name of this machine other than `localhost`, with its private address.
+fn private_name() -> (String, IpAddr) {
+    let own = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap();
+    let private_address = |name: &str| {
+        let mut addresses = (name, 0).to_socket_addrs().ok()?;
+        let address = addresses.find(SocketAddr::is_ipv4)?.ip();
+        (!oprc_types::egress::is_public(address)).then(|| (name.to_owned(), address))
     };
+    [own.trim(), "localhost.localdomain"]
+        .into_iter()
+        .filter(|name| *name != "localhost")
+        .find_map(private_address)
+        .expect("this test needs the line `127.0.0.1 localhost.localdomain` in /etc/hosts")
+}
+
+async fn private_address_of_a_name_needs_its_network(server: &Server) {
+    let (name, address) = &private_name();
     // Nothing listens on this port, so an allowed attempt is refused by the machine.
     let port = oprc_tests::free_port();
 
@@ -117,7 +124,7 @@ async fn sockets_are_bounded_and_end_with_their_run(server: &Server) {
     call(&class, "connect", many(false)).await.expect(200);
 }
 
-async fn turn_is_told_to_use_a_task(server: &Server) {
+async fn error_in_a_turn_names_tasks(server: &Server) {
     let (_listener, port) = listen().await;
     let class = deploy_waiter(server, "localhost", port, "").await;
     let reply = class

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use oprc_types::error::{Code, Execution};
 use oprc_types::id::ClassName;
 
-use super::{CallContext, Fixture, call_error, call_json, guest, json, raw, run, types};
+use super::{CallContext, Fixture, MapObject, call_error, call_json, guest, json, raw, run, types};
 
 fn modified(mut call: CallContext, change: impl FnOnce(&mut CallContext)) -> CallContext {
     change(&mut call);
@@ -261,7 +261,15 @@ async fn turn_past_the_quota_of_its_class_is_rejected() {
 #[tokio::test]
 async fn guest_cannot_access_files_network_or_environment() {
     let (_fixture, component) = types().await;
-    let seen = call_json(&component, "peek", "").await;
+    let problem = call_error(&component, json("peek", ""), Code::Invalid).await;
+    assert!(problem.detail.ends_with("use a task"), "{problem}");
+
+    let function = MapObject {
+        object: None,
+        ..MapObject::default()
+    };
+    let (output, _) = component.call(json("peek", ""), function).await;
+    let seen = String::from_utf8(output.unwrap().payload.unwrap().to_vec()).unwrap();
     assert!(
         seen.starts_with("\"0 Err(") && seen.ends_with(" 0\""),
         "{seen}"

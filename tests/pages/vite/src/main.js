@@ -1,3 +1,4 @@
+// oxlint-disable-next-line import/no-unassigned-import -- Vite links the style sheet
 import "./style.css";
 
 document.querySelector("h1").textContent = `Page ${location.pathname}`;

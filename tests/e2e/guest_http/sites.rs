@@ -37,6 +37,7 @@ fn class_has_the_whole_origin_of_its_site() {
             let get = |path: &str| http.get(path).host(host);
             check_unconfined(&get, host).await;
             check_no_api(&get, root.authorization().unwrap()).await;
+            check_redirects_of_a_key(&get, host, root.authorization().unwrap()).await;
         }
 
         deploy_shop(root.clone(), "").await;
@@ -78,6 +79,21 @@ async fn check_no_api(get: &impl Fn(&str) -> Call, key: &str) {
         assert_eq!(reply.expect(404).body, format!("nothing at {path}"));
     }
     get("/../objects").send().await.problem(Code::Invalid);
+}
+
+async fn check_redirects_of_a_key(get: &impl Fn(&str) -> Call, host: &str, key: &str) {
+    for (target, is_own) in [
+        ("/api/v1/keys".to_owned(), true),
+        (format!("https://{host}/api/v1/keys"), true),
+        (format!("https://{host}0/api/v1/keys"), false),
+        (format!("//api.{host}/"), false),
+    ] {
+        let redirect = || get(&format!("/redirect?{target}"));
+        assert_eq!(redirect().send().await.header("location"), Some(&*target));
+
+        let with_key = redirect().header("authorization", key).send().await;
+        assert_eq!(with_key.header("location").is_some(), is_own, "{target}");
+    }
 }
 
 #[test]

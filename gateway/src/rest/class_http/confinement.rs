@@ -5,8 +5,9 @@
 //! and lets browsers show its pages in a sandbox. The class does not get the cookies of others,
 //! also of a purged class with its name.
 //!
-//! A site has its own origin, and needs none of this. It can share a proxy with the API, though. So
-//! no class gets the tokens of a login proxy, or gives instructions to a proxy.
+//! A site has its own origin, and needs none of this unless it redirects a key elsewhere. It can
+//! share a proxy with the API, though. So no class gets the tokens of a login proxy, or gives
+//! instructions to a proxy.
 
 use axum::http::StatusCode;
 use axum::http::header::{
@@ -18,10 +19,11 @@ use oprc_types::id::{ClassId, ClassName};
 
 use super::headers::{forwarded_value, instructs_proxy};
 use super::redirects::{
-    Credentials, RedirectError, check_repetition, check_target, refresh_target,
+    Credentials, RedirectError, check_repetition, check_target, is_path_at, refresh_target,
 };
 use crate::context::Context;
 use crate::error::{ApiError, INVOCATION_ID, Result};
+use crate::http::authority::authority;
 use crate::http::class_path::{OnSite, own_path};
 use crate::rest::calls::guest_headers::is_proxy_token;
 use axum::http::request::Parts;
@@ -65,15 +67,17 @@ pub(super) fn confine(
     class_id: ClassId,
     mut response: Response,
 ) -> Result<Response> {
-    if parts.extensions.get::<OnSite>().is_some() {
-        *response.headers_mut() = site_headers(response.headers());
-        return Ok(response);
-    }
-
+    let is_on_site = parts.extensions.get::<OnSite>().is_some();
     let path = parts.uri.path();
     let credentials = credentials(context, parts, class);
     let status = response.status();
-    if let Err(error) = check_redirects(class, path, credentials, status, response.headers()) {
+
+    // Some clients keep their key for another port or a subdomain, where the API can be.
+    let is_free = is_on_site
+        && !(context.caller.is_authenticated() && leaves_site(parts, response.headers()));
+    if !is_free
+        && let Err(error) = check_redirects(class, path, credentials, status, response.headers())
+    {
         let id = response
             .headers()
             .get(INVOCATION_ID)
@@ -93,8 +97,19 @@ pub(super) fn confine(
             .execution(Execution::Unknown) // the handler has run
             .invocation(id.unwrap_or_default()));
     }
-    *response.headers_mut() = confined_headers(class, class_id, response.headers());
+    *response.headers_mut() = if is_on_site {
+        site_headers(response.headers())
+    } else {
+        confined_headers(class, class_id, response.headers())
+    };
     Ok(response)
+}
+
+/// Whether a response names a location that may have another host or port than the request.
+fn leaves_site(parts: &Parts, headers: &HeaderMap) -> bool {
+    let own = authority(parts).ok().flatten().unwrap_or_default();
+    let mut targets = headers.get_all(LOCATION).iter();
+    !targets.all(|target| target.to_str().is_ok_and(|text| is_path_at(own, text)))
 }
 
 fn credentials<'c>(context: &Context, parts: &'c Parts, class: &ClassName) -> Credentials<'c> {

@@ -125,6 +125,16 @@ pub(crate) fn check_repetition(
     Ok(())
 }
 
+/// Whether all clients read `target` as an absolute path at the host and port `own`.
+pub(crate) fn is_path_at(own: &str, target: &str) -> bool {
+    let path = ["http://", "https://"]
+        .iter()
+        .find_map(|scheme| target.strip_prefix(scheme)?.strip_prefix(own))
+        .unwrap_or(target);
+    path.strip_prefix('/')
+        .is_some_and(|rest| !rest.starts_with(['/', '\\', '\t']))
+}
+
 /// The part that a parser can take for the host, with user and port. After a scheme, it needs no
 /// slashes.
 fn authority(reference: &str) -> &str {

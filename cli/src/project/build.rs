@@ -113,7 +113,8 @@ async fn run_build_command(command: &str, dir: &Path, env: &[(&str, &str)]) -> R
     if status.success() {
         Ok(())
     } else {
-        let hint = "the version that is deployed keeps running; the next change of a file starts another build";
+        let hint =
+            "any deployed version keeps running; the next change of a file starts another build";
         Err(Failure::Unsuccessful(
             format!("the build failed: {status}"),
             hint,

@@ -38,7 +38,9 @@ pub enum SiteError {
     )]
     Form(String),
     /// The host is one by which clients and probes address the API.
-    #[error("{0} is an address of the API: use a name such as shop.localhost, or a port")]
+    #[error(
+        "{0} is an address of the API: use a name such as shop.localhost, or a port such as :8081"
+    )]
     ApiHost(String),
     /// An address occurs twice.
     #[error("two sites have the address {0}")]

@@ -205,7 +205,11 @@ async fn sizes_are_bounded(server: Server) {
             .send()
     };
     assert_eq!(post(most).await.expect(200).body.len(), most);
-    post(most + 1).await.problem(Code::PayloadTooLarge);
+    let problem = post(most + 1).await.problem(Code::PayloadTooLarge);
+    assert!(
+        problem["hint"].to_string().contains("upload_mib"),
+        "{problem}"
+    );
     let big = |bytes: usize| class.http.get(at(&class, &format!("/big/{bytes}"))).send();
     assert_eq!(big(most).await.expect(200).body.len(), most);
     big(most + 1).await.problem(Code::PayloadTooLarge);

@@ -20,20 +20,19 @@ use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::id::ClassName;
 use oprc_types::limits::{
     CLASS_HTTP_HEADERS_BYTES_MAX, CLASS_HTTP_HEADERS_MAX, CLASS_HTTP_PATH_BYTES_MAX,
-    REQUEST_BYTES_MAX,
 };
 use oprc_types::wire::{HandleHttp, HttpHeader, HttpResponse};
 
 use super::confinement::{confine, request_headers};
 use super::guard::HandlerGuard;
 use super::response::{StreamedResponse, read_asset, read_rest};
-use super::upload::{upload, upload_bytes_max};
+use super::upload::{read_payload, upload, upload_bytes_max};
 use crate::auth::{Permission, has_api_key};
 use crate::context::Context;
 use crate::deadline::TIMEOUT_HEADER;
 use crate::error::{ApiError, INVOCATION_ID, Result};
 use crate::http::class_path::{OnSite, handler_path, own_path};
-use crate::http::{IdempotencyKey, Path, authority, read_to_end};
+use crate::http::{IdempotencyKey, Path, authority};
 use crate::limits::CallerSlot;
 use crate::rest::calls::guest_headers::guest_headers;
 use oprc_types::access::Action;
@@ -94,7 +93,7 @@ pub(crate) async fn serve(
         upload(handler, request, body, bytes_max).await
     } else {
         let _memory;
-        (request.body, _memory) = read_to_end(&context, body, REQUEST_BYTES_MAX).await?;
+        (request.body, _memory) = read_payload(&context, &class, &request, body).await?;
         context.check(Permission::InClass(Action::Call, &class))?;
         let _permit = context.state.limits.calls.take_for(&context.caller, 1)?;
         forward_whole(handler, request).await

@@ -16,10 +16,10 @@ use futures::stream;
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_telemetry::trace::Span;
 use oprc_types::access::Action;
-use oprc_types::catalog::CallTarget;
+use oprc_types::catalog::{CallTarget, ClassLimits};
 use oprc_types::error::{Code, Execution};
 use oprc_types::id::ClassName;
-use oprc_types::limits::{KIB, MIB_U64, UPLOAD_PIECE_BYTES_MAX};
+use oprc_types::limits::{KIB, MIB_U64, REQUEST_BYTES_MAX, UPLOAD_PIECE_BYTES_MAX};
 use oprc_types::wire::{
     BeginUpload, Empty, HandleHttp, HttpHeader, HttpResponse, ReadResponseHead, ResponseRest,
     UploadState, WriteUpload,
@@ -32,7 +32,8 @@ use super::response::StreamedResponse;
 use crate::auth::Permission;
 use crate::context::Context;
 use crate::error::{ApiError, Result};
-use crate::http::{next_chunk, too_large};
+use crate::http::{next_chunk, read_to_end, too_large};
+use crate::limits::Permit;
 
 /// Memory of an upload in the gateway: pieces of the request and of the response.
 const MEMORY_BYTES: usize = 6 * UPLOAD_PIECE_BYTES_MAX;
@@ -52,11 +53,7 @@ pub(super) async fn upload_bytes_max(
     if declared.is_some_and(|bytes| bytes <= KIB as u64) || !request.can_stream {
         return Ok(None);
     }
-    let (_, class) = context.find_class(class).await?;
-    let limits = class
-        .serving(CallTarget::Function(&request.invocation))
-        .settings
-        .limits;
+    let limits = limits_for(context, class, request).await?;
     let payload_bytes = limits.payload_kib.saturating_mul(KIB as u64);
     if limits.upload_mib == 0 || declared.is_some_and(|bytes| bytes <= payload_bytes) {
         return Ok(None);
@@ -64,6 +61,41 @@ pub(super) async fn upload_bytes_max(
     let bytes_max = limits.upload_mib.saturating_mul(MIB_U64).max(payload_bytes);
     let bytes_max = usize::try_from(bytes_max).unwrap_or(usize::MAX);
     Ok(Some(context.caller.body_bytes_max(bytes_max)))
+}
+
+/// Reads a body that is no upload. The host checks its size too, but a visitor does not get the
+/// text of the host's errors.
+pub(super) async fn read_payload(
+    context: &Context,
+    class: &ClassName,
+    request: &HandleHttp,
+    body: Body,
+) -> Result<(Bytes, Vec<Permit>)> {
+    let hint = "send a smaller body, or set upload_mib in the manifest's [class.limits]";
+    let read = read_to_end(context, body, REQUEST_BYTES_MAX).await;
+    let (payload, memory) = read.map_err(|error| match error.problem().kind() {
+        Code::PayloadTooLarge => error.hint(hint),
+        _ => error,
+    })?;
+
+    let bytes_max = limits_for(context, class, request).await?.payload_kib as usize * KIB;
+    if payload.len() > bytes_max {
+        return Err(too_large(bytes_max).hint(hint));
+    }
+    Ok((payload, memory))
+}
+
+/// The limits of the version that serves a request.
+async fn limits_for(
+    context: &Context,
+    class: &ClassName,
+    request: &HandleHttp,
+) -> Result<ClassLimits> {
+    let (_, class) = context.find_class(class).await?;
+    Ok(class
+        .serving(CallTarget::Function(&request.invocation))
+        .settings
+        .limits)
 }
 
 /// Begins an upload of up to `bytes_max` bytes, and returns the handler's response when it begins.

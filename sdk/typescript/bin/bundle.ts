@@ -63,7 +63,7 @@ const ENTRY = resolve("oprc-entry.js");
 const FINISH_TOP_LEVEL = `
   import { finishTopLevel } from ${JSON.stringify(sdkModule("runtime/top_level"))};
   await finishTopLevel();`;
-/** Modules for browsers that give way to another variant from their own package. */
+/** Modules that give way to what their own package does in another runtime. */
 const VARIANTS: { module: RegExp; code(path: string): string }[] = [
   {
     // These rely on the `TextDecoder` that their package is to provide here.
@@ -75,6 +75,11 @@ const VARIANTS: { module: RegExp; code(path: string): string }[] = [
     module: /node_modules.stripe.esm.crypto.SubtleCryptoProvider\.js$/,
     code: () =>
       'export { NodeCryptoProvider as SubtleCryptoProvider } from "./NodeCryptoProvider.js";',
+  },
+  {
+    // In a runtime that Hono does not know, `env(c)` would be empty without an error.
+    module: /node_modules.hono.dist.(cjs.)?helper.adapter.index\.js$/,
+    code: (path) => readFileSync(path, "utf8").replace("other: () => ({})", "other: () => c.env"),
   },
 ];
 

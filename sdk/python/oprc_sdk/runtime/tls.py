@@ -223,7 +223,10 @@ class _SSLContext:
 def _has_public_authorities(file: Any) -> bool:
     """certifi and other installed packages have them as `cacert.pem`. The host uses its own."""
     path = os.path.abspath(os.fsdecode(file))
-    return path.endswith("/cacert.pem") and not path.startswith(f"{PROJECT}/")
+    if not path.endswith("/cacert.pem") or path.startswith(f"{PROJECT}/"):
+        return False
+    # A small file has the package's own authority, which must not be replaced.
+    return not os.path.exists(path) or os.path.getsize(path) > 64 * 1024
 
 
 def _text_of(path: Any) -> str:

@@ -1,6 +1,7 @@
 // Several classes in one component, with each form of an HTTP handler.
 /* oxlint-disable typescript/no-extraneous-class -- a class can have only a handler */
 import { Hono } from "hono";
+import { env } from "hono/adapter";
 import { bodyLimit } from "hono/body-limit";
 import { getCookie, setCookie } from "hono/cookie";
 import { cors } from "hono/cors";
@@ -38,7 +39,7 @@ app.get("/cookies", (c) => {
   setCookie(c, "b", getCookie(c, "seen") ?? "");
   return c.body(null, 204);
 });
-app.get("/token", async (c) => c.text(await sign({ sub: "ann" }, c.env.SECRET)));
+app.get("/token", async (c) => c.text(await sign({ sub: "ann" }, env(c).SECRET)));
 app.use("/me", (c, next) => jwt({ secret: c.env.SECRET, alg: "HS256" })(c, next));
 app.get("/me", (c) => c.json(c.get("jwtPayload")));
 app.post("/small", bodyLimit({ maxSize: 4 }), (c) => c.text("fits"));

@@ -39,7 +39,7 @@ use crate::server::version::VERSION;
 use crate::settings::file::with_settings_file;
 use crate::settings::tuning::Tuning;
 use crate::telemetry::logging::{
-    self, CLIENT_FILTER, DEV_FILTER, LogFormat, SERVER_FILTER, TERMINAL_FILTER,
+    self, CLIENT_FILTER, DEV_FILTER, LogFormat, SERVER_FILTER, TERMINAL_FILTER, TEST_FILTER,
 };
 use crate::terminal::output::Format;
 
@@ -178,7 +178,8 @@ impl Cli {
         let default = match self.command {
             Command::Server(ServerCommand::Up(_)) if io::stderr().is_terminal() => TERMINAL_FILTER,
             Command::Server(_) => SERVER_FILTER,
-            Command::Dev(_) | Command::TestServerProcess(_) => DEV_FILTER,
+            Command::Dev(_) => DEV_FILTER,
+            Command::TestServerProcess(_) => TEST_FILTER,
             _ => CLIENT_FILTER,
         };
         logging::init(self.log.clone(), default, self.log_format)

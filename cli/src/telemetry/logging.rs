@@ -26,9 +26,10 @@ pub(crate) const SERVER_FILTER: &str =
     "info,zenoh=warn,zenoh_transport=warn,zenoh_link=warn,openraft=error";
 /// For `oprc up` on a terminal, where routine messages would disturb the prompt.
 pub(crate) const TERMINAL_FILTER: &str = "warn,guest=info,openraft=error";
-/// `oprc dev` runs a server, too, and reads the output of guests from the API. The output of tests
-/// is not for routine messages.
-pub(crate) const DEV_FILTER: &str = "warn,openraft=error";
+/// `oprc dev` runs a server, too, and reads the output of guests from the API.
+pub(crate) const DEV_FILTER: &str = "warn,guest=off,openraft=error";
+/// The output of tests is not for routine messages.
+pub(crate) const TEST_FILTER: &str = "warn,openraft=error";
 pub(crate) const CLIENT_FILTER: &str = "warn";
 /// Precedes every filter, which can name these libraries again. They warn about each bad message of
 /// a stranger or a guest, without a limit, and can repeat it in full.

@@ -177,7 +177,7 @@ class Session:
         return self._wire.socket()
 
     def release(self) -> None:
-        """Drops the host's session, of which a run has a limited number."""
+        """Drops the host's session. A run has a limited number of them."""
         self._session = None
 
     def pending(self) -> int:

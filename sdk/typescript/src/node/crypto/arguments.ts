@@ -68,7 +68,7 @@ export const isInput = (data: unknown): data is Input =>
 /** Node.js ignores a name that is no encoding, such as `buffer`. */
 export const encodingOf = (name?: string) => (name && Buffer.isEncoding(name) ? name : undefined);
 
-/** Returns a view of the bytes. Whoever keeps it makes a copy, because the caller can change it. */
+/** Returns a view of the bytes. Copy it to keep it, because the caller can change it. */
 export function input(data: unknown, encoding?: string): Uint8Array {
   if (!isInput(data)) throw coded("ERR_INVALID_ARG_TYPE", "expected a string or bytes", TypeError);
   return bytesOf(typeof data === "string" ? Buffer.from(data, encodingOf(encoding)) : data);

@@ -71,3 +71,14 @@ pub(crate) fn class_document(given: Value) -> ClassDocument {
     });
     document(given, &defaults)
 }
+
+/// A temporary folder with these empty files.
+pub(crate) fn project(files: &[&str]) -> tempfile::TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    for file in files {
+        let path = dir.path().join(file);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(path, "").unwrap();
+    }
+    dir
+}

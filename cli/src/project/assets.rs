@@ -138,16 +138,7 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     use super::*;
-
-    fn project(files: &[&str]) -> tempfile::TempDir {
-        let dir = tempfile::tempdir().unwrap();
-        for file in files {
-            let path = dir.path().join(file);
-            fs::create_dir_all(path.parent().unwrap()).unwrap();
-            fs::write(path, "").unwrap();
-        }
-        dir
-    }
+    use crate::testing::project;
 
     fn refusal(project: &Path, folder: &str) -> String {
         let added = add_assets(Bytes::new(), project, &[folder].into());

@@ -159,16 +159,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-
-    fn project(files: &[&str]) -> tempfile::TempDir {
-        let dir = tempfile::tempdir().unwrap();
-        for file in files {
-            let path = dir.path().join(file);
-            fs::create_dir_all(path.parent().unwrap()).unwrap();
-            fs::write(path, "").unwrap();
-        }
-        dir
-    }
+    use crate::testing::project;
 
     #[test]
     fn changed_new_and_removed_files_are_found() {

@@ -11,7 +11,11 @@ const origins = [await startApi(), await startApi()];
 const server = await deploy("platform", ...origins);
 
 for (const [name, run] of Object.entries(cases)) {
-  test(`as in Node.js: ${name}`, async () => {
+  test(`as in Node.js: ${name}`, async (context) => {
+    // Node.js ends while a case waits only for `AbortSignal.timeout`, whose timer does not count.
+    const keepAlive = setTimeout(() => {}, 300_000);
+    context.after(() => clearTimeout(keepAlive));
+
     const expected = JSON.stringify(await run(...origins));
     assert.deepEqual(
       JSON.parse(await server.object("Cases").run(name, origins)),

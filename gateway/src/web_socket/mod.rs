@@ -21,3 +21,4 @@ mod object_session;
 mod requests;
 mod server_message;
 mod session;
+mod streams;

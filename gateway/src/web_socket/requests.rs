@@ -1,7 +1,11 @@
 //! Carries out the requests of a WebSocket, each with the checks and the errors of the same request
 //! in REST.
 
+use std::future::ready;
+use std::sync::Arc;
+
 use bytes::Bytes;
+use futures::StreamExt as _;
 use oprc_types::access::Action;
 use oprc_types::error::Code;
 use oprc_types::id::ClassName;
@@ -11,11 +15,12 @@ use tokio::time::Instant;
 
 use super::client_message::{CallRequest, EventSource, SubscribeRequest};
 use super::server_message;
+use super::streams::{Messages, StreamMessage};
 use crate::auth::Permission;
 use crate::context::Context;
 use crate::deadline::Deadline;
 use crate::error::{ApiError, Result};
-use crate::events::{Hubs, Subscription, live_query, subscribe};
+use crate::events::{Hubs, Item, live_query, subscribe};
 use crate::http::IdempotencyKey;
 use crate::limits::{Load, RequestPermit};
 use crate::metrics::Protocol;
@@ -32,25 +37,35 @@ pub(super) struct Client {
 impl Client {
     /// Opens a subscription.
     pub(super) async fn subscribe(
-        &self,
-        hubs: &Hubs,
+        self: Arc<Self>,
+        hubs: Arc<Hubs>,
+        id: String,
         request: SubscribeRequest,
-    ) -> Result<Subscription> {
+    ) -> Result<Messages> {
         let SubscribeRequest { class, source } = request;
         let subscription = async {
             let deadline = Deadline::default_from(Instant::now());
             let (context, _permit) = self.admit(Load::Stream, Action::Read, &class, deadline)?;
             match source {
                 EventSource::Objects(object, request) => {
-                    subscribe(&context, hubs, &class, object.as_ref(), request).await
+                    subscribe(&context, &hubs, &class, object.as_ref(), request).await
                 }
                 EventSource::Query(conditions) => {
-                    live_query::open(&context, hubs, &class, conditions).await
+                    live_query::open(&context, &hubs, &class, conditions).await
                 }
             }
         };
         let subscription = subscription.await;
-        subscription.map_err(|error| self.failed(error.on("watch", &class)))
+        let items = subscription.map_err(|error| self.failed(error.on("watch", &class)))?;
+
+        let messages = items.filter_map(move |item| {
+            let text = server_message::item(&id, &item);
+            ready(match item {
+                Item::End(_) => text.map(StreamMessage::Last),
+                _ => text.map(StreamMessage::Next),
+            })
+        });
+        Ok(messages.boxed())
     }
 
     /// Runs a call, and returns the message with its result.

@@ -76,7 +76,7 @@ pub(super) fn item(id: &str, item: &Item) -> Option<String> {
 }
 
 /// `data` is JSON. Names and positions have no characters that need an escape.
-fn event(id: &str, name: &str, position: Option<&str>, data: Option<&str>) -> String {
+pub(super) fn event(id: &str, name: &str, position: Option<&str>, data: Option<&str>) -> String {
     let mut text = format!(r#"{{"id":{},"event":"{name}""#, json!(id));
     if let Some(position) = position {
         text.extend([r#","position":""#, position, "\""]);

@@ -1,59 +1,32 @@
 //! Serves a WebSocket for many subscriptions and calls, until the client leaves or the gateway
 //! shuts down.
 
-use std::collections::HashSet;
 use std::convert::Infallible;
-use std::mem;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 
 use axum::extract::ws::{Message, close_code};
-use futures::stream::SelectAll;
-use futures::{Stream, StreamExt as _};
 use oprc_types::error::Code;
 use tokio::task::JoinSet;
 
-use super::client_message::{ClientMessage, ClientRequest, SubscribeRequest};
+use super::client_message::{ClientMessage, ClientRequest};
 use super::client_socket::{ClientSocket, Ending};
 use super::requests::Client;
 use super::server_message;
+use super::streams::Streams;
 use crate::error::{ApiError, Result};
-use crate::events::{Hubs, Item, Subscription, heartbeat_interval};
+use crate::events::{Hubs, heartbeat_interval};
 
-/// Subscriptions of one WebSocket; one more is `overloaded`.
-const SUBSCRIPTIONS_MAX: usize = 256;
 /// Requests in progress, or whose replies are not sent yet. Beyond it, the gateway reads no further
 /// messages.
 const REQUESTS_MAX: usize = 64;
-
-/// A request that is complete.
-enum Completed {
-    Reply(String),
-    Subscribed(String, Result<Subscription>),
-}
-
-/// A subscription whose items have the id that the client has chosen for it.
-struct Named(String, Subscription);
-
-impl Stream for Named {
-    type Item = (String, Item);
-
-    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let polled = self.1.poll_next_unpin(cx);
-        polled.map(|item| Some((self.0.clone(), item?)))
-    }
-}
 
 /// The state of one WebSocket.
 pub(super) struct Session {
     client: Arc<Client>,
     hubs: Arc<Hubs>,
-    subscriptions: SelectAll<Named>,
-    /// The ids of the subscriptions, and of those that are being opened.
-    ids: HashSet<String>,
+    streams: Streams,
     /// Tasks, because requests must end and free their permits also while the client does not read.
-    requests: JoinSet<Completed>,
+    requests: JoinSet<String>,
 }
 
 impl Session {
@@ -61,8 +34,7 @@ impl Session {
         Self {
             client: Arc::new(client),
             hubs,
-            subscriptions: SelectAll::new(),
-            ids: HashSet::new(),
+            streams: Streams::new(),
             requests: JoinSet::new(),
         }
     }
@@ -72,10 +44,9 @@ impl Session {
     pub(super) async fn run(mut self, mut socket: ClientSocket) {
         let Err(ending) = self.exchange(&mut socket).await;
         while matches!(ending, Ending::Close(_))
-            && let Some(Ok(completed)) = self.requests.join_next().await
+            && let Some(Ok(reply)) = self.requests.join_next().await
         {
-            let reply = self.complete(completed);
-            if socket.send(reply.map(Message::text)).await.is_err() {
+            if socket.send([Message::text(reply)]).await.is_err() {
                 return;
             }
         }
@@ -91,13 +62,8 @@ impl Session {
             let reply = tokio::select! {
                 message = socket.receive(), if is_reading => self.begin(&message?),
                 // an error means that the task has panicked
-                Some(completed) = self.requests.join_next() => self.complete(completed.map_err(|_| Ending::Disconnected)?),
-                Some((id, item)) = self.subscriptions.next() => {
-                    if matches!(item, Item::End(_)) {
-                        self.remove(&id);
-                    }
-                    server_message::item(&id, &item)
-                }
+                Some(reply) = self.requests.join_next() => Some(reply.map_err(|_| Ending::Disconnected)?),
+                message = self.streams.next() => message,
                 _ = pings.tick() => {
                     socket.ping(&client.context, is_reading).await?;
                     None
@@ -132,70 +98,28 @@ impl Session {
     }
 
     fn start(&mut self, id: String, request: ClientRequest) -> Result<Option<String>> {
+        let client = self.client.clone();
+        let hubs = self.hubs.clone();
         match request {
-            ClientRequest::Subscribe(request) => self.subscribe(id, request)?,
-            ClientRequest::Unsubscribe if self.remove(&id) => {
+            ClientRequest::Subscribe(request) => {
+                self.streams
+                    .open(&id, client.subscribe(hubs, id.clone(), request))?;
+            }
+            ClientRequest::Unsubscribe if self.streams.close(&id) => {
                 return Ok(Some(server_message::unsubscribed(&id)));
             }
             ClientRequest::Unsubscribe => {
-                let error = ApiError::new(
-                    Code::NotFound,
-                    format!("there is no open subscription {id:?}"),
-                );
-                return Err(error.hint("a subscription is open when its first event has arrived"));
+                let detail = format!("there is no open subscription {id:?}");
+                return Err(ApiError::new(Code::NotFound, detail));
             }
             ClientRequest::Call(request) => {
-                let client = self.client.clone();
                 self.requests.spawn(async move {
                     let result = client.call(&id, &request).await;
                     let failed = |error| server_message::error(Some(&id), &error);
-                    Completed::Reply(result.unwrap_or_else(failed))
+                    result.unwrap_or_else(failed)
                 });
             }
         }
         Ok(None)
-    }
-
-    fn subscribe(&mut self, id: String, request: SubscribeRequest) -> Result<()> {
-        if self.ids.contains(&id) {
-            let detail = format!("there already is a subscription {id:?}");
-            return Err(ApiError::new(Code::Conflict, detail)
-                .hint("choose another id, or unsubscribe first"));
-        }
-        if self.ids.len() >= SUBSCRIPTIONS_MAX {
-            let detail =
-                format!("the WebSocket has {SUBSCRIPTIONS_MAX} subscriptions, which is its limit");
-            return Err(ApiError::overloaded(detail));
-        }
-        self.ids.insert(id.clone());
-        let client = self.client.clone();
-        let hubs = self.hubs.clone();
-        let subscribe =
-            async move { Completed::Subscribed(id, client.subscribe(&hubs, request).await) };
-        self.requests.spawn(subscribe);
-        Ok(())
-    }
-
-    /// Ends a subscription. Returns whether an open one has this id.
-    fn remove(&mut self, id: &str) -> bool {
-        let before = self.subscriptions.len();
-        let all = mem::take(&mut self.subscriptions).into_iter();
-        self.subscriptions = all.filter(|named| named.0 != id).collect();
-        self.subscriptions.len() < before && self.ids.remove(id)
-    }
-
-    /// Returns the reply of a complete request. A new subscription has none: its events follow.
-    fn complete(&mut self, completed: Completed) -> Option<String> {
-        match completed {
-            Completed::Reply(reply) => Some(reply),
-            Completed::Subscribed(id, Ok(subscription)) => {
-                self.subscriptions.push(Named(id, subscription));
-                None
-            }
-            Completed::Subscribed(id, Err(error)) => {
-                self.ids.remove(&id);
-                Some(server_message::error(Some(&id), &error))
-            }
-        }
     }
 }

@@ -7,6 +7,7 @@ use std::borrow::Cow;
 use std::fmt;
 
 use crate::limits::KIB;
+use crate::read_set::ReadSet;
 
 /// Size of the detail, the subject and the hint of a problem. A longer text loses its middle.
 const TEXT_BYTES_MAX: usize = 8 * KIB;
@@ -170,6 +171,9 @@ pub struct Problem {
     /// an asynchronous call from outside.
     #[prost(bool, tag = "12")]
     pub counts_as_attempt: bool,
+    /// What the run has read, if it was one of a live method.
+    #[prost(message, optional, boxed, tag = "14")]
+    pub reads: Option<Box<ReadSet>>,
     /// For `yield`: the object that another turn keeps. The caller waits until it is free, and runs
     /// again.
     #[prost(message, optional, boxed, tag = "13")]

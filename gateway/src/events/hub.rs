@@ -11,13 +11,17 @@ use std::sync::Arc;
 
 use oprc_types::events::EventCursor;
 use oprc_types::id::{ClassId, ClassName, PartitionId};
+use oprc_types::indexes::IndexField;
+use oprc_types::read_set::Dependency;
 use oprc_types::wire::{Condition, Event, EventPage, ReadEvents};
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use super::filter::ObjectScope;
 use super::item::{Commit, GapReason, Item, StreamEnd};
 use super::queue::Queue;
+use super::watchers::Watchers;
 
 /// What distinguishes the hubs of a gateway.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -39,6 +43,8 @@ pub(super) enum EventContent {
     Values,
     /// Only whether the object meets these conditions, for live queries.
     Matches(Vec<Condition>),
+    /// Only the field with this path, for the queries of live methods.
+    Field(String),
 }
 
 /// The hub of one class, for events with the same content.
@@ -59,6 +65,7 @@ struct State {
     by_object: HashMap<String, Vec<Arc<Queue>>>,
     /// Subscribers of several objects.
     by_prefix: Vec<Arc<Queue>>,
+    watchers: Watchers,
     ended: Option<StreamEnd>,
 }
 
@@ -84,15 +91,27 @@ impl Hub {
     pub(super) fn read_request(&self, partition: PartitionId) -> ReadEvents {
         let conditions = match &self.key.content {
             EventContent::Matches(conditions) => conditions.clone(),
-            EventContent::Changes | EventContent::Values => Vec::new(),
+            EventContent::Changes | EventContent::Values | EventContent::Field(_) => Vec::new(),
         };
         let values = self.key.content == EventContent::Values;
+        let field = self
+            .field()
+            .map_or("", |path| IndexField::parse(path).key());
         ReadEvents {
             partition,
             class: self.key.class.to_string(),
             values,
+            field: field.to_owned(),
             conditions,
             ..ReadEvents::default()
+        }
+    }
+
+    /// The path of [`EventContent::Field`].
+    fn field(&self) -> Option<&str> {
+        match &self.key.content {
+            EventContent::Field(path) => Some(path),
+            _ => None,
         }
     }
 
@@ -147,9 +166,24 @@ impl Hub {
         }
     }
 
+    /// Notifies `signal` of each event that touches `dependency`, and of the end of the hub.
+    pub(super) fn watch(&self, dependency: &Dependency, signal: &Arc<Notify>) {
+        let mut state = self.state.lock();
+        state.watchers.add(dependency, signal);
+        if state.ended.is_some() {
+            signal.notify_one();
+        }
+    }
+
+    /// Undoes [`Self::watch`].
+    pub(super) fn unwatch(&self, dependency: &Dependency, signal: &Arc<Notify>) {
+        self.state.lock().watchers.remove(dependency, signal);
+    }
+
     /// Delivers the next events of a partition to the subscribers that want them.
     pub(super) fn deliver(&self, partition: PartitionId, page: &EventPage) {
         let state = &mut *self.state.lock();
+        state.watchers.deliver(&self.key.class, self.field(), page);
         if let Some(end) = page.gap {
             state.position.positions.insert(partition, end);
             for queue in state.queues() {
@@ -219,6 +253,7 @@ impl Hub {
         let mut state = self.state.lock();
         state.ended.get_or_insert(reason);
         state.queues().for_each(|queue| queue.end(reason));
+        state.watchers.wake_all();
         self.stop.cancel();
     }
 }

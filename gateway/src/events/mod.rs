@@ -9,7 +9,8 @@
 //! earlier event first gets the missed events from the same log ([`replay`]), and then joins the
 //! hub. A new subscriber of an object first gets the [`earlier_output`] of its running tasks.
 //!
-//! [`live_query`] converts a subscription to the changes of a query's result.
+//! [`live_query`] converts a subscription to the changes of a query's result. A [`Watch`] gets no
+//! events, and only learns that one has touched what a live method has read.
 
 mod earlier_output;
 mod filter;
@@ -28,6 +29,8 @@ mod replay;
 mod schema;
 mod subscribe;
 mod subscription_request;
+mod watch;
+mod watchers;
 
 #[cfg(test)]
 pub(crate) use self::item::Gap;
@@ -36,3 +39,4 @@ pub(crate) use self::partition_reader::heartbeat_interval;
 pub(crate) use self::registry::Hubs;
 pub(crate) use self::subscribe::subscribe;
 pub(crate) use self::subscription_request::SubscriptionRequest;
+pub(crate) use self::watch::Watch;

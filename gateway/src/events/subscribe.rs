@@ -17,13 +17,14 @@ use std::mem;
 use std::sync::Arc;
 
 use futures::{StreamExt as _, stream};
+use oprc_types::catalog::{CatalogView, Class};
 use oprc_types::error::{Code, Execution};
 use oprc_types::events::EventCursor;
 use oprc_types::id::{ClassName, ObjectId, PartitionId};
 
 use super::earlier_output::EarlierOutput;
 use super::filter::{Filter, ObjectScope};
-use super::hub::HubKey;
+use super::hub::{EventContent, HubKey};
 use super::item::{Item, StreamEnd, Subscription, until_end};
 use super::partition_reader::{start_readers, supervise};
 use super::queue::Queue;
@@ -56,33 +57,13 @@ pub(crate) async fn subscribe(
         return Err(closed(StreamEnd::Stopping));
     }
     let permit = state.limits.streams.take(1)?;
-    let no_partition = || {
-        ApiError::new(
-            Code::Internal,
-            format!("the catalog has no partition for the objects of class {class}"),
-        )
+    let content = request.content;
+    let (lease, partitions) =
+        open_hub(context, hubs, &view, &deployed, class, object, content).await?;
+    let scope = match object {
+        None => ObjectScope::Prefix(request.prefix),
+        Some(object) => ObjectScope::Object(object.clone(), partitions[0]),
     };
-    let grid = view.grid(&deployed.grid).ok_or_else(no_partition)?;
-    let all_partitions: Vec<PartitionId> = grid.partitions.iter().map(|info| info.id).collect();
-    let (scope, partitions) = match object {
-        None => (ObjectScope::Prefix(request.prefix), all_partitions.clone()),
-        Some(object) => {
-            let partition = view.locate(&deployed, class, object);
-            let partition_id = partition.ok_or_else(no_partition)?.id;
-            (
-                ObjectScope::Object(object.clone(), partition_id),
-                vec![partition_id],
-            )
-        }
-    };
-    let key = HubKey {
-        class: class.clone(),
-        class_id: deployed.id,
-        partitions: all_partitions,
-        content: request.content,
-    };
-    let lease = hubs.lease(key, |hub| state.spawn(supervise(state.clone(), hub)));
-    start_readers(context, &lease.hub, &partitions).await?;
 
     let queue = Arc::new(Queue::new(Filter {
         scope,
@@ -118,6 +99,47 @@ pub(crate) async fn subscribe(
     let denied = async move { context.permission_lost(action, &class).await };
     let end = stream::once(ready(Item::End(StreamEnd::Denied)));
     Ok(until_end(items.take_until(denied).chain(end)))
+}
+
+/// Leases a hub that reads the partition of `object`, or else all of the class. Returns these too.
+///
+/// # Errors
+/// That of a partition that does not respond in time.
+pub(super) async fn open_hub(
+    context: &Context,
+    hubs: &Hubs,
+    view: &CatalogView,
+    deployed: &Class,
+    class: &ClassName,
+    object: Option<&ObjectId>,
+    content: EventContent,
+) -> Result<(Arc<HubLease>, Vec<PartitionId>)> {
+    let no_partition = || {
+        ApiError::new(
+            Code::Internal,
+            format!("the catalog has no partition for the objects of class {class}"),
+        )
+    };
+    let grid = view.grid(&deployed.grid).ok_or_else(no_partition)?;
+    let all_partitions: Vec<PartitionId> = grid.partitions.iter().map(|info| info.id).collect();
+    let partitions = match object {
+        None => all_partitions.clone(),
+        Some(object) => {
+            let partition = view.locate(deployed, class, object);
+            vec![partition.ok_or_else(no_partition)?.id]
+        }
+    };
+
+    let key = HubKey {
+        class: class.clone(),
+        class_id: deployed.id,
+        partitions: all_partitions,
+        content,
+    };
+    let state = &context.state;
+    let lease = hubs.lease(key, |hub| state.spawn(supervise(state.clone(), hub)));
+    start_readers(context, &lease.hub, &partitions).await?;
+    Ok((lease, partitions))
 }
 
 fn closed(end: StreamEnd) -> ApiError {

@@ -68,8 +68,8 @@ pub(crate) async fn read_events(
     if !read.conditions.is_empty() {
         Box::pin(upgrade_changed(turns, &name, &mut page, deadline)).await?;
     }
-    if read.values || !read.conditions.is_empty() {
-        add_values(&partition, &mut page, &read.conditions)?;
+    if read.values || !read.conditions.is_empty() || !read.field.is_empty() {
+        add_values(&partition, &mut page, read)?;
     }
     Ok(page)
 }

@@ -1,5 +1,5 @@
 //! Adds the values of the changed fields to events, for readers that request them; or whether the
-//! objects meet conditions, for live queries.
+//! objects meet conditions, for live queries; or one field, for the queries of live methods.
 //!
 //! An event does not contain values: they are read from the object, which may have changed again
 //! since. So each event gets the version that was read.
@@ -9,7 +9,7 @@ use oprc_odgm::{Partition, bytes_read};
 use oprc_types::error::Problem;
 use oprc_types::id::{FieldKey, ObjectId};
 use oprc_types::limits::{EVENT_PAGE_BYTES_MAX, EVENT_VALUES_BYTES_MAX, MIB};
-use oprc_types::wire::{Condition, Event, EventPage, EventValues, Field, FieldChange};
+use oprc_types::wire::{Event, EventPage, EventValues, Field, FieldChange, ReadEvents};
 use prost::Message as _;
 
 /// Size of the values that the host reads for one event. Beyond it, the other fields are omitted
@@ -17,7 +17,7 @@ use prost::Message as _;
 /// compared values do not count for its own size.
 const READ_BYTES_MAX: usize = 4 * MIB;
 
-/// Adds the values to the events of a page; with `conditions`, whether the objects meet them. Ends
+/// Adds the values to the events of a page; with conditions, whether the objects meet them. Ends
 /// the page early if the values or the reads are large, but keeps at least one event.
 ///
 /// # Errors
@@ -25,19 +25,19 @@ const READ_BYTES_MAX: usize = 4 * MIB;
 pub(super) fn add_values(
     partition: &Partition,
     page: &mut EventPage,
-    conditions: &[Condition],
+    read: &ReadEvents,
 ) -> Result<(), Problem> {
     let read_end = bytes_read() + READ_BYTES_MAX as u64;
     let mut bytes = 0;
     let mut count = 0;
     for event in &mut page.items {
-        let values = read_values(partition, event, conditions)?;
+        let values = read_values(partition, event, read)?;
         bytes += values.encoded_len();
         if bytes > EVENT_PAGE_BYTES_MAX && count > 0 {
             break;
         }
         event.values = Some(values);
-        if !conditions.is_empty() {
+        if !read.values {
             event.changes = Vec::new();
             event.unlisted = 0;
             event.emitted = Vec::new();
@@ -55,13 +55,14 @@ pub(super) fn add_values(
     Ok(())
 }
 
-/// Reads the fields that an event changed, all from the same state of the object; or checks the
-/// conditions, if there are any.
+/// Reads the fields that an event changed, or the requested one, all from the same state of the
+/// object; or checks the conditions, if there are any.
 fn read_values(
     partition: &Partition,
     event: &Event,
-    conditions: &[Condition],
+    read: &ReadEvents,
 ) -> Result<EventValues, Problem> {
+    let conditions = &read.conditions;
     let object = ObjectId::parse(&event.object)?;
     let reader = partition.object_snapshot(event.class, &object)?;
     let mut values = EventValues::default();
@@ -71,7 +72,16 @@ fn read_values(
     };
     if conditions.is_empty() {
         let now_ms = partition.now_ms();
-        values = select_values(&event.changes, |key| {
+        let requested = [FieldChange {
+            key: read.field.clone(),
+            ..FieldChange::default()
+        }];
+        let fields = if read.values {
+            &event.changes[..]
+        } else {
+            &requested[..]
+        };
+        values = select_values(fields, |key| {
             Ok(reader.live_field(event.class, &object, &head, key.as_str(), now_ms)?)
         })?;
     } else {

@@ -12,6 +12,7 @@ mod durable_calls;
 pub(crate) mod external_access;
 pub(crate) mod function_access;
 mod function_calls;
+pub(crate) mod live_reads;
 pub(crate) mod method_access;
 mod nested_calls;
 mod overtaken_queries;

@@ -3,7 +3,9 @@
 use bytes::Bytes;
 
 use super::Consistency;
+use crate::error::Problem;
 use crate::id::{ClassId, ClassName, IdError, MethodName, ObjectId};
+use crate::read_set::ReadSet;
 use crate::text::SharedText;
 
 /// The encoding of a payload.
@@ -50,6 +52,10 @@ pub struct Invoke {
     /// host disagrees, it rejects the call with `stale-class`. Absent if the caller does not retry.
     #[prost(bool, optional, tag = "10")]
     pub readonly: Option<bool>,
+    /// The call is a run of a live method, or nested in one. It must only read, and its outcome has
+    /// a [`ReadSet`].
+    #[prost(bool, tag = "25")]
+    pub is_live: bool,
     /// What a read-only method is guaranteed to see. A method that writes cannot use
     /// [`Consistency::Stale`].
     #[prost(enumeration = "Consistency", tag = "11")]
@@ -165,7 +171,7 @@ pub struct CancelledCall {
     pub invoked: Option<Invoked>,
     /// The error of a call that took effect and failed.
     #[prost(message, optional, tag = "3")]
-    pub problem: Option<crate::error::Problem>,
+    pub problem: Option<Problem>,
 }
 
 /// Whether a cancelled call takes effect.
@@ -233,4 +239,17 @@ pub struct Invoked {
     /// The version of the class that ran.
     #[prost(uint64, optional, tag = "6")]
     pub class_version: Option<u64>,
+    /// What the run has read, with [`Invoke::is_live`].
+    #[prost(message, optional, boxed, tag = "10")]
+    pub reads: Option<Box<ReadSet>>,
+}
+
+impl Invoked {
+    /// The reads of a call, whether it has succeeded or failed.
+    pub fn reads_of(outcome: &mut Result<Self, Problem>) -> &mut Option<Box<ReadSet>> {
+        match outcome {
+            Ok(invoked) => &mut invoked.reads,
+            Err(problem) => &mut problem.reads,
+        }
+    }
 }

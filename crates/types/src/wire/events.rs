@@ -166,6 +166,10 @@ pub struct ReadEvents {
     /// Add [`Event::values`].
     #[prost(bool, tag = "8")]
     pub values: bool,
+    /// If it is not empty, the events contain only which objects changed, and in [`Event::values`]
+    /// the field with this key.
+    #[prost(string, tag = "15")]
+    pub field: String,
     /// If there are any, the events contain only which objects changed, and
     /// [`EventValues::is_match`].
     #[prost(message, repeated, tag = "9")]

@@ -149,6 +149,7 @@ impl InvocationRequest<'_> {
             caller: self.context.caller.name().to_owned(),
             headers: self.headers.clone(),
             readonly,
+            is_live: false,
             consistency: consistency as i32,
             revision,
             chain: Vec::new(),

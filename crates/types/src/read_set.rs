@@ -1,0 +1,50 @@
+//! What a host reports with the result or the failure of a live method. [`crate::dependencies`] has
+//! the rules.
+
+/// What one run has read, including its `authorize` and its nested calls.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ReadSet {
+    /// A commit that touches none of these cannot change the outcome.
+    #[prost(message, repeated, tag = "1")]
+    pub dependencies: Vec<Dependency>,
+    /// The incarnation of the run's own object; 0 if there is none.
+    #[prost(uint64, tag = "2")]
+    pub incarnation: u64,
+    /// The version of that object.
+    #[prost(uint64, tag = "3")]
+    pub version: u64,
+}
+
+/// Some of the commits in one class.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Message)]
+pub struct Dependency {
+    /// The name of the class.
+    #[prost(string, tag = "1")]
+    pub class: String,
+    /// Which commits.
+    #[prost(enumeration = "DependencyKind", tag = "2")]
+    pub kind: i32,
+    /// The object or the field that the kind refers to.
+    #[prost(string, tag = "3")]
+    pub subject: String,
+    /// The normalised value, for [`DependencyKind::Value`].
+    #[prost(string, tag = "4")]
+    pub term: String,
+}
+
+/// The commits that a [`Dependency`] stands for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
+pub enum DependencyKind {
+    /// All that any other kind stands for.
+    Class = 0,
+    /// Those that change the object with this id.
+    Object = 1,
+    /// Those that change the connections of that object.
+    Connections = 2,
+    /// Those of any object that then has a value in the field with this path, or in its list.
+    Value = 3,
+    /// Those that overwrite or delete the field with this key. For the empty key, those that can do
+    /// so to any field without naming it.
+    LostValue = 4,
+}

@@ -1,5 +1,6 @@
 //! What every handler needs, whatever the protocol: the gateway, the caller and the deadline.
 
+use std::borrow::Cow;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -12,6 +13,7 @@ use oprc_types::catalog::{CatalogView, Class};
 use oprc_types::error::Code;
 use oprc_types::id::ClassName;
 use oprc_types::wire::Operation;
+use parking_lot::RwLock;
 use tokio::time::Instant;
 
 use crate::auth::{Caller, Permission};
@@ -39,6 +41,8 @@ pub(crate) struct Context {
     pub(crate) deadline: Deadline,
     /// `None` for a Zenoh query.
     pub(crate) addresses: Option<Addresses>,
+    /// The newest credentials of a WebSocket, which all its requests and streams share.
+    pub(crate) renewed: Option<Arc<RwLock<Caller>>>,
 }
 
 impl<S: Sync> FromRequestParts<S> for Context {
@@ -71,15 +75,47 @@ impl Context {
         }
     }
 
-    /// The caller with the present state of its credentials, which may have been revoked since they
-    /// were sent.
+    /// The same request, with credentials that [`Self::renew`] replaces in all its clones.
+    pub(crate) fn renewable(&self) -> Self {
+        Self {
+            renewed: Some(Arc::new(RwLock::new(self.caller.clone()))),
+            ..self.clone()
+        }
+    }
+
+    /// Replaces the credentials of a [`Self::renewable`] context.
+    ///
+    /// # Errors
+    /// `conflict` if they are those of another caller, who must not inherit open streams.
+    pub(crate) fn renew(&self, caller: Caller) -> Result<()> {
+        match &self.renewed {
+            Some(renewed) if caller.name() == self.caller.name() => {
+                *renewed.write() = caller;
+                Ok(())
+            }
+            _ => Err(
+                ApiError::new(Code::Conflict, "the token is that of another caller")
+                    .hint("open another WebSocket with it"),
+            ),
+        }
+    }
+
+    /// The caller with the present state of its credentials, which may have been renewed or revoked
+    /// since they were sent.
     ///
     /// # Errors
     /// `unauthenticated`.
     pub(crate) fn present_caller(&self) -> Result<Caller> {
         self.state
             .authenticator
-            .revalidate(&self.caller, &self.state.catalog())
+            .revalidate(&self.newest_caller(), &self.state.catalog())
+    }
+
+    fn newest_caller(&self) -> Cow<'_, Caller> {
+        match &self.renewed {
+            Some(renewed) => Cow::Owned(renewed.read().clone()),
+            None => Cow::Borrowed(&self.caller),
+        }
     }
 
     /// Checks a permission of the [`Self::present_caller`].
@@ -106,8 +142,9 @@ impl Context {
             mesh,
             ..
         } = &*self.state;
+        let caller = || self.newest_caller().into_owned();
         authenticator
-            .permission_lost(&self.caller, action, class, mesh.directory())
+            .permission_lost(caller, action, class, mesh.directory())
             .await
     }
 

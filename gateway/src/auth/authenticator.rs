@@ -269,21 +269,21 @@ impl Authenticator {
     }
 
     /// Waits until `caller` loses the permission for `action` in `class`, and returns the reason.
-    /// Streams use this to end when a key is revoked.
+    /// Streams use this to end when a key is revoked. `caller` returns the newest credentials.
     pub(crate) async fn permission_lost(
         &self,
-        caller: &Caller,
+        caller: impl Fn() -> Caller,
         action: Action,
         class: &ClassName,
         directory: &Directory,
     ) -> ApiError {
-        if caller.principal.is_none() {
+        if caller().principal.is_none() {
             return std::future::pending().await;
         }
         let mut views = directory.watch_catalog();
         loop {
             let view = views.borrow_and_update().clone();
-            let caller = self.revalidate(caller, &view);
+            let caller = self.revalidate(&caller(), &view);
             drop(view); // the client of a stream decides when this future is polled again
             if let Err(error) =
                 caller.and_then(|caller| caller.check(Permission::InClass(action, class)))

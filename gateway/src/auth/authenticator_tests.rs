@@ -191,7 +191,7 @@ async fn waiting_stream_keeps_no_catalog() {
     let directory = Directory::default();
     directory.update_catalog(catalog.clone());
     let class = ClassName::parse("Counter").unwrap();
-    let lost = authenticator.permission_lost(&caller, Action::Read, &class, &directory);
+    let lost = authenticator.permission_lost(|| caller.clone(), Action::Read, &class, &directory);
     let mut lost = std::pin::pin!(lost);
     assert!(lost.as_mut().now_or_never().is_none());
     directory.update_catalog(Arc::new(view(2, Vec::new())));

@@ -70,6 +70,7 @@ pub(super) async fn identify(
         caller,
         deadline,
         addresses,
+        renewed: None,
     })
 }
 

@@ -73,7 +73,7 @@ impl Service<Request<Incoming>> for Requests {
                 .clone()
                 .or_else(|| sites::class_by_host(&layers.state, &request));
             if let Some(class) = site
-                && let Err(error) = sites::direct_to(&class, &mut request)
+                && let Err(error) = sites::direct_to(&layers.state.config, &class, &mut request)
             {
                 return Ok(error.on("serve", class).into_problem_response());
             }

@@ -1,18 +1,25 @@
 //! Recognises the requests to sites, and directs them to the HTTP handlers of their classes.
 //!
 //! This happens before routing, and the router resolves no dot segments. So no request to a site
-//! reaches another route.
+//! reaches another route, except for the exact [`CLIENT_PATHS`].
 
 use axum::extract::Request;
 use axum::http::header::HOST;
 use axum::http::uri::PathAndQuery;
 use axum::http::{StatusCode, Uri};
+use oprc_types::error::{Code, Execution};
 use oprc_types::id::ClassName;
 
+use crate::auth::Access;
+use crate::config::GatewayConfig;
 use crate::error::{ApiError, Result};
 use crate::http::authority::split_port;
 use crate::http::class_path::{OnSite, own_path};
 use crate::state::GatewayState;
+
+/// What the client in a site's page uses of the API: the WebSocket, and the route for calls that
+/// are too large for it.
+const CLIENT_PATHS: [&str; 2] = ["/api/v1/ws", "/api/v1/invoke"];
 
 /// The class whose site has the host name of the request. The layers reject a request that names
 /// several hosts.
@@ -44,11 +51,20 @@ fn local_class(state: &GatewayState, host: &str) -> Option<ClassName> {
     ClassName::parse(name.unwrap_or(label)).ok()
 }
 
-/// Puts the path of the request below that of the class's handler.
+/// Puts the path of the request below that of the class's handler, unless it is for the API.
 ///
 /// # Errors
 /// `invalid` if the target is not a path, as with CONNECT; with status 414 if it gets too long.
-pub(super) fn direct_to(class: &ClassName, request: &mut Request) -> Result<()> {
+/// Those of [`check_client_access`].
+pub(super) fn direct_to(
+    config: &GatewayConfig,
+    class: &ClassName,
+    request: &mut Request,
+) -> Result<()> {
+    if CLIENT_PATHS.contains(&request.uri().path()) {
+        return check_client_access(config);
+    }
+
     let not_a_path = || ApiError::invalid("the target of the request is not a path");
     let uri = request.uri();
     if !uri.path().starts_with('/') {
@@ -65,4 +81,16 @@ pub(super) fn direct_to(class: &ClassName, request: &mut Request) -> Result<()> 
     *request.uri_mut() = Uri::from_parts(parts).map_err(|_| not_a_path())?;
     request.extensions_mut().insert(OnSite);
     Ok(())
+}
+
+/// Without `--auth` each caller of the API has all rights, which the visitors of a site must not
+/// get. The visitor of a site of `oprc dev` is its developer.
+fn check_client_access(config: &GatewayConfig) -> Result<()> {
+    if !matches!(config.access, Access::Open) || config.has_local_sites {
+        return Ok(());
+    }
+    let detail = "this gateway requires no credentials, so its sites do not serve the API";
+    Err(ApiError::new(Code::Denied, detail)
+        .hint("start the server with --auth, or use `oprc dev`")
+        .execution(Execution::NotRun))
 }

@@ -1,10 +1,13 @@
-//! Parses the messages of clients: `{"id", "subscribe" | "unsubscribe" | "call"}`.
+//! Parses the messages of clients. Each has an `id` and one request.
 
+use axum::http::HeaderValue;
 use oprc_types::id::{ClassName, ObjectId};
 use serde::Deserialize;
 
 use crate::error::{ApiError, Result};
 use crate::events::SubscriptionRequest;
+use crate::http::Segment as _;
+use crate::rest::calls::async_id::AsyncInvocationId;
 use crate::rest::calls::invoke::{InvokeDocument, ParsedCall};
 
 /// Maximum length of an id.
@@ -23,6 +26,21 @@ pub(super) enum ClientRequest {
     Subscribe(SubscribeRequest),
     Unsubscribe,
     Call(CallRequest),
+    Describe(DescribeRequest),
+    Wait(AsyncInvocationId),
+    Cancel(AsyncInvocationId),
+    /// New credentials of the same caller, as the value of `Authorization`.
+    Token(HeaderValue),
+    /// A sign of life. Browsers hide the pings of the protocol from their pages.
+    Ping,
+}
+
+/// A request for the types of a class. `object` and `version` choose between it and its canary.
+#[derive(Debug)]
+pub(super) struct DescribeRequest {
+    pub(super) class: ClassName,
+    pub(super) object: Option<ObjectId>,
+    pub(super) version: Option<u64>,
 }
 
 /// A subscription to events.
@@ -60,6 +78,20 @@ struct MessageDocument<'a> {
     call: Option<InvokeDocument<'a>>,
     idempotency_key: Option<String>,
     timeout_ms: Option<u64>,
+    describe: Option<DescribeDocument>,
+    wait: Option<String>,
+    cancel: Option<String>,
+    token: Option<String>,
+    #[serde(default)]
+    ping: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct DescribeDocument {
+    class: String,
+    object: Option<String>,
+    version: Option<u64>,
 }
 
 /// The options of event streams and live queries in REST.
@@ -107,40 +139,71 @@ impl ClientMessage {
 }
 
 fn malformed(detail: &str) -> ApiError {
-    ApiError::invalid(detail)
-        .hint("send {\"id\": ..., \"subscribe\": {...}}, {\"id\": ..., \"unsubscribe\": true} or {\"id\": ..., \"call\": {...}}")
+    ApiError::invalid(detail).hint(
+        "send an id and one request, such as {\"id\": ..., \"call\": {...}}; see \
+         docs/call/websockets.md",
+    )
 }
 
 impl ClientRequest {
     fn parse(document: MessageDocument<'_>) -> Result<Self> {
-        let MessageDocument {
-            subscribe,
-            unsubscribe,
-            call,
-            idempotency_key,
-            timeout_ms,
-            ..
-        } = document;
-        match (subscribe, unsubscribe, call) {
-            (None, false, Some(call)) => {
-                let call = ParsedCall::new(&call)?;
-                Ok(Self::Call(CallRequest {
-                    call,
-                    idempotency_key,
-                    timeout_ms,
-                }))
-            }
-            _ if idempotency_key.is_some() || timeout_ms.is_some() => Err(malformed(
+        let has_options = document.idempotency_key.is_some() || document.timeout_ms.is_some();
+        if has_options && document.call.is_none() {
+            return Err(malformed(
                 "idempotency_key and timeout_ms are only for calls",
-            )),
-            (Some(subscribe), false, None) => {
-                SubscribeRequest::parse(subscribe).map(Self::Subscribe)
-            }
-            (None, true, None) => Ok(Self::Unsubscribe),
-            _ => Err(malformed(
-                "a message must have one of subscribe, unsubscribe and call",
-            )),
+            ));
         }
+
+        let call = |call| {
+            Ok(Self::Call(CallRequest {
+                call: ParsedCall::new(&call)?,
+                idempotency_key: document.idempotency_key,
+                timeout_ms: document.timeout_ms,
+            }))
+        };
+        let requests: &mut [Option<Result<Self>>] = &mut [
+            document.call.map(call),
+            document
+                .subscribe
+                .map(|it| SubscribeRequest::parse(it).map(Self::Subscribe)),
+            document.unsubscribe.then_some(Ok(Self::Unsubscribe)),
+            document
+                .describe
+                .map(|it| DescribeRequest::parse(&it).map(Self::Describe)),
+            document
+                .wait
+                .map(|it| AsyncInvocationId::from_text(&it).map(Self::Wait)),
+            document
+                .cancel
+                .map(|it| AsyncInvocationId::from_text(&it).map(Self::Cancel)),
+            document.token.map(|it| authorization(&it).map(Self::Token)),
+            document.ping.then_some(Ok(Self::Ping)),
+        ];
+
+        let mut present = requests.iter_mut().filter_map(Option::take);
+        match (present.next(), present.next()) {
+            (Some(request), None) => request,
+            _ => Err(malformed("a message must have exactly one request")),
+        }
+    }
+}
+
+/// The value of the header `Authorization` for a token.
+fn authorization(token: &str) -> Result<HeaderValue> {
+    let mut value = HeaderValue::try_from(format!("Bearer {token}"))
+        .map_err(|_| ApiError::invalid("the token has control characters"))?;
+    value.set_sensitive(true);
+    Ok(value)
+}
+
+impl DescribeRequest {
+    fn parse(document: &DescribeDocument) -> Result<Self> {
+        let object = document.object.as_deref();
+        Ok(Self {
+            class: ClassName::parse(&document.class)?,
+            object: object.map(ObjectId::parse).transpose()?,
+            version: document.version,
+        })
     }
 }
 
@@ -209,6 +272,7 @@ mod tests {
                 EventSource::Objects(object, _) => format!("{class} {}", object.is_some()),
                 EventSource::Query(conditions) => format!("{class} {}", conditions.len()),
             },
+            Ok(other) => format!("{other:?}"),
         };
         (message.id, request)
     }
@@ -217,6 +281,8 @@ mod tests {
     fn message_has_an_id_and_one_request() {
         for (text, expected) in [
             (r#"{"id":"1","unsubscribe":true}"#, "unsubscribe"),
+            (r#"{"id":"1","ping":true}"#, "Ping"),
+            (r#"{"id":"1","token":"secret"}"#, "Token(Sensitive)"),
             (r#"{"id":"1","subscribe":{"class":"A"}}"#, "A false"),
             (
                 r#"{"id":"1","subscribe":{"class":"A","object":"b","since":"oldest","values":true}}"#,
@@ -242,10 +308,10 @@ mod tests {
     #[test]
     fn invalid_request_keeps_its_id() {
         for (text, error) in [
-            (r#"{"id":"1"}"#, "must have one of"),
+            (r#"{"id":"1"}"#, "exactly one request"),
             (
                 r#"{"id":"1","unsubscribe":true,"subscribe":{"class":"A"}}"#,
-                "must have one of",
+                "exactly one request",
             ),
             (
                 r#"{"id":"1","unsubscribe":true,"timeout_ms":1}"#,

@@ -18,6 +18,9 @@ fn message() -> impl Strategy<Value = Vec<u8>> {
         r#""subscribe":{"class":"A","where":["a=1",""]}"#,
         r#""call":{"class":"A","function":"f"}"#,
         r#""call":{"class":"A","object":"b","function":"f","payload": [1e999, "\ud800", {"x": null}] }"#,
+        r#""describe":{"class":"A","object":"b","version":2}"#,
+        r#""wait":"AQID""#,
+        r#""token":"a.b.c""#,
         r#""idempotency_key":"k""#,
         r#""timeout_ms":18446744073709551615"#,
     ];
@@ -47,7 +50,7 @@ proptest! {
             Ok(ClientRequest::Subscribe(request)) => {
                 prop_assert!(!matches!(request.source, EventSource::Query(conditions) if conditions.is_empty()));
             }
-            Ok(ClientRequest::Unsubscribe) | Err(_) => {}
+            _ => {}
         }
     }
 }

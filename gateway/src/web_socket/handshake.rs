@@ -34,7 +34,7 @@ const BUFFER_BYTES: usize = 4 * KIB;
 
 /// Open a WebSocket for many subscriptions and calls
 ///
-/// The client sends messages with `id` and one of `subscribe`, `unsubscribe` and `call`; see
+/// The client sends messages with an `id` and a request, such as `call` or `subscribe`; see
 /// `docs/call/websockets.md`. Browsers can send the token as the subprotocol `oprc.bearer.TOKEN`.
 #[utoipa::path(
     get, path = "/api/v1/ws", operation_id = "openWebSocket",
@@ -105,7 +105,7 @@ impl<S: Sync> FromRequestParts<S> for Handshake {
             ))
             .hint("use a WebSocket client, for example new WebSocket(url) in a browser")
         })?;
-        let context = Context::of(&parts.extensions)?.clone();
+        let context = Context::of(&parts.extensions)?.renewable();
         let headers = guest_headers(&parts.headers)?;
         let client = Client { context, headers };
         Ok(Self { upgrade, client })

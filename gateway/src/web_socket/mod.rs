@@ -12,6 +12,7 @@
 
 mod client_message;
 mod client_socket;
+mod describe;
 #[cfg(test)]
 mod fuzz_tests;
 pub(crate) mod handshake;
@@ -22,3 +23,4 @@ mod requests;
 mod server_message;
 mod session;
 mod streams;
+mod workflows;

@@ -4,6 +4,7 @@
 use std::future::ready;
 use std::sync::Arc;
 
+use axum::http::header::{AUTHORIZATION, HeaderMap, HeaderValue};
 use bytes::Bytes;
 use futures::StreamExt as _;
 use oprc_types::access::Action;
@@ -24,6 +25,7 @@ use crate::events::{Hubs, Item, live_query, subscribe};
 use crate::http::IdempotencyKey;
 use crate::limits::{Load, RequestPermit};
 use crate::metrics::Protocol;
+use crate::rest::calls::asynchronous::submit;
 use crate::rest::calls::request::{InvocationRequest, MethodAddress};
 
 /// The client of a WebSocket.
@@ -68,7 +70,7 @@ impl Client {
         Ok(messages.boxed())
     }
 
-    /// Runs a call, and returns the message with its result.
+    /// Runs a call, and returns the message with its result, or with the state of its workflow.
     pub(super) async fn call(&self, id: &str, request: &CallRequest) -> Result<String> {
         let address = request.call.address();
         let payload = &request.call.payload;
@@ -82,16 +84,30 @@ impl Client {
                 Some(key) => IdempotencyKey::parse(key, self.context.caller.name())?,
             };
             let (context, _permit) = self.admit_call(address.class, payload, deadline)?;
-            let invocation = self.invocation(&context, address, payload, key);
-            let invoked = invocation.run(None).await?;
-            Ok(server_message::result(
-                id,
-                &invoked,
-                &invocation.id.invocation,
-            ))
+            let mut invocation = self.invocation(&context, address, payload, key);
+            if let Some(invoked) = invocation.run_unless_workflow(None).await? {
+                return Ok(server_message::result(
+                    id,
+                    &invoked,
+                    &invocation.id.invocation,
+                ));
+            }
+            let (call, state) = Box::pin(submit(&mut invocation)).await?;
+            Ok(server_message::invocation(id, &call, &state))
         };
         let result: Result<_> = result.await;
         result.map_err(|error| self.failed(error.on("invoke", address)))
+    }
+
+    /// Replaces the credentials of the socket and all its streams. If that fails, the old ones stay.
+    pub(super) async fn renew(&self, id: &str, authorization: HeaderValue) -> Result<String> {
+        let headers = HeaderMap::from_iter([(AUTHORIZATION, authorization)]);
+        let address = self.context.addresses.map(|addresses| addresses.client);
+        let caller = self.context.state.authenticate(&headers, address).await;
+        caller
+            .and_then(|caller| self.context.renew(caller))
+            .map_err(|error| self.failed(error.on("renew", "token")))?;
+        Ok(server_message::time(id))
     }
 
     /// A call with JSON arguments.
@@ -132,7 +148,7 @@ impl Client {
     }
 
     /// Checks the credentials and the permission again, and admits a request. Returns its context.
-    fn admit(
+    pub(super) fn admit(
         &self,
         load: Load,
         action: Action,

@@ -1,14 +1,16 @@
 //! Writes the messages of the gateway: events, results and errors, each with the id of the client's
 //! message.
 
-use oprc_types::wire::Invoked;
+use oprc_types::clock::now_ms;
+use oprc_types::wire::{Invocation, Invoked};
 use serde::Serialize;
 use serde_json::json;
 use serde_json::value::RawValue;
 
-use crate::error::{ApiError, problem_document};
+use crate::error::{ApiError, problem_document, retry_after_ms};
 use crate::events::Item;
-use crate::rest::calls::asynchronous::ResultDocument;
+use crate::rest::calls::async_id::AsyncInvocationId;
+use crate::rest::calls::asynchronous::{InvocationDocument, ResultDocument};
 
 /// The result of a call.
 #[derive(Serialize)]
@@ -19,6 +21,9 @@ struct ResultMessage<'a> {
     /// The object's version after the call.
     #[serde(skip_serializing_if = "Option::is_none")]
     version: Option<u64>,
+    /// The version of the class that ran, whose types the result has.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    class_version: Option<u64>,
     /// The id of the call in logs.
     invocation_id: &'a str,
     /// The result of an earlier call with the same idempotency key.
@@ -29,6 +34,45 @@ struct ResultMessage<'a> {
 struct ErrorMessage<'a> {
     id: Option<&'a str>,
     error: Option<Box<RawValue>>,
+    /// As the header `Retry-After`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retry_after_ms: Option<u64>,
+    /// The error of an earlier call with the same idempotency key.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    replayed: bool,
+}
+
+#[derive(Serialize)]
+struct InvocationMessage<'a> {
+    id: &'a str,
+    invocation: InvocationDocument,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    class_version: Option<u64>,
+}
+
+#[derive(Serialize)]
+struct AnswerMessage<'a, T> {
+    id: &'a str,
+    result: &'a T,
+}
+
+/// The result of a request that the gateway answers itself.
+pub(super) fn answer(id: &str, result: &impl Serialize) -> String {
+    to_text(&AnswerMessage { id, result })
+}
+
+/// The time of the gateway, by which tokens expire. The clock of a client can be far off.
+pub(super) fn time(id: &str) -> String {
+    answer(id, &json!({ "now_ms": now_ms() }))
+}
+
+/// The state of an asynchronous call.
+pub(super) fn invocation(id: &str, call: &AsyncInvocationId, state: &Invocation) -> String {
+    to_text(&InvocationMessage {
+        id,
+        invocation: InvocationDocument::new(call, state),
+        class_version: state.invoked.as_ref().and_then(|it| it.class_version),
+    })
 }
 
 /// The result of a call with the id `invocation_id`.
@@ -37,6 +81,7 @@ pub(super) fn result(id: &str, invoked: &Invoked, invocation_id: &str) -> String
         id,
         result: ResultDocument::new(invoked),
         version: invoked.version,
+        class_version: invoked.class_version,
         invocation_id,
         replayed: invoked.replayed,
     };
@@ -48,6 +93,8 @@ pub(super) fn error(id: Option<&str>, error: &ApiError) -> String {
     to_text(&ErrorMessage {
         id,
         error: problem_document(error.problem()),
+        retry_after_ms: retry_after_ms(error.problem()),
+        replayed: error.problem().replayed,
     })
 }
 

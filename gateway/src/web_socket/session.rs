@@ -10,9 +10,10 @@ use tokio::task::JoinSet;
 
 use super::client_message::{ClientMessage, ClientRequest};
 use super::client_socket::{ClientSocket, Ending};
+use super::describe::describe;
 use super::requests::Client;
-use super::server_message;
 use super::streams::Streams;
+use super::{server_message, workflows};
 use crate::error::{ApiError, Result};
 use crate::events::{Hubs, heartbeat_interval};
 
@@ -113,13 +114,36 @@ impl Session {
                 return Err(ApiError::new(Code::NotFound, detail));
             }
             ClientRequest::Call(request) => {
-                self.requests.spawn(async move {
-                    let result = client.call(&id, &request).await;
-                    let failed = |error| server_message::error(Some(&id), &error);
-                    result.unwrap_or_else(failed)
+                self.answer(id.clone(), async move { client.call(&id, &request).await });
+            }
+            ClientRequest::Describe(request) => {
+                self.answer(
+                    id.clone(),
+                    async move { describe(&client, &id, &request).await },
+                );
+            }
+            ClientRequest::Wait(call) => {
+                self.streams
+                    .open(&id, workflows::wait(client, id.clone(), call))?;
+            }
+            ClientRequest::Cancel(call) => {
+                self.answer(id.clone(), async move {
+                    workflows::cancel(&client, &id, &call).await
                 });
             }
+            ClientRequest::Token(token) => {
+                self.answer(id.clone(), async move { client.renew(&id, token).await });
+            }
+            ClientRequest::Ping => return Ok(Some(server_message::time(&id))),
         }
         Ok(None)
+    }
+
+    /// Runs a request that has a single reply.
+    fn answer(&mut self, id: String, reply: impl Future<Output = Result<String>> + Send + 'static) {
+        self.requests.spawn(async move {
+            let failed = |error| server_message::error(Some(&id), &error);
+            reply.await.unwrap_or_else(failed)
+        });
     }
 }

@@ -114,6 +114,7 @@ async fn admit(
         caller: state.authenticate(&options.headers, None).await?,
         deadline: Deadline::from_headers(&options.headers)?,
         addresses: None,
+        renewed: None,
     };
     let (name, permission) = resource.operation();
     context.caller.check(permission).inspect_err(|error| {

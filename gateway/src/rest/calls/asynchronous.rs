@@ -93,22 +93,27 @@ pub(crate) async fn cancel(
     context: Context,
     Path(id): Path<AsyncInvocationId>,
 ) -> Result<Json<InvocationDocument>> {
+    let invocation = cancel_call(&context, &id).await?;
+    Ok(Json(InvocationDocument::new(&id, &invocation)))
+}
+
+/// Cancels a call, and returns its state afterwards.
+pub(crate) async fn cancel_call(context: &Context, id: &AsyncInvocationId) -> Result<Invocation> {
     let operation = |revision| ReadInvocation {
         cancel: true,
-        ..read_request(&id, revision)
+        ..read_request(id, revision)
     };
     if id.belongs_to(context.caller.name()) {
         context.check(Permission::InClass(Action::Call, &id.class))?;
     } else if context.caller.is_admin() {
-        record(&context, &operation(0)).await?;
+        record(context, &operation(0)).await?;
     } else {
         return Err(of_another_caller());
     }
     let target = Target::Invocation(&id.class, id.object.as_ref(), &id.invocation);
-    let invocation = context
+    context
         .call(target, Idempotency::Idempotent, operation)
-        .await?;
-    Ok(Json(InvocationDocument::new(&id, &invocation)))
+        .await
 }
 
 /// Returns the state of a call once it has finished, or after `wait`. A request that waits counts
@@ -245,7 +250,7 @@ pub struct InvocationDocument {
 pub struct ResultDocument(Box<RawValue>);
 
 impl InvocationDocument {
-    fn new(id: &AsyncInvocationId, invocation: &Invocation) -> Self {
+    pub(crate) fn new(id: &AsyncInvocationId, invocation: &Invocation) -> Self {
         let invoked = invocation.invoked.as_ref();
         Self {
             id: id.to_string(),

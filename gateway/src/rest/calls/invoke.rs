@@ -6,7 +6,6 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use oprc_types::access::Action;
-use oprc_types::error::Code;
 use oprc_types::id::{ClassName, MethodName, ObjectId};
 use oprc_types::json::parse_document;
 use oprc_types::wire::{Consistency, Invoked, PayloadForm};
@@ -257,12 +256,10 @@ async fn run(
         headers: guest_headers(headers)?,
         protocol: Protocol::Rest,
     };
-    let is_workflow = || address.is_workflow(&context.state.catalog());
-    if !prefers_async(headers) && !is_workflow() {
-        match request.run(consistency).await {
-            Ok(invoked) => return respond(invoked, request.id),
-            // The host has rejected the call, and the gateway has learnt of the workflow meanwhile.
-            Err(error) if error.problem().kind() == Code::Invalid && is_workflow() => {}
+    if !prefers_async(headers) {
+        match request.run_unless_workflow(consistency).await {
+            Ok(Some(invoked)) => return respond(invoked, request.id),
+            Ok(None) => {}
             Err(error) => {
                 let MethodAddress { class, object, .. } = address;
                 return Err(Box::pin(logs::add_output(context, class, object, error)).await);

@@ -64,7 +64,7 @@ impl MethodAddress<'_> {
     }
 
     /// Whether the call starts a workflow, as far as `catalog` knows.
-    pub(super) fn is_workflow(&self, catalog: &CatalogView) -> bool {
+    fn is_workflow(&self, catalog: &CatalogView) -> bool {
         let class = catalog.class(self.class.as_str());
         class.zip(self.object).is_some_and(|(class, object)| {
             let settings = &class.serving(CallTarget::Object(object)).settings;
@@ -168,6 +168,22 @@ impl InvocationRequest<'_> {
     pub(crate) async fn run(&self, consistency: Option<Consistency>) -> Result<Invoked> {
         let method = self.address.resolve(self.context).await?;
         self.run_any_method(&method, consistency, None).await
+    }
+
+    /// As [`Self::run`]. Returns `None` for a workflow, which must be submitted instead.
+    pub(crate) async fn run_unless_workflow(
+        &self,
+        consistency: Option<Consistency>,
+    ) -> Result<Option<Invoked>> {
+        let is_workflow = || self.address.is_workflow(&self.context.state.catalog());
+        if is_workflow() {
+            return Ok(None);
+        }
+        match self.run(consistency).await {
+            // The host has rejected the call, and the gateway has learnt of the workflow meanwhile.
+            Err(error) if error.problem().kind() == Code::Invalid && is_workflow() => Ok(None),
+            result => result.map(Some),
+        }
     }
 
     /// As [`Self::run`], without the check of the method. For a method of `[class.socket]`,

@@ -11,13 +11,10 @@ use crate::{IS_COMPONENT, storage, task};
 /// # Panics
 /// If the value has no JSON form. This ends the call.
 pub fn emit(topic: &str, value: &impl Serialize) {
-    emit_bytes(topic, &storage::to_json(topic, value));
-}
-
-pub(crate) fn emit_bytes(topic: &str, payload: &[u8]) {
+    let payload = storage::to_json(topic, value);
     if task::current().is_some() {
-        tasks::publish(topic, payload);
+        tasks::publish(topic, &payload);
     } else if IS_COMPONENT {
-        events::emit(topic, payload);
+        events::emit(topic, &payload);
     }
 }

@@ -18,7 +18,8 @@
 //! ```
 //!
 //! Values are stored as JSON. One that would not come back as it is, such as NaN, ends the call.
-//! With [`state!`], deployments check that new code can read what is stored.
+//! With [`state!`], deployments check that new code can read what is stored. With
+//! [`authorize!`], a class admits end users.
 //!
 //! **Unit tests** run without a server. Fields are in the memory of the test's thread, so each test
 //! has an empty object of its own. Messages, timers, events, tasks and signals have no effect.
@@ -33,9 +34,12 @@ mod bindings {
 }
 
 mod access;
+#[doc(hidden)]
+pub mod authorization;
 mod bytes;
 mod class;
 mod config;
+pub mod context;
 mod event;
 mod field;
 mod field_list;
@@ -53,17 +57,21 @@ pub mod task;
 pub mod testing;
 pub mod workflow;
 
-pub use bindings::oprc::odgm::context;
+pub use authorization::{Access, MethodName};
 pub use bytes::Bytes;
 pub use class::{
     Class, Functions, Message, Target, Timer, functions, message, remote, timer, wit_name,
 };
 pub use config::config;
+pub use context::User;
 pub use event::emit;
 pub use field::Field;
 pub use field_list::FieldList;
 pub use field_map::FieldMap;
-pub use object::{CallError, Delivery, Due, Object, OrPropagate, Reply, cancel_timer, set_timer};
+pub use object::{
+    CallError, Delivery, Due, Object, OrPropagate, Reply, cancel_timer, delete_object,
+    erase_object, set_timer,
+};
 pub use query::{Condition, FoundObject, Page, Query};
 /// Any JSON value.
 pub use serde_json::Value as Json;
@@ -84,7 +92,7 @@ fn require_component(advice: std::fmt::Arguments<'_>) {
 /// Ends the call. Unlike a panic, it names no line of the SDK in its message.
 fn abort(message: &str) -> ! {
     if IS_COMPONENT {
-        context::abort(message);
+        bindings::oprc::odgm::context::abort(message);
     }
     panic!("{message}")
 }

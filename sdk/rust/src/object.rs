@@ -226,6 +226,19 @@ pub fn cancel_timer(key: &str) -> bool {
     IS_COMPONENT && messages::cancel(key)
 }
 
+/// Deletes this object with all its fields, and ends its connections and subscriptions, if this
+/// method succeeds. From here on its fields have their defaults, and setting one creates a new
+/// object.
+pub fn delete_object() {
+    storage::clear();
+}
+
+/// Like [`delete_object`], and makes the object's events, task output, timelines and stored results
+/// unreadable.
+pub fn erase_object() {
+    storage::erase();
+}
+
 /// Calls a function of a class, like [`Object::call`].
 pub(crate) fn call_function<R: DeserializeOwned>(
     class: &str,

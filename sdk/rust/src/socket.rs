@@ -1,26 +1,42 @@
-//! Messages to the WebSockets of this object. They are sent when the method has committed.
-//! `connection` is the id of one connection; with none, the message is for all. In a task, they are
-//! sent at once, as its output.
+//! The connections of clients to this object. Messages are sent when the method has committed, and
+//! those of a task at once. `connection` is the id of one connection; with none, the message is for
+//! all. A unit test has no connections.
 
-use crate::event::emit_bytes;
-use crate::storage;
+use crate::IS_COMPONENT;
+pub use crate::bindings::oprc::odgm::connections::Connection;
+use crate::bindings::oprc::odgm::connections::{self as host, Receiver};
+
+/// Returns the open connections, oldest first: with the new one in `on_connect`, and without the
+/// closed one in `on_close`.
+pub fn connections() -> Vec<Connection> {
+    if IS_COMPONENT {
+        host::list()
+    } else {
+        Vec::new()
+    }
+}
 
 /// Sends a text message.
 pub fn send_text(connection: Option<&str>, text: &str) {
-    emit_bytes(&topic("socket", connection), text.as_bytes());
+    if IS_COMPONENT {
+        host::send_text(&receiver(connection), text);
+    }
 }
 
 /// Sends a binary message.
 pub fn send_binary(connection: Option<&str>, bytes: &[u8]) {
-    emit_bytes(&topic("socket-binary", connection), bytes);
+    if IS_COMPONENT {
+        host::send_bytes(&receiver(connection), bytes);
+    }
 }
 
 /// Closes connections with the code 1008 and this reason.
 pub fn close(connection: Option<&str>, reason: &str) {
-    let reason = storage::to_json("the reason", &reason);
-    emit_bytes(&topic("socket-close", connection), &reason);
+    if IS_COMPONENT {
+        host::close(&receiver(connection), reason);
+    }
 }
 
-fn topic(name: &str, connection: Option<&str>) -> String {
-    connection.map_or_else(|| name.to_owned(), |id| format!("{name}/{id}"))
+fn receiver(connection: Option<&str>) -> Receiver {
+    connection.map_or(Receiver::All, |id| Receiver::Connection(id.to_owned()))
 }

@@ -11,9 +11,11 @@ use serde_json::Value;
 use crate::{abort, json};
 
 #[cfg(target_family = "wasm")]
-pub(crate) use crate::bindings::oprc::odgm::fields::{delete, expire, get, initialize, list, set};
+pub(crate) use crate::bindings::oprc::odgm::fields::{
+    clear, delete, erase, expire, get, initialize, list, set,
+};
 #[cfg(not(target_family = "wasm"))]
-pub(crate) use memory::{delete, expire, get, list, set, set as initialize};
+pub(crate) use memory::{clear, clear as erase, delete, expire, get, list, set, set as initialize};
 
 /// The bytes of a stored value that an error shows.
 const SHOWN_BYTES_MAX: usize = 200;
@@ -99,6 +101,10 @@ mod memory {
 
     pub(crate) fn delete(key: &str) -> bool {
         FIELDS.with_borrow_mut(|fields| fields.remove(key).is_some())
+    }
+
+    pub(crate) fn clear() {
+        FIELDS.with_borrow_mut(BTreeMap::clear);
     }
 
     /// Has no effect, like timers.

@@ -24,6 +24,8 @@ use std::sync::LazyLock;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use base64::Engine as _;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -53,10 +55,18 @@ pub struct TestServer {
     control_address: String,
 }
 
+/// Calls a [`TestServer`] as one user. [`TestServer::as_user`] returns it.
+#[derive(Debug, Clone)]
+pub struct TestClient<'s> {
+    server: &'s TestServer,
+    /// The header line with the user's token; empty for the test itself, which may do anything.
+    credentials: String,
+}
+
 /// An object on a [`TestServer`].
 #[derive(Debug, Clone)]
 pub struct TestObject<'s> {
-    server: &'s TestServer,
+    client: TestClient<'s>,
     class: String,
     id: String,
 }
@@ -64,7 +74,7 @@ pub struct TestObject<'s> {
 /// A workflow that a test has started.
 #[derive(Debug, Clone)]
 pub struct TestWorkflow<'s> {
-    server: &'s TestServer,
+    client: TestClient<'s>,
     method: String,
     /// The path of its invocation.
     path: String,
@@ -135,18 +145,44 @@ impl TestServer {
         format!("http://{}", self.address)
     }
 
+    /// Returns a client of a signed-in user, to whom the rules of production apply: it reaches only
+    /// public methods, and only if `authorize` agrees.
+    ///
+    /// `user` is an id such as `"ann"`, or claims such as `json!({ "sub": "ann", "plan": "pro" })`.
+    pub fn as_user(&self, user: impl Into<Value>) -> TestClient<'_> {
+        let claims = match user.into() {
+            Value::String(id) => json!({ "sub": id }),
+            claims => claims,
+        };
+        assert!(
+            claims["sub"].is_string(),
+            "the claims of a user need its id as `sub`: {claims}"
+        );
+
+        // an unsecured JWT (RFC 7519, section 6)
+        let [header, claims] = [json!({ "alg": "none" }), claims]
+            .map(|part| BASE64_URL_SAFE_NO_PAD.encode(part.to_string()));
+        TestClient {
+            server: self,
+            credentials: format!("Authorization: Bearer {header}.{claims}.\r\n"),
+        }
+    }
+
+    fn client(&self) -> TestClient<'_> {
+        TestClient {
+            server: self,
+            credentials: String::new(),
+        }
+    }
+
     /// A new object of a class, with an id of its own.
     pub fn object(&self, class: &str) -> TestObject<'_> {
-        self.object_with_id(class, &random_text())
+        self.client().object(class)
     }
 
     /// The object of a class with this id. Other tests can use the same one.
     pub fn object_with_id(&self, class: &str, id: &str) -> TestObject<'_> {
-        TestObject {
-            server: self,
-            class: class.to_owned(),
-            id: id.to_owned(),
-        }
+        self.client().object_with_id(class, id)
     }
 
     /// Calls a function of a class, which runs without an object. `arguments` is a tuple such as
@@ -160,8 +196,7 @@ impl TestServer {
         function: &str,
         arguments: impl Serialize,
     ) -> Result<R, CallError> {
-        let path = format!("/api/v1/classes/{class}/functions/{function}");
-        self.invoke(&path, function, &to_payload(function, &arguments))
+        self.client().call(class, function, arguments)
     }
 
     /// Advances the clock, and waits until the messages, timers, schedules and workflows that are
@@ -202,6 +237,36 @@ impl TestServer {
             .unwrap_or_else(|error| panic!("the test server has ended: {error}"));
         assert!(status == 200, "{path}: {}", String::from_utf8_lossy(&body));
     }
+}
+
+impl<'s> TestClient<'s> {
+    /// A new object of a class, with an id of its own.
+    pub fn object(&self, class: &str) -> TestObject<'s> {
+        self.object_with_id(class, &random_text())
+    }
+
+    /// The object of a class with this id.
+    pub fn object_with_id(&self, class: &str, id: &str) -> TestObject<'s> {
+        TestObject {
+            client: self.clone(),
+            class: class.to_owned(),
+            id: id.to_owned(),
+        }
+    }
+
+    /// Calls a function of a class.
+    ///
+    /// # Errors
+    /// Those of [`TestServer::call`].
+    pub fn call<R: DeserializeOwned>(
+        &self,
+        class: &str,
+        function: &str,
+        arguments: impl Serialize,
+    ) -> Result<R, CallError> {
+        let path = format!("/api/v1/classes/{class}/functions/{function}");
+        self.invoke(&path, function, &to_payload(function, &arguments))
+    }
 
     /// Makes a call and waits for its result, also if the server only accepts it because it is a
     /// workflow.
@@ -226,12 +291,14 @@ impl TestServer {
         payload: &[u8],
     ) -> Result<(u16, Vec<u8>), CallError> {
         let headers = format!(
-            "{headers}Accept: application/json\r\nIdempotency-Key: {}\r\n",
+            "{}{headers}Accept: application/json\r\nIdempotency-Key: {}\r\n",
+            self.credentials,
             random_text()
         );
         let end = Instant::now() + RETRY_TIME;
         let (status, body) = loop {
-            match open(&self.address, verb, path, &headers, payload).and_then(read_response) {
+            match open(&self.server.address, verb, path, &headers, payload).and_then(read_response)
+            {
                 Ok((UNAVAILABLE, _)) if Instant::now() < end => {}
                 Ok(response) => break response,
                 Err(error) => assert!(
@@ -286,7 +353,7 @@ impl<'s> TestObject<'s> {
         arguments: impl Serialize,
     ) -> Result<R, CallError> {
         let path = format!("{}/invoke/{method}", self.path());
-        self.server
+        self.client
             .invoke(&path, method, &to_payload(method, &arguments))
     }
 
@@ -298,20 +365,27 @@ impl<'s> TestObject<'s> {
         let path = format!("{}/invoke/{method}", self.path());
         let payload = to_payload(method, &arguments);
         let response = self
-            .server
+            .client
             .send("POST", &path, "Prefer: respond-async\r\n", &payload);
         let (_, body) = response.unwrap_or_else(|error| panic!("cannot start {method}: {error}"));
-        TestWorkflow::accepted(self.server, method, &body)
+        TestWorkflow::accepted(&self.client, method, &body)
     }
 
     /// Returns the events of this object and the output of its tasks, from the first one. They have
     /// no end, so `take` those that you expect.
     ///
     /// # Panics
-    /// If the next one does not come in time, or the server restarts.
+    /// If the next one does not come in time, or the server restarts. Users cannot read events.
     pub fn events(&self) -> impl Iterator<Item = Event> + use<> {
         let path = format!("{}/events?since=oldest", self.path());
-        let stream = open(&self.server.address, "GET", &path, "", &[]);
+        let client = &self.client;
+        let stream = open(
+            &client.server.address,
+            "GET",
+            &path,
+            &client.credentials,
+            &[],
+        );
         let mut lines = BufReader::new(stream.expect("the test server runs")).lines();
         let next_commit = move || {
             let end = Instant::now() + WAIT_TIME;
@@ -351,11 +425,11 @@ fn events_of(commit: &Value) -> Vec<Event> {
 }
 
 impl<'s> TestWorkflow<'s> {
-    fn accepted(server: &'s TestServer, method: &str, body: &[u8]) -> Self {
+    fn accepted(client: &TestClient<'s>, method: &str, body: &[u8]) -> Self {
         let invocation: Value = serde_json::from_slice(body).unwrap_or_default();
         let id = invocation["id"].as_str().expect("an invocation has an id");
         Self {
-            server,
+            client: client.clone(),
             method: method.to_owned(),
             path: format!("/api/v1/invocations/{id}"),
         }
@@ -402,7 +476,7 @@ impl<'s> TestWorkflow<'s> {
     /// Sends a request to the path of the invocation and `rest`, and returns the invocation.
     fn send(&self, verb: &str, rest: &str) -> Value {
         let response = self
-            .server
+            .client
             .send(verb, &format!("{}{rest}", self.path), "", &[]);
         let (_, body) =
             response.unwrap_or_else(|error| panic!("the workflow {}: {error}", self.method));

@@ -20,6 +20,7 @@ use crate::auth::{Caller, Permission};
 use crate::deadline::Deadline;
 use crate::error::{ApiError, Result};
 use crate::limits::Permit;
+use crate::redaction::redact;
 use crate::state::GatewayState;
 
 /// The addresses of an HTTP request.
@@ -126,6 +127,16 @@ impl Context {
         self.present_caller()?.check(permission)
     }
 
+    /// Returns as much of `error` as the caller may know; see [`crate::redaction`]. `class` is that
+    /// of the request, if it is known. An error can pass more than once.
+    pub(crate) fn disclose(&self, class: Option<&ClassName>, error: ApiError) -> ApiError {
+        if self.caller.is_end_user(class) {
+            redact(error, self.caller.name(), class)
+        } else {
+            error
+        }
+    }
+
     /// Logs that the caller was denied a request.
     pub(crate) fn log_denial(&self, reason: &str) {
         let address = self.addresses.map(|addresses| addresses.client);
@@ -204,11 +215,8 @@ impl Context {
         &self,
         name: &ClassName,
     ) -> Result<(Arc<CatalogView>, Arc<Class>)> {
-        Ok(self
-            .state
-            .cluster
-            .find_class(name, self.deadline.at)
-            .await?)
+        let found = self.state.cluster.find_class(name, self.deadline.at).await;
+        found.map_err(|problem| self.disclose(Some(name), problem.into()))
     }
 
     /// The catalog. A gateway that has none yet asks for it.

@@ -42,6 +42,8 @@ struct ErrorParts {
     invocation: Option<HeaderValue>,
     /// The last lines that the function printed before it trapped.
     output: Vec<String>,
+    /// The texts are already those for an end user.
+    is_redacted: bool,
 }
 
 impl From<Problem> for ApiError {
@@ -52,6 +54,7 @@ impl From<Problem> for ApiError {
             allow: None,
             invocation: None,
             output: Vec::new(),
+            is_redacted: false,
         }))
     }
 }
@@ -59,6 +62,7 @@ impl From<Problem> for ApiError {
 impl From<IdError> for ApiError {
     fn from(error: IdError) -> Self {
         Problem::from(error)
+            .public()
             .hint("correct the name in the path or body")
             .into()
     }
@@ -73,9 +77,12 @@ impl IntoResponse for ApiError {
 }
 
 impl ApiError {
-    /// An error that occurred in the gateway.
+    /// An error that occurred in the gateway. End users can read it, unless it is `internal`.
     pub(crate) fn new(code: Code, detail: impl Into<String>) -> Self {
-        Problem::new(code, detail).into()
+        Self::from(Problem {
+            is_public: code != Code::Internal,
+            ..Problem::new(code, detail)
+        })
     }
 
     /// The request is malformed.
@@ -157,16 +164,23 @@ impl ApiError {
         self
     }
 
-    /// Removes all that tells of the code or the data of a class, such as messages and backtraces.
-    pub(crate) fn without_details(mut self) -> Self {
-        let problem = &self.0.problem;
-        let hint = "the owner of the class finds the cause with `oprc logs`, or by sending the \
-                    request with a key";
+    /// Whether an end user may get the error as it is.
+    pub(crate) fn is_public(&self) -> bool {
+        self.0.is_redacted || self.0.problem.is_public
+    }
+
+    /// Replaces all texts that can tell of the code, the data or the hosts of a class. The method's
+    /// own error stays, and so does all that a client needs to decide about a retry.
+    pub(crate) fn redacted(mut self, detail: String, hint: &str) -> Self {
         self.0.problem = Problem {
-            execution: problem.execution,
-            retry_after_ms: problem.retry_after_ms,
-            ..Problem::new(problem.kind(), public(problem.kind()).title()).hint(hint)
+            detail,
+            hint: hint.to_owned(),
+            operation: String::new(),
+            subject: String::new(),
+            backtrace: String::new(),
+            ..std::mem::take(&mut self.0.problem)
         };
+        self.0.is_redacted = true;
         self.output(Vec::new())
     }
 
@@ -194,6 +208,11 @@ impl ApiError {
         serde_json::to_vec(&self.members()).unwrap_or_default()
     }
 
+    /// The error as a member of another document.
+    pub(crate) fn embedded_document(&self) -> Option<Box<RawValue>> {
+        serde_json::value::to_raw_value(&self.members()).ok()
+    }
+
     fn members(&self) -> ProblemDocument<'_> {
         let output = Some(self.0.output.as_slice()).filter(|lines| !lines.is_empty());
         let document = ProblemDocument::of(
@@ -201,7 +220,12 @@ impl ApiError {
             public(self.problem().kind()),
             self.status_code(),
         );
-        ProblemDocument { output, ..document }
+        let is_fault = !self.problem().is_public && self.problem().error.is_empty();
+        ProblemDocument {
+            output,
+            invocation_id: self.invocation_id().filter(|_| is_fault),
+            ..document
+        }
     }
 
     /// The error as a response with its JSON document.
@@ -242,12 +266,9 @@ impl ApiError {
     }
 }
 
-/// The error as a member of another document, such as the state of an asynchronous call.
+/// The problem as a member of another document, such as the state of a deployment.
 pub(crate) fn problem_document(problem: &Problem) -> Option<Box<RawValue>> {
-    let code = public(problem.kind());
-    let status =
-        StatusCode::from_u16(code.http_status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    serde_json::value::to_raw_value(&ProblemDocument::of(problem, code, status)).ok()
+    ApiError::from(problem.clone()).embedded_document()
 }
 
 /// The value of `Retry-After`, if the response has this header.
@@ -304,6 +325,10 @@ pub(crate) struct ProblemDocument<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Value>)]
     error: Option<FunctionErrorDocument<'a>>,
+    /// Id under which the logs have the cause; absent for the function's own error, and for a
+    /// problem of the request
+    #[serde(skip_serializing_if = "Option::is_none")]
+    invocation_id: Option<&'a str>,
     /// Backtrace of a trap in the function
     #[serde(skip_serializing_if = "Option::is_none")]
     backtrace: Option<&'a str>,
@@ -366,6 +391,7 @@ impl<'a> ProblemDocument<'a> {
                 .map(function_error),
             backtrace: Some(problem.backtrace.as_str()).filter(|backtrace| !backtrace.is_empty()),
             output: None,
+            invocation_id: None,
         }
     }
 }

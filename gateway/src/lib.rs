@@ -40,6 +40,7 @@ mod logs;
 mod mcp;
 mod metrics;
 mod openapi;
+mod redaction;
 mod rest;
 mod routes;
 mod server;

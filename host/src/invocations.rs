@@ -162,7 +162,7 @@ fn overloaded(reached: &LimitReached) -> Problem {
 
 /// The outcome of a cancelled invocation.
 pub(crate) fn cancelled() -> Problem {
-    Problem::new(Code::Conflict, "the call was cancelled")
+    Problem::new(Code::Conflict, "the call was cancelled").public()
 }
 
 #[cfg(test)]

@@ -178,6 +178,9 @@ pub struct Problem {
     /// again.
     #[prost(message, optional, boxed, tag = "13")]
     pub busy: Option<Box<BusyObject>>,
+    /// End users may read the texts; see [`Self::public`].
+    #[prost(bool, tag = "15")]
+    pub is_public: bool,
 }
 
 /// An object that a nested call must not wait for.
@@ -244,6 +247,14 @@ impl Problem {
     #[must_use]
     pub fn with_execution(mut self, effect: Execution) -> Self {
         self.execution = effect as i32;
+        self
+    }
+
+    /// Lets end users read the texts, which must be only about the caller's own request. Of any
+    /// other problem, a gateway tells them the code and an id.
+    #[must_use]
+    pub fn public(mut self) -> Self {
+        self.is_public = true;
         self
     }
 

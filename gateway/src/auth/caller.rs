@@ -126,6 +126,14 @@ impl Caller {
         !allows(Action::Invoke) && !allows(Action::Deploy)
     }
 
+    /// Returns whether the caller can at most call `class`; without one, any class.
+    pub(crate) fn is_end_user(&self, class: Option<&ClassName>) -> bool {
+        match class {
+            Some(class) => self.is_outside_caller(class) && !self.can_inspect(class),
+            None => self.principal.is_some() && self.scopes.only_call(),
+        }
+    }
+
     /// See [`Scopes::only_use`].
     pub(crate) fn only_uses(&self, class: &ClassName) -> bool {
         self.scopes.only_use(class)

@@ -157,8 +157,14 @@ impl Layers {
             Ok(()) => admit(operation, &context, parts, body, to.next).await,
             Err(error) => Err(error),
         };
-        let response = response.into_response();
+        let mut response = response.into_response();
         auth::log_denial(&context, operation, uri.path(), &response);
+        if let Some(error) = response.extensions_mut().remove::<ApiError>() {
+            let class = operation.class(uri.path()).ok();
+            response
+                .extensions_mut()
+                .insert(context.disclose(class.as_ref(), error));
+        }
         Ok(response)
     }
 }

@@ -168,7 +168,7 @@ impl Client {
         ))
     }
 
-    /// Logs the error of a request if it is a denial.
+    /// Logs the error of a request if it is a denial, and returns what the client may know of it.
     pub(super) fn failed(&self, error: ApiError) -> ApiError {
         let problem = error.problem();
         if problem.kind() == Code::Denied && self.context.caller.is_authenticated() {
@@ -178,7 +178,7 @@ impl Client {
             self.context
                 .log_denial(&format!("{operation} {subject}: {detail}"));
         }
-        error
+        self.context.disclose(None, error)
     }
 }
 

@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde_json::json;
 use serde_json::value::RawValue;
 
-use crate::error::{ApiError, problem_document, retry_after_ms};
+use crate::error::{ApiError, retry_after_ms};
 use crate::events::Item;
 use crate::rest::calls::async_id::AsyncInvocationId;
 use crate::rest::calls::asynchronous::{InvocationDocument, ResultDocument};
@@ -92,7 +92,7 @@ pub(super) fn result(id: &str, invoked: &Invoked, invocation_id: &str) -> String
 pub(super) fn error(id: Option<&str>, error: &ApiError) -> String {
     to_text(&ErrorMessage {
         id,
-        error: problem_document(error.problem()),
+        error: error.embedded_document(),
         retry_after_ms: retry_after_ms(error.problem()),
         replayed: error.problem().replayed,
     })

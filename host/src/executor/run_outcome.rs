@@ -15,7 +15,7 @@ use crate::durable::state_machine::{DurableTurn, TurnState};
 use crate::guest::external_access::RunMode;
 use crate::guest::method_access::MethodAccess;
 use crate::guest::runner::reply;
-use crate::guest::standing_effects::{allow_retry, with_effects};
+use crate::guest::standing_effects::{allow_retry, is_from_other_team, with_effects};
 use crate::problems::{checked, is_outcome, is_undecided, is_unfinished};
 use crate::turn::request::{MethodCall, TurnRequest};
 use crate::turn::retry_policy::RetryPolicy;
@@ -111,10 +111,10 @@ impl RunOutcome {
             turn.filter(|_| has_effects)
                 .map(|turn| turn.journal.effects().read())
         };
-        // A replay has no record of its caller, so it counts as an external call.
-        let is_from_outside = call.invoke.is_from_outside || state.is_replay();
+        // A replay has no record of its caller, so it counts as a call of another team.
+        let is_for_other_team = is_from_other_team(call.invoke) || state.is_replay();
         let explain = |problem| match standing() {
-            Some(effects) => with_effects(problem, &effects, is_from_outside),
+            Some(effects) => with_effects(problem, &effects, is_for_other_team),
             None => problem,
         };
         result = result.map_err(explain);

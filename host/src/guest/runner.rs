@@ -21,7 +21,7 @@ use oprc_wasm::{
 use uuid::Uuid;
 
 use super::function_access::FunctionAccess;
-use super::standing_effects::with_effects;
+use super::standing_effects::{is_from_other_team, with_effects};
 use crate::components::class_registry::LoadedClass;
 use crate::grid::object_client::ObjectClient;
 use crate::problems::{checked, final_failure, is_unfinished};
@@ -146,7 +146,11 @@ pub(crate) fn check_kind(
             "start it on an object, with an asynchronous call or a message",
         ),
     };
-    Err(Problem::not_run(Code::Invalid, format!("`{method}` is {what}")).hint(hint))
+    Err(
+        Problem::not_run(Code::Invalid, format!("`{method}` is {what}"))
+            .public()
+            .hint(hint),
+    )
 }
 
 /// The guest sees the span of its own run: what it calls elsewhere belongs below that.
@@ -256,7 +260,7 @@ pub(crate) async fn run_function(
         let mut problem = with_effects(
             problem,
             &access.listed_effects(),
-            call.invoke.is_from_outside,
+            is_from_other_team(call.invoke),
         );
         // A message to a function is the way to have a request retried with its key, also a slow
         // one. Calls would get new ids.
@@ -375,10 +379,9 @@ pub(crate) async fn run_http_handler(
 
     let access = FunctionAccess::new(guests.objects.clone(), false);
     let component = Arc::clone(&class.component);
-    let is_from_outside = !context.caller.is_empty(); // with authentication, any caller may be a visitor
     let run = |context| async move { component.serve(context, access, request).await };
     let (result, access) = guests.schedule(context, run).await;
     result
         .map_err(|problem| final_failure(access.effects(), problem))
-        .map_err(|problem| with_effects(problem, &access.listed_effects(), is_from_outside))
+        .map_err(|problem| with_effects(problem, &access.listed_effects(), false))
 }

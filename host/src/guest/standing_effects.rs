@@ -2,7 +2,7 @@
 //! whether it may run again. Pure.
 
 use oprc_types::error::Problem;
-use oprc_types::wire::{EffectState, TurnEffect, TurnEffects};
+use oprc_types::wire::{EffectState, Invoke, TurnEffect, TurnEffects};
 use oprc_wasm::NOTHING_WRITTEN;
 use oprc_wasm::journal::without_secrets;
 
@@ -11,23 +11,31 @@ pub(super) const NESTED_ID_PREFIX: &str = "nested ";
 /// Effects that an error names.
 const NAMED_MAX: usize = 8;
 
-/// Adds the effects of a failed run to its problem. A caller from outside does not learn whom the
-/// class calls.
+/// Whether the code of another team gets the error of the call. That does not pass a gateway, which
+/// decides what a client may read.
+pub(crate) fn is_from_other_team(invoke: &Invoke) -> bool {
+    let is_from_client = invoke.chain.is_empty() && invoke.sending_class.is_empty();
+    invoke.is_from_outside && !is_from_client
+}
+
+/// Adds the effects of a failed run to its problem. Another team does not learn whom the class
+/// calls.
 pub(crate) fn with_effects(
     problem: Problem,
     effects: &TurnEffects,
-    is_from_outside: bool,
+    is_for_other_team: bool,
 ) -> Problem {
     if effects.items.is_empty() && effects.is_complete {
         return problem;
     }
     let mut problem = after_commit(problem);
     let mut parts: Vec<_> = effects.items.iter().take(NAMED_MAX).map(describe).collect();
-    if is_from_outside || parts.is_empty() {
+    if is_for_other_team || parts.is_empty() {
         parts = vec!["its calls and requests may stand".to_owned()];
     } else if parts.len() < effects.items.len() || !effects.is_complete {
         parts.push("others may stand".to_owned());
     }
+    problem.is_public = false;
     problem.detail = format!(
         "{}; it committed nothing itself, but {}",
         problem.detail,
@@ -83,8 +91,7 @@ mod tests {
     #[test]
     fn error_shows_no_token_and_outsiders_no_target() {
         let effects = effects("k", EffectState::Done, false);
-        let detail =
-            |is_from_outside| with_effects(Problem::default(), &effects, is_from_outside).detail;
+        let detail = |is_foreign| with_effects(Problem::default(), &effects, is_foreign).detail;
         assert!(detail(false).ends_with("example.com:443/send/... stands, others may stand"));
         assert!(detail(true).ends_with("but its calls and requests may stand"));
     }

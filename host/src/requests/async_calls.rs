@@ -105,7 +105,7 @@ fn check(loaded: &LoadedClass, method: &MethodName, invoke: &Invoke) -> Result<(
     let class = &loaded.class;
     if !loaded.component.has_method(&loaded.name, method.as_str()) {
         let detail = format!("class {} has no method `{method}`", loaded.name);
-        return Err(Problem::not_run(Code::NotFound, detail));
+        return Err(Problem::not_run(Code::NotFound, detail).public());
     }
     let bytes_max = class.settings.limits.payload_kib * 1024;
     if invoke.payload.len() as u64 > bytes_max {
@@ -113,7 +113,7 @@ fn check(loaded: &LoadedClass, method: &MethodName, invoke: &Invoke) -> Result<(
             "the request has {} bytes; the class allows {bytes_max}",
             invoke.payload.len()
         );
-        return Err(Problem::not_run(Code::PayloadTooLarge, detail));
+        return Err(Problem::not_run(Code::PayloadTooLarge, detail).public());
     }
     Ok(())
 }
@@ -212,7 +212,7 @@ pub(crate) async fn read_invocation(
 }
 
 fn not_found(reason: &str) -> Problem {
-    Problem::new(Code::NotFound, format!("no such invocation: {reason}"))
+    Problem::new(Code::NotFound, format!("no such invocation: {reason}")).public()
         .hint("a result is stored for `idempotency_retention_hours` of the class's manifest, by default 24, and shorter under heavy load")
 }
 

@@ -118,6 +118,6 @@ async fn run(
 
 fn not_readonly(method: &MethodName) -> Problem {
     let detail = format!("method {method} may write: it cannot run on a stale replica");
-    Problem::not_run(Code::Invalid, detail)
+    Problem::not_run(Code::Invalid, detail).public()
         .hint("list it as `readonly` in the manifest if it only reads, or call it without consistency=stale")
 }

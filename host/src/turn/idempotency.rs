@@ -173,6 +173,7 @@ pub(crate) fn key_mismatch(invocation: &str) -> Problem {
     let detail =
         format!("another call, or the same with another payload, was made under the key {key:?}");
     Problem::not_run(Code::IdempotencyMismatch, detail)
+        .public()
         .hint("take a new key for each call, and repeat a key only to retry the same call")
 }
 
@@ -359,7 +360,7 @@ impl TurnOutcome {
 /// The call took effect, but only its id is stored.
 fn no_result(bytes: u64, reason: &str) -> Problem {
     let detail = format!("the call took effect before; its result of {bytes} bytes {reason}");
-    let problem = Problem::new(Code::PayloadTooLarge, detail).hint(
+    let problem = Problem::new(Code::PayloadTooLarge, detail).public().hint(
         "read the object to see the call's effect; a retry under another key would repeat it",
     );
     as_replayed(problem)

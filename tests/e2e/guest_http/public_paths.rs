@@ -89,8 +89,8 @@ fn visitor_gets_no_details_of_a_failure() {
         let reply = get(&server.http(), &class, "/trap").await;
         let brief = reply.problem(Code::Trap);
         assert!(brief["backtrace"].is_null(), "{brief}");
-        assert_eq!(brief["detail"], brief["title"]);
-        assert!(reply.header("oprc-invocation-id").is_some());
+        let id = reply.header("oprc-invocation-id").unwrap();
+        assert_eq!(brief["detail"], format!("the function trapped (id {id})"));
     });
 }
 

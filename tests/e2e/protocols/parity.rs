@@ -356,6 +356,8 @@ async fn every_protocol_has_the_same_outcome(kind: Kind) {
             let from_rest = without(from_rest, "output");
             let [rest, mesh] = [(&from_rest, Protocol::Rest), (&from_mesh, Protocol::Mesh)]
                 .map(|(observed, protocol)| unnamed(observed, number, protocol));
+            // each call has its own id
+            let [rest, mesh] = [rest, mesh].map(|document| without(document, "invocation_id"));
             assert_eq!(rest, mesh, "the documents are the same");
         }
     }

@@ -87,8 +87,8 @@ impl LogsArgs {
     }
 }
 
-/// `14:03:07.123456 alice.increment stderr: text`, in UTC, and the stack of a failure below.
-/// `class` precedes the object.
+/// `14:03:07.123456 alice.increment stderr: text`, in UTC. A failure has the id that an end user
+/// gets, and its stack below. `class` precedes the object.
 pub(crate) fn shown(line: &LogLineDocument, class: Option<&ClassName>) -> String {
     let of_day = UNIX_EPOCH + Duration::from_micros(line.time_us % 86_400_000_000);
     let time = humantime::format_rfc3339_micros(of_day).to_string();
@@ -97,7 +97,11 @@ pub(crate) fn shown(line: &LogLineDocument, class: Option<&ClassName>) -> String
     let of = method_text(line.object.as_deref(), &line.method);
     let text = line.text.replace('\n', "\n  ");
     let stack = lines_below(line.backtrace.as_deref().unwrap_or_default());
-    format!("{time} {class}{of} {}: {text}{stack}", line.stream)
+    let id = match line.stream.as_str() {
+        "host" => format!(" (id {})", line.invocation),
+        _ => String::new(),
+    };
+    format!("{time} {class}{of} {}: {text}{id}{stack}", line.stream)
 }
 
 #[cfg(test)]
@@ -114,6 +118,6 @@ mod tests {
         let of_function = r#"{"time_us":0,"node":"1","class":"C","method":"f","invocation":"i","stream":"stderr","line":"x","trace_id":"t"}"#;
         assert_eq!(shown(of_function), "00:00:00.000000 f stderr: x");
         let failure = r#"{"time_us":0,"node":"1","class":"C","method":"f","invocation":"i","stream":"host","line":"x","backtrace":"a\nb"}"#;
-        assert_eq!(shown(failure), "00:00:00.000000 f host: x\n  a\n  b");
+        assert_eq!(shown(failure), "00:00:00.000000 f host: x (id i)\n  a\n  b");
     }
 }

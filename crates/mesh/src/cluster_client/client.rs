@@ -319,9 +319,11 @@ fn class_lost_or_unknown(target: Target<'_>, retries: &RetryState) -> Problem {
 }
 
 fn unknown_class(name: &str) -> Problem {
-    Problem::new(Code::NotFound, format!("class {name:?} is not deployed")).hint(format!(
-        "deploy it with PUT /api/v1/classes/{name}, or see GET /api/v1/classes"
-    ))
+    Problem::new(Code::NotFound, format!("class {name:?} is not deployed"))
+        .public()
+        .hint(format!(
+            "deploy it with PUT /api/v1/classes/{name}, or see GET /api/v1/classes"
+        ))
 }
 
 fn deadline_passed() -> Problem {

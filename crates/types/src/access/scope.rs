@@ -190,6 +190,12 @@ impl Scopes {
             .any(|action| self.allow(action, Some(class)))
     }
 
+    /// Whether the holder has no other scope than `call`, for whichever classes.
+    pub fn only_call(&self) -> bool {
+        let is_call = |scope: &Scope| matches!(scope, Scope::Classes(Action::Call, _));
+        self.0.iter().all(is_call)
+    }
+
     /// Whether the holder can only use `class`: it has no right in another class, and deploys
     /// nothing.
     pub fn only_use(&self, class: &ClassName) -> bool {

@@ -9,6 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::access::Action;
 use oprc_types::error::{Code, Execution, excerpt};
+use oprc_types::id::ClassName;
 use oprc_types::limits::{DEADLINE_MS_DEFAULT, INVOCATION_WAIT_MS_MAX};
 use oprc_types::wire::{Consistency, Invocation, Invoked, PayloadForm, ReadInvocation, Submit};
 use serde::{Deserialize, Serialize};
@@ -22,7 +23,7 @@ use super::request::{InvocationRequest, MethodAddress};
 use crate::audit::record;
 use crate::auth::Permission;
 use crate::context::Context;
-use crate::error::{ApiError, INVOCATION_ID, ProblemDocument, Result, problem_document};
+use crate::error::{ApiError, INVOCATION_ID, ProblemDocument, Result};
 use crate::http::{Json, Path, Query, accepted, header_value};
 
 /// If the client set a deadline, the response leaves this much earlier.
@@ -42,7 +43,7 @@ pub(crate) async fn submit(
     };
     let target = Target::Invocation(class, object, id);
     let answer = context.call(target, Idempotency::Idempotent, operation);
-    let invocation = answer.await.map_err(|error| error.invocation(id))?;
+    let invocation = disclose(context, class, id, answer.await)?;
     let id = AsyncInvocationId::new(class, object, id, &invocation.fingerprint);
     Ok((id.ok_or_else(ApiError::malformed_answer)?, invocation))
 }
@@ -111,9 +112,8 @@ pub(crate) async fn cancel_call(context: &Context, id: &AsyncInvocationId) -> Re
         return Err(of_another_caller());
     }
     let target = Target::Invocation(&id.class, id.object.as_ref(), &id.invocation);
-    context
-        .call(target, Idempotency::Idempotent, operation)
-        .await
+    let answer = context.call(target, Idempotency::Idempotent, operation);
+    disclose(context, &id.class, &id.invocation, answer.await)
 }
 
 /// Returns the state of a call once it has finished, or after `wait`. A request that waits counts
@@ -162,10 +162,25 @@ async fn read_state(
             ..read_request(id, revision)
         }
     };
-    context
+    let answer = context
         .state
-        .call(target, deadline, Idempotency::Safe, operation)
-        .await
+        .call(target, deadline, Idempotency::Safe, operation);
+    disclose(context, &id.class, &id.invocation, answer.await)
+}
+
+/// Applies [`Context::disclose`] to a host's answer about the call `id`, and to the problem in it.
+fn disclose(
+    context: &Context,
+    class: &ClassName,
+    id: &str,
+    answer: Result<Invocation>,
+) -> Result<Invocation> {
+    let disclosed = |error: ApiError| context.disclose(Some(class), error.invocation(id));
+    let mut invocation = answer.map_err(disclosed)?;
+    if let Some(problem) = invocation.problem.take() {
+        invocation.problem = Some(disclosed(problem.into()).problem().clone());
+    }
+    Ok(invocation)
 }
 
 /// A request for the present state of a call.
@@ -252,12 +267,13 @@ pub struct ResultDocument(Box<RawValue>);
 impl InvocationDocument {
     pub(crate) fn new(id: &AsyncInvocationId, invocation: &Invocation) -> Self {
         let invoked = invocation.invoked.as_ref();
+        let error = invocation.problem.clone().map(ApiError::from);
         Self {
             id: id.to_string(),
             state: invocation.state().as_str().to_owned(),
             version: invoked.and_then(|invoked| invoked.version),
             result: invoked.and_then(ResultDocument::new),
-            problem: invocation.problem.as_ref().and_then(problem_document),
+            problem: error.and_then(|error| error.invocation(&id.invocation).embedded_document()),
             attempts: Some(invocation.attempts).filter(|attempts| *attempts > 0),
             due_at_ms: invocation.next_attempt_ms,
             workflow: invocation.workflow.clone(),

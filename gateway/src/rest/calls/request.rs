@@ -245,6 +245,9 @@ impl InvocationRequest<'_> {
             code,
             start.elapsed(),
         );
-        result.map_err(|error| error.invocation(&self.id.invocation))
+        result.map_err(|error| {
+            let error = error.invocation(&self.id.invocation);
+            self.context.disclose(Some(self.address.class), error)
+        })
     }
 }

@@ -98,12 +98,8 @@ pub(crate) async fn serve(
         let _permit = context.state.limits.calls.take_for(&context.caller, 1)?;
         forward_whole(handler, request).await
     };
-    let result = match context.caller.visitor() {
-        Some(_) => result.map_err(ApiError::without_details),
-        None => result,
-    };
     let StreamedResponse { head, body } =
-        result.map_err(|error| error.invocation(&id.invocation))?;
+        result.map_err(|error| context.disclose(Some(&class), error.invocation(&id.invocation)))?;
     let mut response = to_response(head, &parts.method)?;
     if let Some(body) = body.filter(|_| allows_body(response.status())) {
         *response.body_mut() = body;

@@ -164,7 +164,7 @@ impl<'a> AssetLookup<'a> {
     pub(super) fn not_found(&self) -> Problem {
         let class = &self.request.class;
         let detail = format!("class {class} has no asset with this path, and no HTTP handler");
-        Problem::not_run(Code::NotFound, detail)
+        Problem::not_run(Code::NotFound, detail).public()
     }
 
     async fn respond(

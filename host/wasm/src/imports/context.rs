@@ -48,7 +48,7 @@ impl context::Host for StoreData {
     }
 
     fn reject(&mut self, message: String) -> wasmtime::Result<()> {
-        Err(Problem::new(Code::Invalid, message).into())
+        Err(Problem::new(Code::Invalid, message).public().into())
     }
 
     fn propagate(&mut self, error: String) -> wasmtime::Result<()> {

@@ -154,7 +154,7 @@ pub(crate) fn check_request(call: &CallContext, request_bytes: usize) -> Result<
     if request_bytes > bytes_max {
         let detail =
             format!("the request has {request_bytes} bytes; the limit of the class is {bytes_max}");
-        return Err(Problem::new(Code::PayloadTooLarge, detail));
+        return Err(Problem::new(Code::PayloadTooLarge, detail).public());
     }
     if call.deadline <= Instant::now() {
         return Err(Problem::new(

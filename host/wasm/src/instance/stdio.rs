@@ -74,7 +74,41 @@ pub fn log_failure(problem: &Problem, call: &CallContext, access: &dyn ObjectAcc
         | Code::PayloadTooLarge => &problem.detail,
         _ => return,
     };
-    guest_logger(call, access).store(LogStream::Host, text, &problem.backtrace);
+    let logger = guest_logger(call, access);
+    logger.store(LogStream::Host, text, &problem.backtrace);
+
+    // A method's own error and a refused request are answers, and no faults of the class.
+    if problem.kind() != Code::FunctionError && !problem.is_public {
+        log_fault(problem, &logger);
+    }
+}
+
+/// Writes a fault of a class to the log of the process, within the quota of the class.
+fn log_fault(problem: &Problem, logger: &GuestLogger) {
+    let LogSource {
+        class,
+        object,
+        method,
+        invocation,
+        ..
+    } = &*logger.source;
+    let bytes = problem.detail.len() + problem.backtrace.len() + object.len() + invocation.len();
+    if tracing::event_enabled!(target: "guest", tracing::Level::WARN)
+        && logger.context.admit_to_process_log(class, bytes)
+    {
+        tracing::warn!(
+            target: "guest",
+            class,
+            object,
+            method,
+            invocation,
+            trace_id = logger.context.span.trace_id(),
+            code = problem.kind().as_str(),
+            detail = problem.detail,
+            stack = Some(problem.backtrace.as_str()).filter(|stack| !stack.is_empty()),
+            "a call failed"
+        );
+    }
 }
 
 /// One output stream of one turn. Clones share it.

@@ -203,7 +203,8 @@ impl LoadedComponent {
         }
         let arguments = export
             .signature
-            .decode_arguments(&call.payload, call.form, memory)?;
+            .decode_arguments(&call.payload, call.form, memory)
+            .map_err(Problem::public)?;
         match arguments.as_slice() {
             [Val::List(items)] if export.bytes_to_bytes => {
                 let bytes = list_bytes(items).unwrap_or_default();

@@ -59,8 +59,9 @@ impl HttpRequest {
     /// # Errors
     /// `invalid` if its method, URI or headers are not valid HTTP.
     pub fn from_wire(wire: HandleHttp, response: Arc<ReceivedResponse>) -> Result<Self, Problem> {
-        let invalid =
-            |part: &str| Problem::new(Code::Invalid, format!("the request's {part} is invalid"));
+        let invalid = |part: &str| {
+            Problem::new(Code::Invalid, format!("the request's {part} is invalid")).public()
+        };
         let (scheme, scheme_name) = if wire.secure {
             (Scheme::Https, "https")
         } else {
@@ -320,6 +321,7 @@ fn no_handler(call: &CallContext) -> Problem {
         Code::NotFound,
         format!("class {} has no HTTP handler", call.class),
     )
+    .public()
     .hint(
         "give it one (`static fetch` in TypeScript, an ASGI application in Python, or the export \
          wasi:http/incoming-handler@0.2.0), or call a method with POST",

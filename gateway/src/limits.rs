@@ -5,6 +5,8 @@
 //! that a slow client occupies only its own. Those of a class apply when a request is forwarded to
 //! the cluster, because a body or a message can name the class.
 
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,9 +14,10 @@ use std::time::Duration;
 use governor::clock::Clock;
 use governor::{DefaultDirectRateLimiter, Quota};
 use oprc_telemetry::metrics::Counter;
-use oprc_types::access::KEY_CALLER_PREFIX;
+use oprc_types::access::{JWT_CALLER_PREFIX, KEY_CALLER_PREFIX};
 use oprc_types::limits::KIB;
 use oprc_types::rate_limits::RateLimits;
+use parking_lot::Mutex;
 use quick_cache::sync::Cache;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -28,6 +31,8 @@ const ADMIN_REQUESTS_MAX: usize = 256;
 /// Callers, and classes, whose use of their limits is remembered. Beyond that, those that were not
 /// used lately restart.
 const LIMITERS_MAX: usize = 10_000;
+/// Anyone may be able to get a JWT, so one subject can have only this fraction of the open streams.
+const SUBJECT_STREAMS_DIVISOR: usize = 10;
 const VISITOR_LIMITS_HINT: &str = "retry after the time in Retry-After; requests without a token are limited by \
     the settings public-rate and public-concurrency, and to half of the limits of their class";
 
@@ -39,8 +44,8 @@ pub(crate) type Permit = OwnedSemaphorePermit;
 pub(crate) enum Load {
     /// A call, or another operation on objects.
     Call,
-    /// An event stream or another long wait. Its handler takes a permit of [`Limits::streams`], and
-    /// keeps it with the stream.
+    /// An event stream or another long wait. Its handler calls [`Limits::admit_stream`], and keeps
+    /// the permit with the stream.
     Stream,
     /// A request that manages classes, keys or the cluster.
     Admin,
@@ -119,6 +124,7 @@ pub(crate) struct Limits {
     class_calls_max: u64,
     callers: Cache<String, Arc<Limiter>>,
     classes: Cache<String, Arc<Limiter>>,
+    subject_streams: Arc<SubjectStreams>,
 }
 
 /// One of the concurrent calls of a caller; empty if the caller has no limits. A handler that
@@ -126,6 +132,31 @@ pub(crate) struct Limits {
 #[derive(Clone)]
 pub(crate) struct CallerSlot {
     _permit: Option<Arc<Permit>>,
+}
+
+/// The number of open streams of each JWT subject that has some. Streams last for hours, so a cache
+/// like that of the limiters would forget them.
+type SubjectStreams = Mutex<HashMap<String, usize>>;
+
+/// Counts an open stream for the gateway and for its caller, until it is dropped.
+pub(crate) struct StreamPermit {
+    _permit: Permit,
+    subject: Option<(String, Arc<SubjectStreams>)>,
+}
+
+impl Drop for StreamPermit {
+    fn drop(&mut self) {
+        let Some((subject, streams)) = self.subject.take() else {
+            return;
+        };
+        let mut counts = streams.lock();
+        if let Entry::Occupied(mut count) = counts.entry(subject) {
+            *count.get_mut() -= 1;
+            if *count.get() == 0 {
+                count.remove();
+            }
+        }
+    }
 }
 
 /// An admitted request.
@@ -146,6 +177,7 @@ impl Limits {
             class_calls_max: config.concurrency_max as u64,
             callers: Cache::new(LIMITERS_MAX),
             classes: Cache::new(LIMITERS_MAX),
+            subject_streams: Arc::default(),
         }
     }
 
@@ -184,6 +216,34 @@ impl Limits {
             Load::Admin => self.admin_requests.take(1).map(Some),
             Load::Stream | Load::Probe => Ok(None),
         }
+    }
+
+    /// Admits a stream, a WebSocket or another long wait.
+    ///
+    /// # Errors
+    /// `overloaded`.
+    pub(crate) fn admit_stream(&self, caller: &Caller) -> Result<StreamPermit> {
+        let mut permit = StreamPermit {
+            _permit: self.streams.take(1)?,
+            subject: None,
+        };
+        let name = caller.name();
+        if !name.starts_with(JWT_CALLER_PREFIX) {
+            return Ok(permit);
+        }
+
+        let count_max = self.streams.units_max.div_ceil(SUBJECT_STREAMS_DIVISOR);
+        let mut counts = self.subject_streams.lock();
+        let count = counts.entry(name.to_owned()).or_default();
+        if *count >= count_max {
+            self.streams.rejected.increment();
+            let detail = format!("the subject of this JWT has {count_max} open streams");
+            let hint = "end some; a subject can have a tenth of the gateway's setting max-streams";
+            return Err(ApiError::overloaded(detail).hint(hint));
+        }
+        *count += 1;
+        permit.subject = Some((name.to_owned(), self.subject_streams.clone()));
+        Ok(permit)
     }
 
     /// Admits a call of `class`, which has the limits `rates`.

@@ -33,7 +33,7 @@ use super::replay::Replay;
 use super::subscription_request::SubscriptionRequest;
 use crate::context::Context;
 use crate::error::{ApiError, Result};
-use crate::limits::Permit;
+use crate::limits::StreamPermit;
 use crate::state::GatewayState;
 
 /// Subscribes to the events of an object, or of the class if `object` is `None`. Returns once the
@@ -56,7 +56,7 @@ pub(crate) async fn subscribe(
     if state.shutdown.is_cancelled() {
         return Err(closed(StreamEnd::Stopping));
     }
-    let permit = state.limits.streams.take(1)?;
+    let permit = state.limits.admit_stream(&context.caller)?;
     let content = request.content;
     let (lease, partitions) =
         open_hub(context, hubs, &view, &deployed, class, object, content).await?;
@@ -167,7 +167,7 @@ struct Subscriber {
     /// What precedes the items in the queue: the first item, or the rest of a replayed page.
     ready_items: VecDeque<Item>,
     earlier_output: Option<EarlierOutput>,
-    _permit: Permit,
+    _permit: StreamPermit,
 }
 
 impl Subscriber {

@@ -22,7 +22,7 @@ use crate::auth::Permission;
 use crate::context::Context;
 use crate::error::{ApiError, Result};
 use crate::http::Page;
-use crate::limits::{Load, Permit, RequestPermit};
+use crate::limits::{Load, RequestPermit, StreamPermit};
 use crate::rest::objects::{fields, listing};
 
 /// The messages of a listing.
@@ -135,7 +135,7 @@ struct Cursor {
     class: ClassName,
     /// The page to fetch next.
     page: Page,
-    _stream: Permit,
+    _stream: StreamPermit,
 }
 
 impl Cursor {
@@ -146,7 +146,7 @@ impl Cursor {
             context: context.clone(),
             class,
             page: page?,
-            _stream: context.state.limits.streams.take(1)?,
+            _stream: context.state.limits.admit_stream(&context.caller)?,
         })
     }
 

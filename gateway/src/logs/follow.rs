@@ -37,7 +37,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// # Errors
 /// `overloaded` if the gateway has its maximum of streams.
 pub(super) fn follow(context: Context, class: ClassName, mut read: ReadLogs) -> Result<Response> {
-    let permit = context.state.limits.streams.take(1)?;
+    let permit = context.state.limits.admit_stream(&context.caller)?;
     read.wait_ms = WAIT_MS;
     let end = wait_for_end(context.clone(), class.clone()).shared();
     let lines = appearing_hosts(&context).flat_map_unordered(None, move |node| {

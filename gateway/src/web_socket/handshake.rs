@@ -42,7 +42,8 @@ const BUFFER_BYTES: usize = 4 * KIB;
 )]
 pub(crate) async fn open(State(hubs): State<Arc<Hubs>>, handshake: Handshake) -> Result<Response> {
     // it occupies a connection like an event stream
-    let permit = handshake.client.context.state.limits.streams.take(1)?;
+    let context = &handshake.client.context;
+    let permit = context.state.limits.admit_stream(&context.caller)?;
     Ok(handshake.accept(|client, socket| async move {
         Session::new(client, hubs).run(socket).await;
         drop(permit);

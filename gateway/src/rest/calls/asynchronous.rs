@@ -133,7 +133,7 @@ pub(crate) async fn wait_until_finished(
         let _permit = context.admit_call(&id.class)?;
         return read_state(context, id, context.deadline.at, Instant::now()).await;
     }
-    let _permit = context.state.limits.streams.take(1)?;
+    let _permit = context.state.limits.admit_stream(&context.caller)?;
     let deadline = context
         .deadline
         .with_default_ms(wait.as_millis() as u64 + DEADLINE_MS_DEFAULT);

@@ -275,7 +275,7 @@ fn deployment_names_its_security_settings() {
         classes = []
         callers = ["B*"]
         atomic_callers = ["Bank"]
-        methods = []
+        methods = ["get"]
         functions = ["quote"]
         [class.config]
         LEVEL = "hidden"
@@ -301,7 +301,7 @@ fn deployment_names_its_security_settings() {
         serde_json::from_str::<Value>(&operation.details).unwrap(),
         json!({
             "http": origins, "classes": "(none)", "callers": ["B*"], "atomic_callers": ["Bank"], "config": ["LEVEL"],
-            "methods": "(none)", "functions": ["quote"], "triggers_with_values": ["A"], "sockets_without_read": true,
+            "methods": ["get"], "functions": ["quote"], "triggers_with_values": ["A"], "sockets_without_read": true,
         })
     );
 }

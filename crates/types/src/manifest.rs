@@ -13,7 +13,7 @@ use toml::de::{DeTable, DeValue};
 use crate::access::{ClassPattern, ClassPatterns};
 use crate::catalog::{
     ClassAccess, ClassLimits, ClassSettings, Colocation, ConfigEntry, ConfigValue, InstancePolicy,
-    McpTools, MethodNames, OwnGrid, StuckTurnPolicy, check_new_values, check_total,
+    McpTools, OwnGrid, StuckTurnPolicy, check_new_values, check_total,
 };
 use crate::egress::EgressPolicy;
 use crate::error::{Code, Problem};
@@ -157,9 +157,12 @@ struct AllowTable {
     classes: Option<Vec<String>>,
     callers: Option<Vec<String>>,
     atomic_callers: Option<Vec<String>>,
-    methods: Option<Vec<String>>,
+    #[serde(default)]
+    methods: Vec<String>,
     #[serde(default)]
     functions: Vec<String>,
+    #[serde(default)]
+    user_functions: Vec<String>,
     #[serde(default)]
     http: Vec<String>,
     #[serde(default)]
@@ -297,10 +300,6 @@ impl Manifest {
             reach: None,
             atomic_callers,
         };
-        let public_methods = match class.allow.methods {
-            Some(names) => Some(check_methods("allow.methods", names)?),
-            None => None,
-        };
         Ok(Self {
             name: class.name.as_deref().map(ClassName::parse).transpose()?,
             component: class.component,
@@ -311,8 +310,12 @@ impl Manifest {
                 deterministic: check_methods("deterministic", class.deterministic)?,
                 tasks: check_methods("tasks", class.tasks)?,
                 workflows: check_methods("workflows", class.workflows)?,
-                public_methods: public_methods.map(|names| MethodNames { names }),
+                public_methods: check_methods("allow.methods", class.allow.methods)?,
                 public_functions: check_methods("allow.functions", class.allow.functions)?,
+                user_functions: check_methods("allow.user_functions", class.allow.user_functions)?,
+                // only the component can declare these two
+                private_methods: Vec::new(),
+                has_authorize: false,
                 colocate: class
                     .colocate
                     .map_or(Colocation::None, |_| Colocation::Prefix)

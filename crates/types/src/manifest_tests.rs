@@ -97,6 +97,7 @@ fn each_method_list_is_limited() {
         "deterministic",
         "allow.methods",
         "allow.functions",
+        "allow.user_functions",
     ] {
         let text = |count: usize| {
             let names: Vec<_> = (0..count).map(|n| format!("\"m{n}\"")).collect();

@@ -40,6 +40,9 @@ impl McpTools {
             if settings.is_for_sockets(name) {
                 return unfit("clients cannot call the methods of [class.socket]; list another");
             }
+            if settings.is_private(name) {
+                return unfit("clients cannot call a private method; list another");
+            }
             if settings.tasks.contains(name) {
                 return unfit("clients cannot start a task; list a workflow that runs it");
             }

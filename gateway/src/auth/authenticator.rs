@@ -19,7 +19,7 @@ use tokio::time::sleep;
 
 use super::caller::{Caller, Principal};
 use super::errors::{
-    jwt_rejected, keys_not_loaded, malformed, no_scopes, not_public, unauthenticated, unconfirmed,
+    jwt_rejected, keys_not_loaded, malformed, not_public, unauthenticated, unconfirmed,
 };
 use super::jwt::{IssuerKeysError, JwtVerifier};
 use super::permission::Permission;
@@ -108,8 +108,7 @@ impl Authenticator {
     /// Identifies the sender of a request.
     ///
     /// # Errors
-    /// As [`Self::authenticate_token`]; `denied` for a JWT without scopes, which is meant for
-    /// another service of the issuer.
+    /// As [`Self::authenticate_token`].
     pub(crate) async fn authenticate(
         &self,
         headers: &HeaderMap,
@@ -123,9 +122,6 @@ impl Authenticator {
         let token = Box::pin(jwt.verify_or_refresh(text))
             .await
             .map_err(|rejection| jwt_rejected(&rejection))?;
-        if token.scopes().is_empty() {
-            return Err(no_scopes());
-        }
         Ok(Caller {
             scopes: token.scopes().clone(),
             principal: Some(Principal::Jwt(token)),
@@ -160,7 +156,11 @@ impl Authenticator {
     /// a rejected one, which can be valid later or under another scheme.
     fn is_own(&self, value: &HeaderValue) -> bool {
         let text = String::from_utf8_lossy(value.as_bytes());
-        let is_own_jwt = |word: &str| self.jwt.as_ref().is_some_and(|jwt| jwt.claims_scopes(word));
+        let is_own_jwt = |word: &str| {
+            self.jwt
+                .as_ref()
+                .is_some_and(|jwt| jwt.is_addressed_here(word))
+        };
         has_api_key(value) || text.split_whitespace().any(is_own_jwt)
     }
 

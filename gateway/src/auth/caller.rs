@@ -2,10 +2,13 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use oprc_types::access::{Action, KEY_CALLER_PREFIX, ROOT_KEY, Scopes, Token};
+use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Execution};
-use oprc_types::id::ClassName;
+use oprc_types::id::{ClassName, MethodName};
 use oprc_types::rate_limits::RateLimits;
+use oprc_types::wire::Admission;
 
 use super::jwt::VerifiedToken;
 use super::permission::Permission;
@@ -74,6 +77,14 @@ impl Caller {
         }
     }
 
+    /// The claims of the caller's JWT, as a JSON object; empty without a JWT.
+    pub(crate) fn claims(&self) -> Bytes {
+        match &self.principal {
+            Some(Principal::Jwt(token)) => token.claims().clone(),
+            _ => Bytes::new(),
+        }
+    }
+
     /// The public part of the caller's token, if the catalog has its key.
     pub(crate) fn token_id(&self) -> Option<u64> {
         match &self.principal {
@@ -119,11 +130,50 @@ impl Caller {
         allows(Action::Read) || allows(Action::Deploy)
     }
 
-    /// Returns whether the caller is bound by the rules in the code of `class`: it can neither
-    /// write its objects nor replace it.
+    /// Returns whether the caller is bound by the rules in the code of `class`: it is an end user,
+    /// or can neither write its objects nor replace it.
     pub(crate) fn is_outside_caller(&self, class: &ClassName) -> bool {
         let allows = |action| self.scopes.allow(action, Some(class));
-        !allows(Action::Invoke) && !allows(Action::Deploy)
+        !allows(Action::Invoke) && (!allows(Action::Deploy) || self.is_user(class))
+    }
+
+    /// Returns whether the caller is an end user of `class`: it has a JWT without the scope `call`.
+    pub(crate) fn is_user(&self, class: &ClassName) -> bool {
+        matches!(self.principal, Some(Principal::Jwt(_)))
+            && !self.scopes.allow(Action::Call, Some(class))
+    }
+
+    /// Returns what tells a host whether to ask the `authorize` of `class` for this caller.
+    pub(crate) fn admission(&self, class: &ClassName) -> Admission {
+        if self.is_user(class) {
+            Admission::User
+        } else if self.is_outside_caller(class) {
+            Admission::Client
+        } else {
+            Admission::Trusted
+        }
+    }
+
+    /// Returns whether the caller needs the consent of `authorize` in this version of a class.
+    pub(crate) fn needs_authorization(&self, class: &Class) -> bool {
+        let name = ClassName::parse(&class.name).ok();
+        name.is_none_or(|name| self.admission(&name).is_asked(class.settings.has_authorize))
+    }
+
+    /// Returns whether the caller's scopes and the marks of `class` allow a call of the method or
+    /// function with this exported name. `authorize` can still refuse it.
+    pub(crate) fn may_call(&self, class: &Class, method: &MethodName, is_function: bool) -> bool {
+        let Ok(name) = ClassName::parse(&class.name) else {
+            return false;
+        };
+        let settings = &class.settings;
+        let method = method.as_str();
+        let is_open = match self.admission(&name) {
+            Admission::Trusted => !settings.is_for_sockets(method) && !settings.is_private(method),
+            Admission::Client => settings.is_public(method, is_function),
+            Admission::User => settings.is_open_to_users(method, is_function),
+        };
+        is_open && self.check(Permission::InClass(Action::Call, &name)).is_ok()
     }
 
     /// Returns whether the caller can at most call `class`; without one, any class.
@@ -148,6 +198,7 @@ impl Caller {
             Permission::AnyInClass(class) if !self.scopes.allow_any_action(class) => {
                 Err(self.missing_scope(&format!("read:{class}")))
             }
+            Permission::InClass(Action::Call, class) if self.is_user(class) => Ok(()),
             Permission::InClass(action, class) if !self.scopes.allow(action, Some(class)) => {
                 Err(self.missing_scope(&format!("{action}:{class}")))
             }

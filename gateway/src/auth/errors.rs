@@ -48,12 +48,6 @@ pub(super) fn jwt_rejected(rejection: &JwtRejection) -> ApiError {
         .execution(Execution::NotRun)
 }
 
-pub(super) fn no_scopes() -> ApiError {
-    ApiError::new(Code::Denied, "the token has no scope of oprc")
-        .hint("use a token with a scope such as call:CLASS, or check --jwt-scopes-claim and --jwt-scope-prefix of the gateway")
-        .execution(Execution::NotRun)
-}
-
 /// The gateway has just started and cannot decide yet.
 pub(super) fn keys_not_loaded(keys: &str) -> ApiError {
     ApiError::new(

@@ -8,7 +8,8 @@ use oprc_types::id::ClassName;
 pub(crate) enum Permission<'r> {
     /// Permission for any action in the class.
     AnyInClass(&'r ClassName),
-    /// Permission for this action in the class.
+    /// Permission for this action in the class. Every end user has [`Action::Call`]: the marks of
+    /// the class and its `authorize` then decide what the user reaches.
     InClass(Action, &'r ClassName),
     /// Permission for this action in all classes.
     Everywhere(Action),

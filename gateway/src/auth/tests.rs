@@ -103,7 +103,7 @@ async fn visit(authenticator: &Authenticator, credentials: &str) -> Result<Calle
 async fn jwt_for_another_service_makes_a_visitor_while_the_path_is_public() {
     let issuer = TestIssuer::new("a", Algorithm::EdDSA);
     let (authenticator, _folder) = with_issuer(&issuer);
-    for claim in ["iss", "aud", "scope"] {
+    for claim in ["iss", "aud"] {
         let token = issuer.sign(&valid_claims(&[(claim, json!("other"))]));
         let visitor = visit(&authenticator, &format!("Bearer {token}"))
             .await
@@ -176,8 +176,9 @@ async fn jwt_is_accepted_besides_api_keys() {
         .unwrap();
     assert_eq!(operator.name(), "key:root");
     let token = issuer.sign(&valid_claims(&[("scope", json!("openid"))]));
-    let without_scopes = authenticate(&authenticator, &token, &view).await;
-    assert_eq!(without_scopes.err().unwrap().problem().kind(), Code::Denied);
+    let without_scopes = authenticate(&authenticator, &token, &view).await.unwrap();
+    let class = "Board".parse().unwrap();
+    assert!(without_scopes.is_user(&class) && !without_scopes.can_see(&class));
 }
 
 #[tokio::test]
@@ -194,6 +195,7 @@ async fn every_invalid_jwt_gets_the_same_response() {
         issuer.sign(&valid_claims(&[("aud", json!("x"))])),
         TestIssuer::new("b", Algorithm::ES256).sign(&valid_claims(&[])),
         format!("{valid}AAAA"),
+        issuer.sign(&valid_claims(&[("sub", json!("key:root"))])),
         "a.b.c".to_owned(),
     ] {
         assert_eq!(error(&authenticator, &invalid).await, expected, "{invalid}");

@@ -146,9 +146,9 @@ impl ServerHandler for ClassServer {
             .map_err(protocol_error)?;
         let class = self.class.clone();
         let mcp = self.mcp.clone();
-        let is_outside_caller = self.context.caller.is_outside_caller(&self.name);
+        let caller = self.context.caller.clone();
         // This costs as much as the OpenAPI document of the class, and so counts in the same limit.
-        let listed = spawn_blocking(move || tools(&class, &mcp, is_outside_caller)).await;
+        let listed = spawn_blocking(move || tools(&class, &mcp, &caller)).await;
         drop(permit);
         let listed = listed.map_err(|error| ErrorData::internal_error(error.to_string(), None))?;
         Ok(ListToolsResult::with_all_items(listed))

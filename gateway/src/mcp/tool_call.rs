@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use oprc_types::access::user_id;
 use oprc_types::catalog::{CallTarget, Class, McpObject, Method, MethodKind};
 use oprc_types::error::Code;
 use oprc_types::id::{ClassName, MethodName, ObjectId};
@@ -95,7 +96,7 @@ impl ToolCall<'_> {
     fn take_object(&self, arguments: &mut JsonObject) -> Result<ObjectId> {
         let id = match (self.target, self.context.caller.name()) {
             (McpObject::Caller, "") => ANONYMOUS_OBJECT.to_owned(),
-            (McpObject::Caller, name) => name.to_owned(),
+            (McpObject::Caller, name) => user_id(name).into_owned(),
             (McpObject::Argument, _) => {
                 take_text(arguments, OBJECT_ARGUMENT)?.ok_or_else(|| {
                     ApiError::invalid(format!("the argument {OBJECT_ARGUMENT} is missing"))

@@ -3,27 +3,25 @@
 use std::sync::Arc;
 
 use oprc_types::catalog::{Class, McpObject, McpTools, Method, MethodKind};
+use oprc_types::id::MethodName;
 use oprc_types::mcp::{KEY_ARGUMENT, OBJECT_ARGUMENT};
 use oprc_types::schema::{JsonType, MethodSchema, Schema};
 use rmcp::model::{Tool, ToolAnnotations, object};
 use serde_json::{Value, json};
 
 use super::tool_schema::tool_schema;
+use crate::auth::Caller;
 
 const KEY_DESCRIPTION: &str = "Makes the call safe to repeat: calls with the same key and arguments take effect once, and return the \
     same result. Choose a new unique text without spaces for each action, and send it again if you retry that action.";
 
-/// The tools of a class. An outside caller gets only those that it may call.
-pub(super) fn tools(class: &Class, mcp: &McpTools, is_outside_caller: bool) -> Vec<Tool> {
-    let public = class
-        .settings
-        .public_methods
-        .as_ref()
-        .filter(|_| is_outside_caller);
+/// The tools of a class that `caller` may call.
+pub(super) fn tools(class: &Class, mcp: &McpTools, caller: &Caller) -> Vec<Tool> {
+    let may_call = |name: MethodName| caller.may_call(class, &name, false);
     let names = mcp
         .tools
         .iter()
-        .filter(|name| public.is_none_or(|public| public.names.contains(name)));
+        .filter(|name| MethodName::parse(name).is_ok_and(may_call));
     let methods = names.filter_map(|name| class.method_like(name));
     methods
         .map(|method| tool(class, mcp.object(), method))

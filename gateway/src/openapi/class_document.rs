@@ -61,7 +61,7 @@ pub(super) fn class_document(gateway: &Value, class: &Class) -> Value {
         add(METHOD_ROUTE, "post", "invoke", None);
         add(FUNCTION_ROUTE, "post", "call", None);
     }
-    for method in &class.methods {
+    for method in class.described_methods() {
         let kind = class.settings.kind_of(&method.name);
         if kind == MethodKind::Task {
             continue;

@@ -42,7 +42,7 @@ pub(super) fn response_header(name: &str) -> Value {
     let description = match name {
         "Allow" => "The methods that the resource supports.",
         "WWW-Authenticate" => "The request needs a bearer token.",
-        "Cache-Control" => "Forbids caches to store the response.",
+        "Cache-Control" => "Forbids caches to store the response, or to reuse it unchecked.",
         "Content-Security-Policy" => "Puts the page into a sandbox.",
         "ETag" => "The version of the object, or the content of a result.",
         "Idempotency-Replayed" => {

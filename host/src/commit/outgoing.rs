@@ -39,7 +39,7 @@ pub(super) fn outgoing(
     message.from_class = snapshot.class.to_string();
     message.from_object = snapshot.object.to_string();
 
-    let reply_to = |reply| reply_address(catalog, snapshot, reply).map(Box::new);
+    let reply_to = |reply| reply_address(catalog, sender, snapshot, reply).map(Box::new);
     let kind = match purpose {
         Purpose::Send => call,
         Purpose::Request(reply) => {
@@ -86,6 +86,7 @@ pub(super) fn outgoing(
 
 fn reply_address(
     catalog: &CatalogView,
+    sender: &Class,
     snapshot: &TurnSnapshot,
     reply: ReplyTo,
 ) -> Result<ReplyAddress, Problem> {
@@ -116,6 +117,14 @@ fn reply_address(
             if class.is_some_and(|class| !class.generic && class.method_like(&method).is_none()) {
                 let detail = format!("class {name} has no method `{method}` for the reply");
                 return Err(Problem::new(Code::Invalid, detail));
+            }
+            if sender.settings.is_public(&method, false) || sender.settings.is_public(&method, true)
+            {
+                let detail = format!(
+                    "the reply method `{method}` is public, so a client could forge the reply"
+                );
+                let hint = "remove its mark or its entry in [class.allow], or name another method";
+                return Err(Problem::new(Code::Invalid, detail).hint(hint));
             }
             Ok(ReplyAddress {
                 partition,

@@ -6,7 +6,7 @@ use oprc_odgm::ReadyKey;
 use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, MethodName, ObjectId, PartitionId};
-use oprc_types::wire::{Invoke, Transaction, TurnAge};
+use oprc_types::wire::{Admission, Invoke, Transaction, TurnAge};
 use oprc_wasm::CallContext;
 use oprc_wasm::journal::Journal;
 use prost::Message as _;
@@ -110,6 +110,10 @@ impl LockRecord {
     ) -> Self {
         // The chain names a caller that waits.
         let sending_class = call.calling_class.clone().filter(|_| call.chain.is_empty());
+        // A replay repeats `authorize`, unless an operator has given it code without one.
+        let admission = call
+            .authorization
+            .map_or(Admission::Trusted, |_| Admission::Client);
         let invoke = Invoke {
             class: call.class.shared(),
             object: Some(object.shared()),
@@ -119,6 +123,8 @@ impl LockRecord {
             result_form: call.accept as i32,
             invocation: call.invocation.clone(),
             caller: call.caller.clone(),
+            claims: call.claims.clone(),
+            admission: admission as i32,
             headers: call.headers.clone(),
             keyed: call.keyed,
             chain: call.chain.clone(),

@@ -290,6 +290,7 @@ async fn lock(
         let call = Invoke {
             payload: Bytes::new(),
             headers: Vec::new(),
+            claims: Bytes::new(),
             ..call.invoke.clone()
         };
         let changes = BufferedChanges::default();

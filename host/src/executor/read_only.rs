@@ -16,7 +16,7 @@ use crate::turn::request::{MethodCall, TurnRequest, TurnSource};
 use crate::turn::snapshot::TurnSnapshot;
 
 /// Runs a method that the manifest lists as read-only: beside the mailbox, on the committed state
-/// of one moment.
+/// of one moment. A call that only asks `authorize` runs in the same way.
 ///
 /// # Errors
 /// `suspended`, `not-leader`, `no-quorum`, `unavailable`, and what the method fails with.
@@ -26,6 +26,11 @@ pub(crate) async fn run_read_only(
     object: &ObjectId,
     call: &MethodCall<'_>,
 ) -> Result<Invoked, Problem> {
+    let only_authorizes = call.invoke.only_authorize;
+    if only_authorizes && call.authorization(&class.class.settings).is_none() {
+        return Ok(Invoked::default());
+    }
+
     let (mut snapshot, mut permission) = read_snapshot(turns, class, object, call).await?;
     if snapshot.is_outdated(&class.class)? {
         Box::pin(upgrade_if_writable(turns, snapshot, call)).await?;
@@ -39,7 +44,7 @@ pub(crate) async fn run_read_only(
     let source = TurnSource::Caller;
     let context = call_context(class, &MethodCall { source, ..*call });
     let (result, run) = guests.attempt(class, call, context, run, |_| false).await;
-    if run.has_initialized && result.is_ok() {
+    if run.has_initialized && result.is_ok() && !only_authorizes {
         drop(run);
         return Box::pin(run_as_turn(turns, class, object, call)).await;
     }
@@ -64,7 +69,13 @@ async fn read_snapshot(
     call.check_allowed(&location.catalog(), &class.name, Some(object))?;
 
     let replica = &location.partition;
-    let consistency = call.invoke.consistency();
+    let consistency = match call.invoke.consistency() {
+        // A stale replica could admit a caller whose access has ended.
+        Consistency::Stale if call.authorization(&class.class.settings).is_some() => {
+            Consistency::Lease
+        }
+        asked => asked,
+    };
     let permission =
         confirm_object_read(replica, location.class, object, consistency, call.deadline).await?;
     let reader = location.partition.object_snapshot(location.class, object)?;

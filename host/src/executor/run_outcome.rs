@@ -186,6 +186,19 @@ impl RunOutcome {
         })
     }
 
+    /// The outcome of a run that has ended before `authorize` agreed. It commits nothing, so such a
+    /// caller can neither store an outcome nor fire a trigger. The problem can depend on the state,
+    /// so it passes the output gate like any reply.
+    pub(super) fn of_unadmitted(run: MethodAccess, problem: Problem) -> Self {
+        Self::of_transaction(CompletedRun {
+            snapshot: run.snapshot,
+            reply: Err(problem),
+            write_set: None,
+            mode: run.external.mode,
+            lease: None,
+        })
+    }
+
     /// The outcome of a failed run of a durable turn, unless the failure ends that turn.
     fn of_interruption(
         problem: &Problem,

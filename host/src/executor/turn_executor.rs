@@ -477,13 +477,19 @@ impl TurnExecutor {
         mode: RunMode,
     ) -> RunOutcome {
         let context = call_context(class, call).replay_if(mode.state().is_replay());
+        let can_be_refused = context.authorization.is_some() && !context.is_replay;
         let run = MethodAccess::new(self.guests.objects.clone(), snapshot, mode, call.is_read());
         let is_locked = |run: &MethodAccess| run.external.mode.state().lock().is_some();
         let (result, run) = self
             .guests
             .attempt(class, call, context, run, is_locked)
             .await;
-        let outcome = RunOutcome::of_method(class, request, call, run, result);
+        let outcome = match result {
+            Err(problem) if can_be_refused && !run.is_admitted() => {
+                RunOutcome::of_unadmitted(run, problem)
+            }
+            result => RunOutcome::of_method(class, request, call, run, result),
+        };
         if request.is_message() {
             failpoint("before-commit");
         }

@@ -4,10 +4,10 @@
 use bytes::Bytes;
 use oprc_odgm::{MessageKind, Progress, StoredResult};
 use oprc_telemetry::failpoint::failpoint;
-use oprc_types::catalog::ClassLimits;
+use oprc_types::catalog::{ClassLimits, MethodKind};
 use oprc_types::error::{Code, Problem};
 use oprc_types::limits::{MEMORY_MIB, WORKFLOW_EXTRA_MEMORY_MIB, WORKFLOW_STEPS_MAX};
-use oprc_wasm::{CallContext, CallOutput, Callee};
+use oprc_wasm::{Authorization, CallContext, CallOutput, Callee};
 
 use super::run_outcome::{CompletedRun, RunOutcome};
 use crate::changes::buffered_changes::BufferedChanges;
@@ -42,8 +42,25 @@ pub(super) async fn run_workflow(
         Err(problem) => return RunOutcome::of_write(request, snapshot, Err(problem)),
     };
 
-    let context = guest_context(class, call, &replay);
+    let mut context = guest_context(class, call, &replay);
     let mut run = MethodAccess::new(guests.objects.clone(), snapshot, RunMode::Plain, false);
+    // Later turns replay the workflow without `authorize`. So that gets an instance of its own, and
+    // leaves nothing in the memory of the first turn.
+    if let Some(asked) = context.authorization.take() {
+        let question = CallContext {
+            kind: MethodKind::Plain,
+            authorization: Some(Authorization {
+                runs_method: false,
+                ..asked
+            }),
+            ..call_context(class, call)
+        };
+        run = match guests.attempt(class, call, question, run, |_| false).await {
+            (Ok(_), run) => run,
+            (Err(problem), run) => return RunOutcome::of_unadmitted(run, problem),
+        };
+    }
+
     let mut result = Ok(CallOutput::NONE);
     if !run.workflow.insert(Box::new(replay)).is_over() {
         (result, run) = guests.call(class, context, run).await;

@@ -78,6 +78,15 @@ impl RunMode {
     }
 }
 
+/// How far a run has come with the class's `authorize`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum AuthorizationState {
+    NotAsked,
+    /// `authorize` runs, or the run has ended in it.
+    Asking,
+    Admitted,
+}
+
 /// The way of one run to everything outside its own object. In its methods, `own` is that object,
 /// and `None` for a function.
 pub(crate) struct ExternalAccess {
@@ -85,6 +94,7 @@ pub(crate) struct ExternalAccess {
     pub(crate) mode: RunMode,
     /// The run is one of a read-only method.
     pub(super) reads_only: bool,
+    pub(super) authorization: AuthorizationState,
     /// When the task has begun, if the run is not its first attempt.
     pub(super) retried_since_ms: Option<u64>,
     calls: u64,
@@ -103,6 +113,7 @@ impl ExternalAccess {
             client,
             mode,
             reads_only,
+            authorization: AuthorizationState::NotAsked,
             retried_since_ms: None,
             calls: 0,
             function_calls: FunctionCalls::default(),
@@ -145,12 +156,14 @@ impl ExternalAccess {
         until: Instant,
     ) -> BoxFuture<'static, Result<CallOutcome, Problem>> {
         let client = self.client.clone();
-        let scope = self.mode.scope().cloned();
+        // `authorize` reads outside the transaction, so that a refused caller locks no object.
+        let is_authorizing = self.authorization == AuthorizationState::Asking;
+        let scope = self.mode.scope().filter(|_| !is_authorizing).cloned();
         let is_function = own.is_none() && scope.is_none();
         let from = CallingRun {
             call,
             object: own.map(|own| &own.object),
-            reads_only: self.reads_only,
+            reads_only: self.reads_only || is_authorizing,
             is_atomic: scope.is_some(),
             number: if is_function { 0 } else { self.calls },
         };

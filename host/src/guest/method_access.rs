@@ -17,7 +17,7 @@ use oprc_wasm::{
 };
 use tokio::time::Instant;
 
-use super::external_access::{ExternalAccess, RunMode};
+use super::external_access::{AuthorizationState, ExternalAccess, RunMode};
 use crate::changes::buffered_changes::{BufferedChanges, FieldExpirations};
 use crate::changes::write_buffer::{Lookup, WriteBuffer};
 use crate::durable::state_machine::LazyTurn;
@@ -65,6 +65,11 @@ impl MethodAccess {
         }
     }
 
+    /// Whether `authorize` was asked, and has agreed.
+    pub(crate) fn is_admitted(&self) -> bool {
+        self.external.authorization == AuthorizationState::Admitted
+    }
+
     /// Keeps the initial values that the run has used, because it now creates the object.
     fn adopt_tentative(&mut self) {
         if let Some(fields) = self.tentative.take() {
@@ -81,6 +86,11 @@ impl MethodAccess {
 
     /// Checks that the run may change `subject`, which is a key, a topic or a method.
     fn check_writable(&mut self, operation: &str, subject: &str) -> Result<(), Problem> {
+        if self.external.authorization == AuthorizationState::Asking {
+            let detail =
+                format!("{operation} in `authorize`, which may only read; do it in the method");
+            return Err(Problem::new(Code::Invalid, detail));
+        }
         if let Some(workflow) = self.workflow.as_mut().filter(|_| !self.is_upgrading) {
             workflow.note_change(&|| format!("{operation}({subject})"));
         }
@@ -112,6 +122,14 @@ impl ObjectAccess for MethodAccess {
 
     fn set_upgrading(&mut self, is_upgrading: bool) {
         self.is_upgrading = is_upgrading;
+    }
+
+    fn begin_authorization(&mut self) {
+        self.external.authorization = AuthorizationState::Asking;
+    }
+
+    fn admit(&mut self) {
+        self.external.authorization = AuthorizationState::Admitted;
     }
 
     fn get(&mut self, key: &FieldKey) -> Result<Option<Bytes>, Problem> {
@@ -297,6 +315,7 @@ impl ObjectAccess for MethodAccess {
         self.has_initialized = false;
         self.tentative = None;
         self.is_upgrading = false;
+        self.external.authorization = AuthorizationState::NotAsked;
         if let RunMode::Durable(turn) = &mut self.external.mode {
             turn.restart();
         }

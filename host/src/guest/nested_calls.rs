@@ -196,6 +196,7 @@ impl CallingRun<'_> {
             result_form: PayloadForm::Raw as i32,
             invocation: self.invocation(),
             caller: self.call.caller.clone(),
+            claims: self.call.claims.clone(),
             headers,
             readonly: Some(readonly),
             revision: class.revision,

@@ -50,7 +50,9 @@ impl GuestRunner {
         context: CallContext,
         access: A,
     ) -> (Result<CallOutput, Problem>, A) {
-        if let Err(problem) = check_kind(class, context.method.as_str(), context.kind) {
+        if !context.only_authorizes()
+            && let Err(problem) = check_kind(class, context.method.as_str(), context.kind)
+        {
             return (Err(problem), access);
         }
         let component = Arc::clone(&class.component);
@@ -185,6 +187,8 @@ pub(crate) fn call_context(class: &LoadedClass, call: &MethodCall<'_>) -> CallCo
         invocation: invoke.invocation.clone(),
         run_id: None,
         caller: invoke.caller.clone(),
+        claims: invoke.claims.clone(),
+        authorization: call.authorization(&class.class.settings),
         headers: invoke.headers.clone(),
         limits: class.class.settings.limits,
         deadline: call.deadline,

@@ -234,7 +234,7 @@ fn is_from_outside(turns: &TurnExecutor, message: &Message, receiver: &Class) ->
         // cluster that has no teams.
         let settings = &receiver.settings;
         let team = settings.team_classes();
-        return team.map_or(settings.public_methods.is_some(), |classes| {
+        return team.map_or(!settings.public_methods.is_empty(), |classes| {
             !classes.contain(from)
         });
     };
@@ -409,16 +409,7 @@ async fn run_invocation(
     drop(catalog);
     let limits = loaded.class.settings.limits;
     let method = MethodName::parse(&message.method)?;
-    let invoke = Invoke {
-        result_form: invocation.accept,
-        keyed: true,
-        class_id: invocation.class,
-        caller: invocation.caller.clone(),
-        headers: invocation.headers.clone(),
-        is_from_outside: invocation.is_from_outside
-            && message.kind() != MessageKind::ResumedWorkflow,
-        ..call_of(message, id.clone())
-    };
+    let invoke = call_of_invocation(message, invocation);
     let deadline = attempt_deadline(&limits);
     let source = TurnSource::of_message(ready);
     let call = MethodCall {
@@ -500,6 +491,25 @@ async fn until_decided(
         }
         changed.await;
     }
+}
+
+/// The call of an asynchronous invocation, with its caller.
+fn call_of_invocation(message: &Message, invocation: &AsyncInvocation) -> Invoke {
+    let mut invoke = Invoke {
+        result_form: invocation.accept,
+        keyed: true,
+        class_id: invocation.class,
+        caller: invocation.caller.clone(),
+        claims: invocation.claims.clone(),
+        headers: invocation.headers.clone(),
+        ..call_of(message, invocation.invocation.clone())
+    };
+    // A workflow that has begun runs to its end, whatever its caller may do by then.
+    if message.kind() != MessageKind::ResumedWorkflow {
+        invoke.is_from_outside = invocation.is_from_outside;
+        invoke.admission = invocation.admission;
+    }
+    invoke
 }
 
 /// What the calls of messages and of asynchronous invocations have in common.

@@ -14,8 +14,8 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ClassName, MethodName, ObjectId};
 use oprc_types::limits::{PENDING_ASYNC_BYTES_MAX, PENDING_ASYNC_CALLS_MAX};
 use oprc_types::wire::{
-    Consistency, FINGERPRINT_BYTES, Invocation, InvocationState, Invoke, JobKind, ReadInvocation,
-    Submit,
+    Admission, Consistency, FINGERPRINT_BYTES, Invocation, InvocationState, Invoke, JobKind,
+    ReadInvocation, Submit,
 };
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -23,10 +23,11 @@ use tokio_util::sync::CancellationToken;
 use super::checks::known_class;
 use crate::commit::deletion::being_deleted;
 use crate::components::class_registry::{LoadedClass, find_class};
-use crate::executor::TurnExecutor;
+use crate::executor::{TurnExecutor, run_read_only};
 use crate::guest::runner::check_kind;
 use crate::invocations::{InvocationKey, RunningInvocations, cancelled};
 use crate::turn::idempotency::{IdempotencyKey, TurnOutcome, client_retention_ms, key_mismatch};
+use crate::turn::request::{MethodCall, TurnSource};
 
 /// The `Retry-After` of an invocation that a full queue rejects.
 const RETRY_AFTER_MS: u64 = 1_000;
@@ -38,7 +39,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// `not-found` for class or method, `payload-too-large`, `idempotency-mismatch`, `suspended`,
-/// `overloaded`, `disk-full`, `not-leader`, `no-quorum`; `conflict` if the object is being deleted.
+/// `denied`, `overloaded`, `disk-full`, `not-leader`, `no-quorum`; `conflict` if the object is
+/// being deleted.
 pub(crate) async fn submit(
     turns: &TurnExecutor,
     running: &RunningInvocations,
@@ -73,6 +75,16 @@ pub(crate) async fn submit(
     // A call of a quarantined method is refused now. It would wait at the head of its queue, and
     // block the calls of other clients and methods.
     turns.locator.catalog().check_method(&class, &method)?;
+    if let Some(object) = &object
+        && invoke.admission() != Admission::Trusted
+        && let Err(problem) = Box::pin(authorize(
+            turns, &loaded, object, &method, &invoke, deadline,
+        ))
+        .await
+    {
+        // A concurrent request for the same call can have run it, and so have changed the answer.
+        return earlier()?.ok_or(problem);
+    }
     let id = &location.key.object;
     if !loaded.class.settings.workflows.is_empty()
         && partition
@@ -98,6 +110,29 @@ pub(crate) async fn submit(
         EnqueueResult::Duplicate => Ok(earlier()?.unwrap_or_else(accepted)),
         EnqueueResult::Conflict => Err(key_mismatch(&invoke.invocation)),
     }
+}
+
+/// Asks `authorize` before an invocation is stored, so that a refused caller fills no queue. The
+/// run of the invocation asks again, on the state that it finds.
+async fn authorize(
+    turns: &TurnExecutor,
+    class: &LoadedClass,
+    object: &ObjectId,
+    method: &MethodName,
+    invoke: &Invoke,
+    deadline: Instant,
+) -> Result<(), Problem> {
+    let question = Invoke {
+        only_authorize: true,
+        ..invoke.clone()
+    };
+    let call = MethodCall {
+        method,
+        invoke: &question,
+        source: TurnSource::Caller,
+        deadline,
+    };
+    run_read_only(turns, class, object, &call).await.map(drop)
 }
 
 /// Rejects an invocation that could only fail later.
@@ -127,6 +162,8 @@ fn message(invoke: &Invoke, key: &IdempotencyKey<'_>, class: ClassId) -> Message
         caller: invoke.caller.clone(),
         headers: invoke.headers.clone(),
         is_from_outside: invoke.is_from_outside,
+        claims: invoke.claims.clone(),
+        admission: invoke.admission,
     };
     let object = invoke.object.as_deref().unwrap_or("").to_owned();
     Message {

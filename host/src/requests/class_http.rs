@@ -144,6 +144,7 @@ fn context(
         result_form: PayloadForm::Raw as i32,
         invocation: request.invocation.as_str().into(),
         caller: request.caller.clone(),
+        claims: request.claims.clone(),
         headers: request.context_headers.clone(),
         ..Invoke::default()
     };

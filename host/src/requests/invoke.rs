@@ -100,9 +100,12 @@ async fn run(
         .await?;
     check_class(invoke.class_id, class.class.id)?;
     let Some(object) = object else {
+        if invoke.only_authorize {
+            return Ok(Invoked::default()); // a function has no object that could refuse it
+        }
         return run_function(&turns.guests, &class, &call).await;
     };
-    let readonly = class.is_readonly(method);
+    let readonly = invoke.only_authorize || class.is_readonly(method);
     call.check_readonly(readonly)?;
     if readonly {
         return run_read_only(turns, &class, object, &call).await;

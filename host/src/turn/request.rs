@@ -6,11 +6,13 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 
 use oprc_odgm::{Message, MessageKind, ReadyKey, ReadyMessage};
+use oprc_types::access::CONNECT_METHOD;
 use oprc_types::catalog::{CatalogView, ClassSettings, MethodKind};
 use oprc_types::clock::now_ms;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ClassName, FieldKey, MethodName, ObjectId};
-use oprc_types::wire::{Consistency, Invoke, PayloadForm, TurnAge, WriteObject};
+use oprc_types::wire::{Admission, Consistency, Invoke, PayloadForm, TurnAge, WriteObject};
+use oprc_wasm::Authorization;
 use oprc_wasm::value::is_json;
 use tokio::time::Instant;
 
@@ -111,6 +113,26 @@ impl MethodCall<'_> {
         }
     }
 
+    /// How the call of a method asks `authorize`, in the version with these `settings`. A user's
+    /// call asks even if that has none, and is then refused.
+    pub(crate) fn authorization(&self, settings: &ClassSettings) -> Option<Authorization> {
+        let is_asked = self.invoke.admission().is_asked(settings.has_authorize);
+        if !is_asked || self.invoke.object.is_none() {
+            return None;
+        }
+
+        let method = self.method.as_str();
+        let socket = settings.socket.as_ref();
+        let is_connect = socket.is_some_and(|it| it.connect.as_deref() == Some(method));
+        let is_message = socket.is_some_and(|it| it.message.as_deref() == Some(method));
+        // The object must learn that a client has left, also one that it no longer admits.
+        let is_close = settings.is_for_sockets(method) && !is_connect && !is_message;
+        (!is_close).then_some(Authorization {
+            is_for_connection: is_connect || method == CONNECT_METHOD,
+            runs_method: !self.invoke.only_authorize,
+        })
+    }
+
     /// Whether the caller relies on the method being read-only.
     pub(crate) fn is_read(&self) -> bool {
         self.invoke.readonly == Some(true)
@@ -141,7 +163,13 @@ impl MethodCall<'_> {
         class: &ClassName,
         object: Option<&ObjectId>,
     ) -> Result<(), Problem> {
-        if self.invoke.is_from_outside {
+        let invoke = self.invoke;
+        if invoke.only_authorize && self.method.as_str() == CONNECT_METHOD {
+            return Ok(());
+        }
+        if invoke.is_from_outside && invoke.admission() == Admission::User {
+            catalog.check_open_to_users(class, object, self.method)?;
+        } else if invoke.is_from_outside {
             catalog.check_public(class, object, self.method)?;
         }
         catalog.check_method(class, self.method)

@@ -39,10 +39,10 @@ pub mod value;
 
 pub use assets::{Asset, AssetFile, Assets, with_assets, without_assets};
 pub use call::{
-    BucketWrite, CallContext, CallOutcome, Callee, ClassRevision, EffectPermission, GuestMessage,
-    InstanceLease, InstanceReuse, KeyBasis, KeyRange, ObjectAccess, ObjectRead, OutgoingContext,
-    OutputGateCheck, Purpose, ReplyTo, RequestEffect, TaskContext, Wait, WorkflowSteps,
-    call_deadline,
+    Authorization, BucketWrite, CallContext, CallOutcome, Callee, ClassRevision, EffectPermission,
+    GuestMessage, InstanceLease, InstanceReuse, KeyBasis, KeyRange, ObjectAccess, ObjectRead,
+    OutgoingContext, OutputGateCheck, Purpose, ReplyTo, RequestEffect, TaskContext, Wait,
+    WorkflowSteps, call_deadline,
 };
 pub use compiler::{
     Compiler, CompilerConfig, CompilerProgram, ComponentStore, LoadPurpose, restore_component,

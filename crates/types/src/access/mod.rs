@@ -1,4 +1,4 @@
-//! Authorization: scopes, API keys and their tokens.
+//! Authorization: scopes, API keys and their tokens, and end users.
 //!
 //! The catalog stores the keys. Gateways check credentials and scopes for each request.
 
@@ -8,6 +8,7 @@ mod class_reach;
 mod scope;
 mod team;
 mod token;
+mod user;
 
 pub use api_key::{
     API_KEYS_MAX, ApiKey, ChangeKey, JWT_CALLER_PREFIX, KEY_CALLER_PREFIX, KeyChange, ROOT_KEY,
@@ -18,3 +19,4 @@ pub use class_reach::ClassReach;
 pub use scope::{Action, SCOPES_MAX, Scope, ScopeError, Scopes};
 pub use team::Team;
 pub use token::{InvalidAuthorization, Token, TokenHash, bearer_token};
+pub use user::{CONNECT_METHOD, admits_no_users, jwt_caller, user_id};

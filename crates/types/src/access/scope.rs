@@ -21,7 +21,8 @@ const METRICS: &str = "metrics";
 pub enum Action {
     /// Read classes, objects, fields and events.
     Read,
-    /// Call methods, functions and HTTP handlers, and read the results of asynchronous calls.
+    /// Call public methods and functions, and HTTP handlers; read the results of asynchronous
+    /// calls.
     Call,
     /// [`Self::Call`], and also write and delete objects, fields and timers without a method.
     Invoke,

@@ -148,6 +148,12 @@ impl Class {
         }
     }
 
+    /// The methods that descriptions of the class show: all but the private ones.
+    pub fn described_methods(&self) -> impl Iterator<Item = &Method> {
+        let methods = self.methods.iter();
+        methods.filter(|method| !self.settings.is_private(&method.name))
+    }
+
     /// The indexes that partitions maintain at a time, in milliseconds since the Unix epoch.
     pub fn indexes_at(&self, at_ms: u64) -> impl Iterator<Item = &Index> {
         let standby = self

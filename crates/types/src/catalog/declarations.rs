@@ -1,6 +1,6 @@
 //! The custom section `oprc:classes`, in which a component declares what WIT cannot say: which
-//! class has which interface, which methods are read-only, atomic, tasks or workflows, and their
-//! schemas and documentation. `docs/reference/declarations.md` has the format.
+//! class has which interface, which methods are read-only, atomic, tasks, workflows or public, and
+//! their schemas and documentation. `docs/reference/declarations.md` has the format.
 
 use std::collections::BTreeMap;
 
@@ -33,6 +33,8 @@ pub struct ClassDeclaration {
     pub doc: Option<String>,
     /// Whether the component's HTTP handler serves this class. By default it serves all.
     pub http: Option<bool>,
+    /// Whether the component's `authorize` serves this class. By default it serves all.
+    pub authorize: Option<bool>,
     methods: BTreeMap<String, MethodDeclaration>,
 }
 
@@ -45,7 +47,20 @@ struct MethodDeclaration {
     atomic: bool,
     task: bool,
     workflow: bool,
+    public: Option<PublicAs>,
+    /// It gets the outcome of a task or request.
+    reply: bool,
+    private: bool,
     schema: Option<MethodSchema>,
+}
+
+/// The list in `[class.allow]` that a mark adds its method to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum PublicAs {
+    Method,
+    Function,
+    UserFunction,
 }
 
 impl Declarations {
@@ -121,29 +136,47 @@ impl ClassDeclaration {
     /// methods in the settings exist.
     ///
     /// # Errors
-    /// `invalid-component` for a method with two marks.
+    /// `invalid-component` for a method with two marks, and for a public one that must not be.
     pub fn apply(
         &self,
         class: &ClassName,
         settings: &mut ClassSettings,
         methods: &mut [Method],
     ) -> Result<(), Problem> {
+        let mut replies = Vec::new();
         for (name, declared) in &self.methods {
+            let is_public_as = |kind| declared.public == Some(kind);
             let marks = [
                 (&mut settings.readonly, declared.readonly),
                 (&mut settings.atomic, declared.atomic),
                 (&mut settings.tasks, declared.task),
                 (&mut settings.workflows, declared.workflow),
+                (&mut settings.public_methods, is_public_as(PublicAs::Method)),
+                (
+                    &mut settings.public_functions,
+                    is_public_as(PublicAs::Function),
+                ),
+                (
+                    &mut settings.user_functions,
+                    is_public_as(PublicAs::UserFunction),
+                ),
+                (&mut settings.private_methods, declared.private),
             ];
             for (list, is_marked) in marks {
                 list.extend(is_marked.then(|| name.clone()));
             }
-            if let Some(at) = position_like(methods, name) {
+            let position = position_like(methods, name);
+            if let Some(at) = position {
                 methods[at].doc = declared.doc.clone().unwrap_or_default();
+            }
+            if declared.reply {
+                replies.push(position.map_or(name, |at| &methods[at].name).clone());
             }
         }
         settings.use_exported_names(class, methods);
         check_single_marks(settings)?;
+        settings.check_public_marks(class, &replies)?;
+        settings.check_authorize(class, methods)?;
         for method in methods {
             method.readonly = settings.is_readonly(&method.name);
         }
@@ -218,6 +251,43 @@ mod tests {
     }
 
     #[test]
+    fn public_marks_add_to_their_lists() {
+        let section = r#"{"A": {"methods": {
+            "getAll": {"public": "method"},
+            "re-sign": {"public": "function"},
+            "sendIt": {"public": "user-function"},
+            "resign": {"private": true}
+        }}}"#;
+        let manifest = "[class.allow]\nmethods = ['send_it']\nfunctions = ['get_all']";
+        let class = deploy(section, manifest).unwrap();
+        assert_eq!(class.settings.public_methods, ["get-all", "send-it"]);
+        assert_eq!(class.settings.public_functions, ["get-all", "re-sign"]);
+        assert_eq!(class.settings.user_functions, ["send-it"]);
+        let described: Vec<_> = class.described_methods().map(|it| &*it.name).collect();
+        assert_eq!(described, ["get-all", "re-sign", "send-it"]);
+    }
+
+    #[test]
+    fn method_that_trusts_its_caller_cannot_be_public() {
+        let trigger = "trigger = [{ on = ['update'], field = 'f', call = { class = 'A', method = 'sendIt' } }]";
+        for (mark, setting, reason) in [
+            (r#""reply": true"#, "", "gets replies"),
+            (r#""task": true"#, "", "is a task"),
+            (r#""private": true"#, "", "is private"),
+            ("", "socket.on_close = 'sendIt'", "[class.socket]"),
+            ("", trigger, "trigger"),
+        ] {
+            let section = r#"{"A": {"methods": {"sendIt": {MARK}}}}"#.replace("MARK", mark);
+            for list in ["methods", "functions", "user_functions"] {
+                let manifest = format!("[class]\n{setting}\nallow.{list} = ['send_it']");
+                let detail = deploy(&section, &manifest).unwrap_err().detail;
+                assert!(detail.starts_with("`send-it` cannot be public"), "{detail}");
+                assert!(detail.contains(reason), "{detail}");
+            }
+        }
+    }
+
+    #[test]
     fn mark_of_an_unknown_method_is_rejected() {
         let class = deploy(r#"{"A": {"methods": {"m": {"readonly": true}}}}"#, "").unwrap();
         let name = class.name.parse().unwrap();
@@ -232,7 +302,6 @@ mod tests {
         let manifest = "[class]
             atomic = ['NAME']
             deterministic = ['NAME']
-            allow = { methods = ['NAME'], functions = ['NAME'] }
             socket = { on_connect = 'NAME', on_message = 'NAME', on_close = 'NAME' }
             schedule = [{ name = 's', cron = '* * * * *', function = 'NAME' }]
             trigger = [

@@ -70,11 +70,13 @@ impl ClassSettings {
             &mut self.tasks,
             &mut self.workflows,
             &mut self.deterministic,
+            &mut self.public_methods,
             &mut self.public_functions,
+            &mut self.user_functions,
+            &mut self.private_methods,
         ];
-        let public = self.public_methods.as_mut().map(|list| &mut list.names);
         let tools = self.mcp.as_mut().map(|mcp| &mut mcp.tools);
-        for names in lists.into_iter().chain(public).chain(tools) {
+        for names in lists.into_iter().chain(tools) {
             names.iter_mut().for_each(translate);
             names.sort();
             names.dedup();

@@ -37,8 +37,7 @@ pub use http_settings::{AssetSettings, HttpSettings};
 pub use redundancy::Redundancy;
 pub use settings::{
     ClassLimits, ClassSettings, Colocation, Index, InstancePolicy, McpObject, McpTools, MethodKind,
-    MethodNames, MissedRuns, OwnGrid, Schedule, SocketMethods, StuckTurnPolicy, Trigger,
-    TriggerEvent,
+    MissedRuns, OwnGrid, Schedule, SocketMethods, StuckTurnPolicy, Trigger, TriggerEvent,
 };
 pub(crate) use state_schema::{Schema as StateSchema, Types as StoredTypes};
 pub use state_shape::{

@@ -61,13 +61,22 @@ pub struct ClassSettings {
     /// share the ids of these.
     #[prost(string, repeated, tag = "36")]
     pub deterministic: Vec<String>,
-    /// The methods that other teams and clients with only the scope `call` may call; absent for
-    /// all.
-    #[prost(message, optional, tag = "37")]
-    pub public_methods: Option<MethodNames>,
-    /// The functions that they may call, sorted.
+    /// The methods that other teams, clients with only the scope `call`, and end users may call,
+    /// sorted.
+    #[prost(string, repeated, tag = "37")]
+    pub public_methods: Vec<String>,
+    /// The functions that they may call, except for end users, sorted.
     #[prost(string, repeated, tag = "38")]
     pub public_functions: Vec<String>,
+    /// The functions that all of them may call, sorted.
+    #[prost(string, repeated, tag = "43")]
+    pub user_functions: Vec<String>,
+    /// The methods that the component closes to all clients, sorted.
+    #[prost(string, repeated, tag = "44")]
+    pub private_methods: Vec<String>,
+    /// The component exports `oprc:odgm/authorization` for this class.
+    #[prost(bool, tag = "45")]
+    pub has_authorize: bool,
     /// The functions that run as tasks, sorted.
     #[prost(string, repeated, tag = "39")]
     pub tasks: Vec<String>,
@@ -119,14 +128,6 @@ pub enum MethodKind {
     Task,
     /// In several turns, with waits between them.
     Workflow,
-}
-
-/// A list of methods that can be empty or absent.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct MethodNames {
-    /// Sorted.
-    #[prost(string, repeated, tag = "1")]
-    pub names: Vec<String>,
 }
 
 /// Which objects of a class are stored in the same partition.
@@ -284,7 +285,7 @@ pub struct McpTools {
 #[serde(rename_all = "lowercase")]
 #[repr(i32)]
 pub enum McpObject {
-    /// The one whose id is the name of the caller.
+    /// The one that has the [id](crate::access::user_id) of the caller.
     Caller = 0,
     /// The one that an argument of the tool names.
     Argument = 1,
@@ -357,12 +358,13 @@ impl ClassSettings {
             ("tasks", &self.tasks),
             ("workflows", &self.workflows),
             ("deterministic", &self.deterministic),
+            ("allow.methods", &self.public_methods),
             ("allow.functions", &self.public_functions),
+            ("allow.user_functions", &self.user_functions),
+            ("private", &self.private_methods),
         ];
-        let public = self.public_methods.as_ref();
         lists
             .into_iter()
-            .chain(public.map(|methods| ("allow.methods", &methods.names)))
             .chain(self.mcp.as_ref().map(|mcp| ("mcp.tools", &mcp.tools)))
     }
 
@@ -372,6 +374,11 @@ impl ClassSettings {
         let mut names =
             sockets.flat_map(|socket| [&socket.connect, &socket.message, &socket.close]);
         names.any(|name| name.as_deref() == Some(method))
+    }
+
+    /// Whether the component closes a method to all clients.
+    pub fn is_private(&self, method: &str) -> bool {
+        self.private_methods.iter().any(|name| name == method)
     }
 
     /// Whether the manifest lists a method as read-only. Its parser sorts the list.

@@ -18,8 +18,33 @@ pub enum PayloadForm {
     Raw = 1,
 }
 
+/// Whether the class's `authorize` decides about a call. The host applies this to the version that
+/// runs, which a deployment can change while the call is on its way.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
+pub enum Admission {
+    /// It is not asked: the caller is a class, or has the scope `invoke`.
+    Trusted = 0,
+    /// It is asked if the class has one: the caller has only the scope `call`.
+    Client = 1,
+    /// It must exist and agree: the caller is an end user.
+    User = 2,
+}
+
+impl Admission {
+    /// Whether a call needs the consent of `authorize`, in a version of a class with or without it.
+    pub const fn is_asked(self, has_authorize: bool) -> bool {
+        match self {
+            Self::Trusted => false,
+            Self::Client => has_authorize,
+            Self::User => true,
+        }
+    }
+}
+
 /// A call of a method or function.
 #[derive(Clone, PartialEq, prost::Message)]
+#[allow(clippy::struct_excessive_bools, reason = "the fields of a message")]
 pub struct Invoke {
     /// The name of the class.
     #[prost(message, required, tag = "1")]
@@ -88,11 +113,22 @@ pub struct Invoke {
     /// `not-found`.
     #[prost(message, required, tag = "20")]
     pub class_id: ClassId,
-    /// The caller has only the scope `call` for the class, or is the code of another team. The
+    /// The caller is an end user, has only the scope `call`, or is the code of another team. The
     /// method must still be public when it runs. A trap or an exceeded limit is the outcome of such
     /// an asynchronous call, and causes no retry.
     #[prost(bool, tag = "21")]
     pub is_from_outside: bool,
+    /// The claims of the caller's JWT, as a JSON object; empty without a JWT. They do not identify
+    /// the call, because its retry can have a refreshed token.
+    #[prost(bytes = "bytes", tag = "22")]
+    pub claims: Bytes,
+    /// Only `authorize` runs, as a read-only method would, and the result is empty. `method` may
+    /// then be [`crate::access::CONNECT_METHOD`].
+    #[prost(bool, tag = "23")]
+    pub only_authorize: bool,
+    /// Whether `authorize` is asked.
+    #[prost(enumeration = "Admission", tag = "24")]
+    pub admission: i32,
 }
 
 impl Invoke {

@@ -48,6 +48,9 @@ pub struct HandleHttp {
     /// this class.
     #[prost(message, required, tag = "13")]
     pub class_id: ClassId,
+    /// See [`super::Invoke::claims`].
+    #[prost(bytes = "bytes", tag = "14")]
+    pub claims: Bytes,
 }
 
 /// An HTTP header with any value.

@@ -41,8 +41,8 @@ pub use backup::{
     PinEntries, ReadEntries, ReadPiece, ReportStates, StatePiece,
 };
 pub use calls::{
-    AwaitObject, CancelCall, CancelledCall, CancelledState, Header, Invoke, Invoked, PayloadForm,
-    TurnAge, WaitingCaller,
+    Admission, AwaitObject, CancelCall, CancelledCall, CancelledState, Header, Invoke, Invoked,
+    PayloadForm, TurnAge, WaitingCaller,
 };
 pub use class_config::{ChangeConfig, ConfigRead, ReadConfig};
 pub use class_storage::{ClassStorage, Quota, StorageLimit};

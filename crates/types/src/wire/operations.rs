@@ -31,7 +31,7 @@ use crate::access::ChangeKey;
 use crate::limits::{DEADLINE_MS_MAX, DEPLOY_MS_MAX};
 
 // Each layer of a call stores and copies these types, so rare large variants are boxed.
-const _: () = assert!(size_of::<Op>() <= 384 && size_of::<Answer>() <= 384);
+const _: () = assert!(size_of::<Op>() <= 448 && size_of::<Answer>() <= 448);
 
 /// The operations of a host.
 #[derive(Clone, PartialEq, prost::Oneof)]

@@ -120,7 +120,7 @@ pub struct ClassDocument {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub allowed_atomic_callers: Option<Vec<String>>,
     /// Methods that other teams and clients with only the scope `call` may call, as in
-    /// `allow.methods`; absent for all.
+    /// `allow.methods`; absent for none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub public_methods: Option<Vec<String>>,
     /// Functions that they may call, as in `allow.functions`; absent for none.
@@ -187,7 +187,7 @@ impl ClassDocument {
             allowed_classes: patterns(access.and_then(|own| own.classes.as_ref())),
             allowed_callers: patterns(access.and_then(|own| own.callers.as_ref())),
             allowed_atomic_callers: patterns(access.and_then(|own| own.atomic_callers.as_ref())),
-            public_methods: settings.public_methods.clone().map(|list| list.names),
+            public_methods: Some(settings.public_methods.clone()).filter(|names| !names.is_empty()),
             public_functions: Some(settings.public_functions.clone())
                 .filter(|names| !names.is_empty()),
             reach: reach.map(|reach| ReachDocument {
@@ -360,5 +360,5 @@ pub(crate) fn methods(class: &Class) -> Vec<MethodDocument> {
         task: class.settings.kind_of(&method.name) == MethodKind::Task,
         workflow: class.settings.kind_of(&method.name) == MethodKind::Workflow,
     };
-    class.methods.iter().map(document).collect()
+    class.described_methods().map(document).collect()
 }

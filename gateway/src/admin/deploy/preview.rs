@@ -77,7 +77,7 @@ fn changes(mut before: Settings, mut after: Settings) -> Vec<SettingChange> {
 fn settings(class: &Class) -> Settings {
     let settings = &class.settings;
     let mut texts = BTreeMap::from([("component".to_owned(), hex(&class.digest))]);
-    for method in &class.methods {
+    for method in class.described_methods() {
         let schema = method.parsed_schema();
         let mut text = schema.to_string();
         text.extend(method.readonly.then_some(", read-only"));
@@ -114,7 +114,6 @@ fn settings(class: &Class) -> Settings {
     let patterns = |classes: Option<ClassPatterns>| allowed(&classes?.patterns);
     let access = settings.access.clone().unwrap_or_default();
     let reach = access.reach.as_ref();
-    let methods = settings.public_methods.as_ref();
     let mcp = settings.mcp.as_ref();
     let assets = settings.assets();
     let triggers: Vec<_> = settings.triggers.iter().map(trigger_text).collect();
@@ -135,8 +134,13 @@ fn settings(class: &Class) -> Settings {
         ("allow.classes", patterns(access.classes)),
         ("allow.callers", patterns(access.callers)),
         ("allow.atomic_callers", patterns(access.atomic_callers)),
-        ("allow.methods", methods.and_then(|own| allowed(&own.names))),
+        ("allow.methods", list(&settings.public_methods)),
         ("allow.functions", list(&settings.public_functions)),
+        ("allow.user_functions", list(&settings.user_functions)),
+        (
+            "authorize",
+            settings.has_authorize.then(|| "yes".to_owned()),
+        ),
         ("key calls", patterns(reach.map(|key| key.callable.clone()))),
         ("key reads", patterns(reach.map(|key| key.readable.clone()))),
         (

@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use bytes::Bytes;
 use jsonwebtoken::errors::{Error, ErrorKind};
 use jsonwebtoken::{Validation, decode, decode_header};
-use oprc_types::access::{JWT_CALLER_PREFIX, Scopes};
+use oprc_types::access::{Scopes, jwt_caller};
 use oprc_types::clock::now_ms;
 use oprc_types::plain_json::PlainJson;
 use oprc_types::rate_limits::RateLimits;
-use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use quick_cache::sync::Cache;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
@@ -30,11 +30,6 @@ const HEADER_NESTING_MAX: usize = 256;
 const CACHED_TOKENS_MAX: usize = 4_096;
 /// Tolerated difference between the clocks of issuer and gateway, in seconds.
 const LEEWAY_S: u64 = 30;
-/// Maximum length of a subject (`OpenID` Connect Core, section 2).
-const SUBJECT_BYTES_MAX: usize = 255;
-/// Characters that are encoded in caller names, because they could forge an entry in a list or a
-/// log.
-const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
 /// Accepted values of `typ`, if present: plain JWTs and access tokens. Issuers sign other tokens
 /// with the same keys, such as logout tokens.
 const TYPES: [&str; 2] = ["jwt", "at+jwt"];
@@ -53,7 +48,7 @@ pub(crate) enum JwtRejection {
     UnknownKey,
     #[error("it has expired")]
     Expired,
-    #[error("its subject is missing or longer than 255 bytes")]
+    #[error("its subject is missing, is longer than 255 bytes, or begins with `key:`")]
     Subject,
     /// Its form, its signature or a registered claim.
     #[error("{0}")]
@@ -73,6 +68,7 @@ impl From<Error> for JwtRejection {
 #[derive(Debug)]
 pub(crate) struct VerifiedToken {
     caller: String,
+    claims: Bytes,
     scopes: Arc<Scopes>,
     rate_limits: RateLimits,
     expires_at_ms: u64,
@@ -83,6 +79,11 @@ impl VerifiedToken {
     /// Name of the caller, such as `jwt:alice`.
     pub(crate) fn caller(&self) -> &str {
         &self.caller
+    }
+
+    /// All its claims, as a JSON object. The length of a token limits their size.
+    pub(crate) fn claims(&self) -> &Bytes {
+        &self.claims
     }
 
     pub(crate) fn scopes(&self) -> &Arc<Scopes> {
@@ -118,12 +119,11 @@ impl JwtVerifier {
         self.keys.clone().refresh_forever().await;
     }
 
-    /// Whether a token claims scopes of this gateway. Nothing is verified.
-    pub(crate) fn claims_scopes(&self, text: &str) -> bool {
+    /// Whether a token claims to be for this gateway. Nothing is verified.
+    pub(crate) fn is_addressed_here(&self, text: &str) -> bool {
         unverified_claims(text).is_some_and(|claims| {
             texts(claims.get("iss")).any(|issuer| issuer == self.config.issuer)
                 && texts(claims.get("aud")).any(|audience| audience == self.config.audience)
-                && !scopes(&claims, &self.config).is_empty()
         })
     }
 
@@ -228,15 +228,15 @@ pub(super) fn verify_uncached(
     let PlainJson(claims) = decode(text, &key.decoding_key, &validation)?.claims;
 
     let subject = find(&claims, &config.subject_claim).and_then(Value::as_str);
-    let subject = subject.filter(|name| (1..=SUBJECT_BYTES_MAX).contains(&name.len()));
-    let subject = utf8_percent_encode(subject.ok_or(JwtRejection::Subject)?, ESCAPED);
+    let caller = subject.and_then(jwt_caller).ok_or(JwtRejection::Subject)?;
     #[allow(
         clippy::cast_sign_loss,
         reason = "it is in the future, and the cast saturates"
     )]
     let expires_at_ms = (claims["exp"].as_f64().unwrap_or_default() * 1_000.0) as u64;
     Ok(VerifiedToken {
-        caller: format!("{JWT_CALLER_PREFIX}{subject}"),
+        caller,
+        claims: claims.to_string().into(),
         scopes: Arc::new(scopes(&claims, config)),
         rate_limits: config.rate_limits,
         expires_at_ms: expires_at_ms.saturating_add(LEEWAY_S * 1_000),

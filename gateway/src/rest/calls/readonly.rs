@@ -3,8 +3,8 @@
 
 use std::collections::HashMap;
 
-use axum::http::header::ETAG;
-use axum::http::{HeaderMap, Method, StatusCode, Uri};
+use axum::http::header::{CACHE_CONTROL, ETAG};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use axum::response::Response;
 use bytes::Bytes;
 use oprc_types::catalog::{self, CallTarget};
@@ -39,11 +39,11 @@ use crate::metrics::Protocol;
         ("arguments" = Option<HashMap<String, String>>, Query, style = Form, explode, description = "The arguments by parameter name.")),
     responses(
         (status = 200, description = "The result.", content((Value = JSON), (Octets = OCTETS)), headers(
-            ("ETag"), ("Oprc-Invocation-Id"), ("Oprc-Version"), ("Oprc-Class-Version"), ("Oprc-Stale-Ms"))),
+            ("ETag"), ("Cache-Control"), ("Oprc-Invocation-Id"), ("Oprc-Version"), ("Oprc-Class-Version"), ("Oprc-Stale-Ms"))),
         (status = 204, description = "The method has no result.", headers(
-            ("ETag"), ("Oprc-Invocation-Id"), ("Oprc-Version"), ("Oprc-Class-Version"), ("Oprc-Stale-Ms"))),
+            ("ETag"), ("Cache-Control"), ("Oprc-Invocation-Id"), ("Oprc-Version"), ("Oprc-Class-Version"), ("Oprc-Stale-Ms"))),
         (status = 304, description = "The client has this result.", headers(
-            ("ETag"), ("Oprc-Invocation-Id"), ("Oprc-Version"), ("Oprc-Class-Version"), ("Oprc-Stale-Ms")))))]
+            ("ETag"), ("Cache-Control"), ("Oprc-Invocation-Id"), ("Oprc-Version"), ("Oprc-Class-Version"), ("Oprc-Stale-Ms")))))]
 pub(crate) async fn call(
     context: Context,
     Path((class, object, method)): Path<(ClassName, ObjectId, MethodName)>,
@@ -51,6 +51,14 @@ pub(crate) async fn call(
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response> {
+    let address = MethodAddress {
+        class: &class,
+        object: Some(&object),
+        method: &method,
+    };
+    // First, because the errors below describe the method.
+    address.resolve(&context).await?;
+
     let (_, deployed) = context.find_class(&class).await?;
     let serving = deployed.serving(CallTarget::Object(&object));
     let described = serving.method_like(method.as_str());
@@ -62,11 +70,7 @@ pub(crate) async fn call(
         return Err(error.hint("use POST; only read-only methods support GET"));
     }
     let request = InvocationRequest {
-        address: MethodAddress {
-            class: &class,
-            object: Some(&object),
-            method: &method,
-        },
+        address,
         payload,
         form: PayloadForm::Json,
         accept: accepted_form(&headers),
@@ -87,6 +91,12 @@ pub(crate) async fn call(
         *response.status_mut() = StatusCode::NOT_MODIFIED;
     }
     response.headers_mut().insert(ETAG, etag::render(tag)?);
+    if context.caller.is_authenticated() {
+        // The result can depend on the caller, whose access can end. A revalidation runs the whole
+        // call, so a 304 needs the same rights as the result.
+        let directives = HeaderValue::from_static("private, no-cache");
+        response.headers_mut().insert(CACHE_CONTROL, directives);
+    }
     Ok(response)
 }
 

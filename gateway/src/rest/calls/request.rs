@@ -4,10 +4,12 @@ use std::fmt;
 
 use bytes::Bytes;
 use oprc_mesh::cluster_client::{ClusterRequest, Idempotency, Target};
-use oprc_types::catalog::{CallTarget, CatalogView, Class, MethodKind};
+use oprc_types::catalog::{CallTarget, CatalogView, MethodKind};
 use oprc_types::error::{Code, Execution};
 use oprc_types::id::{ClassId, ClassName, MethodName, ObjectId};
-use oprc_types::wire::{Consistency, Header, Invoke, Invoked, Operation as _, PayloadForm};
+use oprc_types::wire::{
+    Admission, Consistency, Header, Invoke, Invoked, Operation as _, PayloadForm,
+};
 use tokio::time::Instant;
 
 use crate::context::Context;
@@ -39,8 +41,8 @@ impl MethodAddress<'_> {
         Ok(())
     }
 
-    /// Returns the exported name of the method, and checks that a client with the scope `call` or
-    /// more may call it.
+    /// Returns the exported name of the method, and checks that the marks of the class let the
+    /// caller call it.
     ///
     /// # Errors
     /// `denied`, and those of [`Context::find_class`].
@@ -56,9 +58,11 @@ impl MethodAddress<'_> {
         }
         let name = catalog.exported_name(self.class, self.object, self.method);
         let method = &name;
-        MethodAddress { method, ..*self }.check_not_for_sockets(&catalog)?;
-        if context.caller.is_outside_caller(self.class) {
-            catalog.check_public(self.class, self.object, method)?;
+        MethodAddress { method, ..*self }.check_not_closed(&catalog)?;
+        match context.caller.admission(self.class) {
+            Admission::Trusted => {}
+            Admission::Client => catalog.check_public(self.class, self.object, method)?,
+            Admission::User => catalog.check_open_to_users(self.class, self.object, method)?,
         }
         Ok(name)
     }
@@ -74,28 +78,48 @@ impl MethodAddress<'_> {
         })
     }
 
-    /// The methods of `[class.socket]` trust the id of the connection in their arguments, and
-    /// clients can learn the ids of others. So only the gateway calls them.
-    fn check_not_for_sockets(&self, catalog: &CatalogView) -> Result<()> {
-        let is_for_sockets =
-            |version: &Class| version.settings.is_for_sockets(self.method.as_str());
-        let is_denied = catalog
-            .class(self.class.as_str())
-            .is_some_and(|class| match self.object {
-                Some(object) => is_for_sockets(class.serving(CallTarget::Object(object))),
-                // each method can run as a function, and the client's idempotency key chooses the
-                // version
-                None => class.variants().any(is_for_sockets),
-            });
-        if !is_denied {
-            return Ok(());
-        }
-        let detail = format!("method {} serves the WebSockets of objects", self.method);
-        Err(ApiError::new(Code::Denied, detail)
-            .hint(
+    /// Checks that the method is not closed to all clients. The methods of `[class.socket]` trust
+    /// the id of the connection in their arguments, and clients can learn the ids of others. So
+    /// only the gateway calls them.
+    fn check_not_closed(&self, catalog: &CatalogView) -> Result<()> {
+        let Self { class, object, .. } = *self;
+        let method = self.method.as_str();
+        let denied = |detail: String, hint: &str| {
+            Err(ApiError::new(Code::Denied, detail)
+                .hint(hint)
+                .execution(Execution::NotRun))
+        };
+        if !catalog.holds_for_call(class, object, |it| !it.is_for_sockets(method)) {
+            return denied(
+                format!("method {method} serves the WebSockets of objects"),
                 "connect to the object's socket; clients cannot call the methods of [class.socket]",
-            )
-            .execution(Execution::NotRun))
+            );
+        }
+        if !catalog.holds_for_call(class, object, |it| !it.is_private(method)) {
+            return denied(
+                format!("method {method} is private"),
+                "call another method; only the code of classes reaches a private one",
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns the consistency that the call runs with. `authorize` never decides on a stale
+    /// replica, which could admit a caller whose access has ended.
+    fn consistency(&self, context: &Context, asked: Option<Consistency>) -> Consistency {
+        let needs_authorization = || {
+            let catalog = context.state.catalog();
+            let class = catalog.class(self.class.as_str());
+            class.zip(self.object).is_some_and(|(class, object)| {
+                context
+                    .caller
+                    .needs_authorization(class.serving(CallTarget::Object(object)))
+            })
+        };
+        match context.state.consistency(asked) {
+            Consistency::Stale if needs_authorization() => Consistency::Lease,
+            consistency => consistency,
+        }
     }
 }
 
@@ -137,6 +161,7 @@ impl InvocationRequest<'_> {
         consistency: Consistency,
         revision: u64,
     ) -> Invoke {
+        let admission = self.context.caller.admission(self.address.class);
         Invoke {
             class: self.address.class.shared(),
             object: self.address.object.map(ObjectId::shared),
@@ -157,7 +182,19 @@ impl InvocationRequest<'_> {
             may_yield: false,
             sending_class: String::new(),
             class_id: ClassId::NONE,
-            is_from_outside: self.context.caller.is_outside_caller(self.address.class),
+            is_from_outside: admission != Admission::Trusted,
+            claims: self.context.caller.claims(),
+            only_authorize: false,
+            admission: admission as i32,
+        }
+    }
+
+    /// The message that asks only the object's `authorize` about `method`, which can be
+    /// [`oprc_types::access::CONNECT_METHOD`].
+    pub(crate) fn authorization(&self, method: &MethodName, revision: u64) -> Invoke {
+        Invoke {
+            only_authorize: true,
+            ..self.invoke(method, Some(true), Consistency::Lease, revision)
         }
     }
 
@@ -188,7 +225,7 @@ impl InvocationRequest<'_> {
 
     /// As [`Self::run`], without the check of the method. For a method of `[class.socket]`,
     /// `socket_class` is the number of the class that the WebSocket has connected to. Such a method
-    /// need not be public.
+    /// need not be public, but the host asks `authorize` for all except `on_close`.
     ///
     /// # Errors
     /// As [`Context::call`].
@@ -199,7 +236,7 @@ impl InvocationRequest<'_> {
         socket_class: Option<ClassId>,
     ) -> Result<Invoked> {
         let state = &self.context.state;
-        let consistency = state.consistency(consistency);
+        let consistency = self.address.consistency(self.context, consistency);
         let MethodAddress { class, object, .. } = self.address;
         let target = object.map_or(Target::Function(class), |object| {
             Target::object_read(class, object, consistency)

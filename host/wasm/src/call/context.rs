@@ -53,6 +53,10 @@ pub struct CallContext {
     pub run_id: Option<String>,
     /// The authenticated caller. Empty without one.
     pub caller: String,
+    /// The claims of its JWT, as a JSON object. Empty without a JWT.
+    pub claims: Bytes,
+    /// `None` if the call runs without `authorize`.
+    pub authorization: Option<Authorization>,
     /// Request headers that the guest may read.
     pub headers: Vec<Header>,
     /// The limits of the class.
@@ -84,6 +88,15 @@ pub struct CallContext {
     pub log: GuestLogContext,
 }
 
+/// How a run asks the class's `authorize`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Authorization {
+    /// The question is `$connect`, and not the name of the method.
+    pub is_for_connection: bool,
+    /// The method runs if `authorize` agrees. Otherwise the run ends with the answer.
+    pub runs_method: bool,
+}
+
 /// A class or its canary at one revision. Each change of code, settings, configuration or secrets
 /// makes another one.
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -113,6 +126,8 @@ impl CallContext {
             invocation: SharedText::default(),
             run_id: None,
             caller: String::new(),
+            claims: Bytes::new(),
+            authorization: None,
             headers: Vec::new(),
             limits: ClassLimits::from_values(LIMIT_SETTINGS.map(|setting| setting.default)),
             deadline: Instant::now(),
@@ -134,6 +149,11 @@ impl CallContext {
     #[must_use]
     pub fn replay_if(self, is_replay: bool) -> Self {
         Self { is_replay, ..self }
+    }
+
+    /// Returns whether the run asks `authorize`, and runs no method.
+    pub fn only_authorizes(&self) -> bool {
+        self.authorization.is_some_and(|asked| !asked.runs_method)
     }
 
     /// Returns how much processor time the run may use.

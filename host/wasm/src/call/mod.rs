@@ -5,7 +5,7 @@ mod jobs;
 mod messages;
 mod object_access;
 
-pub use context::{CallContext, ClassRevision, call_deadline};
+pub use context::{Authorization, CallContext, ClassRevision, call_deadline};
 pub(crate) use jobs::TurnOver;
 pub use jobs::{TaskContext, Wait, WorkflowSteps};
 pub use messages::{Callee, GuestMessage, Purpose, ReplyTo};

@@ -46,6 +46,11 @@ pub trait ObjectAccess: Any + Send {
     /// too; it commits nothing.
     fn set_upgrading(&mut self, _is_upgrading: bool) {}
 
+    /// Begins the run of `authorize`, which may do only what a read-only method may.
+    fn begin_authorization(&mut self) {}
+    /// Ends it, because it has agreed.
+    fn admit(&mut self) {}
+
     /// A field's value.
     fn get(&mut self, _key: &FieldKey) -> Result<Option<Bytes>, Problem> {
         Err(no_object())

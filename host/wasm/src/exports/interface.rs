@@ -13,6 +13,7 @@ use wasmtime::Engine;
 use wasmtime::component::types::{ComponentFunc, ComponentInstance, ComponentItem, Type};
 use wasmtime::component::{Component, ComponentExportIndex};
 
+use super::authorization::{AUTHORIZATION_INTERFACE, AuthorizeExport};
 use super::functions::{
     ExportedFunction, FunctionExport, collect_methods, convert_signature, declare_schemas,
 };
@@ -58,6 +59,7 @@ pub(crate) struct ComponentExports {
     /// The component exports `oprc:odgm/handler`.
     pub(crate) is_generic: bool,
     http_handler: Option<HttpHandler>,
+    authorize: Option<AuthorizeExport>,
     pub(crate) state: Option<StateExport>,
 }
 
@@ -126,6 +128,7 @@ impl ComponentExports {
         let mut functions = Vec::new();
         let mut handler = None;
         let mut http_handler = None;
+        let mut authorize = None;
         let mut state = None;
         for (name, item) in ty.exports(engine) {
             let ComponentItem::ComponentInstance(instance) = &item.ty else {
@@ -136,6 +139,8 @@ impl ComponentExports {
                 http_handler = Some(find_http_handler(component, name)?);
             } else if name.starts_with(STATE_INTERFACE) {
                 state = Some(StateExport::find(component, name)?);
+            } else if name.starts_with(AUTHORIZATION_INTERFACE) {
+                authorize = Some(AuthorizeExport::find(component, name)?);
             } else if name.starts_with(HANDLER) {
                 handler = Some(find_handler(component, name)?);
             } else if !name.starts_with("wasi:") && !is_toolchain_export(name, instance, engine) {
@@ -172,6 +177,7 @@ impl ComponentExports {
             interfaces,
             is_generic: handler.is_some(),
             http_handler,
+            authorize,
             state,
         })
     }
@@ -180,6 +186,17 @@ impl ComponentExports {
     pub(crate) fn http_handler(&self, class: &ClassName) -> Option<&HttpHandler> {
         let is_served = self.declarations.class(class).ok()?.http.unwrap_or(true);
         self.http_handler.as_ref().filter(|_| is_served)
+    }
+
+    /// Returns `authorize`, unless the component declares that it does not serve `class`.
+    pub(crate) fn authorize(&self, class: &ClassName) -> Option<&AuthorizeExport> {
+        let is_served = self
+            .declarations
+            .class(class)
+            .ok()?
+            .authorize
+            .unwrap_or(true);
+        self.authorize.as_ref().filter(|_| is_served)
     }
 
     /// Returns the methods of a class. Fails like [`Declarations::class`].

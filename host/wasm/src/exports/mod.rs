@@ -1,5 +1,6 @@
 //! Finds, checks and calls the exports of a component.
 
+mod authorization;
 mod functions;
 mod interface;
 mod invoke;

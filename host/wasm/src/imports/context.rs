@@ -1,10 +1,12 @@
 //! Implements `oprc:odgm/context`: what a guest may know about its call.
 
+use oprc_types::access::user_id;
 use oprc_types::error::{Code, Problem};
 use tokio::time::Instant;
 
-use super::bindings::oprc::odgm::types::ObjectRef;
+use super::bindings::oprc::odgm::types::{Identity, ObjectRef};
 use super::bindings::oprc::odgm::{context, triggers, types};
+use crate::call::CallContext;
 use crate::instance::{StoreData, payload_bytes_max};
 use crate::journal::Clock;
 use crate::value::handler_error;
@@ -59,6 +61,10 @@ impl context::Host for StoreData {
         Ok(Some(self.call.caller.clone()).filter(|caller| !caller.is_empty()))
     }
 
+    fn user(&mut self) -> wasmtime::Result<Option<Identity>> {
+        Ok(identity(&self.call))
+    }
+
     fn calling_class(&mut self) -> wasmtime::Result<Option<String>> {
         Ok(self.call.calling_class.clone())
     }
@@ -88,6 +94,18 @@ impl context::Host for StoreData {
         self.note_live_read(&|| "the version of its object".to_owned());
         Ok(self.access.object().map_or(0, |_| self.access.version()))
     }
+}
+
+/// The authenticated caller of a call, if it has one.
+pub(crate) fn identity(call: &CallContext) -> Option<Identity> {
+    let claims = match &call.claims[..] {
+        [] => "{}".to_owned(),
+        json => String::from_utf8_lossy(json).into_owned(),
+    };
+    (!call.caller.is_empty()).then(|| Identity {
+        id: user_id(&call.caller).into_owned(),
+        claims,
+    })
 }
 
 impl types::Host for StoreData {}

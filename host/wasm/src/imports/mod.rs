@@ -25,5 +25,6 @@ mod tls;
 mod wasi_p3;
 mod workflows;
 
+pub(crate) use context::identity;
 pub(crate) use linkers::Linkers;
 pub(crate) use spin::{is_spin_interface, missing_spin_imports, with_spin_imports};

@@ -4,6 +4,7 @@ mod event_loop;
 mod idle;
 mod panic_report;
 mod primitives_state;
+mod refusal;
 mod run;
 mod stdio;
 mod store_data;
@@ -13,6 +14,7 @@ pub(crate) use event_loop::EventLoop;
 #[cfg(test)]
 pub(crate) use idle::{IDLE_INSTANCES_MAX, IDLE_TIME_MAX};
 pub(crate) use idle::{IdleInstance, IdleInstances, InstanceKey};
+pub(crate) use refusal::{leaves_undecided, refusal};
 pub(crate) use run::{
     InstanceRun, RunResources, RunResult, check_request, check_result_size, payload_bytes_max,
 };

@@ -10,6 +10,7 @@ use wasmtime::component::Instance;
 use wasmtime::{Engine, Store};
 
 use super::idle::{IdleInstance, IdleInstances};
+use super::refusal::report_failure;
 use super::stdio;
 use super::store_data::{StoreData, begin_call, new_store};
 use super::trap::to_problem;
@@ -117,10 +118,15 @@ impl<'p> InstanceRun<'p> {
         };
         let result = result.map_err(|problem| name_refusal(problem, data.socket_refusal()));
         let memory_bytes = data.memory.bytes();
+        let is_deciding = data.is_authorizing && !data.call.is_replay;
         let StoreData { access, call, .. } = self.store.into_data();
-        if let Err(problem) = &result {
-            stdio::log_failure(problem, &call, &*access);
-        }
+        let result = result.map_err(|problem| {
+            if is_deciding {
+                return report_failure(problem, &call, &*access);
+            }
+            stdio::log_failure(&problem, &call, &*access);
+            problem
+        });
         // a call with wrong arguments has no instance
         if memory_bytes > 0 {
             access.record_memory(&call.class, memory_bytes);

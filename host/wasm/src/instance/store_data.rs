@@ -19,6 +19,7 @@ use wasmtime_wasi::{WasiCtx, WasiCtxView, WasiView};
 use wasmtime_wasi_http::{WasiHttpCtx, WasiHttpCtxView, WasiHttpView};
 
 use super::primitives_state::PrimitivesState;
+use super::refusal::network_misuse;
 use super::stdio::{GuestOutput, guest_logger};
 use crate::call::{CallContext, Callee, NoAccess, ObjectAccess};
 use crate::http::{
@@ -58,6 +59,7 @@ static IDLE_CALL: LazyLock<Arc<CallContext>> =
 pub(crate) struct FreshInstanceNeeded;
 
 /// The data of one turn's store.
+#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct StoreData {
     /// The grid as the turn sees it.
     pub(crate) access: Box<dyn ObjectAccess>,
@@ -86,6 +88,8 @@ pub(crate) struct StoreData {
     pub(crate) event_order: Option<Arc<EventOrder>>,
     /// A nested call or the use of HTTP ends the run with [`FreshInstanceNeeded`].
     pub(crate) ends_before_effect: bool,
+    /// The guest runs `authorize`.
+    pub(crate) is_authorizing: bool,
     /// Standard output and error. Created with `wasi`.
     pub(super) output: Option<[GuestOutput; 2]>,
     /// Created at its first use, because seeding the random generators costs more than a small
@@ -202,6 +206,7 @@ impl StoreData {
             http_method: None,
             event_order: None,
             ends_before_effect: false,
+            is_authorizing: false,
             output: None,
             wasi: None,
             uuids: None,
@@ -350,6 +355,9 @@ impl StoreData {
         if matches!(hook, CallHook::ReturningFromHost) {
             // One import creates a request and a later one sends it, so none has left yet.
             if self.http.is_some() {
+                if self.is_authorizing {
+                    return Err(network_misuse().into());
+                }
                 self.check_effect()?;
             }
             self.memory.count_buffered(self.access.buffered_bytes())?;

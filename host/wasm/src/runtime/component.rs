@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use oprc_types::access::admits_no_users;
 use oprc_types::catalog::{ClassSettings, Method, MethodKind, StateShape, UPGRADE_METHOD};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ClassName;
@@ -54,6 +55,8 @@ enum CallPlan<'a> {
     Describe(&'a StateExport),
     /// No method: the turn only upgrades the state of its object.
     Upgrade,
+    /// No method: the run only asks `authorize`.
+    Authorize,
     /// `oprc:odgm/handler.invoke`, which gets the payload unchanged.
     Handler(&'a ComponentExportIndex),
     /// A function from bytes to bytes.
@@ -106,6 +109,7 @@ impl LoadedComponent {
     ) -> Result<(Vec<Method>, String), Problem> {
         let declared = self.exports.declarations.class(class)?;
         let mut methods = self.exports.interface(class)?.describe();
+        settings.has_authorize = self.exports.authorize(class).is_some();
         declared.apply(class, settings, &mut methods)?;
         Ok((methods, declared.doc.clone().unwrap_or_default()))
     }
@@ -185,6 +189,7 @@ impl LoadedComponent {
         memory: &mut ArgumentMemory,
     ) -> Result<CallPlan<'_>, Problem> {
         match (&self.exports.state, call.method.as_str()) {
+            _ if call.only_authorizes() => return Ok(CallPlan::Authorize),
             (Some(state), DESCRIBE_METHOD) if call.state_version == 0 => {
                 return Ok(CallPlan::Describe(state));
             }
@@ -271,6 +276,12 @@ impl LoadedComponent {
                 .upgrade(store, instance, matches!(plan, CallPlan::Upgrade))
                 .await?;
         }
+        if let Some(asked) = call.authorization {
+            let export = self.exports.authorize(&call.class);
+            let export = export.ok_or_else(|| admits_no_users(call.class.as_str()))?;
+            // boxed, so that the futures of other calls stay small
+            Box::pin(export.ask(store, instance, call, asked)).await?;
+        }
         if let Some(steps) = store.data_mut().access.workflow() {
             steps.enter();
         }
@@ -284,6 +295,7 @@ impl LoadedComponent {
                 let shape = Box::pin(state.describe(store, instance, call)).await?;
                 return Ok(bytes_output(shape.encode_to_vec(), PayloadForm::Raw));
             }
+            CallPlan::Authorize => return Ok(CallOutput::NONE),
             CallPlan::Upgrade => Ok(CallOutput::NONE),
             CallPlan::Handler(index) => guest.call_handler(*index).await,
             CallPlan::Bytes(export, bytes) => guest.call_bytes(export, bytes).await,

@@ -291,6 +291,12 @@ pub struct AsyncInvocation {
     /// See [`oprc_types::wire::Invoke::is_from_outside`].
     #[prost(bool, tag = "8")]
     pub is_from_outside: bool,
+    /// See [`oprc_types::wire::Invoke::claims`].
+    #[prost(bytes = "bytes", tag = "9")]
+    pub claims: Bytes,
+    /// An [`oprc_types::wire::Admission`].
+    #[prost(int32, tag = "10")]
+    pub admission: i32,
 }
 
 impl AsyncInvocation {
@@ -299,6 +305,7 @@ impl AsyncInvocation {
         self.invocation.len()
             + self.fingerprint.len()
             + self.caller.len()
+            + self.claims.len()
             + self.headers.iter().map(header).sum::<usize>()
     }
 }

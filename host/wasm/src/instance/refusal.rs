@@ -1,0 +1,70 @@
+//! What a caller learns if `authorize` does not agree.
+//!
+//! A failure of `authorize` can depend on the state of its object, which the caller has no right to
+//! know. So the caller gets the same refusal as for `false`, and the log gets the failure.
+
+use oprc_types::error::{Code, Execution, Problem};
+
+use super::stdio::log_failure;
+use crate::call::{CallContext, ObjectAccess};
+
+/// The one answer to all refused calls.
+pub(crate) fn refusal() -> Problem {
+    Problem::not_run(
+        Code::Denied,
+        "the object's `authorize` has refused the call",
+    )
+    .hint(
+        "ask the owner of the object for access; if `authorize` has failed, `oprc logs` shows why",
+    )
+    .public()
+}
+
+/// Whether a failure says nothing about the caller's rights, because its cause can pass. It must
+/// not become a refusal, which clients do not retry, and which ends their subscriptions.
+pub(crate) fn leaves_undecided(problem: &Problem) -> bool {
+    matches!(
+        problem.kind(),
+        Code::NotLeader
+            | Code::NoQuorum
+            | Code::Unavailable
+            | Code::StaleClass
+            | Code::Overloaded
+            | Code::DiskFull
+            | Code::Deadline
+            | Code::CallTimeout
+            | Code::WallLimit
+            | Code::Yield
+            | Code::Suspended
+            | Code::Internal
+    )
+}
+
+/// Logs the failure of `authorize`, and returns the problem of its call.
+pub(super) fn report_failure(
+    problem: Problem,
+    call: &CallContext,
+    access: &dyn ObjectAccess,
+) -> Problem {
+    if leaves_undecided(&problem) {
+        log_failure(&problem, call, access);
+        return problem.with_execution(Execution::NotRun);
+    }
+
+    let cause = match problem.kind() {
+        Code::FunctionError => &problem.error,
+        _ => &problem.detail,
+    };
+    let detail = format!("`authorize` has failed, so the call is refused: {cause}");
+    let mut failure = Problem::new(Code::Trap, detail);
+    failure.backtrace = problem.backtrace;
+    log_failure(&failure, call, access);
+    refusal()
+}
+
+/// Ends a run of `authorize` that has used `wasi:http`.
+pub(super) fn network_misuse() -> Problem {
+    let detail =
+        "`authorize` cannot use HTTP; store what it needs in an object, or read the claims";
+    Problem::new(Code::Invalid, detail)
+}

@@ -83,6 +83,7 @@ const VARIANTS: { module: RegExp; code(path: string): string }[] = [
   },
 ];
 
+const importOf = (module: string) => `\nimport ${JSON.stringify(sdkModule(module))};`;
 const isSdk = (path: string) => path.startsWith(SDK_SOURCE) || path === ENTRY || !isAbsolute(path);
 const isOwn = (path: string) => !isSdk(path) && !path.includes(`${sep}node_modules${sep}`);
 const shown = (path: string) =>
@@ -267,8 +268,8 @@ function blocksOf(entriesByLine: string[][]): string[] {
 }
 
 /**
- * Returns the `code` of the bundle, its source `table`, and whether it `usesPromises` and
- * `servesHttp`.
+ * Returns the `code` of the bundle, its source `table`, and whether it `usesPromises`,
+ * `servesHttp` and `authorizes`.
  */
 export async function bundle(entry: string, classes: ValueClass[], stepTypes?: StepTypes) {
   const options = { entry, classes, prelude: [], nodePackages: new Set<string>() };
@@ -288,6 +289,8 @@ export async function bundle(entry: string, classes: ValueClass[], stepTypes?: S
     words.add("Promise");
     options.entry += FINISH_TOP_LEVEL;
   }
+  if (stepTypes) options.entry += importOf("runtime/workflows");
+  if (first.modules[sdkModule("socket")]?.code) options.entry += importOf("runtime/connections");
   const servesHttp = draft.some(([id]) => id === sdkModule("web/handler"));
   if (servesHttp) words.add("Request");
   const { modules, usesPromises } = globalsFor(words);
@@ -305,5 +308,6 @@ export async function bundle(entry: string, classes: ValueClass[], stepTypes?: S
     table,
     usesPromises,
     servesHttp,
+    authorizes: sdkModule("authorization") in first.modules,
   };
 }

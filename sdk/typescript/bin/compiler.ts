@@ -44,6 +44,10 @@ export function cacheCompiledCode(): void {
 export const place = (file: TS.SourceFile, position: number): string =>
   `${relative(".", file.fileName)}:${file.getLineAndCharacterOfPosition(position).line + 1}`;
 
+/** A mistake in the source, with its line and its remedy. */
+export const errorAt = (node: TS.Node, problem: string, hint: string): Error =>
+  new Error(`${place(node.getSourceFile(), node.getStart())}: ${problem}\nhint: ${hint}`);
+
 /** Reads the module `source` and what it imports, with the options of the project. */
 export function createProgram(source: string): TS.Program {
   const { config = {} } = ts.sys.fileExists("tsconfig.json")

@@ -91,12 +91,13 @@ function assembleWit(wit: string, folder: string, usesPromises: boolean): void {
   cpSync(join(wit, "deps"), packages, { recursive: true });
 }
 
-/** The SDK's worlds, without the imports that are marked `if used` and that `code` does not use. */
-function worldsFor(code: string): string {
-  const worlds = readFileSync(join(SDK_WIT, "component.wit"), "utf8");
-  return worlds.replace(/import (\S+); \/\/ if used/g, (line, name) =>
-    code.includes(`"${name}"`) ? line : "",
-  );
+/** The SDK's worlds, without the lines whose conditions do not hold for this `code`. */
+function worldsFor(code: string, authorizes: boolean): string {
+  return readFileSync(join(SDK_WIT, "component.wit"), "utf8")
+    .replace(/import (\S+); \/\/ if used/g, (line, name) =>
+      code.includes(`"${name}"`) ? line : "",
+    )
+    .replace(/.*\/\/ if a class has `authorize`/, (line) => (authorizes ? line : ""));
 }
 
 /** Each run after the first has the order of more texts; see src/intl/build_order.ts. */
@@ -140,11 +141,15 @@ export async function buildComponent({
   stepTypes,
   isDevelopment,
 }: ComponentOptions): Promise<Uint8Array> {
-  const { code, table, usesPromises, servesHttp } = await bundle(entry, classes, stepTypes);
+  const { code, table, usesPromises, servesHttp, authorizes } = await bundle(
+    entry,
+    classes,
+    stepTypes,
+  );
   const witPath = mkdtempSync(join(tmpdir(), "oprc-sdk-"));
   try {
     assembleWit(wit, witPath, usesPromises);
-    writeFileSync(join(witPath, "component.wit"), worldsFor(code));
+    writeFileSync(join(witPath, "component.wit"), worldsFor(code, authorizes));
     const methodsWorld = usesPromises ? "async-component" : "component";
     const world = servesHttp ? "http-component" : methodsWorld;
     const options = { witPath, world, jsSource: code, sync: !usesPromises, optSize: isDevelopment };

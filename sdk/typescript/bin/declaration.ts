@@ -15,13 +15,19 @@ import {
   type MethodMarks,
   type MethodTypes,
   type ParamType,
+  type PublicMark,
 } from "../src/declaration.js";
 import { kebab, letters } from "../src/names.js";
 import type { StateSchema } from "../src/state.js";
 import type { Schema } from "../src/values.js";
+import { AUTHORIZE, hasAuthorize, rejectUserAsInitialValue } from "./authorize.js";
 import { cacheCompiledCode, createProgram, place, ts } from "./compiler.js";
 import { declaredErrors, descriptionOf, hasTag, resultDescription } from "./doc_comments.js";
 import { exportsApplication, hasHandlerTypes, isStaticHandler } from "./handlers.js";
+import { isVisible, lineageOf, memberError, signatureOf } from "./members.js";
+import { privateTargets } from "./private_targets.js";
+import { calledByManifest, type ManifestClass } from "./project.js";
+import { publicMark } from "./public_marks.js";
 import {
   Deriver,
   described,
@@ -39,6 +45,15 @@ export interface SourceDeclaration extends Declared {
   stepTypes: StepTypes;
   /** Remarks for the user. */
   notes: string[];
+  /** The exported classes that are neither in the manifest, nor used as values or as bases. */
+  unlisted: string[];
+}
+
+/** A class that the source exports: the `type` of its instances, and its `statics`. */
+interface ExportedClass {
+  exportName: string;
+  type: TS.Type;
+  statics: TS.Type;
 }
 
 const TYPES =
@@ -52,12 +67,13 @@ const NO_STATE: StateSchema = { type: "object", properties: {}, $defs: {} };
 
 /**
  * Reads the classes with these `names` from the module `source`. `worldFunctions` are the exports
- * of a hand-written world in camel case; without them, all public methods are declared.
+ * of a hand-written world in camel case; without them, the methods are derived from the classes.
  */
 export function readDeclaration(
   source: string,
   names: string[],
   worldFunctions?: string[],
+  manifest: ManifestClass[] = [],
 ): SourceDeclaration {
   const program = createProgram(source);
   const file = program.getSourceFile(resolve(source));
@@ -70,9 +86,9 @@ export function readDeclaration(
     );
   }
 
-  const reader = new Reader(program.getTypeChecker(), files);
+  const reader = new Reader(program.getTypeChecker(), files, manifest);
   const hasApplication = exportsApplication(program.getTypeChecker(), file);
-  const { found, absent } = reader.findClasses(file, names);
+  const { found, absent, others } = reader.findClasses(file, names);
   // The default export serves the one name that is no class, or else all classes without a handler.
   if (absent.length > (hasApplication ? 1 : 0)) {
     throw new Error(
@@ -86,13 +102,14 @@ export function readDeclaration(
   const states = found.map(({ name, type }) => reader.state(name, type));
   const declared = found.map(
     ({ name, exportName, type, statics }, index): [string, DeclaredClass] => {
+      const authorize = reader.hasAuthorize(type, statics);
       const methods = reader.methods(name, type, statics, worldFunctions);
       const handler = reader.handler(name, type, statics) ?? sharedHandler;
-      if (!handler && Object.keys(methods).length === 0) {
+      if (!handler && !authorize && Object.keys(methods).length === 0) {
         throw new Error(`the class ${name} has no public methods`);
       }
       const doc = reader.doc(type.symbol);
-      return [name, { exportName, doc, state: states[index], methods, handler }];
+      return [name, { exportName, doc, state: states[index], methods, handler, authorize }];
     },
   );
   for (const name of absent) {
@@ -109,23 +126,29 @@ export function readDeclaration(
     stepTypes,
     valueClasses: [...reader.valueClasses.values()],
     notes: reader.notes,
+    unlisted: names.length > 0 ? reader.unlisted(found, others) : [],
   };
 }
 
 class Reader {
   #checker: TS.TypeChecker;
+  #files: TS.SourceFile[];
+  #manifest: ManifestClass[];
   #calls: SdkCall[];
   valueClasses = new Map<TS.Declaration, ValueClass>();
   notes: string[] = [];
 
-  constructor(checker: TS.TypeChecker, files: TS.SourceFile[]) {
+  constructor(checker: TS.TypeChecker, files: TS.SourceFile[], manifest: ManifestClass[]) {
     this.#checker = checker;
+    this.#files = files;
+    this.#manifest = manifest;
     this.#calls = sdkCalls(checker, files);
   }
 
   /**
    * A name stands for the export with this name. One name can instead stand for the default export,
-   * or for the only class. Returns the classes that are `found`, and the names that are `absent`.
+   * or for the only class. Returns the classes that are `found`, the names that are `absent`, and
+   * the `others` that the file exports.
    */
   findClasses(file: TS.SourceFile, names: string[]) {
     const checker = this.#checker;
@@ -156,14 +179,39 @@ class Reader {
       const match = named(name) ?? single;
       return match ? [{ name, ...match }] : [];
     });
-    return { found, absent: wanted.filter((name) => !found.some((it) => it.name === name)) };
+    return {
+      found,
+      absent: wanted.filter((name) => !found.some((it) => it.name === name)),
+      others: exported.filter(({ type }) => !found.some((it) => it.type === type)),
+    };
+  }
+
+  /** The names of those `others` that look like classes of oprc. All types must have been read. */
+  unlisted(found: ExportedClass[], others: ExportedClass[]): string[] {
+    const listed = this.#manifest.flatMap(({ name }) => name ?? []);
+    const bases = [...found, ...others].flatMap(({ type }) => lineageOf(type).slice(1));
+    const hasOtherUse = (type: TS.Type) =>
+      bases.includes(type.symbol) ||
+      type.symbol?.declarations?.some((node) => this.valueClasses.has(node)) ||
+      lineageOf(type).some((symbol) => symbol?.name === "Error");
+    return others
+      .filter(({ exportName, type }) => !isListed(listed, exportName) && !hasOtherUse(type))
+      .map(({ exportName }) => exportName);
+  }
+
+  hasAuthorize(type: TS.Type, statics: TS.Type): boolean {
+    const helpers = statics.getProperties().filter((it) => !this.#isTask(it));
+    return hasAuthorize(this.#checker, type, helpers);
   }
 
   /** Says which `fetch` of a class is its HTTP handler, if it has one. */
   handler(className: string, type: TS.Type, statics: TS.Type): HandlerOwner | undefined {
     const member = statics.getProperty("fetch");
     const isStatic =
-      member && isPublic(member) && !this.#isTask(member) && isStaticHandler(this.#checker, member);
+      member &&
+      isVisible(member) &&
+      !this.#isTask(member) &&
+      isStaticHandler(this.#checker, member);
     const isOfInstance = type.getProperties().some((it) => this.#isHandler(it));
     if (isStatic && isOfInstance) {
       throw new Error(`${className} has two HTTP handlers; remove the fetch that is not static`);
@@ -173,6 +221,7 @@ class Reader {
   }
 
   state(className: string, type: TS.Type): StateSchema {
+    rejectUserAsInitialValue(this.#checker, type);
     const onTransient = (name: string) =>
       this.notes.push(
         `${className}.${name} is not stored, so each call begins with its initial value; /** @transient */ confirms that`,
@@ -195,18 +244,26 @@ class Reader {
     statics: TS.Type,
     worldFunctions?: string[],
   ): DeclaredClass["methods"] {
-    // Other static methods are helpers, whose types need not be ones that can be passed.
+    // Static methods other than tasks and public functions are helpers, which can have any types.
     const tasks = statics.getProperties().filter((it) => this.#isTask(it));
+    const replies = this.#replyMethods(type, Boolean(worldFunctions));
+    const opened = this.#publicMarks(className, type, statics, replies);
+    const functions = statics.getProperties().filter((it) => opened.has(it));
     const marks = (member: TS.Symbol): MethodMarks => ({
       doc: this.doc(member),
       readonly: hasTag(member, "readonly"),
       atomic: hasTag(member, "atomic"),
       task: tasks.includes(member),
       workflow: takesFlow(this.#checker, this.#firstSignature(member)),
+      public: opened.get(member),
+      ...(replies.includes(member) && { reply: true }),
+      ...(!isVisible(member) && !tasks.includes(member) && { private: true }),
     });
     if (worldFunctions) {
+      checkWorld(worldFunctions, type, [...opened.keys()]);
       const method = (name: string): [string, DeclaredMethod] => {
-        const member = type.getProperty(name) ?? tasks.find((task) => task.name === name);
+        const member =
+          type.getProperty(name) ?? [...tasks, ...functions].find((it) => it.name === name);
         if (!member || !this.#isCallable(member)) {
           throw new Error(`the world exports ${name}, but the class has no such method`);
         }
@@ -220,7 +277,7 @@ class Reader {
       return Object.fromEntries(worldFunctions.map(method));
     }
     for (const task of tasks) this.#checkReplies(className, type, task);
-    const members = [...this.#publicMethods(type), ...tasks];
+    const members = [...this.#exportedMethods(className, type), ...tasks, ...functions];
     checkClashes(
       `in ${className}, the methods`,
       members.map((member) => member.name),
@@ -241,7 +298,9 @@ class Reader {
         const remedy = hasHandlerTypes(this.#checker, member)
           ? "only the method `fetch` serves HTTP"
           : `a call can pass ${TYPES}`;
-        const hint = `hint: ${remedy}. If only the class itself uses the method, make it private`;
+        const hint = isVisible(member)
+          ? `hint: ${remedy}. If only the class itself uses the method, make it private`
+          : `hint: ${remedy}`;
         throw new Error(`${where}: ${error.path} cannot be passed: ${error.message}\n${hint}`, {
           cause: error,
         });
@@ -275,6 +334,88 @@ class Reader {
     return descriptionOf(this.#checker, symbol);
   }
 
+  /** The visible methods of a class, and those private ones that the platform has to call. */
+  #exportedMethods(className: string, type: TS.Type): TS.Symbol[] {
+    const called = Object.values(calledByManifest(this.#manifest, className)).flat();
+    const visible = this.#visibleMethods(type);
+    // A name in the manifest fits both `join` and its helper `_join`.
+    const visibleNames = visible.map(({ name }) => name);
+    const named = called.filter((name) => !isListed(visibleNames, name));
+    const sentTo = privateTargets(this.#checker, this.#files, type);
+    const isCalled = (member: TS.Symbol) =>
+      sentTo.has(member) ||
+      isListed(named, member.name) ||
+      (this.#replyValue(member) && this.#firstSignature(member).parameters.length === 1);
+
+    const hidden = type
+      .getProperties()
+      .filter((it) => !isVisible(it) && !it.name.startsWith("#") && this.#isCallable(it));
+    return [...visible, ...hidden.filter(isCalled)].filter(({ name }) => name !== AUTHORIZE);
+  }
+
+  /** With a hand-written world they take no `Outcome`, so only the option `reply` shows them. */
+  #replyMethods(type: TS.Type, hasWorld: boolean): TS.Symbol[] {
+    const options = hasWorld ? this.#calls.map(({ args }) => optionOf(args.at(-1), "reply")) : [];
+    const names = options.flatMap((it) => (it && ts.isStringLiteralLike(it) ? it.text : []));
+    return type
+      .getProperties()
+      .filter((it) => this.#isCallable(it) && (this.#replyValue(it) || names.includes(it.name)));
+  }
+
+  /** The members with `@public`. Throws if one of them cannot be public. */
+  #publicMarks(className: string, type: TS.Type, statics: TS.Type, replies: TS.Symbol[]) {
+    if (type.symbol && publicMark(type.symbol, true)) {
+      throw memberError(
+        type.symbol,
+        "a class cannot be @public",
+        "mark each of its methods that end users may call",
+      );
+    }
+
+    const marks = new Map<TS.Symbol, PublicMark>();
+    for (const member of [...type.getProperties(), ...statics.getProperties()]) {
+      const isStatic = statics.getProperties().includes(member);
+      const mark = publicMark(member, isStatic);
+      if (!mark) continue;
+
+      const obstacle = replies.includes(member)
+        ? "it gets replies, which a user could then forge; remove the tag"
+        : this.#whyNotPublic(className, member, isStatic);
+      if (obstacle) {
+        throw memberError(member, `${className}.${member.name} cannot be @public`, obstacle);
+      }
+      marks.set(member, mark);
+    }
+    return marks;
+  }
+
+  /** The reason and the remedy, if clients must not or cannot call a member. */
+  #whyNotPublic(className: string, member: TS.Symbol, isStatic: boolean): string | undefined {
+    const { name } = member;
+    const { hooks, triggered } = calledByManifest(this.#manifest, className);
+    if (!this.#isCallable(member)) {
+      return "it is no method; return its value from a method with @public @readonly";
+    }
+    if (!isVisible(member)) return "it is private or protected; remove either that or the tag";
+    if (name === AUTHORIZE || (isStatic && name === "upgradeState")) {
+      return "only the platform calls it; remove the tag";
+    }
+    if (isListed(hooks, name)) {
+      return "it is a hook of [class.socket], whose users `authorize` admits; remove the tag";
+    }
+    if (isListed(triggered, name)) {
+      return "a trigger calls it, whose change a user could then forge; remove the tag";
+    }
+    if (name === "fetch" && (isStatic ? isStaticHandler : hasHandlerTypes)(this.#checker, member)) {
+      return "it is an HTTP handler; list its open paths as `public` in [class.http] of oprc.toml";
+    }
+    if (isStatic && this.#isTask(member)) return "it is a task; mark the method that starts it";
+    if (isStatic && takesFlow(this.#checker, this.#firstSignature(member))) {
+      return "a workflow needs an object; remove `static`";
+    }
+    return undefined;
+  }
+
   /** The calls of `task` and `flow.task` that name a static method. */
   #starts(member: TS.Symbol): SdkCall[] {
     const { symbol } = this.#checker.getTypeOfSymbol(member);
@@ -302,12 +443,12 @@ class Reader {
       ) {
         continue;
       }
-      const method = this.#publicMethods(type).find(({ name }) => name === reply.text);
-      const value = method && this.#replyValue(method);
+      const method = type.getProperty(reply.text);
+      const value = method && this.#isCallable(method) && this.#replyValue(method);
       if (value && checker.isTypeAssignableTo(result, value)) continue;
       const wanted = `${reply.text}(outcome: Outcome<${checker.typeToString(result)}>)`;
       throw new Error(
-        `${place(node.getSourceFile(), node.getStart())}: ${className} needs the public method ${wanted} for this reply`,
+        `${place(node.getSourceFile(), node.getStart())}: ${className} needs the method ${wanted} for this reply`,
       );
     }
   }
@@ -322,7 +463,7 @@ class Reader {
   }
 
   #addCallee(known: Record<string, CalleeTypes>, type: TS.Type): void {
-    for (const member of this.#publicMethods(type)) {
+    for (const member of this.#visibleMethods(type)) {
       try {
         const types = this.#signature(member);
         known[member.name] = member.name in known ? reconciled(known[member.name], types) : types;
@@ -340,10 +481,7 @@ class Reader {
   }
 
   #isCallable(member: TS.Symbol): boolean {
-    return (
-      !(member.flags & ts.SymbolFlags.Accessor) &&
-      this.#checker.getTypeOfSymbol(member).getCallSignatures().length > 0
-    );
+    return signatureOf(this.#checker, member) !== undefined;
   }
 
   #isTask(member: TS.Symbol): boolean {
@@ -351,13 +489,13 @@ class Reader {
   }
 
   #isHandler(member: TS.Symbol): boolean {
-    return member.name === "fetch" && isPublic(member) && hasHandlerTypes(this.#checker, member);
+    return member.name === "fetch" && isVisible(member) && hasHandlerTypes(this.#checker, member);
   }
 
-  #publicMethods(type: TS.Type): TS.Symbol[] {
+  #visibleMethods(type: TS.Type): TS.Symbol[] {
     return type
       .getProperties()
-      .filter((it) => isPublic(it) && this.#isCallable(it) && !this.#isHandler(it));
+      .filter((it) => isVisible(it) && this.#isCallable(it) && !this.#isHandler(it));
   }
 
   #signature(member: TS.Symbol): MethodTypes {
@@ -436,11 +574,24 @@ function optionOf(options: TS.Expression | undefined, wanted: string): TS.Expres
   );
 }
 
-function isPublic({ name, declarations }: TS.Symbol): boolean {
-  const isHidden = (node: TS.Declaration) =>
-    ts.getCombinedModifierFlags(node) & ts.ModifierFlags.NonPublicAccessibilityModifier;
-  // `__@` begins the name of a member whose key is a symbol
-  return !/^(#|__@)/.test(name) && !declarations?.some(isHidden);
+/** Compares names as the server does. */
+const isListed = (names: string[], name: string) =>
+  names.some((it) => letters(it) === letters(name));
+
+/** A hand-written world must export the `opened` members of its class, and not its rule. */
+function checkWorld(exports: string[], type: TS.Type, opened: TS.Symbol[]): void {
+  const rule = type.getProperty(AUTHORIZE);
+  if (rule && exports.includes(AUTHORIZE)) {
+    throw memberError(rule, "clients cannot call authorize", "remove it from wit/world.wit");
+  }
+  const absent = opened.find(({ name }) => !exports.includes(name));
+  if (absent) {
+    throw memberError(
+      absent,
+      `${absent.name} is @public, but the world does not export it`,
+      "add it to wit/world.wit",
+    );
+  }
 }
 
 const hasBody = (node: TS.Declaration): node is TS.FunctionLikeDeclaration =>

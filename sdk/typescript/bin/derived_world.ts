@@ -6,7 +6,7 @@ import { kebab, letters } from "../src/names.js";
 import type { Signature, WitType } from "../src/wit.js";
 
 /** The world and other exports of the component have these names. */
-const RESERVED = ["guest", "handler", "stored-state"];
+const RESERVED = ["authorization", "guest", "handler", "stored-state"];
 
 /** The name of the interface that has the methods of a class. */
 export const interfaceName = (className: string): string =>

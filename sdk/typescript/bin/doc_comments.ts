@@ -2,6 +2,7 @@
 import type TS from "typescript6";
 
 import { ts } from "./compiler.js";
+import { lineageOf } from "./members.js";
 import { sdkName } from "./sdk_uses.js";
 
 /** The text of a doc comment without its tags. For a parameter, also that of its `@param`. */
@@ -83,10 +84,8 @@ function payloadsOf(checker: TS.TypeChecker, node: TS.TypeNode): TS.Type[] {
   });
 }
 
-function inherits(type: TS.Type, className: string): boolean {
-  const bases = ((type as TS.TypeReference).target ?? type).getBaseTypes() ?? [];
-  return type.symbol?.name === className || bases.some((base) => inherits(base, className));
-}
+const inherits = (type: TS.Type, className: string) =>
+  lineageOf(type).some((symbol) => symbol?.name === className);
 
 /**
  * Whether a doc comment before a member has a tag. It reads the text, because the compiler ignores

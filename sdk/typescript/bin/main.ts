@@ -11,7 +11,7 @@ import { carrierSignature, type Declared, type DeclaredMethod } from "../src/dec
 import { camel } from "../src/names.js";
 import { interfaceName, printWorld } from "./derived_world.js";
 import { sdkModule } from "./platform.js";
-import { BUILD_FOLDER, readManifest, SDK_WIT, writeFile } from "./project.js";
+import { BUILD_FOLDER, readManifest, SDK_WIT, writeFile, type Manifest } from "./project.js";
 import { publishedSchema } from "./published_schema.js";
 import { readWorld, witTexts, type WorldFunctions } from "./written_world.js";
 
@@ -30,19 +30,20 @@ async function build(
   source = "src/index.ts",
   output?: string,
 ): Promise<void> {
-  const { component, names } = readManifest(output);
+  const manifest = readManifest(output);
+  const { component, names } = manifest;
   if (hasWrittenWorld && names.length > 1) {
     throw new Error("wit/world.wit describes one class; remove it to build several");
   }
   const world = hasWrittenWorld ? await readWorld(wit) : undefined;
   const typeCheck = check ? checkTypes() : undefined;
-  // A type error is reported first, because it can be the cause of the other one.
+  // The compiler prints its errors first, because they can be the cause of that of the build.
   const [checked, built] = await Promise.allSettled([
     typeCheck,
-    compile(wit, source, names, world),
+    compile(wit, source, manifest, world),
   ]);
-  if (checked.status === "rejected") throw checked.reason;
   if (built.status === "rejected") throw built.reason;
+  if (checked.status === "rejected") throw checked.reason;
   const { bytes, classes } = built.value;
   writeFile(join(BUILD_FOLDER, "declaration.json"), JSON.stringify({ classes }));
   const sections = [customSection("oprc:classes", JSON.stringify(describeClasses(classes, world)))];
@@ -52,17 +53,24 @@ async function build(
   console.log(`built ${component}`);
 }
 
-async function compile(wit: string, source: string, names: string[], world?: WorldFunctions) {
+async function compile(wit: string, source: string, manifest: Manifest, world?: WorldFunctions) {
   const [{ readDeclaration }, { buildComponent }] = await Promise.all([
     import("./declaration.js"),
     import("./componentize.js"),
   ]);
-  const { classes, callees, stepTypes, valueClasses, notes } = readDeclaration(
+  const { classes, callees, stepTypes, valueClasses, notes, unlisted } = readDeclaration(
     source,
-    names,
+    manifest.names,
     world && [...world.keys()],
+    manifest.classes,
   );
   for (const note of notes) console.error(`note: ${note}`);
+  for (const name of unlisted) {
+    console.error(
+      `warning: ${source} exports the class ${name}, but oprc.toml lacks it, so it is not deployed\n` +
+        `hint: give each class a table [[class]], this one with name = "${name}"`,
+    );
+  }
   if (!world) {
     for (const { methods } of Object.values(classes)) {
       for (const [name, method] of Object.entries(methods)) {
@@ -122,9 +130,10 @@ function entry(source: string, declaration: Declared): string {
         ? `import { ${exportName} as Class${index} } from ${quoted(resolve(source))};`
         : `class Class${index} {}`,
     ),
-    `const { method, handlerOwner, state } = connect({ ${constructors.join(", ")} }, JSON.parse(${quoted(quoted(declaration))}));`,
+    `const { method, handlerOwner, modelOf, state } = connect({ ${constructors.join(", ")} }, JSON.parse(${quoted(quoted(declaration))}));`,
     "export { state as storedState };",
     ...handlerExport(source, declaration),
+    ...authorizationExport(declaration),
     // reserved words such as `delete` can be names of exports, but not of variables
     ...exports.map(
       ([name, value], index) =>
@@ -146,20 +155,30 @@ function handlerExport(source: string, { classes }: Declared): string[] {
   ];
 }
 
+/** The lines of the entry that export `oprc:odgm/authorization`, if a class has `authorize`. */
+function authorizationExport({ classes }: Declared): string[] {
+  const guarded = Object.entries(classes)
+    .filter(([, { authorize }]) => authorize)
+    .map(([name, { methods }]) => [name, Object.keys(methods)]);
+  if (guarded.length === 0) return [];
+  return [
+    `import { authorizationOf } from ${JSON.stringify(sdkModule("authorization"))};`,
+    `export const authorization = authorizationOf(${JSON.stringify(guarded)}, modelOf);`,
+  ];
+}
+
 /**
  * The content of the section `oprc:classes`, from which the host takes the interface, the comments,
  * the schemas and the marks of each class.
  */
 function describeClasses(classes: Declared["classes"], world?: WorldFunctions): object {
-  const method = ([name, { signature, types, doc, readonly, atomic, task, workflow }]: [
-    string,
-    DeclaredMethod,
-  ]) => {
+  const method = ([name, { signature, types, ...marks }]: [string, DeclaredMethod]) => {
     const schema = types && publishedSchema(name, types);
-    return [world?.get(name) ?? signature!.name, { doc, schema, readonly, atomic, task, workflow }];
+    return [world?.get(name) ?? signature!.name, { ...marks, schema }];
   };
   const servesHttp = Object.values(classes).some(({ handler }) => handler);
-  const described = Object.entries(classes).map(([name, { doc, handler, methods }]) => {
+  const admitsUsers = Object.values(classes).some(({ authorize }) => authorize);
+  const described = Object.entries(classes).map(([name, { doc, handler, authorize, methods }]) => {
     const exported = world ? undefined : `local:guest/${interfaceName(name)}`;
     return [
       name,
@@ -167,6 +186,7 @@ function describeClasses(classes: Declared["classes"], world?: WorldFunctions): 
         interface: exported,
         doc,
         http: servesHttp && !handler ? false : undefined,
+        authorize: admitsUsers && !authorize ? false : undefined,
         methods: Object.fromEntries(Object.entries(methods).map(method)),
       },
     ];

@@ -6,7 +6,22 @@ import { fileURLToPath } from "node:url";
 import { parse } from "smol-toml";
 
 /** The keys of a `[class]` in oprc.toml that the build reads. */
-type ManifestClass = { name?: string; component?: string };
+export interface ManifestClass {
+  name?: string;
+  component?: string;
+  socket?: { on_connect?: string; on_message?: string; on_close?: string };
+  trigger?: { call?: { class?: string; method?: string } }[];
+  schedule?: { method?: string; function?: string }[];
+}
+
+/** What oprc.toml says about one build. */
+export interface Manifest {
+  component: string;
+  /** The classes of that component. Without a manifest there are none. */
+  names: string[];
+  /** All classes, also those of other components. */
+  classes: ManifestClass[];
+}
 
 /** The SDK's folder `wit`. This module runs from its folder `target/bin`. */
 export const SDK_WIT = fileURLToPath(new URL("../../wit", import.meta.url));
@@ -14,11 +29,8 @@ export const SDK_WIT = fileURLToPath(new URL("../../wit", import.meta.url));
 /** Holds the derived WIT, the declaration that the test kit reads, and caches. */
 export const BUILD_FOLDER = "target/oprc-sdk";
 
-/**
- * Returns the `component` to build, by default the first one of oprc.toml, and the `names` of its
- * classes. Without a manifest there are no names.
- */
-export function readManifest(component?: string): { component: string; names: string[] } {
+/** Reads oprc.toml for the build of `component`, by default its first one. */
+export function readManifest(component?: string): Manifest {
   const classes = [
     existsSync("oprc.toml") ? (parse(readFileSync("oprc.toml", "utf8")).class ?? []) : [],
   ].flat() as ManifestClass[];
@@ -33,7 +45,30 @@ export function readManifest(component?: string): { component: string; names: st
       .filter((it) => resolve(it.component ?? first) === resolve(path))
       .flatMap((it) => it.name || []);
   const names = namesOf(component ?? first);
-  return { component: component ?? first, names: names.length > 0 ? names : namesOf(first) };
+  return {
+    component: component ?? first,
+    names: names.length > 0 ? names : namesOf(first),
+    classes,
+  };
+}
+
+/**
+ * The methods of a class that the platform calls because of the manifest, as it spells them: the
+ * `hooks` of its socket, and those that are `triggered` or `scheduled`.
+ */
+export function calledByManifest(classes: ManifestClass[], className: string) {
+  const own = classes.find(({ name = className }) => name === className);
+  const { on_connect, on_message, on_close } = own?.socket ?? {};
+  const triggered = classes
+    .flatMap(({ trigger }) => trigger ?? [])
+    .map(({ call }) => (call?.class === className ? call.method : undefined));
+  const scheduled = [own?.schedule ?? []].flat().map((it) => it.method ?? it.function);
+  const isName = (name: unknown) => typeof name === "string";
+  return {
+    hooks: [on_connect, on_message, on_close].filter(isName),
+    triggered: triggered.filter(isName),
+    scheduled: scheduled.filter(isName),
+  };
 }
 
 /**

@@ -6,7 +6,7 @@ import { resolve } from "node:path";
 import type TS from "typescript6";
 
 import type { StepType } from "../src/step_values.js";
-import { place, ts } from "./compiler.js";
+import { errorAt, ts } from "./compiler.js";
 import type { Insertion } from "./instrument.js";
 import { Deriver, initializerOf, UnsupportedType } from "./schema.js";
 import { sdkName, takesFlow, type SdkCall } from "./sdk_uses.js";
@@ -181,6 +181,3 @@ function descendants(node: TS.Node, found: TS.Node[] = []): TS.Node[] {
 
 const contains = (outer: TS.Node, node: TS.Node) =>
   ts.findAncestor(node, (ancestor) => ancestor === outer) !== undefined;
-
-const errorAt = (node: TS.Node, problem: string, hint: string) =>
-  new Error(`${place(node.getSourceFile(), node.getStart())}: ${problem}\nhint: ${hint}`);

@@ -14,7 +14,7 @@ export type Due = { delay?: number; at?: never } | { at?: Date; delay?: never };
 
 /** Asks for the reply to a message. Such a message is due at once. */
 export type ReplyOptions = {
-  /** The public method of this object that gets the {@link Outcome}, exactly once. */
+  /** The method of this object that gets the {@link Outcome}, exactly once. */
   reply: string;
   /** The key of the outcome. By default it is the exported name of the called method. */
   key?: string;
@@ -28,7 +28,7 @@ export type TaskOptions = {
    * is unique.
    */
   key?: string;
-  /** The public method of this object that gets the {@link Outcome}, exactly once. */
+  /** The method of this object that gets the {@link Outcome}, exactly once. */
   reply?: string;
 };
 
@@ -160,7 +160,7 @@ export function methodsOf<Stub>(className: string, deliver: (call: Call) => unkn
   return methods((name, args) => deliver(callOf(className, name, args)));
 }
 
-/** The {@link Call} of a public method of a class. */
+/** The {@link Call} of a method of a class. */
 export function callOf(className: string, name: string, args: unknown[]): Call {
   const signature =
     host("objects").signature(className, name) ?? host("objects").signature(className, kebab(name));
@@ -169,7 +169,7 @@ export function callOf(className: string, name: string, args: unknown[]): Call {
   // The host would accept a message or timer, and fail only when it is due.
   if (!signature && exported && !own(exported, name)) {
     throw new TypeError(
-      `${className}.${name} cannot be called: it must be a public method, and be listed in wit/world.wit if that exists`,
+      `${className}.${name} cannot be called: wit/world.wit must list it if that exists, and a private method needs timer<${declared}> or message<${declared}>`,
     );
   }
   return new Call(project, declared, name, signature, args);
@@ -216,7 +216,10 @@ export function remote<T>(className: string, id: string): Remote<T> {
   return methodsOf(className, (call) => result(`${className}/${id}`, call, invoke));
 }
 
-/** The functions of a class, which run without an object. */
+/**
+ * The functions of a class, which run without an object. For static ones, which need `@public`,
+ * write `functions<typeof Board>("Board")`.
+ */
 export function functions<T>(className: string): Remote<T> {
   const invoke: Invoke = (name, payload) => host("objects").call(className, name, payload);
   return methodsOf(className, (call) => result(className, call, invoke));
@@ -280,7 +283,7 @@ function replyName(name: string): string {
   const takesReply = params ? params.length === 1 && params[0].outcome : method;
   if (exported && !takesReply) {
     throw new TypeError(
-      `${className}.${name} cannot get a reply: it must be a public method whose only parameter is an Outcome`,
+      `${className}.${name} cannot get a reply: it must be a method whose only parameter is an Outcome`,
     );
   }
   return kebab(name);
@@ -334,7 +337,7 @@ export function cancelTask(key: string): void {
 
 /**
  * Sets a timer, a message to this object: `timer<Order>("expiry", { delay: 60_000 }).expire()`. It
- * replaces the timer with the same key, if that is not due yet.
+ * replaces the timer with the same key, if that is not due yet. The method can be `private`.
  */
 export function timer<T>(key: string, due: Due): Later<T> {
   const self = ownObject("timers");

@@ -2,6 +2,7 @@ import { noteAccess } from "./access.js";
 import { named } from "./errors.js";
 import { host } from "./host.js";
 import { plain, stringify, toBytes } from "./json.js";
+import { userOf, type User } from "./user.js";
 
 /** The current call. */
 export const context: {
@@ -23,6 +24,11 @@ export const context: {
   readonly invocationId: string;
   /** The authenticated caller, such as `key:shop`. */
   readonly caller: string | undefined;
+  /**
+   * The same caller, with its id and claims. Throws if `caller` is undefined, as in timers,
+   * messages and tasks. A unit test sets it with `vi.spyOn(context, "user", "get")`.
+   */
+  readonly user: User;
   /** The class that made this call, if a class did. */
   readonly callingClass: string | undefined;
   /** The remaining time, in milliseconds. */
@@ -41,6 +47,14 @@ export const context: {
   },
   get caller() {
     return host("context").caller() ?? undefined;
+  },
+  get user() {
+    const identity = host("context").user();
+    if (identity) return userOf(identity);
+    throw new Error(
+      "this call has no user. A client needs a token, such as dev.ann under `oprc dev`, and a " +
+        'test needs server.as("ann"). Pass the id to a timer, message or task as an argument',
+    );
   },
   get callingClass() {
     return host("context").callingClass() ?? undefined;
@@ -63,50 +77,15 @@ export function config(name: string): string | undefined {
   return host("config").get(name) ?? undefined;
 }
 
-/** The topic and the payload of an event. */
-function eventOf(topic: string, value: unknown): [topic: string, payload: Uint8Array] {
-  if (!(value instanceof Uint8Array)) {
-    return [topic, toBytes(stringify(named(`the event ${topic}`, () => plain(value))))];
-  }
-  // Bytes that happen to be UTF-8 would reach a WebSocket as a text.
-  return [topic.replace(/^socket(?=\/|$)/, "socket-binary"), value];
-}
-
 /**
  * Publishes an event with this method's changes. A `Uint8Array` is sent as it is, any other value
- * as JSON. A task sends it at once, to the event streams and WebSockets of its object.
+ * as JSON. A task sends it at once, as its output.
  */
 export function emit(topic: string, value: unknown): void {
-  sendEvent(...eventOf(topic, value));
-}
-
-function sendEvent(topic: string, payload: Uint8Array): void {
+  const payload =
+    value instanceof Uint8Array
+      ? value
+      : toBytes(stringify(named(`the event ${topic}`, () => plain(value))));
   if (host("tasks").current()) host("tasks").publish(topic, payload);
   else host("events").emit(topic, payload);
 }
-
-function sendMessage(topic: string, data: string | Uint8Array): void {
-  if (typeof data === "string") sendEvent(topic, toBytes(data));
-  else if (data instanceof Uint8Array) emit(topic, data);
-  else {
-    throw new TypeError(
-      "a message to a WebSocket is a string or a Uint8Array; `emit` sends other values as JSON",
-    );
-  }
-}
-
-/**
- * The WebSockets of this object. Messages are sent when the method has committed: a string as text,
- * bytes as a binary message.
- */
-export const socket: {
-  send(connection: string, data: string | Uint8Array): void;
-  /** Sends to all connections. */
-  broadcast(data: string | Uint8Array): void;
-  /** Closes a connection with the code 1008. */
-  close(connection: string, reason?: string): void;
-} = {
-  send: (connection, data) => sendMessage(`socket/${connection}`, data),
-  broadcast: (data) => sendMessage("socket", data),
-  close: (connection, reason = "") => emit(`socket-close/${connection}`, reason),
-};

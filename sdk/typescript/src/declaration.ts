@@ -48,6 +48,9 @@ export interface MethodTypes {
   $defs: Definitions;
 }
 
+/** What `@public` opens: a method, or a static function, which `@public users` opens to users. */
+export type PublicMark = "method" | "function" | "user-function";
+
 /** What the host learns about a method besides its signature. */
 export interface MethodMarks {
   doc?: string;
@@ -55,6 +58,11 @@ export interface MethodMarks {
   atomic?: boolean;
   task?: boolean;
   workflow?: boolean;
+  public?: PublicMark;
+  /** It gets replies, so it cannot be public. */
+  reply?: boolean;
+  /** No client can call it. */
+  private?: boolean;
 }
 
 /** With a hand-written world, a method has only its marks. */
@@ -70,6 +78,8 @@ export interface DeclaredClass {
   /** Undefined if the source has no such class, but only a handler for it. */
   exportName?: string;
   handler?: HandlerOwner;
+  /** Whether it has the method `authorize`. */
+  authorize?: boolean;
   doc?: string;
   state: StateSchema;
   /** By their names in the source. */

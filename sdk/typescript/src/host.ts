@@ -5,15 +5,17 @@ type ProvidedImports = { [Name in keyof Imports]?: Partial<Imports[Name]> };
 
 /**
  * The interfaces of the package `oprc:odgm`, and those of WASI. In a unit test, messages, events,
- * tasks, signals and the expiry of fields have no effect, calls of other objects fail, and the
- * configuration is the environment of the process.
+ * tasks, signals, deletion and the expiry of fields have no effect, calls of other objects fail,
+ * and the configuration is the environment of the process.
  */
 let imports: ProvidedImports = {
   config: { get: (name) => globalThis.process?.env[name] },
+  connections: { list: () => [], sendText() {}, sendBytes() {}, close() {} },
   context: {
     self: () => ({ class: "UnitTest", id: "test" }),
     invocationId: () => "test",
     caller: () => undefined,
+    user: () => undefined,
     callingClass: () => undefined,
     deadline: () => 10_000n,
     headers: () => [],
@@ -22,7 +24,7 @@ let imports: ProvidedImports = {
     },
   },
   events: { emit() {} },
-  fields: { expire() {} },
+  fields: { expire() {}, clear() {}, erase() {} },
   messages: { send() {}, request() {}, cancel: () => false },
   objects: {
     invoke: unavailable,
@@ -41,6 +43,11 @@ function unavailable(): never {
 
 export function setHost(interfaces: ProvidedImports): void {
   imports = interfaces;
+}
+
+/** Adds interfaces that only some components have. */
+export function extendHost(interfaces: ProvidedImports): void {
+  Object.assign(imports, interfaces);
 }
 
 /**

@@ -33,11 +33,27 @@ export interface Config {
   getAll(): [string, string][];
 }
 
+export type Receiver = { tag: "all" } | { tag: "connection"; val: string };
+
+export interface Connections {
+  list(): { id: string; user: Option<string> }[];
+  sendText(to: Receiver, text: string): void;
+  sendBytes(to: Receiver, bytes: Uint8Array): void;
+  close(to: Receiver, reason: string): void;
+}
+
+export interface Identity {
+  id: string;
+  /** JSON text. */
+  claims: string;
+}
+
 export interface Context {
   self(): Option<ObjectRef>;
   invocationId(): string;
   signature(): string;
   caller(): Option<string>;
+  user(): Option<Identity>;
   callingClass(): Option<string>;
   deadline(): bigint;
   headers(): [string, string][];
@@ -67,6 +83,8 @@ export interface FieldStore {
 
 export interface Fields extends FieldStore {
   expire(key: string, after: Option<bigint>): void;
+  clear(): void;
+  erase(): void;
 }
 
 export interface Messages {
@@ -150,17 +168,23 @@ export interface Runtime {
   fail(error: unknown, prefix?: string): never;
   failIfUnhandled(isIgnored: (error: unknown) => boolean): void;
   locate(description: string): string;
-  runWorkflow(name: string, method: (flow: Flow) => unknown): Promise<unknown>;
   whenIdle(proceed: () => boolean): Promise<void>;
+}
+
+/** What the folder `workflow` provides. */
+export interface Replay {
+  runWorkflow(name: string, method: (flow: Flow) => unknown): Promise<unknown>;
 }
 
 export interface Imports {
   config: Config;
+  connections: Connections;
   context: Context;
   events: Events;
   fields: Fields;
   messages: Messages;
   objects: Objects;
+  replay: Replay;
   runtime: Runtime;
   tasks: Tasks;
   workflows: Workflows;

@@ -6,9 +6,12 @@
  * changes them like any other properties. The changes are stored together when the method returns.
  * If it throws, nothing is stored. An `async` method ends when all its promises are settled.
  *
- * Its public methods can be called. The doc comment of a method describes it to callers. There, the
- * tag `@readonly` marks a method that only reads, and `@atomic` one that commits together with the
- * objects that it calls.
+ * Operators and other classes can call its methods, except for private ones. The doc comment of a
+ * method describes it to callers. There, the tag `@readonly` marks a method that only reads, and
+ * `@atomic` one that commits together with the objects that it calls.
+ *
+ * End users reach only methods with the tag `@public`, and only if the method `authorize` of the
+ * object admits them: see {@link Access}. `@public users` opens a static function to all of them.
  *
  * Work that takes long is a {@link task}, or a workflow: a method whose first parameter is a
  * {@link Flow}.
@@ -43,11 +46,13 @@ export {
   task,
   timer,
 } from "./calls.js";
-export { config, context, emit, socket } from "./context.js";
+export { config, context, emit } from "./context.js";
+export { deleteObject } from "./deletion.js";
 export { FieldList } from "./field_list.js";
 export { FieldMap } from "./field_map.js";
 export { count, find } from "./query.js";
 export { cancelWorkflow, cancelWorkflows, signal } from "./signals.js";
+export { socket } from "./socket.js";
 
 export type { Due, ReplyOptions, TaskOptions } from "./calls.js";
 export type { ErrorCode, FailureCode } from "./error_codes.js";
@@ -75,4 +80,6 @@ export type {
   Stored,
   Where,
 } from "./query.js";
+export type { Connection } from "./socket.js";
 export type { StoredState } from "./state.js";
+export type { Access, Claims, MethodName, User } from "./user.js";

@@ -52,14 +52,15 @@ export type Remote<T> = {
     : never;
 };
 
-/** The methods of `T`, called later. */
+/**
+ * The methods of `T`, called later. It includes `T` itself, so that a class can name its own
+ * private methods, which no mapped type has.
+ */
 export type Later<T> = {
-  [K in keyof T as T[K] extends (...args: never) => unknown ? K : never]: T[K] extends (
-    ...args: infer A
-  ) => unknown
+  readonly [K in keyof T]: T[K] extends (...args: infer A) => void
     ? (...args: Passed<A>) => void
     : never;
-};
+} & T;
 
 /** The methods of `T`, called as a step of a workflow. */
 export type Steps<T> = {

@@ -7,8 +7,8 @@ import { parse, stringify, type Json } from "./json.js";
 import { ANY, type Codec, type Converter, type Schema } from "./values.js";
 
 /**
- * The only parameter of a method that gets the reply to a task or request. Leave the method out of
- * `allow.methods` in the manifest.
+ * The only parameter of a method that gets the reply to a task or request. Such a method can be
+ * `private`, and cannot be `@public`.
  */
 export type Outcome<T = unknown> = Success<T> | Failure;
 

@@ -69,6 +69,13 @@ export class Property {
     this.state = "unused";
   }
 
+  /** Starts again from an initial value, after the deletion of the object. */
+  reset(initial: unknown): void {
+    this.value = initial;
+    this.#text = undefined;
+    this.state = "unused";
+  }
+
   /** Writes the field if the value has changed. */
   saveChange(): void {
     if (this.state === "unused") return;

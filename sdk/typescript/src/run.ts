@@ -26,7 +26,7 @@ export function run(
   name: string,
   args: unknown[],
   signature: Signature = parseSignature(host("context").signature()),
-  { task, workflow }: MethodMarks = {},
+  { task, workflow, public: kind = "method" }: MethodMarks = {},
 ): unknown {
   const { ok, err, canFail } = signature;
   const checked = (what: string, type: WitType | undefined, value: unknown) =>
@@ -34,7 +34,7 @@ export function run(
   let state: ObjectState | undefined;
   const method = () => {
     phase.isWorkflow = Boolean(workflow);
-    if (task) {
+    if (task || kind !== "method") {
       return (model.Class as GuestClass & Receiver)[name](...checkedArguments(signature, args));
     }
     const fields = workflow ? watchedFields(host("fields")) : host("fields");
@@ -44,12 +44,12 @@ export function run(
     setRunning(state);
     const values = checkedArguments(signature, args);
     return workflow
-      ? host("runtime").runWorkflow(name, (flow) => instance[name](flow, ...values))
+      ? host("replay").runWorkflow(name, (flow) => instance[name](flow, ...values))
       : instance[name](...values);
   };
   const onResult = ending((value) => {
     const result = checked("result", ok, value);
-    state?.save();
+    state?.finish();
     return result;
   });
   const payloadOf = ending((error) => {

@@ -3,6 +3,7 @@ import { ValueError } from "./errors.js";
 import { FieldList } from "./field_list.js";
 import { FieldMap, type CountedFields } from "./field_map.js";
 import { valueOf } from "./field_text.js";
+import { host } from "./host.js";
 import type { FieldStore } from "./imports.js";
 import { parse, stringify, toText, type JsonObject, type Members } from "./json.js";
 import { Property } from "./property.js";
@@ -57,11 +58,16 @@ export function setRunning(state: ObjectState | undefined): void {
   running = state;
 }
 
+export const runningState = (): ObjectState | undefined => running;
+
 /**
  * A write that exceeds a limit must fail before a call or request, because their effects stand if
  * the method fails.
  */
 export const saveBeforeEffect = (): void => running?.save();
+
+/** Ends a part of a workflow: a step, or the code between two. */
+export const finishChanges = (): void => running?.finish();
 
 /** Forgets the values that the running method has loaded. They must have been saved. */
 export const unloadState = (): void => running?.unload();
@@ -237,6 +243,9 @@ const entriesOf = (collection: Collection) =>
 /** An instance of a class with the stored values of an object. */
 export class ObjectState {
   readonly instance: Members;
+  /** The function of the interface `fields` with which `finish` is to delete the object. */
+  deletion?: "clear" | "erase";
+  #model: StateModel;
   #fields: CountedFields;
   #computed: string[];
   #properties: Property[] = [];
@@ -246,6 +255,7 @@ export class ObjectState {
   constructor(model: StateModel, fields: FieldStore) {
     const instance = new model.Class() as Members;
     this.instance = instance;
+    this.#model = model;
     this.#fields = counting(fields);
     this.#computed = model.schema.computed ?? [];
     const { valueNames } = model;
@@ -289,6 +299,19 @@ export class ObjectState {
 
     this.#loadMissing(this.#properties);
     for (const property of this.#properties) property.saveInitial();
+  }
+
+  /** Stores the changes of a method or step, or deletes the object if it has asked for that. */
+  finish(): void {
+    if (!this.deletion) return this.save();
+    host("fields")[this.deletion]();
+    this.deletion = undefined;
+
+    // A workflow goes on, and must neither see nor store the deleted values.
+    const initial = new this.#model.Class() as Members;
+    for (const property of this.#properties) property.reset(initial[property.name]);
+    for (const { name, attached } of this.#collections) this.instance[name] = attached;
+    this.unload();
   }
 
   /** Forgets the loaded values after a `save`. The next one has no work until they are used. */

@@ -18,7 +18,7 @@ import { Call, methods } from "./calls.js";
 import { Declaration } from "./declaration.js";
 import type { ErrorCode } from "./error_codes.js";
 import { CallError } from "./errors.js";
-import type { IsWorkflow, Passed } from "./index.js";
+import type { Claims, IsWorkflow, Passed } from "./index.js";
 import { parse, stringify, type Json, type JsonObject } from "./json.js";
 import { letters } from "./names.js";
 
@@ -120,6 +120,15 @@ function failure(
   return new CallError(callee, code, detail, undefined, backtrace);
 }
 
+/** An unsecured JWT (RFC 7519, section 6), which only `oprc dev` and test servers accept. */
+function tokenFor(claims: Claims): string {
+  if (!claims?.sub) {
+    throw new TypeError('a user needs an id: write as("ann") or as({ sub: "ann" })');
+  }
+  const encoded = (part: object) => Buffer.from(JSON.stringify(part)).toString("base64url");
+  return `${encoded({ alg: "none" })}.${encoded(claims)}.`;
+}
+
 /** `id` is that of the asynchronous call. */
 function workflowHandle(
   callee: string,
@@ -159,6 +168,8 @@ function workflowHandle(
 export class TestServer {
   /** The URL of the server, for other clients. */
   readonly url: string;
+  /** After {@link TestServer.as}, the token of the user: `createClient(server.as("ann"))`. */
+  readonly token: string | undefined;
   #process: ServerProcess;
   #control: string;
   #declaration: Declaration;
@@ -210,6 +221,19 @@ export class TestServer {
   }
 
   /**
+   * The same server as a signed-in user sees it, with the rules of production: `@public` and
+   * `authorize` decide, and an exception shows only its id. `user` is an id, or the claims of a
+   * token. Without this, a test has the rights of an operator, and no `context.user`.
+   */
+  as(user: string | (Claims & { sub: string })): TestServer & { readonly token: string } {
+    const token = tokenFor(typeof user === "string" ? { sub: user } : user);
+    const addresses = { url: this.url, control: this.#control };
+    const view = new TestServer(this.#process, addresses, this.#declaration);
+    view.#described = this.#described;
+    return Object.assign(view, { token });
+  }
+
+  /**
    * An object of a class; by default a new one with an id of its own. Its methods throw a
    * `CallError` if they fail: with the code `function-error` and the error in `payload` if the
    * method has thrown a `MethodError`. For any other exception, the message has its text and its
@@ -223,7 +247,7 @@ export class TestServer {
     );
   }
 
-  /** The functions of a class, which run without an object. */
+  /** The functions of a class, which run without an object. `typeof Board` has the static ones. */
   functions<T>(className: string): Tested<T> {
     return this.#methods(className, className, `${className}/functions`);
   }
@@ -234,16 +258,21 @@ export class TestServer {
    */
   fetch(className: string, path = "/", options?: RequestInit): Promise<Response> {
     const url = `${this.url}/api/v1/classes/${className}/http/${path.replace(/^\//, "")}`;
-    return fetch(url, { redirect: "manual", ...options });
+    const headers = {
+      ...this.#credentials(),
+      ...Object.fromEntries(new Headers(options?.headers)),
+    };
+    return fetch(url, { redirect: "manual", ...options, headers });
   }
 
   /**
    * What an object and its tasks have emitted, from the beginning. It waits for more until the loop
-   * is left.
+   * is left. A user needs the scope `read` for this.
    */
   async *events(className: string, id: string): AsyncGenerator<Emitted, void> {
     const response = await fetch(
       `${this.url}/api/v1/classes/${className}/objects/${encodeURIComponent(id)}/events?since=oldest`,
+      { headers: this.#credentials() },
     );
     if (!response.ok) throw new Error(`the events of ${className}/${id}: ${await response.text()}`);
     const input = Readable.fromWeb(response.body as ReadableStream);
@@ -304,6 +333,10 @@ export class TestServer {
     await ended;
   }
 
+  #credentials(): Record<string, string> {
+    return this.token ? { authorization: `Bearer ${this.token}` } : {};
+  }
+
   async #request(path: string, body: JsonObject): Promise<void> {
     const headers = { "Content-Type": "application/json" };
     const response = await fetch(`${this.#control}/${path}`, {
@@ -321,7 +354,10 @@ export class TestServer {
       const call = new Call(this.#declaration, className, name, signature, args);
       const callee = `${target}.${call.method}`;
       const send: Send = async (route, options) => {
-        const { isOk, text } = await this.#send(callee, route, options);
+        const { isOk, text } = await this.#send(callee, route, {
+          ...options,
+          headers: { ...this.#credentials(), ...options?.headers },
+        });
         if (!isOk) throw failure(callee, call, parse(text) as Problem);
         return text;
       };

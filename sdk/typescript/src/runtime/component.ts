@@ -14,7 +14,6 @@ import { phase, setHost } from "../host.js";
 import { setModels } from "../query.js";
 import { run, upgrade } from "../run.js";
 import type { ValueClasses } from "../values.js";
-import { runWorkflow } from "../workflow/turn.js";
 import { fail } from "./failure.js";
 import { locate } from "./stack.js";
 import { StateModel, type GuestClass } from "../state.js";
@@ -28,7 +27,7 @@ setHost({
   objects,
   tasks,
   workflows,
-  runtime: { complete, fail, failIfUnhandled, locate, runWorkflow, whenIdle },
+  runtime: { complete, fail, failIfUnhandled, locate, whenIdle },
 });
 
 /**
@@ -59,6 +58,7 @@ export function connect(constructors: Record<string, GuestClass>, declared: Decl
   // all modules have loaded, so whatever runs from now on is a part of a call
   phase.isBuild = false;
   return {
+    modelOf,
     method(className: string, name: string) {
       const model = models.get(className)!;
       const signature = declaration.exported(className, name);

@@ -1,6 +1,11 @@
 // The modules and globals that a component gets from componentize-qjs and from the bundler. The
 // folder `wit` defines the interfaces.
 
+declare module "oprc:odgm/connections@0.1.0" {
+  const connections: import("../imports.js").Connections;
+  export = connections;
+}
+
 declare module "oprc:odgm/context@0.1.0" {
   const context: import("../imports.js").Context;
   export = context;

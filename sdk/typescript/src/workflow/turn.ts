@@ -18,7 +18,7 @@ import { MethodError, StepError } from "../errors.js";
 import { host } from "../host.js";
 import { toBytes, toText } from "../json.js";
 import type { Flow, Step, StepOptions, Steps } from "../method_types.js";
-import { saveBeforeEffect, unloadState } from "../state.js";
+import { finishChanges, unloadState } from "../state.js";
 import { isThenable } from "../values.js";
 import { observe, trackPromises } from "./promises.js";
 import { withProtection } from "./protection.js";
@@ -53,7 +53,7 @@ export async function runWorkflow(name: string, method: (flow: Flow) => unknown)
   await host("runtime").whenIdle(() => {
     if (hasEnded) return false;
     // The host must see a change outside a step, to reject it.
-    saveBeforeEffect();
+    finishChanges();
     waits.settleNext();
     return true;
   });
@@ -65,7 +65,7 @@ export async function runWorkflow(name: string, method: (flow: Flow) => unknown)
   } catch (thrown) {
     const error = withoutAggregate(thrown);
     // Both commit, unlike the error of an ordinary method.
-    if (error instanceof StepError || error instanceof MethodError) saveBeforeEffect();
+    if (error instanceof StepError || error instanceof MethodError) finishChanges();
     if (error instanceof StepError) host("workflows").propagate(error.step);
     throw error;
   }
@@ -106,7 +106,7 @@ class TurnFlow implements Flow {
   step<T>(name: string, body: () => unknown, type?: StepType): T {
     let text: string;
     try {
-      saveBeforeEffect();
+      finishChanges();
       const recorded = host("workflows").beginStep(name);
       text = recorded ? toText(recorded) : withAccess(() => runStep(body, type), unloadState);
     } catch (error) {
@@ -199,7 +199,7 @@ class TurnFlow implements Flow {
     try {
       const { payload } = callOf(host("context").self()!.class, this.#method, args);
       close(this.#waits);
-      saveBeforeEffect();
+      finishChanges();
       return host("workflows").continueAsNew(payload);
     } catch (error) {
       return host("runtime").fail(error, "flow.continueAsNew: ");
@@ -244,7 +244,7 @@ function runStep(body: () => unknown, type?: StepType): string {
     if (!(error instanceof MethodError)) throw error;
     text = encodeStepError(error);
   }
-  saveBeforeEffect();
+  finishChanges();
   host("workflows").endStep(toBytes(text));
   return text;
 }

@@ -11,12 +11,12 @@ import { Declaration } from "../vendor/oprc-sdk/target/src/declaration.js";
 
 vi.setConfig({ testTimeout: 60_000 });
 
-function read(members, { names = ["Probe"], types = "" } = {}) {
+function read(members, { names = ["Probe"], types = "", world, manifest } = {}) {
   writeFileSync(
     "target/probe.ts",
-    `import { FieldMap, type Flow, MethodError, type Outcome, remote as call, task } from "oprc-sdk";\nexport default class Probe { ${members} }\n${types}`,
+    `import { type Access, context, FieldMap, type Flow, message, MethodError, type Outcome, remote as call, task } from "oprc-sdk";\nexport default class Probe { ${members} }\n${types}`,
   );
-  return readDeclaration("target/probe.ts", names);
+  return readDeclaration("target/probe.ts", names, world, manifest);
 }
 
 test.each([
@@ -61,6 +61,30 @@ test.each([
   ["serve(request: Request) {}", "only the method `fetch` serves HTTP"],
   ["static fetch(a: Request) {} fetch(a: Request) {}", "Probe has two HTTP handlers"],
   ["static fetch(url: string) { return fetch(url); }", "Probe has no public methods"],
+  ["// @public\nrun() {}", "@public counts only in a doc comment"],
+  ["/** Not @public yet. */ run() {}", "@public stands within a sentence"],
+  ["open() {} /** @public */\nsecret() {}", "may belong to other code"],
+  ["\n/** @public */\n// old() {}\nsecret() {}", "may belong to other code"],
+  ["/** @public @internal */ run() {}", "both @public and @internal"],
+  ["/** @public users */ run() {}", "@public users on a static function"],
+  ["/** @public admins */ static run() {}", "cannot be marked with @public admins"],
+  ["/** @public */ title = ''; run() {}", "it is no method"],
+  ["/** @public */ private run() {}", "it is private"],
+  ["/** @public */ run(_: Outcome) {}", "it gets replies"],
+  ["/** @public @task */ static run() {}", "it is a task"],
+  ["/** @public */ static fetch(_: Request) {}", "[class.http]"],
+  ["/** @public */ authorize() { return true; }", "only the platform calls it"],
+  ["async authorize() { return true; }", "authorize cannot be async"],
+  ["authorize(_: Access) {}", "authorize returns void"],
+  ["authorize(cents: number) { return true; }", "the name authorize is reserved"],
+  ["static authorize() { return true; }", "static authorize would never be asked"],
+  ["#authorize() { return true; }", "#authorize would never be asked"],
+  ["authorise(_: Access) { return true; }", "authorise would never be asked"],
+  ["constructor(public owner = context.user.id) {}", "an initial value cannot use context.user"],
+  ["owner = context.user.id; run() {}", "an initial value cannot use context.user"],
+  ["run() { message<Probe>().#end(); } #end() {}", "write `private end`"],
+  ["run() { return message<Probe>().end(); } private end() { return 1; }", "which runs later"],
+  ["run() { message<Probe>().end(); } private end(_: Flow) {}", "remove `private`"],
   ["run( {}", "target/probe.ts:2: "],
 ])("the build rejects %s", (members, error) => {
   expect(() => read(members)).toThrow(error);
@@ -68,6 +92,42 @@ test.each([
 
 test("each class of the manifest must be exported", () => {
   expect(() => read("run() {}", { names: ["Probe", "Other"] })).toThrow("exports no class Other");
+});
+
+test("an exported class that the manifest lacks is reported, unless it has another use", () => {
+  const types = `
+    export class Base {}
+    export class Forgotten extends Base { run() {} }
+    export class Elsewhere { run() {} }
+    export class Money { cents = 0; }
+    export class Full extends MethodError {}`;
+  const { unlisted } = read("run(_: Money) {}", { types, manifest: [{ name: "Elsewhere" }] });
+  expect(unlisted).toEqual(["Forgotten"]);
+});
+
+test("the methods that the manifest names can be private, and a hook cannot be public", () => {
+  const manifest = [{ socket: { on_connect: "let-in" }, schedule: [{ method: "tidy" }] }];
+  const { classes } = read("private letIn() {} private tidy() {} private help() {}", { manifest });
+  expect(Object.keys(classes.Probe.methods)).toEqual(["letIn", "tidy"]);
+  expect(() => read("/** @public */ letIn() {}", { manifest })).toThrow("it is a hook");
+});
+
+test("the target of another class's trigger cannot be public", () => {
+  const manifest = [{ name: "Other", trigger: [{ call: { class: "Probe", method: "run" } }] }];
+  expect(() => read("/** @public */ run() {}", { manifest })).toThrow("a trigger calls it");
+});
+
+test("a hand-written world gets the same marks", () => {
+  const members = `
+    authorize() { return true; }
+    /** @public */ run() { task(Probe.work, { reply: "done" })(); }
+    static work() {}
+    private done(_: { key: string }) {}`;
+  expect(read(members, { world: ["run", "work", "done"] }).classes.Probe).toMatchObject({
+    authorize: true,
+    methods: { run: { public: "method" }, done: { reply: true, private: true } },
+  });
+  expect(() => read(members, { world: ["done"] })).toThrow("add it to wit/world.wit");
 });
 
 test("a #private property that is not stored is reported, unless it is marked", () => {

@@ -3,7 +3,9 @@ import { beforeAll, expect, test, vi } from "vitest";
 
 import {
   type Board,
+  type Club,
   type Jobs,
+  type Locker,
   Money,
   type Rich,
   type Shop,
@@ -346,4 +348,92 @@ test.each([
   ["async", "a step cannot be async"],
 ])("a workflow cannot catch its misuse: %s", async (how, error) => {
   await expect((await jobs().misuse(how)).result()).rejects.toThrow(error);
+});
+
+const DENIED = { code: "denied" };
+
+/** A new club of Ann: as she and as an operator see it. */
+async function foundClub() {
+  const id = crypto.randomUUID();
+  const club = server.as("ann").object<Club>("Club", id);
+  await club.setUp();
+  return { id, club, operated: server.object<Club>("Club", id) };
+}
+
+test("a user reaches the public methods of the objects that admit her", async () => {
+  const { id, club, operated } = await foundClub();
+  expect(await club.view()).toEqual({ notes: ["first"], online: [] });
+  await expect(club.has("ann")).rejects.toMatchObject(DENIED);
+  expect(await operated.has("ann")).toBe(true);
+
+  const foreign = server.as("bob").object<Club>("Club", id);
+  await expect(foreign.view()).rejects.toMatchObject(DENIED);
+  await expect(foreign.setUp()).rejects.toMatchObject(DENIED);
+  await expect(server.as("ann").object<Stock>("Stock").add()).rejects.toMatchObject(DENIED);
+  await expect(server.as("ann").events("Club", id).next()).rejects.toThrow("denied");
+});
+
+test("a user gets the result of her workflow", async () => {
+  const { club } = await foundClub();
+  expect(await (await club.greet()).result()).toBe("welcome, ann");
+});
+
+test("the mark of a static function says whether users reach it", async () => {
+  const ann = server.as({ sub: "ann", email: "ann@example.com" }).functions<typeof Club>("Club");
+  expect(await ann.me()).toEqual({ id: "ann", email: "ann@example.com" });
+  await expect(ann.motto()).rejects.toMatchObject(DENIED);
+
+  const service = server.as({ sub: "shop", scope: "oprc:call" }).functions<typeof Club>("Club");
+  expect(await service.motto()).toBe("welcome");
+  await expect(server.functions<typeof Club>("Club").me()).rejects.toThrow('server.as("ann")');
+});
+
+test.each(["change", "insert", "delete", "truthy", "throw"] as const)(
+  "an inherited rule admits only with true, and changes nothing: %s",
+  async (rule) => {
+    const locker = server.as("ann").object<Locker>("Locker", rule);
+    await locker.open();
+    const refused = server.as({ sub: "bob", rule }).object<Locker>("Locker", rule);
+    await expect(refused.open()).rejects.toMatchObject(DENIED);
+    expect(await locker.open()).toEqual(["ann", "ann"]);
+  },
+);
+
+test("a rule can ask another object", async () => {
+  const { id } = await foundClub();
+  const open = (sub: string) => server.as({ sub, rule: "ask" }).object<Locker>("Locker", id).open();
+  expect(await open("ann")).toEqual(["ann"]);
+  await expect(open("bob")).rejects.toMatchObject(DENIED);
+});
+
+test("the platform runs private methods, and not even an operator can", async () => {
+  const { id, club } = await foundClub();
+  await club.plan();
+  await server.waitUntilIdle();
+  await server.advance(60_000);
+  expect(await rest(`Club/objects/${id}/invoke/note`, ["forged"])).toMatchObject(DENIED);
+  expect((await club.view()).notes).toEqual([
+    "first",
+    "message",
+    "reply",
+    "timer",
+    "trigger",
+    "watched",
+  ]);
+});
+
+test.each([false, true])("nothing brings a deleted object back (erase: %s)", async (erase) => {
+  const { id, club } = await foundClub();
+  await expect(club.dissolve(erase, true)).rejects.toThrow("no majority");
+  expect(await club.dissolve(erase)).toEqual(["ann"]);
+  expect(await rest(`Club/objects/${id}`)).toMatchObject({ code: "not-found" });
+});
+
+test("after a step has deleted the object, its workflow sees initial values", async () => {
+  const { id, operated } = await foundClub();
+  expect(await (await operated.dissolveInStep()).result()).toEqual([]);
+  // The deletion waits for the end of the workflow.
+  await expect
+    .poll(() => rest(`Club/objects/${id}`), { timeout: 50_000 })
+    .toMatchObject({ code: "not-found" });
 });

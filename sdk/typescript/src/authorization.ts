@@ -1,0 +1,56 @@
+// The export `oprc:odgm/authorization`. Only a project with an `authorize` contains this module.
+import { MethodError } from "./errors.js";
+import { host } from "./host.js";
+import type { FieldStore, Identity } from "./imports.js";
+import { letters } from "./names.js";
+import { ObjectState, type StateModel } from "./state.js";
+import { userOf, type Access } from "./user.js";
+
+const CONNECT = "$connect";
+
+/**
+ * Returns the export. `guarded` has each class with an `authorize`, and the names of its methods in
+ * the source. `modelOf` finds a class by its declared or deployed name.
+ */
+export function authorizationOf(
+  guarded: [className: string, methods: string[]][],
+  modelOf: (className: string) => StateModel,
+): { authorize(user: Identity, exportedName: string): boolean } {
+  const sourceNames = new Map<StateModel, Map<string, string>>();
+  for (const [className, methods] of guarded) {
+    const byLetters = new Map(methods.map((name) => [letters(name), name]));
+    sourceNames.set(modelOf(className), byLetters.set(CONNECT, CONNECT));
+  }
+
+  return {
+    authorize(user, exportedName) {
+      const model = modelOf(host("context").self()!.class);
+      const method = sourceNames.get(model)?.get(exportedName.replaceAll("-", "").toLowerCase());
+      if (method === undefined) return false;
+      try {
+        return admits(model, { user: userOf(user), method });
+      } catch (error) {
+        if (error instanceof MethodError) return false;
+        return host("runtime").fail(error);
+      }
+    },
+  };
+}
+
+/** Runs `authorize` on an instance of its own, which shares no value with that of the method. */
+function admits(model: StateModel, access: Access): boolean {
+  const state = new ObjectState(model, readOnly(host("fields")));
+  const answer = (state.instance as { authorize(access: Access): unknown }).authorize(access);
+  if (answer instanceof Promise) throw new TypeError("it must return a boolean, not a promise");
+  // This throws after a change, which would otherwise be lost unnoticed.
+  state.save();
+  return answer === true;
+}
+
+function readOnly({ getText, missing, list }: FieldStore): FieldStore {
+  const refuse = (key: string) => {
+    throw new TypeError(`it can only read, but changes ${key}; do that in a method`);
+  };
+  // Computed initial values are stored when a method uses them.
+  return { getText, missing, list, initialize() {}, setText: refuse, delete: refuse };
+}

@@ -5,8 +5,9 @@ field with its name, as JSON, and comes back with its declared type. A method re
 like any other attributes. The changes are stored together when the method returns. If it raises an
 exception, nothing is stored.
 
-Callers reach each method whose name does not begin with `_`. Its annotations declare the types of
-its arguments and its result.
+Other classes and trusted clients reach each method whose name does not begin with `_`. Its
+annotations declare the types of its arguments and its result. End users reach only what has the
+mark `public`, and only if `authorize` agrees: see `Access`.
 
 To change the stored shape, declare `STATE_VERSION = 2` and the static method
 `upgrade_state(from_version, state)`.
@@ -20,9 +21,10 @@ module `oprc_sdk.testing` runs tests with a server.
 """
 
 from . import http, socket
-from .calls import cancel_timer, expire, functions, message, remote, timer
+from .access import Access, public
+from .calls import cancel_timer, delete_object, expire, functions, message, remote, timer
 from .classes import atomic, raises, readonly
-from .context import Context, config, context, emit
+from .context import Context, User, config, context, emit
 from .errors import CallError, Cancelled, MethodError
 from .field_list import FieldList
 from .field_map import FieldMap
@@ -34,6 +36,7 @@ from .triggers import Change
 from .workflows import Flow, cancel_workflow, signal, workflow
 
 __all__ = [
+    "Access",
     "CallError",
     "Cancelled",
     "Change",
@@ -47,6 +50,7 @@ __all__ = [
     "Page",
     "RunningTask",
     "Step",
+    "User",
     "Workflow",
     "atomic",
     "cancel_task",
@@ -56,12 +60,14 @@ __all__ = [
     "context",
     "count",
     "current_task",
+    "delete_object",
     "emit",
     "expire",
     "find",
     "functions",
     "http",
     "message",
+    "public",
     "raises",
     "readonly",
     "remote",

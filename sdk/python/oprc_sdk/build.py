@@ -23,7 +23,8 @@ from pathlib import Path
 from typing import Any
 
 from . import development, hash_seed, host, json_text, packages
-from .classes import marks_of, public_methods, with_module_tasks
+from .access import check_access, has_authorize
+from .classes import exported_methods, marks_of, with_module_tasks
 from .declarations import DeclarationError, Interface, interfaces_of, section_entry
 from .environment import unreadable_for
 from .handlers import handlers
@@ -66,6 +67,7 @@ _SOCKETS_WIT = """
     import wasi:sockets/tcp-create-socket@0.2.1;
 """
 _HANDLER_WIT = "export wasi:http/incoming-handler@0.2.1;"
+_AUTHORIZATION_WIT = "include oprc:odgm/authorizing@0.1.0;"
 
 # The files in `wit`, each after those that it uses.
 _PACKAGES = [
@@ -147,9 +149,12 @@ def _import_classes(names: list[str]) -> dict[str, type]:
                 "define or import it there, or change the name in oprc.toml"
             )
     try:
-        return {name: with_module_tasks(getattr(app, name)) for name in names}
-    except TypeError as error:
+        classes = {name: with_module_tasks(getattr(app, name)) for name in names}
+        for cls in classes.values():
+            check_access(cls)
+    except (TypeError, NameError) as error:
         sys.exit(f"error: {error}")
+    return classes
 
 
 def _import_failure(error: Exception) -> str:
@@ -177,7 +182,11 @@ def _declarations(classes: dict[str, type], interfaces: dict[str, Interface]) ->
 
 
 def _write_wit(
-    folder: Path, interfaces: list[Interface], has_handler: bool, has_sockets: bool
+    folder: Path,
+    interfaces: list[Interface],
+    has_handler: bool,
+    has_sockets: bool,
+    has_authorization: bool,
 ) -> list[str | Path]:
     """Writes the WIT that the project lacks into `folder`.
 
@@ -206,6 +215,8 @@ def _write_wit(
         options += package(name)
 
     optional = _SOCKETS_WIT if has_sockets else ""
+    if has_authorization:
+        optional += _AUTHORIZATION_WIT
     if has_handler:
         optional += _HANDLER_WIT
         options += ["--features", "handler"]
@@ -304,7 +315,7 @@ def _replace(file: Path, content: bytes) -> None:
 
 
 def _has_workflow(cls: type) -> bool:
-    return any("workflow" in marks_of(method) for method in public_methods(cls).values())
+    return any("workflow" in marks_of(method) for method in exported_methods(cls).values())
 
 
 def _build(component: Path, names: list[str], folder: Path) -> bytes:
@@ -330,7 +341,10 @@ def _build(component: Path, names: list[str], folder: Path) -> bytes:
         hash_seed.fix(folder)
     servers = sorted({handlers[cls].protocol for cls in classes.values() if cls in handlers})
     has_sockets = packages.Project(Path()).may_use_sockets()
-    world = _write_wit(folder, list(interfaces.values()), bool(servers), has_sockets)
+    has_authorization = any(map(has_authorize, classes.values()))
+    world = _write_wit(
+        folder, list(interfaces.values()), bool(servers), has_sockets, has_authorization
+    )
     arguments = {
         "names": names,
         "signatures": {name: interface.signatures for name, interface in interfaces.items()}
@@ -339,6 +353,7 @@ def _build(component: Path, names: list[str], folder: Path) -> bytes:
         "is_base": bool(sources),
         "servers": servers,
         "has_sockets": has_sockets,
+        "has_authorization": has_authorization,
     }
     (folder / "oprc_entry.py").write_text(_ENTRY.format(arguments=arguments), encoding="utf-8")
     if not sources:

@@ -9,13 +9,13 @@ from types import NoneType
 from typing import Any, TypeVar, cast
 
 from . import json_text
-from .classes import exported, parameters_of
+from .classes import exported, exported_methods, parameters_of, takes_reply
 from .codec import each, passing, tolerantly
 from .errors import CallError, ValueMismatch
 from .hints import hints_of
 from .host import imports
 from .names import letters, wit_name
-from .outcomes import Outcome, is_reply, returned_error
+from .outcomes import Outcome, returned_error
 from .state import note_write, running, save_before_effect
 from .values import codec_of, from_json, plain, to_json
 from .wit_values import JsonTree, Signature, WitType, from_tree, to_tree
@@ -124,6 +124,21 @@ def expire(field: str, after: timedelta | None) -> None:
     """
     note_write()
     imports().fields.expire(field, None if after is None else milliseconds(after))
+
+
+def delete_object(*, erase: bool = False) -> None:
+    """Deletes this object if the method succeeds, and ends its connections and subscriptions.
+
+    Until the method or the step of a workflow ends, it can still read its attributes. None of their
+    changes is stored. With `erase`, the object's events, task output, timelines and stored results
+    become unreadable too.
+    """
+    host = imports()
+    if host.context.self() is None:
+        raise RuntimeError("a function or task has no object to delete; call a method that does it")
+    if state := running():
+        state.note_access("delete_object()")
+        state.deletion = host.fields.erase if erase else state.deletion or host.fields.clear
 
 
 def milliseconds(time: timedelta) -> int:
@@ -270,19 +285,7 @@ class Callee:
     object_ref: Any
 
     def __post_init__(self) -> None:
-        cls = self.cls
-        name = self.name
-        # A message to such a method would fail only when it is due.
-        if not callable(getattr(cls, name)) or name.startswith("_"):
-            raise AttributeError(
-                f"{cls.__name__}.{name} is not a public method, so no call, "
-                "message or timer can reach it"
-            )
-        if cls in exported and name not in exported[cls]:
-            raise AttributeError(
-                f"the component does not export {cls.__name__}.{name}, so no call, "
-                "message or timer can reach it"
-            )
+        _check_exported(self.cls, self.name)
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
         return self.send(self.prepare(args, kwargs))
@@ -303,13 +306,35 @@ class Methods:
         send: Callable[[Call], Any],
         object_ref: Any = None,
     ) -> None:
-        self._cls = cls
-        self._signature = signature
-        self._send = send
-        self._object_ref = object_ref
+        # Attributes with ordinary names would hide private methods of the class, such as `_send`.
+        self._oprc_callee = functools.partial(
+            Callee, cls, signature=signature, send=send, object_ref=object_ref
+        )
+        self._oprc_object = object_ref
 
     def __getattr__(self, name: str) -> Callee:
-        return Callee(self._cls, name, self._signature, self._send, self._object_ref)
+        return self._oprc_callee(name)
+
+
+def _check_exported(cls: type, name: str) -> None:
+    """A message to a method without an export would fail only when it is due."""
+    if not callable(getattr(cls, name)):
+        raise AttributeError(f"{cls.__name__}.{name} is no method")
+
+    is_private = name.startswith("_")
+    if cls in exported:
+        is_exported = name in exported[cls]
+    else:
+        is_exported = not is_private or name in exported_methods(cls)
+    if not is_exported:
+        remedy = (
+            "; remove the underscore, or name it directly in its class, "
+            f"as in timer(self, key).{name}() or reply=self.{name}"
+        )
+        raise AttributeError(
+            f"the component does not export {cls.__name__}.{name}, so no call, "
+            f"message or timer can reach it{remedy if is_private else ''}"
+        )
 
 
 def own_method(cls: type, name: str) -> Callee:
@@ -338,13 +363,11 @@ def addressed(method: object) -> Callee:
 
 def name_of_reply(reply: object) -> str:
     """A method that cannot take the reply would fail only when the work is done."""
-    if inspect.ismethod(reply) and not reply.__name__.startswith("_"):
-        cls: type = type(reply.__self__)
-        hints = [parameter.annotation for parameter in parameters_of(cls, reply.__name__)]
-        if len(hints) == 1 and is_reply(hints[0]):
-            return wit_name(reply.__name__)
+    if inspect.ismethod(reply) and takes_reply(type(reply.__self__), reply.__name__):
+        _check_exported(type(reply.__self__), reply.__name__)
+        return wit_name(reply.__name__)
     raise TypeError(
-        "`reply` is a public method of this object, "
+        "`reply` is a method of this object, "
         "such as self.done for `def done(self, outcome: Outcome[str])`"
     )
 

@@ -1,14 +1,16 @@
 """The methods of a class that callers can reach."""
 
+import ast
 import functools
 import inspect
 import sys
-from collections.abc import Callable, Sequence
+import textwrap
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any, TypeVar
 
 from .errors import MethodError
 from .hints import hints_of
-from .outcomes import passed_type, subclasses_of
+from .outcomes import is_reply, passed_type, subclasses_of
 from .wit_values import Signature
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -64,8 +66,8 @@ def errors_of(method: Any) -> list[type]:
 def marked(method: F, mark: str) -> F:
     """Notes the name of a decorator in its method."""
     function: Any = getattr(method, "__func__", method)
-    if not callable(function) or isinstance(function, type) or function.__name__.startswith("_"):
-        raise TypeError(f"@{mark} is for public methods")
+    if not callable(function) or isinstance(function, type) or function.__name__.startswith("__"):
+        raise TypeError(f"@{mark} is for methods whose names do not begin with __")
     for other in marks_of(function) - {mark}:
         raise TypeError(f"{function.__qualname__} cannot have both @{other} and @{mark}")
     function._oprc_marks = {mark}
@@ -94,20 +96,64 @@ def with_module_tasks(cls: type) -> type:
     return cls
 
 
-def public_methods(cls: type) -> dict[str, Any]:
-    """Returns the methods and static methods without a leading `_`, also inherited ones.
+def members_of_class(cls: type) -> dict[str, Any]:
+    """Returns `vars(cls)` with the inherited members."""
+    return {name: value for base in reversed(cls.__mro__) for name, value in vars(base).items()}
 
-    `upgrade_state` is for the SDK alone.
-    """
-    members = {name: value for base in reversed(cls.__mro__) for name, value in vars(base).items()}
+
+def methods_of(cls: type) -> dict[str, Any]:
+    """Returns the methods and static methods, without the hooks that only the SDK calls."""
     return {
         name: getattr(cls, name)
-        for name, value in members.items()
-        if not name.startswith("_")
-        and name != "upgrade_state"
+        for name, value in members_of_class(cls).items()
+        if not name.startswith("__")
+        and name not in ("authorize", "upgrade_state")
         and callable(value)
         and inspect.isfunction(inspect.unwrap(value))
     }
+
+
+def exported_methods(cls: type) -> dict[str, Any]:
+    """Returns the methods that the host can call.
+
+    One with a leading `_` is among them if it has a mark, or is the target of a timer, message,
+    reply or step in the source of its class. Any other is a helper, and needs no annotations.
+    """
+    return {
+        name: method
+        for name, method in methods_of(cls).items()
+        if not name.startswith("_") or marks_of(method) or name in _targets_of(cls)
+    }
+
+
+@functools.cache
+def _targets_of(cls: type) -> set[str]:
+    targets: set[str] = set()
+    for base in cls.__mro__:
+        try:
+            tree = ast.parse(textwrap.dedent(inspect.getsource(base)))
+        except (OSError, TypeError, SyntaxError):  # a built-in or generated class
+            continue
+        targets.update(_targets_in(tree))
+    return targets
+
+
+def _targets_in(tree: ast.AST) -> Iterator[str]:
+    for node in ast.walk(tree):
+        match node:
+            case ast.Attribute(ast.Call(ast.Name(sender) | ast.Attribute(attr=sender)), name):
+                if sender in ("timer", "message", "remote"):
+                    yield name
+            case ast.keyword("reply", ast.Attribute(attr=name)):
+                yield name
+            case ast.Call(ast.Attribute(attr="call"), [_, ast.Attribute(attr=name), *_]):
+                yield name
+
+
+def takes_reply(cls: type, name: str) -> bool:
+    """Whether the only parameter of a method is an `Outcome`."""
+    parameters = parameters_of(cls, name)
+    return len(parameters) == 1 and is_reply(parameters[0].annotation)
 
 
 @functools.cache

@@ -15,6 +15,7 @@ from wit_world import imports
 from wit_world.exports.stored_state import Shape  # type: ignore[import-not-found]
 from wit_world.imports import (  # type: ignore[import-not-found]  # noqa: F401
     config_store,
+    connections,
     context,
     crypto,
     events,
@@ -31,17 +32,20 @@ from wit_world.imports import (  # type: ignore[import-not-found]  # noqa: F401
 )
 
 from . import host, patched_sources, runtime
+from .access import has_authorize, public_as
 from .classes import (
     class_for_call,
     exported,
     marks_of,
+    members_of_class,
+    methods_of,
     parameters_of,
-    public_methods,
     with_module_tasks,
 )
+from .context import user_of
 from .handlers import Handler, handlers
 from .hints import hints_of
-from .methods import InvalidArgument, Method, PropagatedError, ReturnedError
+from .methods import InvalidArgument, Method, PropagatedError, ReturnedError, Rule
 from .names import letters
 from .state import StateModel
 from .wit_values import Signature
@@ -78,6 +82,8 @@ class Component:
     servers: list[str]
     #: whether the world imports the interfaces for sockets
     has_sockets: bool
+    #: whether the world exports `authorization`
+    has_authorization: bool
 
     def exports(self) -> dict[str, type]:
         """Prepares the snapshot.
@@ -104,6 +110,8 @@ class Component:
             "describe": self._guarded(self._describe),
             "upgrade": self._guarded(self._upgrade),
         }
+        if self.has_authorization:
+            exports["Authorization"] = {"authorize": self._guarded(self._authorize)}
         if self.servers:
             exports["IncomingHandler"] = {"handle": self._http_export()}
         if self.has_sockets:
@@ -126,10 +134,13 @@ class Component:
         }
         if self.signatures is None:
             self._bind_world()
-            return
-        for index, (name, model) in enumerate(self._models.items()):
-            if self.signatures[name]:
-                self._bind_interface(index, model, self.signatures[name])
+        else:
+            for index, (name, model) in enumerate(self._models.items()):
+                if self.signatures[name]:
+                    self._bind_interface(index, model, self.signatures[name])
+        self._rules = {
+            model: Rule(model) for model in self._models.values() if has_authorize(model.cls)
+        }
 
     def _bind_interface(self, index: int, model: StateModel, texts: dict[str, str]) -> None:
         protocol = _protocol(index)
@@ -162,14 +173,16 @@ class Component:
             )
         if handlers and not self.has_marks:
             raise TypeError("http.serve needs an app.py that your own Python can import")
+        if any(map(has_authorize, models)) and not self.has_authorization:
+            raise TypeError("authorize needs an app.py that your own Python can import")
         for cls in models:
             exported[cls] = dict.fromkeys(functions)
-            if not self.has_marks and any(
-                marks_of(method) & {"readonly", "atomic"} for method in public_methods(cls).values()
-            ):
+            marks = set().union(*map(marks_of, methods_of(cls).values()))
+            is_open = any(map(public_as, members_of_class(cls).values()))
+            if not self.has_marks and (is_open or marks & {"readonly", "atomic"}):
                 raise TypeError(
-                    "@readonly and @atomic need an app.py that your own Python can import; "
-                    "list these methods in oprc.toml"
+                    "@readonly, @atomic and @public need an app.py that your own Python can "
+                    "import; list these methods in oprc.toml"
                 )
         for name in functions:
             self._methods["WitWorld", name] = _world_method(models, name)
@@ -222,6 +235,10 @@ class Component:
         if name not in self._models:
             context.abort(f"the component has no class {deployed}, only {', '.join(self.names)}")
         return self._models[name]
+
+    def _authorize(self, identity: Any, method: str) -> bool:
+        rule = self._rules[self._model(context.self().class_)]
+        return rule.admits(fields, user_of(identity), method)
 
     def _describe(self, deployed: str) -> Shape:
         model = self._model(deployed)

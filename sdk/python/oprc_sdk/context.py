@@ -1,11 +1,28 @@
 """The current call, its events, and the configuration of its class."""
 
-from dataclasses import dataclass
+import json
+from dataclasses import dataclass, field
 from datetime import timedelta
+from typing import Any
 
 from .host import imports
 from .state import running
 from .values import to_json
+
+
+@dataclass(frozen=True)
+class User:
+    """An authenticated client."""
+
+    id: str
+    """The subject of its JWT, or `key:NAME` for an API key."""
+    claims: dict[str, Any] = field(default_factory=dict)
+    """The claims of its JWT, such as `email`; empty for an API key."""
+
+
+def user_of(identity: Any) -> User:
+    """Converts the record `identity` of the WIT package."""
+    return User(identity.id, json.loads(identity.claims))
 
 
 @dataclass(frozen=True)
@@ -24,6 +41,17 @@ class Context:
     """The remaining time of this call."""
     headers: dict[str, str]
     """The request headers that the gateway passes on, with names in lower case."""
+
+    @property
+    def user(self) -> User:
+        """The client that this call came from. Raises `RuntimeError` if `caller` is None."""
+        identity = imports().context.user()
+        if identity is None:
+            raise RuntimeError(
+                "this call has no user: send a token, such as `dev.ann` under `oprc dev`, or test "
+                "with oprc.as_user; to a timer, message or task, pass the user's id as an argument"
+            )
+        return user_of(identity)
 
 
 def context() -> Context:
@@ -57,19 +85,7 @@ def emit(topic: str, value: object) -> None:
 
     `bytes` are sent as they are, any other value as JSON.
     """
-    emit_encoded(*encoded_event(topic, value))
-
-
-def emit_encoded(topic: str, payload: bytes) -> None:
+    payload = bytes(value) if isinstance(value, bytes | bytearray) else to_json(value)
     host = imports()
     is_task = host.context.self() is None and host.tasks.current() is not None
     (host.tasks.publish if is_task else host.events.emit)(topic, payload)
-
-
-def encoded_event(topic: str, value: object) -> tuple[str, bytes]:
-    """Returns the topic and the payload for the host."""
-    if not isinstance(value, bytes | bytearray):
-        return topic, to_json(value)
-    # Bytes that happen to be UTF-8 would reach a WebSocket as a text.
-    is_for_socket = topic.partition("/")[0] == "socket"
-    return topic.replace("socket", "socket-binary", 1) if is_for_socket else topic, bytes(value)

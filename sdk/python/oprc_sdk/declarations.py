@@ -12,7 +12,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
-from .classes import errors_of, marks_of, parameters_of, public_methods
+from .access import has_authorize, public_as
+from .classes import errors_of, exported_methods, marks_of, parameters_of, takes_reply
 from .codec import Schema
 from .descriptions import description_of, docstring_of
 from .errors import ValueMismatch
@@ -49,9 +50,9 @@ class Interface:
     def __init__(self, name: str, cls: type) -> None:
         self.name = wit_name(name)
         self._cls = cls
-        methods = public_methods(cls)
+        methods = exported_methods(cls)
         if not methods and cls not in handlers:
-            raise DeclarationError(f"{name} has no public method")
+            raise DeclarationError(f"{name} has no method that can be called")
         _check_distinct(f"the methods of {name}", methods)
 
         self._names = TypeNames()
@@ -64,10 +65,9 @@ class Interface:
                 try:
                     step(method)
                 except (ValueMismatch, NameError) as error:
-                    hint = (
-                        "hint: use built-in types and dataclasses, or Any for any JSON; "
-                        f"if the method is not for callers, name it _{method}"
-                    )
+                    hint = "hint: use built-in types and dataclasses, or Any for any JSON"
+                    if not method.startswith("_"):
+                        hint += f"; if the method is not for callers, name it _{method}"
                     raise DeclarationError(f"{name}.{method}: {error}\n{hint}") from None
 
         #: the signature of each method by its name in Python, in the form that `Signature` parses
@@ -88,9 +88,9 @@ class Interface:
     def entry(self) -> dict[str, Any]:
         """Returns the entry of the class in the section `oprc:classes`."""
         methods = {
-            wit_name(name): _method_entry(method, description_of(method).text)
+            wit_name(name): _method_entry(self._cls, name, description_of(method).text)
             | {"schema": self.schemas[name]}
-            for name, method in public_methods(self._cls).items()
+            for name, method in exported_methods(self._cls).items()
         }
         interface = f"local:guest/{self.name}"
         return _class_entry(self._cls) | {"interface": interface, "methods": methods}
@@ -205,25 +205,38 @@ def section_entry(cls: type, exports: Collection[str]) -> dict[str, Any]:
     """
     spelled = {letters(export): export for export in exports}
     methods = {}
-    for name, method in public_methods(cls).items():
-        if export := spelled.get(letters(wit_name(name))):
-            methods[export] = _method_entry(method, docstring_of(method))
-        elif marks_of(method):
+    for name, method in exported_methods(cls).items():
+        if not name.startswith("_") and (export := spelled.get(letters(wit_name(name)))):
+            methods[export] = _method_entry(cls, name, docstring_of(method))
+        elif marks := _marks(cls, name).keys() - {"reply", "private"}:
             raise DeclarationError(
-                f"{cls.__name__}.{name} is marked as {min(marks_of(method))}, "
+                f"{cls.__name__}.{name} is marked as {min(marks)}, "
                 "but wit/world.wit does not export it"
             )
     return _class_entry(cls) | {"methods": methods}
 
 
 def _class_entry(cls: type) -> dict[str, Any]:
-    """By default, the handler that a component exports serves all of its classes."""
-    lacks_handler = handlers and cls not in handlers
-    return _doc(docstring_of(cls)) | ({"http": False} if lacks_handler else {})
+    """By default, the handler and the rule that a component exports serve all of its classes."""
+    entry = _doc(docstring_of(cls))
+    if handlers and cls not in handlers:
+        entry["http"] = False
+    if not has_authorize(cls):
+        entry["authorize"] = False
+    return entry
 
 
-def _method_entry(method: Any, doc: str) -> dict[str, Any]:
-    return _doc(doc) | dict.fromkeys(sorted(marks_of(method)), True)
+def _method_entry(cls: type, name: str, doc: str) -> dict[str, Any]:
+    return _doc(doc) | _marks(cls, name)
+
+
+def _marks(cls: type, name: str) -> dict[str, Any]:
+    marks = dict.fromkeys(sorted(marks_of(getattr(cls, name))), True) | {
+        "public": public_as(inspect.getattr_static(cls, name)),
+        "reply": takes_reply(cls, name),
+        "private": name.startswith("_"),
+    }
+    return {mark: value for mark, value in marks.items() if value}
 
 
 def _doc(text: str) -> dict[str, Any]:

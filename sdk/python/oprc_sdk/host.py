@@ -1,8 +1,8 @@
 """The interfaces of the package `oprc:odgm`, and those of WASI.
 
-In a unit test, messages, events, signals and the expiry of fields have no effect, and tasks do not
-start. Calls of other objects and HTTP requests fail. The configuration is the environment of the
-process.
+In a unit test, messages, events, signals, deletion and the expiry of fields have no effect, and
+tasks do not start. There is no user and no connection. Calls of other objects and HTTP requests
+fail. The configuration is the environment of the process.
 """
 
 import contextlib
@@ -93,10 +93,19 @@ def _none(*_: object) -> None:
 _imports: Any = SimpleNamespace(
     Err=type("Err", (Exception,), {}),
     config_store=SimpleNamespace(get=os.getenv),
+    connections=SimpleNamespace(
+        list=list,
+        send_text=_none,
+        send_bytes=_none,
+        close=_none,
+        Receiver_All=_none,
+        Receiver_Connection=_none,
+    ),
     context=SimpleNamespace(
         self=lambda: SimpleNamespace(class_="UnitTest", id="test"),
         invocation_id=lambda: "test",
         caller=_none,
+        user=_none,
         calling_class=_none,
         deadline=lambda: 10_000,
         headers=list,

@@ -13,11 +13,14 @@ from types import CoroutineType, GeneratorType
 from typing import Any
 
 from . import json_text, runtime
-from .classes import errors_of, marks_of, parameters_of
+from .access import Access
+from .classes import errors_of, exported, marks_of, parameters_of
 from .codec import passing, tolerantly
+from .context import User
 from .errors import CallError, MethodError, ValueMismatch, members_of
 from .hints import hints_of
 from .host import Fields
+from .names import letters, wit_name
 from .outcomes import is_reply, tagged_payload
 from .state import ObjectState, StateModel, running_on
 from .values import alternatives, codec_of
@@ -141,6 +144,28 @@ class Method:
                 case _:
                     positional.append(value)
         return method(*positional, **named)
+
+
+class Rule:
+    """The method `authorize` of a class."""
+
+    def __init__(self, model: StateModel) -> None:
+        self._model = model
+        self._names = {letters(wit_name(name)): name for name in exported.get(model.cls, ())}
+
+    def admits(self, fields: Fields, user: User, exported_name: str) -> bool:
+        """Runs it on an instance of its own, so the method that follows shares no value with it."""
+        access = Access(user, self._names.get(letters(exported_name), exported_name))
+        state = ObjectState(self._model, fields)
+        answer = running_on(state, lambda: _finished(state.instance.authorize(access)))
+        if not answer:
+            return False
+        if answer is not True:
+            raise TypeError(f"authorize returned a {type(answer).__name__}, but only True admits")
+
+        # If anything has changed, the host refuses the write and logs that.
+        state.save()
+        return True
 
 
 class ReturnedError(Exception):

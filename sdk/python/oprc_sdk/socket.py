@@ -1,32 +1,61 @@
-"""Messages to the WebSockets of this object: a `str` as text, `bytes` as binary.
+"""The connections of clients to this object. A `str` is sent as text, and `bytes` as binary.
 
-Those of a method are sent when it has committed, and those of a task at once.
+The messages of a method are sent when it has committed, and those of a task at once.
 """
 
-from .context import emit_encoded, encoded_event
+from dataclasses import dataclass
+
+from .host import imports
+from .state import running
+
+
+@dataclass(frozen=True)
+class Connection:
+    """An open connection."""
+
+    id: str
+    """Unique in the cluster."""
+    user: str | None
+    """The id of its user; None without authentication."""
+
+
+def connections() -> list[Connection]:
+    """Returns the open connections, oldest first.
+
+    They include the new one in `on_connect`, and not the closed one in `on_close`.
+    """
+    if state := running():
+        state.note_access("socket.connections()")
+    return [Connection(one.id, one.user) for one in imports().connections.list()]
 
 
 def send(connection: str, data: str | bytes) -> None:
     """Sends a message to one connection."""
-    _send(f"socket/{connection}", data)
+    _send(_receiver(connection), data)
 
 
 def broadcast(data: str | bytes) -> None:
     """Sends a message to all connections."""
-    _send("socket", data)
+    _send(imports().connections.Receiver_All(), data)
 
 
 def close(connection: str, reason: str = "") -> None:
     """Closes a connection with the code 1008."""
-    emit_encoded(*encoded_event(f"socket-close/{connection}", reason))
+    reason.encode()  # raises for a lone surrogate
+    imports().connections.close(_receiver(connection), reason)
 
 
-def _send(topic: str, data: str | bytes) -> None:
+def _receiver(connection: str) -> object:
+    if not isinstance(connection, str):
+        raise TypeError(f"pass the id of the connection, not {type(connection).__name__}")
+    return imports().connections.Receiver_Connection(connection)
+
+
+def _send(to: object, data: str | bytes) -> None:
     if isinstance(data, str):
-        emit_encoded(topic, data.encode())
+        data.encode()  # raises for a lone surrogate
+        imports().connections.send_text(to, data)
     elif isinstance(data, bytes | bytearray):
-        emit_encoded(*encoded_event(topic, data))
+        imports().connections.send_bytes(to, bytes(data))
     else:
-        raise TypeError(
-            "a message to a WebSocket is a str or bytes; `emit` sends other values as JSON"
-        )
+        raise TypeError("a message to a connection is a str or bytes; use json.dumps for others")

@@ -59,7 +59,8 @@ def save_before_effect() -> None:
                 "each turn of the workflow would repeat this; "
                 "make calls with flow.call, and HTTP requests in flow.task"
             )
-        _running.save()
+        if not _running.deletion:
+            _running.save()
 
 
 def note_write() -> None:
@@ -304,6 +305,8 @@ class ObjectState:
         self._fields = _NotingFields(fields, self)
         self.instance = model.cls()
         self.is_written = False
+        #: the function of the host with which the next `save` deletes the object
+        self.deletion: Callable[[], None] | None = None
         #: in a workflow, gets a description of each use of the state or the configuration
         self.on_access: Callable[[str], None] | None = None
         #: the attributes that have not been loaded, with their defaults
@@ -347,6 +350,11 @@ class ObjectState:
         Once the method has written anything, it also stores the defaults, so that queries find
         them.
         """
+        if self.deletion:
+            self.deletion()
+            self._forget()
+            return
+
         self._reject_undeclared()
         self._save_collections()
         for name in list(self.unused):
@@ -391,6 +399,21 @@ class ObjectState:
         for name in attributes.keys() - self.unused.keys() - self._attached.keys():
             del attributes[name]
         return released
+
+    def _forget(self) -> None:
+        """Gives the instance the state of a new object, for the later steps of a workflow."""
+        new = self._model.cls()
+        self.unused = {name: _raw(new, name) for name in self._model.values}
+        for name in self.unused:
+            object.__setattr__(self.instance, name, _UNLOADED)
+        for name, collection in self._attached.items():
+            _entries_of(collection)._release()
+            object.__setattr__(self.instance, name, collection)
+
+        self._loaded.clear()
+        self.unstored.clear()
+        self.is_written = False
+        self.deletion = None
 
     def _missing(self, names: Iterable[str]) -> Sequence[str]:
         """Returns the unused attributes that have no field. The others are not transferred."""

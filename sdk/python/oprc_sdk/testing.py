@@ -4,9 +4,11 @@ The program `oprc` must be in the virtual environment or in the `PATH`, or the e
 `OPRC_BINARY` names it. The module `pytest_plugin` provides a server as the fixture `oprc`.
 """
 
+import base64
 import http.client
 import json
 import os
+import re
 import shutil
 import subprocess
 import sysconfig
@@ -26,7 +28,7 @@ from .errors import CallError
 from .http import Response, encoded_request, encoded_target, joined_headers
 from .names import letters
 
-__all__ = ["Event", "TestServer"]
+__all__ = ["Event", "TestClient", "TestServer"]
 
 T = TypeVar("T")
 
@@ -52,44 +54,14 @@ class Event:
     """The number of the task's run, from 1."""
 
 
-class TestServer:
-    """A server with the classes of one or more projects: directories with an `oprc.toml`.
-
-    The projects are built first if they have changed. The server ends with the tests, or with
-    `close`.
-    """
+class TestClient:
+    """Calls a `TestServer`. `TestServer.as_user` returns one that does so as a user."""
 
     __test__ = False  # for pytest
 
-    def __init__(self, *projects: str | Path) -> None:
-        program = (
-            os.environ.get("OPRC_BINARY")
-            or shutil.which("oprc", path=sysconfig.get_path("scripts"))
-            or "oprc"
-        )
-        command = [program, "test-server", *map(str, projects)]
-        try:
-            self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-        except OSError as error:
-            raise RuntimeError(
-                f"cannot start {program}: add oprc to the PATH, or set OPRC_BINARY"
-            ) from error
-        assert self._process.stdout
-        line = self._process.stdout.readline()
-        if not line:
-            self.close()
-            raise RuntimeError("oprc test-server did not start; its messages say why")
-        ready = json.loads(line)
-        self._classes: dict[str, dict[str, dict[str, Any]]] = {}
-        self.url: str = ready["url"]
-        """The address of its gateway."""
-        self._control_url: str = ready["control"]
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
+    def __init__(self, server: "TestServer", credentials: dict[str, str]) -> None:
+        self._server = server
+        self._credentials = credentials
 
     def object(self, cls: type[T], id: str | None = None) -> T:
         """Returns an object of a class; by default a new one with an id of its own.
@@ -124,11 +96,108 @@ class TestServer:
         """
         fields, body = encoded_request(method, headers, data, json)
         target = f"/api/v1/classes/{cls.__name__}/http{encoded_target(path)}"
-        address = urllib.parse.urlsplit(self.url).netloc
+        address = urllib.parse.urlsplit(self._server.url).netloc
         with closing(http.client.HTTPConnection(address)) as connection:
-            connection.request(method.upper(), target, body, fields)
+            connection.request(method.upper(), target, body, self._credentials | fields)
             response = connection.getresponse()
             return Response(response.status, response.read(), joined_headers(response.getheaders()))
+
+    def _methods(self, cls: type[T], target: str, path: str, object_path: str | None = None) -> T:
+        def send(call: Call) -> Any:
+            callee = target + call.method
+            is_workflow = self._server._method(cls.__name__, call.method).get("workflow", False)
+            status, body = self._send(
+                callee, f"{path}/{call.method}", call.payload, is_async=is_workflow
+            )
+            if status >= 300:
+                raise self._server._error(call, callee, json_text.parse(body))
+            return (
+                _Workflow(self, call, callee, json.loads(body)["id"])
+                if is_workflow
+                else call.result(body, is_json=True)
+            )
+
+        return cast(
+            T,
+            Methods(
+                cls,
+                lambda name: self._server._method(cls.__name__, name).get("signature"),
+                send,
+                object_path,
+            ),
+        )
+
+    def _send(
+        self, target: str, path: str, payload: bytes | None, is_async: bool = False
+    ) -> tuple[int, bytes]:
+        """Sends a call, or without `payload` a GET, until the server can answer it.
+
+        The idempotency key makes a call take effect once.
+        """
+        headers = {"Accept": "application/json", "Idempotency-Key": str(uuid.uuid4())}
+        headers |= self._credentials
+        if is_async:
+            headers["Prefer"] = "respond-async"
+        end = time.monotonic() + _RETRY_TIME
+        while True:
+            try:
+                status, body = _request(f"{self._server.url}/api/v1/{path}", payload, headers)
+                if status != _UNAVAILABLE or time.monotonic() >= end:
+                    return status, body
+            except (OSError, http.client.HTTPException) as error:
+                if time.monotonic() >= end:
+                    raise RuntimeError(f"{target}: the test server does not respond") from error
+            time.sleep(_RETRY_PAUSE)
+
+
+class TestServer(TestClient):
+    """A server with the classes of one or more projects: directories with an `oprc.toml`.
+
+    The projects are built first if they have changed. The server ends with the tests, or with
+    `close`. Its own calls have no user, and may do anything.
+    """
+
+    def __init__(self, *projects: str | Path) -> None:
+        super().__init__(self, {})
+        program = (
+            os.environ.get("OPRC_BINARY")
+            or shutil.which("oprc", path=sysconfig.get_path("scripts"))
+            or "oprc"
+        )
+        command = [program, "test-server", *map(str, projects)]
+        try:
+            self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        except OSError as error:
+            raise RuntimeError(
+                f"cannot start {program}: add oprc to the PATH, or set OPRC_BINARY"
+            ) from error
+        assert self._process.stdout
+        line = self._process.stdout.readline()
+        if not line:
+            self.close()
+            raise RuntimeError("oprc test-server did not start; its messages say why")
+        ready = json.loads(line)
+        self._classes: dict[str, dict[str, dict[str, Any]]] = {}
+        self.url: str = ready["url"]
+        """The address of its gateway."""
+        self._control_url: str = ready["control"]
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def as_user(self, user: str | Mapping[str, Any]) -> TestClient:
+        """Returns a client of a signed-in user, to whom the rules of production apply.
+
+        It reaches only public methods, and only if `authorize` agrees. `user` is an id such as
+        `"ann"`, or claims such as `{"sub": "ann", "email": "ann@example.com"}`.
+        """
+        claims = {"sub": user} if isinstance(user, str) else dict(user)
+        if not isinstance(claims.get("sub"), str):
+            raise TypeError('the claims of a user need its id: {"sub": "ann"}')
+        return TestClient(self, {"Authorization": f"Bearer {_unsecured_jwt(claims)}"})
 
     def events(self, target: Any) -> Iterator[Event]:
         """Yields the events of a result of `object`, from its first one.
@@ -137,7 +206,7 @@ class TestServer:
 
         It has no end, so take what you expect: `next(events)`, or `itertools.islice(events, 3)`.
         """
-        path = target._object_ref
+        path = target._oprc_object
         with closing(
             http.client.HTTPConnection(urllib.parse.urlsplit(self.url).netloc, timeout=_WAIT_TIME)
         ) as connection:
@@ -194,29 +263,26 @@ class TestServer:
         if status != 200:
             raise RuntimeError(f"{path}: {result.decode()}")
 
-    def _methods(self, cls: type[T], target: str, path: str, object_path: str | None = None) -> T:
-        def send(call: Call) -> Any:
-            callee = target + call.method
-            is_workflow = self._method(cls.__name__, call.method).get("workflow", False)
-            status, body = self._send(
-                callee, f"{path}/{call.method}", call.payload, is_async=is_workflow
-            )
-            if status >= 300:
-                raise _error(call, callee, json_text.parse(body))
-            return (
-                _Workflow(self, call, callee, json.loads(body)["id"])
-                if is_workflow
-                else call.result(body, is_json=True)
-            )
+    def _error(self, call: Call, callee: str, problem: dict[str, Any]) -> CallError:
+        if problem["code"] == "function-error":
+            return call.failure(callee, problem.get("error"))
 
-        return cast(
-            T,
-            Methods(
-                cls,
-                lambda name: self._method(cls.__name__, name).get("signature"),
-                send,
-                object_path,
-            ),
+        error = CallError(callee, problem["code"], problem["detail"])
+        stack = problem.get("backtrace") or self._logged(callee, problem.get("invocation_id"))
+        for note in filter(None, (problem.get("hint"), stack)):
+            error.add_note(note)
+        return error
+
+    def _logged(self, callee: str, invocation: str | None) -> str:
+        """Returns the exception of a failed call. The error that a user gets has only its id."""
+        if invocation is None:
+            return ""
+        class_name = re.split("[/.]", callee)[0]
+        _, body = self._send(callee, f"classes/{class_name}/logs", None)
+        return "\n".join(
+            f"{line['line']}\n{line.get('backtrace', '')}"
+            for line in json.loads(body).get("items", ())
+            if (line["stream"], line["invocation"]) == ("host", invocation)
         )
 
     def _method(self, class_name: str, name: str) -> dict[str, Any]:
@@ -227,33 +293,12 @@ class TestServer:
             self._classes[class_name] = {letters(method["name"]): method for method in methods}
         return self._classes[class_name].get(letters(name), {})
 
-    def _send(
-        self, target: str, path: str, payload: bytes | None, is_async: bool = False
-    ) -> tuple[int, bytes]:
-        """Sends a call, or without `payload` a GET, until the server can answer it.
-
-        The idempotency key makes a call take effect once.
-        """
-        headers = {"Accept": "application/json", "Idempotency-Key": str(uuid.uuid4())}
-        if is_async:
-            headers["Prefer"] = "respond-async"
-        end = time.monotonic() + _RETRY_TIME
-        while True:
-            try:
-                status, body = _request(f"{self.url}/api/v1/{path}", payload, headers)
-                if status != _UNAVAILABLE or time.monotonic() >= end:
-                    return status, body
-            except (OSError, http.client.HTTPException) as error:
-                if time.monotonic() >= end:
-                    raise RuntimeError(f"{target}: the test server does not respond") from error
-            time.sleep(_RETRY_PAUSE)
-
 
 class _Workflow:
     """Implements `oprc_sdk.Workflow` by the routes of asynchronous calls."""
 
-    def __init__(self, server: TestServer, call: Call, callee: str, id: str) -> None:
-        self._server = server
+    def __init__(self, client: TestClient, call: Call, callee: str, id: str) -> None:
+        self._client = client
         self._call = call
         self._callee = callee
         self.id = id
@@ -272,7 +317,7 @@ class _Workflow:
             )
             raise TimeoutError(f"{self._callee} has not ended in {_WAIT_TIME} seconds; {reason}")
         if problem:
-            raise _error(self._call, self._callee, problem)
+            raise self._client._server._error(self._call, self._callee, problem)
         result = document.get("result")
         is_bytes = isinstance(result, dict) and result.keys() == {"$base64"}
         return self._call.result(
@@ -286,19 +331,16 @@ class _Workflow:
         self._document("/cancel", b"")
 
     def _document(self, suffix: str, payload: bytes | None = None) -> bytes:
-        status, body = self._server._send(self._callee, f"invocations/{self.id}{suffix}", payload)
+        status, body = self._client._send(self._callee, f"invocations/{self.id}{suffix}", payload)
         if status >= 300:
-            raise _error(self._call, self._callee, json.loads(body))
+            raise self._client._server._error(self._call, self._callee, json.loads(body))
         return body
 
 
-def _error(call: Call, callee: str, problem: dict[str, Any]) -> CallError:
-    if problem["code"] == "function-error":
-        return call.failure(callee, problem.get("error"))
-    error = CallError(callee, problem["code"], problem["detail"])
-    if backtrace := problem.get("backtrace"):
-        error.add_note(str(backtrace))
-    return error
+def _unsecured_jwt(claims: dict[str, Any]) -> str:
+    """Returns a token without a signature (RFC 7519, section 6)."""
+    parts = [json.dumps(part).encode() for part in ({"alg": "none"}, claims)]
+    return "".join(base64.urlsafe_b64encode(part).decode().rstrip("=") + "." for part in parts)
 
 
 def _request(url: str, body: bytes | None, headers: dict[str, str]) -> tuple[int, bytes]:

@@ -157,7 +157,7 @@ class DeclarationsTest(unittest.TestCase):
                 "Shop", type("Shop", (), dict.fromkeys(["get_url", "getURL"], lambda self: None))
             )
 
-    def test_only_public_methods_are_declared_with_their_marks(self) -> None:
+    def test_only_exported_methods_are_declared_with_their_marks(self) -> None:
         class Base:
             @atomic
             def move_all(self) -> None:
@@ -178,6 +178,6 @@ class DeclarationsTest(unittest.TestCase):
 
         self.assertEqual(list(Interface("Shop", Shop).signatures), ["move_all", "rate"])
         methods = {"move-all": {"doc": "Moves.", "atomic": True}, "rate": {"readonly": True}}
-        self.assertEqual(section_entry(Shop, methods), {"methods": methods})
+        self.assertEqual(section_entry(Shop, methods), {"authorize": False, "methods": methods})
         with self.assertRaisesRegex(DeclarationError, "move_all is marked as atomic"):
             section_entry(Shop, ["rate"])

@@ -63,7 +63,7 @@ class TasksTest(unittest.TestCase):
             "make it a static method": lambda: task(Chat.ask),
             "async def ask": lambda: workflow(Chat.ask),
             "print is no task": lambda: start_task(print),
-            "`reply` is a public method": lambda: start_task(generate, reply=Chat().ask),
+            "`reply` is a method": lambda: start_task(generate, reply=Chat().ask),
             "due at once": lambda: message(Chat, "a", reply=Chat().answered, delay=timedelta(1)),
             "names the outcome": lambda: message(Chat, "a", key="k"),
             "same name as Other.generate": lambda: with_module_tasks(

@@ -7,8 +7,20 @@ from typing import Any, NotRequired, TypedDict
 from uuid import UUID
 
 from board import Board  # noqa: F401 (a class of oprc.toml)
+from club import Club  # noqa: F401 (a class of oprc.toml)
 from jobs import Jobs  # noqa: F401 (a class of oprc.toml)
-from oprc_sdk import Change, MethodError, atomic, message, raises, readonly, remote, socket, timer
+from oprc_sdk import (
+    Change,
+    MethodError,
+    atomic,
+    message,
+    public,
+    raises,
+    readonly,
+    remote,
+    socket,
+    timer,
+)
 
 GREETING = "hello"
 
@@ -95,6 +107,7 @@ class Shop:
     def sendMessage(self, from_: str, times: int = 2, *, limit: int | None = 10) -> str:
         return f"{GREETING} {from_} {times} {limit}"
 
+    @public
     def add(self, *items: str) -> dict[str, int]:
         self.items += items
         return Counter(self.items)
@@ -126,7 +139,8 @@ class Shop:
         return value
 
     def hidden_timer(self) -> None:
-        timer(self, "key")._add()
+        later = timer(self, "key")
+        later._add()
 
     def _add(self) -> None: ...
 

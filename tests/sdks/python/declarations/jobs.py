@@ -57,7 +57,8 @@ class Jobs:
             raise Late(days=2)
         await asyncio.sleep(0.001)
         emit("owner", current_task().owner)
-        socket.broadcast('"sent"')
+        socket.broadcast("in no event stream")
+        emit("state", "sent")
         return parcel
 
     def begin(self, parcel: Parcel | None) -> None:

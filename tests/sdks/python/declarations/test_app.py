@@ -114,7 +114,7 @@ def test_error_of_an_atomic_method_undoes_its_calls(oprc: TestServer) -> None:
 def test_exception_has_its_message_and_line(oprc: TestServer) -> None:
     with pytest.raises(CallError, match=r"ZeroDivisionError: .* \(app.py:\d+ in größe\)"):
         oprc.object(Shop).größe()
-    with pytest.raises(CallError, match=r"Shop\._add is not a public method"):
+    with pytest.raises(CallError, match=r"does not export Shop\._add.*remove the underscore"):
         oprc.object(Shop).hidden_timer()
 
 

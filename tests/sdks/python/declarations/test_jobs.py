@@ -21,7 +21,7 @@ def test_replies_have_their_types(oprc: TestServer) -> None:
     assert jobs.logged() == [repr(PARCEL), "late by 2", "ask: None"]
     assert list(islice(oprc.events(jobs), 2)) == [
         Event("owner", "ann", "track", 1),
-        Event("socket", "sent", "track", 1),
+        Event("state", "sent", "track", 1),
     ]
 
 

@@ -51,6 +51,11 @@ pub fn prober() -> Bytes {
     built("tests/guests/prober")
 }
 
+/// From `tests/guests`: a private object with a task, a workflow and a socket, with the Rust SDK.
+pub fn diary() -> Bytes {
+    built("tests/guests/diary")
+}
+
 /// From `tests/guests`: calls other objects.
 pub fn caller() -> Bytes {
     built("tests/guests/caller")

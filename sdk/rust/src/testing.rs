@@ -148,7 +148,8 @@ impl TestServer {
     /// Returns a client of a signed-in user, to whom the rules of production apply: it reaches only
     /// public methods, and only if `authorize` agrees.
     ///
-    /// `user` is an id such as `"ann"`, or claims such as `json!({ "sub": "ann", "plan": "pro" })`.
+    /// `user` is an id such as `"ann"`, or claims such as
+    /// `Json::from_iter([("sub", "ann"), ("plan", "pro")])`.
     pub fn as_user(&self, user: impl Into<Value>) -> TestClient<'_> {
         let claims = match user.into() {
             Value::String(id) => json!({ "sub": id }),

@@ -63,10 +63,14 @@ fn add_method_with_request(project: &Path, origin: &str) {
 }
 
 /// Adds the tests of the test kit. This project compiles the kit anyway.
-fn add_tests_of_saga(project: &Path) {
-    guests::saga(); // builds the component that its manifest names
+fn add_tests_of_kit(project: &Path) {
+    // builds the components that their manifests name
+    guests::saga();
+    guests::diary();
+
     let tests = root().join("tests");
     symlink(tests.join("guests/saga"), project.join("tests/saga")).unwrap();
+    symlink(tests.join("guests/diary"), project.join("tests/diary")).unwrap();
     fs::copy(tests.join("sdks/rust/kit.rs"), project.join("tests/kit.rs")).unwrap();
 }
 
@@ -114,7 +118,7 @@ fn new_project_tests_builds_and_deploys() {
             let place = place.clone();
             let origin = origin.url();
             move || {
-                add_tests_of_saga(&place);
+                add_tests_of_kit(&place);
                 let project = Project::at(&place);
                 let output = project.cargo(&["test"]);
                 assert!(output.contains("test result: ok. 2 passed"), "{output}");

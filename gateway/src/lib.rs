@@ -54,7 +54,10 @@ mod tls;
 mod web_socket;
 mod zenoh_api;
 
-pub use auth::{Access, IssuerKeysError, JwtConfig, KeySource, KeySourceError, new_token};
+pub use auth::{
+    Access, IssuerKeysError, JwtConfig, KeySource, KeySourceError, PublicUrl, PublicUrlError,
+    new_token,
+};
 pub use config::allowed_hosts::{AllowedHosts, HostNameError};
 pub use config::cors_origins::{CorsOrigins, OriginError};
 pub use config::sites::{Site, SiteAddress, SiteError, Sites};

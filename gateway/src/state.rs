@@ -99,9 +99,19 @@ impl GatewayState {
         headers: &HeaderMap,
         address: Option<std::net::IpAddr>,
     ) -> Result<Caller> {
+        self.authenticate_at(None, headers, address).await
+    }
+
+    /// As [`Self::authenticate`], and also accepts a token that is only for `path`.
+    pub(crate) async fn authenticate_at(
+        &self,
+        path: Option<&str>,
+        headers: &HeaderMap,
+        address: Option<std::net::IpAddr>,
+    ) -> Result<Caller> {
         let caller = self
             .authenticator
-            .authenticate(headers, &self.catalog())
+            .authenticate_at(path, headers, &self.catalog())
             .await;
         caller.inspect_err(|error| {
             self.rejections

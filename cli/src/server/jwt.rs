@@ -1,38 +1,39 @@
 //! Flags about JWTs that a gateway accepts in addition to API keys.
 
 use clap::Args;
-use oprc_gateway::{JwtConfig, KeySource};
+use oprc_gateway::{JwtConfig, KeySource, PublicUrl};
 use oprc_types::rate_limits::RateLimits;
 
 use crate::failure::{Failure, Result};
 
-const SUBJECT_CLAIM: &str = "sub";
-/// RFC 8693, 4.2.
-const SCOPES_CLAIM: &str = "scope";
-
 /// Which JWTs a gateway accepts.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "JWT")]
-#[allow(clippy::struct_field_names, reason = "named after the flags")]
 pub(crate) struct JwtArgs {
-    /// JSON Web Key Set of the issuer: a file or an https URL; enables JWTs
+    /// Required value of the claim `iss`, such as `https://login.example`; enables JWTs
+    #[arg(long, value_name = "ISSUER")]
+    pub(crate) jwt_issuer: Option<String>,
+    /// Accepted value of the claim `aud`; rejects JWTs that the issuer made for other services; can
+    /// be repeated
+    #[arg(long, value_name = "AUDIENCE", value_delimiter = ',')]
+    pub(crate) jwt_audience: Vec<String>,
+    /// JSON Web Key Set of the issuer: a file or an https URL [default: found by OIDC discovery]
     ///
     /// A file is checked for changes every second.
     #[arg(long, value_name = "FILE|URL")]
     pub(crate) jwt_jwks: Option<KeySource>,
-    /// Required value of the claim `iss`
-    #[arg(long, value_name = "ISSUER")]
-    pub(crate) jwt_issuer: Option<String>,
-    /// Required value of the claim `aud`; rejects JWTs that the issuer made for other services
-    #[arg(long, value_name = "AUDIENCE")]
-    pub(crate) jwt_audience: Option<String>,
+    /// URL at which MCP clients reach this server, such as `https://app.example`
+    ///
+    /// The MCP server of a class then also accepts JWTs whose audience is its own URL.
+    #[arg(long, value_name = "URL")]
+    pub(crate) public_url: Option<PublicUrl>,
     /// Claim with the scopes, as an array or a text with spaces [default: scope]
     ///
     /// Dots select a nested claim, such as `realm_access.roles`.
     #[arg(long, value_name = "CLAIM")]
     pub(crate) jwt_scopes_claim: Option<String>,
-    /// Prefix of the scopes for this service, such as `oprc:` in oprc:read:Counter; other scopes
-    /// are ignored
+    /// Prefix of the scopes for this service, as in oprc:read:Counter; other scopes are ignored
+    /// [default: oprc:]
     #[arg(long, value_name = "PREFIX")]
     pub(crate) jwt_scope_prefix: Option<String>,
     /// Claim with the name of the caller [default: sub]
@@ -47,28 +48,38 @@ impl JwtArgs {
     /// # Errors
     /// A flag is given without the ones that it needs.
     pub(crate) fn config(&self, rate_limits: RateLimits) -> Result<Option<JwtConfig>> {
-        let Some(keys) = self.jwt_jwks.clone() else {
+        let Some(issuer) = self.jwt_issuer.clone().filter(|issuer| !issuer.is_empty()) else {
             return match self.first_flag() {
                 None => Ok(None),
-                Some(flag) => Err(Failure::Usage(format!("{flag} needs --jwt-jwks"))),
+                Some(flag) => Err(Failure::Usage(format!(
+                    "{flag} needs an issuer in --jwt-issuer"
+                ))),
             };
         };
 
-        let required = |value: Option<&str>, flag: &str, why: &str| match value {
-            None | Some("") => Err(Failure::Usage(format!("--jwt-jwks needs {flag}: {why}"))),
-            Some(value) => Ok(value.to_owned()),
-        };
+        let keys = self
+            .jwt_jwks
+            .clone()
+            .or_else(|| KeySource::of_issuer(&issuer));
+        let keys = keys.ok_or_else(|| {
+            Failure::usage("--jwt-issuer is no https URL, so name its keys with --jwt-jwks")
+        })?;
+        if self.jwt_audience.is_empty() || self.jwt_audience.iter().any(String::is_empty) {
+            return Err(Failure::usage(
+                "--jwt-issuer needs --jwt-audience: without it, this server would accept a JWT \
+                 that the issuer made for another service, and that service could use it here",
+            ));
+        }
+
         let or_default = |value: Option<&str>, default: &str| value.unwrap_or(default).to_owned();
-        let issuer = "only JWTs whose claim iss has exactly this value are accepted";
-        let audience = "without it, this server would accept a JWT that the issuer made for another service, and that \
-                        service could use it here";
         Ok(Some(JwtConfig {
             keys,
-            issuer: required(self.jwt_issuer.as_deref(), "--jwt-issuer", issuer)?,
-            audience: required(self.jwt_audience.as_deref(), "--jwt-audience", audience)?,
-            subject_claim: or_default(self.jwt_subject_claim.as_deref(), SUBJECT_CLAIM),
-            scopes_claim: or_default(self.jwt_scopes_claim.as_deref(), SCOPES_CLAIM),
-            scope_prefix: or_default(self.jwt_scope_prefix.as_deref(), ""),
+            issuer,
+            audiences: self.jwt_audience.clone(),
+            public_url: self.public_url.clone(),
+            subject_claim: or_default(self.jwt_subject_claim.as_deref(), JwtConfig::SUBJECT_CLAIM),
+            scopes_claim: or_default(self.jwt_scopes_claim.as_deref(), JwtConfig::SCOPES_CLAIM),
+            scope_prefix: or_default(self.jwt_scope_prefix.as_deref(), JwtConfig::SCOPE_PREFIX),
             rate_limits,
         }))
     }
@@ -78,7 +89,8 @@ impl JwtArgs {
         let flags = [
             (self.jwt_jwks.is_some(), "--jwt-jwks"),
             (self.jwt_issuer.is_some(), "--jwt-issuer"),
-            (self.jwt_audience.is_some(), "--jwt-audience"),
+            (!self.jwt_audience.is_empty(), "--jwt-audience"),
+            (self.public_url.is_some(), "--public-url"),
             (self.jwt_scopes_claim.is_some(), "--jwt-scopes-claim"),
             (self.jwt_scope_prefix.is_some(), "--jwt-scope-prefix"),
             (self.jwt_subject_claim.is_some(), "--jwt-subject-claim"),
@@ -105,7 +117,7 @@ mod tests {
         let args = JwtArgs {
             jwt_jwks: Some("keys.json".parse().unwrap()),
             jwt_issuer: Some("https://issuer.example".into()),
-            jwt_audience: Some("oprc".into()),
+            jwt_audience: vec!["oprc".into()],
             ..JwtArgs::default()
         };
         let config = args.config(RateLimits::default()).unwrap().unwrap();
@@ -114,8 +126,8 @@ mod tests {
             ("sub", "scope")
         );
         assert_eq!(
-            (config.scope_prefix.as_str(), config.audience.as_str()),
-            ("", "oprc")
+            (config.scope_prefix.as_str(), config.audiences[0].as_str()),
+            ("oprc:", "oprc")
         );
         let error = |args: JwtArgs| args.config(RateLimits::default()).unwrap_err().to_string();
         assert!(
@@ -127,14 +139,14 @@ mod tests {
         );
         assert!(
             error(JwtArgs {
-                jwt_audience: None,
+                jwt_audience: Vec::new(),
                 ..args.clone()
             })
             .contains("another service")
         );
         assert!(
             error(JwtArgs {
-                jwt_audience: Some(String::new()),
+                jwt_audience: vec![String::new()],
                 ..args.clone()
             })
             .contains("--jwt-audience")
@@ -142,6 +154,7 @@ mod tests {
         assert!(
             error(JwtArgs {
                 jwt_jwks: None,
+                jwt_issuer: Some("http://issuer.example".into()),
                 ..args
             })
             .contains("--jwt-jwks")

@@ -21,7 +21,7 @@ use super::caller::{Caller, Principal};
 use super::errors::{
     jwt_rejected, keys_not_loaded, malformed, not_public, unauthenticated, unconfirmed,
 };
-use super::jwt::{IssuerKeysError, JwtVerifier};
+use super::jwt::{IssuerKeysError, JwtRejection, JwtVerifier};
 use super::permission::Permission;
 use super::required_credentials::Access;
 use super::visitor::{Visitor, has_api_key};
@@ -114,6 +114,16 @@ impl Authenticator {
         headers: &HeaderMap,
         view: &CatalogView,
     ) -> Result<Caller> {
+        self.authenticate_at(None, headers, view).await
+    }
+
+    /// As [`Self::authenticate`], and also accepts a token that is only for `path`.
+    pub(crate) async fn authenticate_at(
+        &self,
+        path: Option<&str>,
+        headers: &HeaderMap,
+        view: &CatalogView,
+    ) -> Result<Caller> {
         let text = self.bearer_token(headers)?;
         let (Some(jwt), Some(text)) = (&self.jwt, text.filter(|text| text.contains('.'))) else {
             return self.authenticate_token(text, view);
@@ -122,10 +132,10 @@ impl Authenticator {
         let token = Box::pin(jwt.verify_or_refresh(text))
             .await
             .map_err(|rejection| jwt_rejected(&rejection))?;
-        Ok(Caller {
-            scopes: token.scopes().clone(),
-            principal: Some(Principal::Jwt(token)),
-        })
+        if !token.is_valid_at(path) {
+            return Err(jwt_rejected(&JwtRejection::OtherPath));
+        }
+        Ok(Caller::of_token(token))
     }
 
     /// Identifies the sender of a request to the HTTP handler of a class. `visitor` is `Some` for a

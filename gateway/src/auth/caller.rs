@@ -37,6 +37,14 @@ pub(super) enum Principal {
 }
 
 impl Caller {
+    /// The subject of a JWT.
+    pub(super) fn of_token(token: Arc<VerifiedToken>) -> Self {
+        Self {
+            scopes: token.scopes().clone(),
+            principal: Some(Principal::Jwt(token)),
+        }
+    }
+
     /// A caller without a name, who may send one request to the HTTP handler of a class.
     pub(super) fn of_visitor(visitor: Arc<Visitor>) -> Self {
         let scope = format!("{}:{}", Action::Call, visitor.class);

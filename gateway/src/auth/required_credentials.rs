@@ -19,3 +19,13 @@ pub enum Access {
         jwt: Option<Box<JwtConfig>>,
     },
 }
+
+impl Access {
+    /// The issuer whose JWTs are accepted.
+    pub(crate) fn jwt(&self) -> Option<&JwtConfig> {
+        match self {
+            Self::Open => None,
+            Self::Keys { jwt, .. } => jwt.as_deref(),
+        }
+    }
+}

@@ -9,6 +9,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use axum::http::HeaderMap;
 use oprc_telemetry::metrics::MetricSource;
 use oprc_types::limits::MIB;
 use oprc_types::rate_limits::RateLimits;
@@ -71,6 +72,14 @@ pub struct GatewayConfig {
     pub drain_ms: u64,
     /// Further metrics of this process, for the metrics page of the gateway.
     pub metric_sources: MetricSources,
+}
+
+impl GatewayConfig {
+    /// Whether the client has used TLS, to the gateway or to a trusted proxy.
+    pub(crate) fn is_secure(&self, peer: Option<SocketAddr>, headers: &HeaderMap) -> bool {
+        self.tls.is_some()
+            || peer.is_some_and(|peer| self.trusted_proxies.reports_tls(peer, headers))
+    }
 }
 
 /// Metrics of other parts of the process.

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::http::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL};
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue};
 use axum::response::Response;
 use oprc_types::error::Code;
@@ -38,10 +39,11 @@ pub(super) fn visitor(
 pub(super) async fn identify(
     state: &Arc<GatewayState>,
     operation: &Operation,
-    headers: &HeaderMap,
+    parts: &Parts,
     addresses: Option<Addresses>,
     visitor: Option<Arc<Visitor>>,
 ) -> Result<Context> {
+    let headers = &parts.headers;
     let addresses = addresses.map(|ends| Addresses {
         client: state.config.trusted_proxies.client_ip(ends.peer, headers),
         ..ends
@@ -58,7 +60,11 @@ pub(super) async fn identify(
         _ if operation.is_class_http() => {
             Box::pin(caller_of_handler(state, headers, client, visitor)).await?
         }
-        _ => state.authenticate(headers, client).await?,
+        _ => {
+            state
+                .authenticate_at(Some(parts.uri.path()), headers, client)
+                .await?
+        }
     };
     let deadline = if operation.is_grpc() {
         grpc::deadline(headers)?

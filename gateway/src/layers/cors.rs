@@ -5,7 +5,9 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use axum::extract::Request;
-use axum::http::header::{ACCESS_CONTROL_REQUEST_METHOD, ETAG, LOCATION, ORIGIN, RETRY_AFTER};
+use axum::http::header::{
+    ACCESS_CONTROL_REQUEST_METHOD, ETAG, LOCATION, ORIGIN, RETRY_AFTER, WWW_AUTHENTICATE,
+};
 use axum::http::{HeaderName, Method};
 use axum::response::{IntoResponse, Response};
 use futures::FutureExt as _;
@@ -43,6 +45,7 @@ pub(super) fn rules(origins: &CorsOrigins) -> Option<CorsLayer> {
             ETAG,
             LOCATION,
             RETRY_AFTER,
+            WWW_AUTHENTICATE,
             HeaderName::from_static("oprc-version"),
             HeaderName::from_static("oprc-invocation-id"),
             HeaderName::from_static("oprc-stale-ms"),

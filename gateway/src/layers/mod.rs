@@ -37,6 +37,7 @@ use crate::http::authority::authority;
 use crate::http::class_path::OnSite;
 use crate::http::operation::{Operation, Operations};
 use crate::http::read_to_end;
+use crate::mcp::sign_in;
 use crate::rest::calls::invoke;
 use crate::state::GatewayState;
 
@@ -145,14 +146,18 @@ impl Layers {
             origin::check_web_socket(&self.state.config, &parts)?;
         }
         check_path(operation, uri.path())?;
-        let context = auth::identify(
-            &self.state,
-            operation,
-            &parts.headers,
-            to.addresses,
-            to.visitor,
-        )
-        .await?;
+        let identified = auth::identify(&self.state, operation, &parts, to.addresses, to.visitor);
+        let context = match identified.await {
+            Ok(context) => context,
+            Err(error) => {
+                return Ok(sign_in::refusal(
+                    &self.state.config,
+                    operation,
+                    &parts,
+                    error,
+                ));
+            }
+        };
         let response = match operation.authorize(&context.caller, uri.path()) {
             Ok(()) => admit(operation, &context, parts, body, to.next).await,
             Err(error) => Err(error),

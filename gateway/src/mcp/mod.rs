@@ -8,6 +8,7 @@
 mod exact_json;
 mod results;
 pub(crate) mod server;
+pub(crate) mod sign_in;
 mod tasks;
 mod tool_call;
 mod tool_list;

@@ -217,5 +217,10 @@ fn health(table: Table) -> Table {
         .route("readiness", Public, routes!(probes::ready))
         .with_any_query()
         .route("read metrics", Metrics, routes!(probes::metrics))
+        .pages(
+            "read sign-in metadata of",
+            &[mcp::sign_in::METADATA_ROUTE],
+            &get(mcp::sign_in::metadata),
+        )
         .pages("read console of", &console::ROUTES, &get(console::read))
 }

@@ -71,7 +71,7 @@ async fn scopes_and_names_are_enforced(kind: Kind) {
         .invoke("add", json!({ "by": 1 }))
         .await
         .expect(200);
-    let scope = format!("openid read:{0} invoke:{0}", class.name);
+    let scope = format!("openid oprc:read:{0} oprc:invoke:{0}", class.name);
     let alice = mint.token("alice smith", &scope);
     wait_for_keys(&class, &alice).await;
     let hers = class.through(&root.with_key(&alice));
@@ -152,7 +152,7 @@ async fn by_grpc(server: &Server, class: &Class, alice: &str, mint: &JwtIssuer) 
         json_of(&invoke(class, alice).await.unwrap())["caller"],
         "jwt:alice%20smith"
     );
-    let reads = mint.token("alice", &format!("read:{}", class.name));
+    let reads = mint.token("alice", &format!("oprc:read:{}", class.name));
     assert_eq!(
         invoke(class, &reads).await.unwrap_err().code(),
         Status::PermissionDenied
@@ -161,12 +161,12 @@ async fn by_grpc(server: &Server, class: &Class, alice: &str, mint: &JwtIssuer) 
         name: "Absent".to_owned(),
         ..class.clone()
     };
-    let over = mint.sign(&claims("alice", "admin", -31));
+    let over = mint.sign(&claims("alice", "oprc:admin", -31));
     for class in [class, &absent] {
         for bad in [
             over.as_str(),
             "a.b.c",
-            &JwtIssuer::new("a").token("alice", "admin"),
+            &JwtIssuer::new("a").token("alice", "oprc:admin"),
         ] {
             assert_eq!(
                 invoke(class, bad).await.unwrap_err().code(),
@@ -202,11 +202,11 @@ async fn other_tokens_are_rejected(kind: Kind) {
     let (server, root) = server_with_jwks(kind, |_| at(port)).await;
     let _logs_on_panic = server.show_logs_on_panic();
     let class = signed(&root).await;
-    let good = mint.token("alice", "admin");
+    let good = mint.token("alice", "oprc:admin");
     wait_for_keys(&class, &good).await;
     assert_eq!(is_accepted(&class, &good).await, Some(true));
     let but = |name: &str, value: Value| {
-        let mut claims = claims("alice", "admin", 3_600);
+        let mut claims = claims("alice", "oprc:admin", 3_600);
         claims[name] = value;
         mint.sign(&claims)
     };
@@ -214,14 +214,14 @@ async fn other_tokens_are_rejected(kind: Kind) {
     let long = mint.sign(&json!({ "x": "x".repeat(9_000) }));
     let mut answers = Vec::new();
     for bad in [
-        mint.sign(&claims("alice", "admin", -31)),
+        mint.sign(&claims("alice", "oprc:admin", -31)),
         but("nbf", json!(u32::MAX)),
         but("iss", json!("https://elsewhere.example")),
         but("aud", json!("elsewhere")),
         but("exp", Value::Null),
         but("sub", Value::Null),
-        stranger.token("alice", "admin"),
-        other.token("alice", "admin"),
+        stranger.token("alice", "oprc:admin"),
+        other.token("alice", "oprc:admin"),
         long,
         format!("{good}A"),
         format!("eyJhbGciOiJub25lIn0.{rest}"),
@@ -250,7 +250,7 @@ async fn keys_are_replaced(kind: Kind) {
     let (server, root) = server_with_jwks(kind, |_| at(port)).await;
     let _logs_on_panic = server.show_logs_on_panic();
     let class = signed(&root).await;
-    let [old, new] = [&first, &second].map(|mint| mint.token("alice", "admin"));
+    let [old, new] = [&first, &second].map(|mint| mint.token("alice", "oprc:admin"));
     wait_for_keys(&class, &old).await;
     assert_eq!(is_accepted(&class, &old).await, Some(true));
     // the first token that names a new key triggers a refresh
@@ -264,7 +264,7 @@ async fn keys_are_replaced(kind: Kind) {
     // tokens with invented key ids do not trigger a refresh each
     let fetches = keys.request_count();
     for at in 0..40 {
-        let made_up = JwtIssuer::new(&format!("made-up-{at}")).token("mallory", "admin");
+        let made_up = JwtIssuer::new(&format!("made-up-{at}")).token("mallory", "oprc:admin");
         assert_eq!(is_accepted(&class, &made_up).await, Some(false));
     }
     assert!(
@@ -288,7 +288,7 @@ async fn a_file_is_replaced(kind: Kind) {
     let _logs_on_panic = server.show_logs_on_panic();
     let file = server.scratch().join("keys.json");
     let class = signed(&root).await;
-    let [old, new] = [&first, &second].map(|mint| mint.token("alice", "admin"));
+    let [old, new] = [&first, &second].map(|mint| mint.token("alice", "oprc:admin"));
     assert_eq!(
         (
             is_accepted(&class, &old).await,
@@ -322,7 +322,7 @@ async fn the_issuer_is_down_at_first(kind: Kind) {
     let (server, root) = server_with_jwks(kind, |_| at(port)).await;
     let _logs_on_panic = server.show_logs_on_panic();
     let class = signed(&root).await;
-    let token = mint.token("alice", "admin");
+    let token = mint.token("alice", "oprc:admin");
     assert_eq!(
         is_accepted(&class, &token).await,
         None,
@@ -340,12 +340,12 @@ async fn streams_end_with_their_token(kind: Kind) {
     let (server, root) = server_with_jwks(kind, |_| at(port)).await;
     let _logs_on_panic = server.show_logs_on_panic();
     let class = signed(&root).await;
-    let long = mint.token("alice", "admin");
+    let long = mint.token("alice", "oprc:admin");
     wait_for_keys(&class, &long).await;
     let path = format!("/classes/{}/events", class.name);
     let grpc = Grpc::to(&server).await;
     // expired, but within the tolerated clock skew
-    let token = mint.sign(&claims("alice", "admin", -10));
+    let token = mint.sign(&claims("alice", "oprc:admin", -10));
     let mut by_rest = Events::watch(&root.with_key(&token), &path, None).await;
     let watch = pb::WatchRequest {
         class_name: class.name.clone(),
@@ -409,7 +409,9 @@ fn conflicting_flags_are_refused() {
                 "--jwt-issuer",
             ),
             (
-                auth.clone().chain(all[2..].iter().copied()).collect(),
+                auth.clone()
+                    .chain(["--jwt-issuer", "http://issuer.example"])
+                    .collect(),
                 "--jwt-jwks",
             ),
             (
@@ -461,7 +463,7 @@ fn gateway_without_a_catalog_lets_no_token_call_the_methods_of_sockets() {
             "socket.on_connect = 'enter'",
         )
         .await;
-        let user = root.with_key(&mint.token("mallory", "call"));
+        let user = root.with_key(&mint.token("mallory", "oprc:call"));
         server.kill_host();
         server.kill_gateway();
         server.start_gateway();

@@ -36,7 +36,7 @@ fn unread_responses_count_for_their_subject_and_end_with_their_client() {
         let _logs_on_panic = server.show_logs_on_panic();
         let manifest = "[class.limits]\nwall_ms = 60000";
         let class = Class::deploy(&root, "Web", guests::web(), manifest).await;
-        let token = |subject: &str| issuer.token(subject, &format!("call:{}", class.name));
+        let token = |subject: &str| issuer.token(subject, &format!("oprc:call:{}", class.name));
         let alice = root.with_key(&token("alice"));
         let bob = root.with_key(&token("bob"));
         let plain = at(&class, "/plain");

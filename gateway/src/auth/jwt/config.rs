@@ -3,6 +3,7 @@
 use oprc_types::rate_limits::RateLimits;
 
 use super::key_source::KeySource;
+use super::public_url::PublicUrl;
 
 /// The issuer whose JWTs are accepted, and the claims that the gateway reads.
 #[derive(Debug, Clone)]
@@ -11,9 +12,12 @@ pub struct JwtConfig {
     pub keys: KeySource,
     /// Required value of claim `iss`.
     pub issuer: String,
-    /// Required value of claim `aud`, which may also be an array with this value. It rejects tokens
-    /// that the issuer created for other services.
-    pub audience: String,
+    /// Claim `aud`, which may be an array, must have one of these values. That rejects tokens that
+    /// the issuer created for other services.
+    pub audiences: Vec<String>,
+    /// With it, `aud` may instead be the URL of a class's MCP server (RFC 8707). Such a token is
+    /// valid only there.
+    pub public_url: Option<PublicUrl>,
     /// Claim with the name of the caller.
     pub subject_claim: String,
     /// Claim with the scopes: a text with spaces in between, or an array.
@@ -22,4 +26,14 @@ pub struct JwtConfig {
     pub scope_prefix: String,
     /// The limits of each subject. All tokens of a subject count together.
     pub rate_limits: RateLimits,
+}
+
+impl JwtConfig {
+    /// The default of `subject_claim`.
+    pub const SUBJECT_CLAIM: &str = "sub";
+    /// The default of `scopes_claim` (RFC 8693, 4.2).
+    pub const SCOPES_CLAIM: &str = "scope";
+    /// The default of `scope_prefix`. An issuer's own scopes, such as `read` or `admin`, must not
+    /// be taken for those of oprc.
+    pub const SCOPE_PREFIX: &str = "oprc:";
 }

@@ -56,7 +56,10 @@ impl IssuerKeys {
     pub(super) fn new(source: KeySource) -> Result<Self, IssuerKeysError> {
         let fetcher = match &source {
             KeySource::File(_) => None,
-            KeySource::Url(url) => Some(JwksFetcher::new(url.clone())?),
+            KeySource::Url(url) => Some(JwksFetcher::new(url.clone(), None)?),
+            KeySource::Discovery { metadata, issuer } => {
+                Some(JwksFetcher::new(metadata.clone(), Some(issuer.clone()))?)
+            }
         };
         let keys = Self {
             source,
@@ -101,13 +104,13 @@ impl IssuerKeys {
     /// Keeps the keys up to date, forever.
     pub(super) async fn refresh_forever(self: Arc<Self>) {
         match (&self.source, &self.fetcher) {
-            (KeySource::Url(_), Some(fetcher)) => loop {
+            (_, Some(fetcher)) => loop {
                 let pause = self
                     .download(fetcher, &mut *self.downloads.lock().await)
                     .await;
                 sleep(pause).await;
             },
-            (KeySource::File(path), _) => {
+            (KeySource::File(path), None) => {
                 let keys = self.clone();
                 let path = path.clone();
                 reload_on_change("the keys of the JWT issuer", move || {
@@ -115,7 +118,7 @@ impl IssuerKeys {
                 })
                 .await;
             }
-            (KeySource::Url(_), None) => {} // `new` creates a fetcher for each URL
+            (_, None) => {} // `new` creates a fetcher for each URL
         }
     }
 

@@ -12,7 +12,7 @@ use tokio::net::TcpListener;
 
 use super::issuer_keys::{AGE_MAX, RETRY_WITH_KEYS, RETRY_WITHOUT_KEYS};
 use super::jwks::{KEY_SET_BYTES_MAX, KeySet};
-use super::jwks_fetcher::JwksFetcher;
+use super::jwks_fetcher::{JwksFetcher, keys_url};
 use super::test_issuer::{TestIssuer, claims, config, key_set};
 use super::{IssuerKeysError, JwtRejection, JwtVerifier, KeySource};
 use crate::file_watcher::LastError;
@@ -82,7 +82,7 @@ async fn fetcher_accepts_only_a_key_set_with_status_ok() {
         )
     };
     let fetch = async |response: String| {
-        JwksFetcher::new(serve_once(response).await)
+        JwksFetcher::new(serve_once(response).await, None)
             .unwrap()
             .fetch()
             .await
@@ -149,4 +149,40 @@ fn keys_that_cannot_be_refreshed_are_dropped_after_a_day() {
         RETRY_WITHOUT_KEYS
     );
     assert_eq!(verify(), Err(JwtRejection::NoKeys));
+}
+
+#[test]
+fn metadata_is_below_the_path_of_a_secure_issuer() {
+    for (issuer, base) in [
+        ("https://a.example/", "https://a.example"),
+        ("https://a.example/realms/b", "https://a.example/realms/b"),
+        ("http://localhost:9000", "http://localhost:9000"),
+    ] {
+        let Some(KeySource::Discovery { metadata, .. }) = KeySource::of_issuer(issuer) else {
+            panic!("{issuer} has no metadata");
+        };
+        assert_eq!(
+            metadata.as_str(),
+            format!("{base}/.well-known/openid-configuration")
+        );
+    }
+    for issuer in ["shop", "http://a.example"] {
+        assert!(KeySource::of_issuer(issuer).is_none(), "{issuer}");
+    }
+}
+
+#[test]
+fn metadata_must_name_its_issuer_and_a_secure_url() {
+    let found = |issuer: &str, keys: &str| {
+        let metadata = serde_json::json!({ "issuer": issuer, "jwks_uri": keys });
+        keys_url(metadata.to_string().as_bytes(), "https://a.example")
+    };
+    let keys = "https://b.example/keys";
+    assert_eq!(found("https://a.example", keys).unwrap().as_str(), keys);
+
+    let error = found("https://a.example/", keys).unwrap_err();
+    assert!(error.contains("\"https://a.example/\""), "{error}");
+    for keys in ["http://b.example/keys", "/etc/keys", "file:///etc/keys"] {
+        assert!(found("https://a.example", keys).is_err(), "{keys}");
+    }
 }

@@ -4,12 +4,15 @@ use std::error::Error as _;
 use std::time::Duration;
 
 use oprc_tls::https_client_config;
+use oprc_types::error::excerpt;
 use oprc_types::loopback::is_loopback;
 use reqwest::header::{ACCEPT, CACHE_CONTROL};
 use reqwest::redirect::Policy;
 use reqwest::{Client, StatusCode, Url};
+use serde::Deserialize;
 
 use super::jwks::{KEY_SET_BYTES_MAX, KeySet};
+use super::key_source::secure_url;
 use super::load_error::IssuerKeysError;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -20,10 +23,19 @@ const FRESH_MAX: Duration = Duration::from_hours(24);
 /// The same without `Cache-Control`.
 const FRESH_DEFAULT: Duration = Duration::from_mins(10);
 
-/// Downloads keys from one URL.
+/// Downloads keys from one URL, or from the one that the metadata at this URL names.
 pub(super) struct JwksFetcher {
     client: Client,
     url: Url,
+    /// `Some` if `url` has the metadata of this issuer.
+    issuer: Option<String>,
+}
+
+/// What the gateway reads of an issuer's metadata.
+#[derive(Deserialize)]
+struct IssuerMetadata {
+    issuer: String,
+    jwks_uri: String,
 }
 
 /// Downloaded keys, and how long they need no refresh.
@@ -33,7 +45,7 @@ pub(super) struct FetchedKeys {
 }
 
 impl JwksFetcher {
-    pub(super) fn new(url: Url) -> Result<Self, IssuerKeysError> {
+    pub(super) fn new(url: Url, issuer: Option<String>) -> Result<Self, IssuerKeysError> {
         let tls =
             https_client_config().map_err(|error| IssuerKeysError::Client(error.to_string()))?;
         let builder = Client::builder()
@@ -52,20 +64,44 @@ impl JwksFetcher {
         let client = builder
             .build()
             .map_err(|error| IssuerKeysError::Client(with_causes(&error)))?;
-        Ok(Self { client, url })
+        Ok(Self {
+            client,
+            url,
+            issuer,
+        })
     }
 
-    /// Downloads the keys.
+    /// Downloads the keys. The metadata is read each time, because an issuer can move its keys.
     pub(super) async fn fetch(&self) -> Result<FetchedKeys, IssuerKeysError> {
+        let url = match &self.issuer {
+            None => self.url.clone(),
+            Some(issuer) => {
+                let (metadata, _) = self.download(&self.url).await?;
+                keys_url(&metadata, issuer).map_err(|reason| IssuerKeysError::Fetch {
+                    url: self.url.clone(),
+                    reason,
+                })?
+            }
+        };
+
+        let (text, fresh_for) = self.download(&url).await?;
+        let keys = KeySet::parse(&text).map_err(|source| IssuerKeysError::Form {
+            location: url.to_string(),
+            source,
+        })?;
+        Ok(FetchedKeys { keys, fresh_for })
+    }
+
+    /// Returns a JSON document, and how long it is fresh.
+    async fn download(&self, url: &Url) -> Result<(Vec<u8>, Duration), IssuerKeysError> {
         let fetch_error = |reason: String| IssuerKeysError::Fetch {
-            url: self.url.clone(),
+            url: url.clone(),
             reason,
         };
         let http_error = |error: reqwest::Error| fetch_error(with_causes(&error.without_url()));
-        let location = || self.url.to_string();
         let request = self
             .client
-            .get(self.url.clone())
+            .get(url.clone())
             .header(ACCEPT, "application/jwk-set+json, application/json");
         let mut response = request.send().await.map_err(http_error)?;
         if response.status() != StatusCode::OK {
@@ -80,17 +116,29 @@ impl JwksFetcher {
         while let Some(chunk) = response.chunk().await.map_err(http_error)? {
             if text.len() + chunk.len() > KEY_SET_BYTES_MAX {
                 return Err(IssuerKeysError::TooLarge {
-                    location: location(),
+                    location: url.to_string(),
                 });
             }
             text.extend_from_slice(&chunk);
         }
-        let keys = KeySet::parse(&text).map_err(|source| IssuerKeysError::Form {
-            location: location(),
-            source,
-        })?;
-        Ok(FetchedKeys { keys, fresh_for })
+        Ok((text, fresh_for))
     }
+}
+
+/// Returns the URL of the keys in the metadata of `expected_issuer`, or why there is none.
+pub(super) fn keys_url(metadata: &[u8], expected_issuer: &str) -> Result<Url, String> {
+    let IssuerMetadata { issuer, jwks_uri } =
+        serde_json::from_slice(metadata).map_err(|error| {
+            format!("it is no metadata of an issuer ({error}); name the keys with --jwt-jwks")
+        })?;
+    if issuer != expected_issuer {
+        return Err(format!(
+            "the issuer calls itself {:?}; --jwt-issuer must be exactly that",
+            excerpt(&issuer)
+        ));
+    }
+    secure_url(&jwks_uri)
+        .ok_or_else(|| format!("its jwks_uri {:?} is no https URL", excerpt(&jwks_uri)))
 }
 
 /// Returns how long keys are fresh that came with this `Cache-Control` (RFC 9111, 5.2.2).

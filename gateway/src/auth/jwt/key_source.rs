@@ -1,4 +1,4 @@
-//! Where the keys of a JWT issuer come from: a file or a URL.
+//! Where the keys of a JWT issuer come from: a file, a URL, or the issuer's metadata.
 
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -13,6 +13,25 @@ pub enum KeySource {
     File(PathBuf),
     /// A URL with `https`, or with `http` on this machine.
     Url(Url),
+    /// The URL that the issuer's metadata names (`OpenID` Connect Discovery 1.0, section 4).
+    Discovery {
+        /// The URL of the metadata.
+        metadata: Url,
+        /// The issuer that the metadata must name.
+        issuer: String,
+    },
+}
+
+impl KeySource {
+    /// The keys that `issuer` publishes. `None` unless it is a URL with `https`, or with `http` on
+    /// this machine.
+    pub fn of_issuer(issuer: &str) -> Option<Self> {
+        let base = issuer.trim_end_matches('/');
+        Some(Self::Discovery {
+            metadata: secure_url(&format!("{base}/.well-known/openid-configuration"))?,
+            issuer: issuer.to_owned(),
+        })
+    }
 }
 
 /// A text that is neither a path nor a permitted URL.
@@ -37,19 +56,19 @@ impl FromStr for KeySource {
         if !text.contains("://") {
             return Ok(Self::File(text.into()));
         }
-        let url = Url::parse(text).map_err(|_| error())?;
-        let host = url.host_str().unwrap_or_default();
-        let is_secure = match url.scheme() {
-            "https" => !host.is_empty(),
-            // an attacker who can modify plain HTTP traffic could insert keys
-            "http" => is_loopback(host),
-            _ => false,
-        };
-        let has_credentials = !url.username().is_empty() || url.password().is_some();
-        if is_secure && !has_credentials {
-            Ok(Self::Url(url))
-        } else {
-            Err(error())
-        }
+        secure_url(text).map(Self::Url).ok_or_else(error)
     }
+}
+
+/// Parses a URL without credentials whose traffic nobody else can read or modify.
+pub(super) fn secure_url(text: &str) -> Option<Url> {
+    let url = Url::parse(text).ok()?;
+    let host = url.host_str()?;
+    let is_secure = match url.scheme() {
+        "https" => !host.is_empty(),
+        "http" => is_loopback(host),
+        _ => false,
+    };
+    let has_credentials = !url.username().is_empty() || url.password().is_some();
+    (is_secure && !has_credentials).then_some(url)
 }

@@ -49,7 +49,7 @@ pub enum IssuerKeysError {
     /// The keys cannot be downloaded.
     #[error("fetching the keys of the JWT issuer from {url}: {reason}")]
     Fetch {
-        /// URL of the key set.
+        /// URL of the key set, or of the issuer's metadata.
         url: Url,
         /// The HTTP error or status.
         reason: String,

@@ -15,6 +15,7 @@ mod jwks_fetcher;
 mod key_set_tests;
 mod key_source;
 mod load_error;
+mod public_url;
 #[cfg(test)]
 pub(crate) mod test_issuer;
 mod verifier;
@@ -24,4 +25,5 @@ mod verifier_tests;
 pub use config::JwtConfig;
 pub use key_source::{KeySource, KeySourceError};
 pub use load_error::IssuerKeysError;
+pub use public_url::{PublicUrl, PublicUrlError};
 pub(crate) use verifier::{JwtRejection, JwtVerifier, VerifiedToken};

@@ -123,7 +123,8 @@ pub(crate) fn config(keys: KeySource) -> JwtConfig {
     JwtConfig {
         keys,
         issuer: "https://issuer.example".into(),
-        audience: "oprc".into(),
+        audiences: vec!["oprc".into()],
+        public_url: None,
         subject_claim: "sub".into(),
         scopes_claim: "scope".into(),
         scope_prefix: String::new(),

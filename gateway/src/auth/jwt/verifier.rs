@@ -50,6 +50,8 @@ pub(crate) enum JwtRejection {
     Expired,
     #[error("its subject is missing, is longer than 255 bytes, or begins with `key:`")]
     Subject,
+    #[error("its audience is the MCP server of one class")]
+    OtherPath,
     /// Its form, its signature or a registered claim.
     #[error("{0}")]
     Invalid(String),
@@ -64,11 +66,35 @@ impl From<Error> for JwtRejection {
     }
 }
 
+/// The part of the gateway that a token was issued for.
+#[derive(Debug)]
+enum Audience {
+    Gateway,
+    /// The MCP servers at these paths. A user who connects an assistant gives it only their tools.
+    Paths(Vec<String>),
+}
+
+impl Audience {
+    /// Reads the claim `aud`; `None` if the token is for other services.
+    fn of(claims: &Value, config: &JwtConfig) -> Option<Self> {
+        let named = || texts(claims.get("aud"));
+        if named().any(|name| config.audiences.iter().any(|own| own == name)) {
+            return Some(Self::Gateway);
+        }
+
+        let base = config.public_url.as_ref()?;
+        let paths = named().filter_map(|url| base.mcp_path(url));
+        let paths: Vec<_> = paths.map(str::to_owned).collect();
+        (!paths.is_empty()).then_some(Self::Paths(paths))
+    }
+}
+
 /// A token that was valid when it was verified.
 #[derive(Debug)]
 pub(crate) struct VerifiedToken {
     caller: String,
     claims: Bytes,
+    audience: Audience,
     scopes: Arc<Scopes>,
     rate_limits: RateLimits,
     expires_at_ms: u64,
@@ -84,6 +110,14 @@ impl VerifiedToken {
     /// All its claims, as a JSON object. The length of a token limits their size.
     pub(crate) fn claims(&self) -> &Bytes {
         &self.claims
+    }
+
+    /// Whether the token is valid for a request with this path, or for one without any.
+    pub(crate) fn is_valid_at(&self, path: Option<&str>) -> bool {
+        match &self.audience {
+            Audience::Gateway => true,
+            Audience::Paths(paths) => paths.iter().any(|own| Some(own.as_str()) == path),
+        }
     }
 
     pub(crate) fn scopes(&self) -> &Arc<Scopes> {
@@ -123,7 +157,7 @@ impl JwtVerifier {
     pub(crate) fn is_addressed_here(&self, text: &str) -> bool {
         unverified_claims(text).is_some_and(|claims| {
             texts(claims.get("iss")).any(|issuer| issuer == self.config.issuer)
-                && texts(claims.get("aud")).any(|audience| audience == self.config.audience)
+                && Audience::of(&claims, &self.config).is_some()
         })
     }
 
@@ -222,11 +256,13 @@ pub(super) fn verify_uncached(
     let mut validation = Validation::new(header.alg);
     validation.set_required_spec_claims(&["exp", "iss", "aud"]);
     validation.set_issuer(&[&config.issuer]);
-    validation.set_audience(&[&config.audience]);
+    validation.validate_aud = false; // `Audience::of` checks it
     validation.validate_nbf = true;
     validation.leeway = LEEWAY_S;
     let PlainJson(claims) = decode(text, &key.decoding_key, &validation)?.claims;
 
+    let audience =
+        Audience::of(&claims, config).ok_or_else(|| Error::from(ErrorKind::InvalidAudience))?;
     let subject = find(&claims, &config.subject_claim).and_then(Value::as_str);
     let caller = subject.and_then(jwt_caller).ok_or(JwtRejection::Subject)?;
     #[allow(
@@ -236,6 +272,7 @@ pub(super) fn verify_uncached(
     let expires_at_ms = (claims["exp"].as_f64().unwrap_or_default() * 1_000.0) as u64;
     Ok(VerifiedToken {
         caller,
+        audience,
         claims: claims.to_string().into(),
         scopes: Arc::new(scopes(&claims, config)),
         rate_limits: config.rate_limits,

@@ -395,3 +395,54 @@ fn scopes_come_from_the_configured_claim() {
         );
     }
 }
+
+/// The shapes are those of Auth0, Clerk, Keycloak, Google and Supabase, and of RFC 9068.
+#[test]
+fn tokens_of_common_providers_are_users_without_scopes() {
+    let issuer = TestIssuer::new("a", Algorithm::RS256);
+    let config = JwtConfig {
+        audiences: vec!["web".into(), "oprc".into()],
+        scope_prefix: JwtConfig::SCOPE_PREFIX.into(),
+        ..test_config()
+    };
+
+    for (mut header, mut token) in [
+        (
+            json!({ "typ": "JWT" }),
+            json!({ "sub": "auth0|1", "aud": ["oprc", "userinfo"], "scope": "openid read admin" }),
+        ),
+        (
+            json!({ "typ": "JWT", "cat": "cl_1", "oiat": 1 }),
+            json!({ "sub": "user_2a", "aud": "oprc", "fva": [9, -1] }),
+        ),
+        (
+            json!({ "typ": "JWT" }),
+            json!({ "sub": "f:1:ann", "aud": ["account", "web"], "typ": "Bearer", "nbf": 0 }),
+        ),
+        (
+            json!({}),
+            json!({ "sub": "107691503500061507151", "aud": "web", "email_verified": true }),
+        ),
+        (
+            json!({ "typ": "JWT" }),
+            json!({ "sub": "8ccaa7af", "aud": "web", "amr": [{ "method": "password" }] }),
+        ),
+        (
+            json!({ "typ": "at+jwt" }),
+            json!({ "sub": "ann@a.example", "aud": "oprc", "scope": "" }),
+        ),
+    ] {
+        header["alg"] = "RS256".into();
+        for name in ["iss", "exp"] {
+            token[name] = claims()[name].clone();
+        }
+        let text = issuer.sign_with_header(&header, &token);
+        let verified = verify_uncached(&text, &set(&[&issuer]), &config).unwrap();
+
+        assert_eq!(
+            verified.caller().strip_prefix("jwt:"),
+            token["sub"].as_str()
+        );
+        assert!(verified.scopes().is_empty(), "{token}");
+    }
+}

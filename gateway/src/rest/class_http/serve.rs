@@ -168,10 +168,8 @@ fn path_and_query(parts: &Parts) -> Result<String> {
 
 /// Whether the client has used TLS, to the gateway or to a trusted proxy.
 fn is_secure(context: &Context, parts: &Parts) -> bool {
-    let config = &context.state.config;
     let peer = context.addresses.map(|addresses| addresses.peer);
-    config.tls.is_some()
-        || peer.is_some_and(|peer| config.trusted_proxies.reports_tls(peer, &parts.headers))
+    context.state.config.is_secure(peer, &parts.headers)
 }
 
 /// The host and port that the client addressed.

@@ -55,8 +55,8 @@ mod web_socket;
 mod zenoh_api;
 
 pub use auth::{
-    Access, IssuerKeysError, JwtConfig, KeySource, KeySourceError, PublicUrl, PublicUrlError,
-    new_token,
+    Access, IssuerKeysError, JwtConfig, KeySource, KeySourceError, MADE_UP_USER_PREFIX, PublicUrl,
+    PublicUrlError, new_token,
 };
 pub use config::allowed_hosts::{AllowedHosts, HostNameError};
 pub use config::cors_origins::{CorsOrigins, OriginError};

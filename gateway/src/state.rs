@@ -48,10 +48,10 @@ impl GatewayState {
         Self {
             cluster: ClusterClient::new(mesh.clone()),
             metrics_page: MetricsPage::new(own_sources.into_iter().chain(other_sources)),
+            authenticator: authenticator.with_made_up_users(config.made_up_users),
             mesh,
             config,
             limits,
-            authenticator,
             metrics,
             rejections: RejectionLog::default(),
             shutdown: CancellationToken::new(),

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use oprc_gateway::MADE_UP_USER_PREFIX;
 use oprc_types::access::Token;
 use reqwest::header::HeaderValue;
 use reqwest::{Certificate, ClientBuilder, Identity};
@@ -58,7 +59,7 @@ pub(super) fn credentials(args: &ClientArgs) -> Result<Option<HeaderValue>> {
         (None, None) => return Ok(None),
     };
     let text = text.trim();
-    if !is_token(text) {
+    if !is_token(text) && !text.starts_with(MADE_UP_USER_PREFIX) {
         return Err(Failure::Usage(format!(
             "{origin} has no valid token; expected oprc_<16 digits>_<64 digits> or a JWT"
         )));

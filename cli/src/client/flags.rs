@@ -21,7 +21,7 @@ pub(crate) struct ClientArgs {
     /// URL of the server, or several of one cluster with commas between them
     #[arg(long, env = "OPRC_SERVER", value_name = "URL", default_value = DEFAULT_SERVER)]
     pub(crate) server: Servers,
-    /// API key or JWT
+    /// API key or JWT, or dev.NAME for a made-up user of `oprc dev`
     ///
     /// Other users of this machine can read the command line: prefer the environment variable or
     /// --key-file.

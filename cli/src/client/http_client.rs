@@ -82,6 +82,18 @@ impl Client {
         })
     }
 
+    /// A client of the same servers that sends another token.
+    ///
+    /// # Errors
+    /// As [`Self::new`].
+    pub(crate) fn with_key(&self, token: String) -> Result<Self> {
+        Self::new(&ClientArgs {
+            key: Some(token.into()),
+            key_file: None,
+            ..ClientArgs::clone(&self.args)
+        })
+    }
+
     /// The client for an event stream, which has no time limit as long as data arrives.
     pub(super) fn for_streams(&self) -> Result<Self> {
         let builder = reqwest::Client::builder().read_timeout(STREAM_READ_TIMEOUT);

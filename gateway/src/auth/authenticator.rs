@@ -19,9 +19,10 @@ use tokio::time::sleep;
 
 use super::caller::{Caller, Principal};
 use super::errors::{
-    jwt_rejected, keys_not_loaded, malformed, not_public, unauthenticated, unconfirmed,
+    invalid_made_up_user, jwt_rejected, keys_not_loaded, malformed, no_made_up_users, not_public,
+    unauthenticated, unconfirmed,
 };
-use super::jwt::{IssuerKeysError, JwtRejection, JwtVerifier};
+use super::jwt::{IssuerKeysError, JwtRejection, JwtVerifier, is_made_up, made_up_user};
 use super::permission::Permission;
 use super::required_credentials::Access;
 use super::visitor::{Visitor, has_api_key};
@@ -38,6 +39,8 @@ pub(crate) struct Authenticator {
     root_name: Arc<str>,
     key_index: RwLock<Arc<KeyIndex>>,
     jwt: Option<Arc<JwtVerifier>>,
+    /// The limits of made-up users; `None` if there are no such users.
+    made_up_users: Option<RateLimits>,
 }
 
 /// The keys of one catalog revision, by the ids of their tokens.
@@ -74,7 +77,14 @@ impl Authenticator {
             root_name: caller_name(ROOT_KEY),
             key_index: RwLock::default(),
             jwt,
+            made_up_users: None,
         })
+    }
+
+    /// Admits made-up users with these limits, unless credentials are required.
+    pub(crate) fn with_made_up_users(mut self, limits: Option<RateLimits>) -> Self {
+        self.made_up_users = limits.filter(|_| matches!(self.access, Access::Open));
+        self
     }
 
     /// Returns the task that keeps the keys of the JWT issuer up to date; `None` if JWTs are not
@@ -125,6 +135,18 @@ impl Authenticator {
         view: &CatalogView,
     ) -> Result<Caller> {
         let text = self.bearer_token(headers)?;
+        match (text, self.made_up_users) {
+            (Some(text), Some(limits)) if !Token::has_prefix(text) => {
+                let token = made_up_user(text, limits).map_err(|why| invalid_made_up_user(&why))?;
+                return Ok(Caller::of_token(Arc::new(token)));
+            }
+            // To ignore it would give full access to a client that means to try a user's.
+            (Some(text), None) if matches!(self.access, Access::Open) && is_made_up(text) => {
+                return Err(no_made_up_users());
+            }
+            _ => {}
+        }
+
         let (Some(jwt), Some(text)) = (&self.jwt, text.filter(|text| text.contains('.'))) else {
             return self.authenticate_token(text, view);
         };
@@ -149,8 +171,19 @@ impl Authenticator {
         view: &CatalogView,
         visitor: Option<Arc<Visitor>>,
     ) -> Result<Caller> {
+        if matches!(self.access, Access::Open) {
+            // Any other token may be one of the handler's own.
+            let is_user =
+                self.made_up_users.is_some() && self.bearer_token(headers)?.is_some_and(is_made_up);
+            return if is_user {
+                self.authenticate(headers, view).await
+            } else {
+                self.authenticate_token(None, view)
+            };
+        }
+
         let mut credentials = headers.get_all(AUTHORIZATION).iter();
-        if matches!(self.access, Access::Open) || credentials.any(|value| self.is_own(value)) {
+        if credentials.any(|value| self.is_own(value)) {
             return self.authenticate(headers, view).await;
         }
 
@@ -174,17 +207,13 @@ impl Authenticator {
         has_api_key(value) || text.split_whitespace().any(is_own_jwt)
     }
 
-    /// The bearer token in the headers; `None` if the gateway requires no credentials.
+    /// The bearer token in the headers. A gateway that requires none ignores other credentials.
     fn bearer_token<'h>(&self, headers: &'h HeaderMap) -> Result<Option<&'h str>> {
+        let values = headers.get_all(AUTHORIZATION).iter();
+        let token = bearer_token(values.map(|value| value.to_str().ok()));
         match self.access {
-            Access::Open => Ok(None),
-            Access::Keys { .. } => {
-                let values = headers
-                    .get_all(AUTHORIZATION)
-                    .iter()
-                    .map(|value| value.to_str().ok());
-                bearer_token(values).map_err(|_| malformed())
-            }
+            Access::Open => Ok(token.unwrap_or_default()),
+            Access::Keys { .. } => token.map_err(|_| malformed()),
         }
     }
 
@@ -270,7 +299,13 @@ impl Authenticator {
                     .map_err(|rejection| jwt_rejected(&rejection))?;
                 Ok(caller.clone())
             }
-            (Some(Principal::Jwt(_)), None) => Err(malformed()),
+            (Some(Principal::Jwt(token)), None) if token.has_expired(now_ms()) => {
+                Err(invalid_made_up_user(&JwtRejection::Expired))
+            }
+            (Some(Principal::Jwt(_)), None) => self
+                .made_up_users
+                .map(|_| caller.clone())
+                .ok_or_else(malformed),
             (Some(Principal::Visitor(visitor)), _) => visitor
                 .is_valid(view)
                 .then(|| caller.clone())

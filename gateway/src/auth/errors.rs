@@ -48,6 +48,19 @@ pub(super) fn jwt_rejected(rejection: &JwtRejection) -> ApiError {
         .execution(Execution::NotRun)
 }
 
+/// The token is that of a made-up user, and this gateway has none.
+pub(super) fn no_made_up_users() -> ApiError {
+    unauthenticated("this server has no made-up users").hint(
+        "only a server that `oprc dev` or `oprc test-server` has started without --auth has them",
+    )
+}
+
+/// A developer gets the reason for which a token is rejected.
+pub(super) fn invalid_made_up_user(rejection: &JwtRejection) -> ApiError {
+    unauthenticated(&format!("the token names no made-up user: {rejection}"))
+        .hint("send dev.NAME or a JWT with the claim `sub`, or no token for full access")
+}
+
 /// The gateway has just started and cannot decide yet.
 pub(super) fn keys_not_loaded(keys: &str) -> ApiError {
     ApiError::new(

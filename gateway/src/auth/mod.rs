@@ -19,7 +19,10 @@ mod visitor;
 
 pub(crate) use authenticator::Authenticator;
 pub(crate) use caller::Caller;
-pub use jwt::{IssuerKeysError, JwtConfig, KeySource, KeySourceError, PublicUrl, PublicUrlError};
+pub use jwt::{
+    IssuerKeysError, JwtConfig, KeySource, KeySourceError, MADE_UP_USER_PREFIX, PublicUrl,
+    PublicUrlError,
+};
 pub use new_token::new_token;
 pub(crate) use permission::Permission;
 pub(crate) use rejection_log::RejectionLog;

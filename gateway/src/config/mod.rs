@@ -39,6 +39,9 @@ pub struct GatewayConfig {
     pub sites: Sites,
     /// Every class has a site below `localhost`, such as `shop.localhost`. For development.
     pub has_local_sites: bool,
+    /// With `Some`, clients can act as made-up users, who have these limits. For development; it
+    /// has an effect only with [`Access::Open`].
+    pub made_up_users: Option<RateLimits>,
     /// Limits of all requests without a token to the public paths of one class; beyond them,
     /// `overloaded` (429).
     pub visitor_limits: RateLimits,
@@ -102,6 +105,7 @@ impl Default for GatewayConfig {
             allowed_hosts: AllowedHosts::default(),
             sites: Sites::default(),
             has_local_sites: false,
+            made_up_users: None,
             visitor_limits: RateLimits {
                 calls_per_s: 1_000,
                 concurrency: 256,

@@ -38,6 +38,7 @@ use crate::terminal::message;
     after_help = "At the prompt:\n  alice.increment {\"by\": 5}    # calls a method of an object\n  \
     total                        # calls a function of the class\n  \
     Stock/tea.count              # calls another class of the project\n  \
+    :as ann                      # calls as a made-up user from now on; `:as` alone ends that\n  \
     :logs                        # shows recent output of the class\n  :quit"
 )]
 pub(crate) struct DevArgs {
@@ -60,6 +61,7 @@ pub(crate) async fn run(dir: &Path, client: ClientArgs, settings: &ServerSetting
             default_data_dir::check(&data_dir)?;
             let (args, mut tuning) = settings.up(listen, data_dir)?;
             tuning.gateway.has_local_sites = true;
+            tuning.gateway.made_up_users = Some(tuning.jwt);
             run_with_server(args, tuning, dir, client).await
         }
         None => run_without_server(dir, &Client::new(&client)?).await,
@@ -100,6 +102,9 @@ async fn run_with_server(
             started.url,
             started.data_dir.display()
         ));
+        if started.root_key_file.is_none() {
+            message::print("to act as a made-up user, send the token dev.NAME, or type `:as NAME`");
+        }
         // fails if the session has ended
         let _ = ready.send(started.root_key_file.clone());
     }));

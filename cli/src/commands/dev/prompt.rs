@@ -4,6 +4,7 @@ use std::future::pending;
 use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 
+use oprc_gateway::MADE_UP_USER_PREFIX;
 use oprc_types::id::ClassName;
 use oprc_types::limits::LOG_TAIL_DEFAULT;
 use rustix::process::getpgrp;
@@ -25,6 +26,19 @@ use crate::terminal::{message, output, standard_input};
 /// next prompt.
 const OUTPUT_DELAY: Duration = Duration::from_millis(100);
 
+/// The made-up user who makes the calls.
+struct User {
+    name: String,
+    client: Client,
+}
+
+impl User {
+    fn new(name: String, developer: &Client) -> Result<Self> {
+        let client = developer.with_key(format!("{MADE_UP_USER_PREFIX}{name}"))?;
+        Ok(Self { name, client })
+    }
+}
+
 /// Executes lines until `:quit`, or until the user ends the input. If the input is not a terminal,
 /// its end has no effect, so that the command also runs without an input. Nothing is executed
 /// before the first deployment. Sends the invocation id of each failed call to `reported`.
@@ -45,19 +59,25 @@ pub(super) async fn run(
         return Ok(());
     }
     if has_prompt {
-        message::print("calls: ID.METHOD [JSON] or FUNCTION [JSON]; commands: :logs, :quit");
+        message::print(
+            "calls: ID.METHOD [JSON] or FUNCTION [JSON]; commands: :as USER, :logs, :quit",
+        );
         if let Some(other) = classes.borrow().get(1) {
             message::print(&format!("calls of another class: {other}/ID.METHOD [JSON]"));
         }
     }
     let mut lines = standard_input::lines()?;
+    let mut user: Option<User> = None;
     loop {
         let current = classes.borrow_and_update().clone();
         let Some(name) = current.first() else {
             return Ok(());
         };
         if has_prompt {
-            output::prompt(&format!("{name}> "))?;
+            output::prompt(&match &user {
+                Some(user) => format!("{name} as {}> ", user.name),
+                None => format!("{name}> "),
+            })?;
         }
         let line = tokio::select! {
             line = lines.recv() => line,
@@ -69,15 +89,23 @@ pub(super) async fn run(
             None => return pending().await,
             Some(Ok(PromptLine::Quit)) => return Ok(()),
             Some(Ok(PromptLine::Empty)) => continue,
+            Some(Ok(PromptLine::As(name))) => {
+                let next = name.map(|name| User::new(name, client)).transpose();
+                next.map(|next| user = next)
+            }
             Some(Ok(PromptLine::Logs)) => print_recent_output(&current, client).await,
             Some(Ok(PromptLine::Call(mut call))) => {
                 let class = call.take_class(&current).unwrap_or(name);
-                run_call(class.clone(), call, client).await
+                let caller = user.as_ref().map_or(client, |user| &user.client);
+                run_call(class.clone(), call, client, caller).await
             }
             Some(Err(error)) => Err(Failure::Usage(error.to_string())),
         };
         if let Err(failure) = result {
-            if let Failure::Problem(problem) = &failure {
+            // A user gets only the id of a fault, so the output of the class has to show its cause.
+            if let Failure::Problem(problem) = &failure
+                && (user.is_none() || problem.member("invocation_id").is_empty())
+            {
                 reported.send_replace(problem.invocation.clone());
             }
             let failure = with_suggestion(failure, client).await;
@@ -104,7 +132,7 @@ async fn print_recent_output(classes: &[ClassName], client: &Client) -> Result<(
     Ok(())
 }
 
-async fn run_call(class: ClassName, call: Call, client: &Client) -> Result<()> {
+async fn run_call(class: ClassName, call: Call, client: &Client, caller: &Client) -> Result<()> {
     // without the description, the last dot separates the object from the method
     let described = read_class(client, &class).await;
     let names = described
@@ -123,5 +151,5 @@ async fn run_call(class: ClassName, call: Call, client: &Client) -> Result<()> {
         asynchronous: false,
         consistency: None,
     };
-    invoke::run(client, args).await
+    invoke::run(caller, args).await
 }

@@ -10,6 +10,8 @@ use serde::de::IgnoredAny;
 pub(super) enum PromptLine {
     Empty,
     Call(Call),
+    /// `:as NAME`, or `:as` for the developer.
+    As(Option<String>),
     /// `:logs`
     Logs,
     /// `:quit`
@@ -35,7 +37,7 @@ pub(super) struct CallTarget {
 /// Why a line is not valid.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum PromptLineError {
-    #[error("{0:?} is not a command; the commands are :logs and :quit")]
+    #[error("{0:?} is not a command; the commands are :as, :logs and :quit")]
     Command(String),
     #[error("{0}; a call is ID.METHOD [JSON] or FUNCTION [JSON]")]
     Name(IdError),
@@ -51,6 +53,10 @@ impl FromStr for PromptLine {
     fn from_str(line: &str) -> Result<Self, PromptLineError> {
         match line.trim() {
             "" => Ok(Self::Empty),
+            ":as" => Ok(Self::As(None)),
+            command if command.starts_with(":as ") => {
+                Ok(Self::As(Some(command[":as ".len()..].trim().to_owned())))
+            }
             ":logs" => Ok(Self::Logs),
             ":quit" => Ok(Self::Quit),
             command if command.starts_with(':') => {

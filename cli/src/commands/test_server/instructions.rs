@@ -71,7 +71,8 @@ pub(super) enum Reply {
 /// server.
 pub(crate) async fn run(args: TestServerProcessArgs, settings: &ServerSettings) -> Result<()> {
     advance_clock(Duration::from_millis(args.advanced_ms));
-    let (flags, tuning) = settings.up(args.listen, files::data_dir(&args.dir))?;
+    let (flags, mut tuning) = settings.up(args.listen, files::data_dir(&args.dir))?;
+    tuning.gateway.made_up_users = Some(tuning.jwt);
     let (ready, started) = oneshot::channel();
     let server = up::run_until(flags, tuning, CancellationToken::new(), |started| {
         let _ = ready.send((started.url.clone(), started.odgm.clone())); // the receiver exists as long as this future

@@ -15,6 +15,7 @@ mod jwks_fetcher;
 mod key_set_tests;
 mod key_source;
 mod load_error;
+mod made_up;
 mod public_url;
 #[cfg(test)]
 pub(crate) mod test_issuer;
@@ -25,5 +26,7 @@ mod verifier_tests;
 pub use config::JwtConfig;
 pub use key_source::{KeySource, KeySourceError};
 pub use load_error::IssuerKeysError;
+pub use made_up::MADE_UP_USER_PREFIX;
+pub(super) use made_up::{is_made_up, made_up_user};
 pub use public_url::{PublicUrl, PublicUrlError};
 pub(crate) use verifier::{JwtRejection, JwtVerifier, VerifiedToken};

@@ -102,6 +102,28 @@ pub(crate) struct VerifiedToken {
 }
 
 impl VerifiedToken {
+    /// The token of a made-up user. No issuer has its key, so a [`JwtVerifier`] never accepts it.
+    pub(super) fn made_up(claims: &Value, rate_limits: RateLimits) -> Result<Self, JwtRejection> {
+        let subject = claims[JwtConfig::SUBJECT_CLAIM].as_str();
+        Ok(Self {
+            caller: subject.and_then(jwt_caller).ok_or(JwtRejection::Subject)?,
+            claims: claims.to_string().into(),
+            audience: Audience::Gateway,
+            scopes: Arc::new(scopes(
+                claims,
+                JwtConfig::SCOPES_CLAIM,
+                JwtConfig::SCOPE_PREFIX,
+            )),
+            rate_limits,
+            expires_at_ms: expires_at_ms(claims).unwrap_or(u64::MAX),
+            signed_by: KeyThumbprint::default(),
+        })
+    }
+
+    pub(crate) fn has_expired(&self, now_ms: u64) -> bool {
+        now_ms >= self.expires_at_ms
+    }
+
     /// Name of the caller, such as `jwt:alice`.
     pub(crate) fn caller(&self) -> &str {
         &self.caller
@@ -214,7 +236,7 @@ impl JwtVerifier {
         let keys = self.keys.current();
         match keys.as_ref() {
             None => Err(JwtRejection::NoKeys),
-            Some(_) if now_ms >= token.expires_at_ms => Err(JwtRejection::Expired),
+            Some(_) if token.has_expired(now_ms) => Err(JwtRejection::Expired),
             Some(keys) if !keys.contains(&token.signed_by) => Err(JwtRejection::UnknownKey),
             Some(_) => Ok(()),
         }
@@ -265,23 +287,25 @@ pub(super) fn verify_uncached(
         Audience::of(&claims, config).ok_or_else(|| Error::from(ErrorKind::InvalidAudience))?;
     let subject = find(&claims, &config.subject_claim).and_then(Value::as_str);
     let caller = subject.and_then(jwt_caller).ok_or(JwtRejection::Subject)?;
-    #[allow(
-        clippy::cast_sign_loss,
-        reason = "it is in the future, and the cast saturates"
-    )]
-    let expires_at_ms = (claims["exp"].as_f64().unwrap_or_default() * 1_000.0) as u64;
     Ok(VerifiedToken {
         caller,
         audience,
         claims: claims.to_string().into(),
-        scopes: Arc::new(scopes(&claims, config)),
+        scopes: Arc::new(scopes(&claims, &config.scopes_claim, &config.scope_prefix)),
         rate_limits: config.rate_limits,
-        expires_at_ms: expires_at_ms.saturating_add(LEEWAY_S * 1_000),
+        expires_at_ms: expires_at_ms(&claims).unwrap_or_default(),
         signed_by: key.thumbprint,
     })
 }
 
-fn unverified_claims(text: &str) -> Option<Value> {
+/// The time in the claim `exp`, with the leeway.
+fn expires_at_ms(claims: &Value) -> Option<u64> {
+    #[allow(clippy::cast_sign_loss, reason = "the cast saturates")]
+    let ms = (claims["exp"].as_f64()? * 1_000.0) as u64;
+    Some(ms.saturating_add(LEEWAY_S * 1_000))
+}
+
+pub(super) fn unverified_claims(text: &str) -> Option<Value> {
     if text.len() > TOKEN_BYTES_MAX {
         return None;
     }
@@ -290,9 +314,9 @@ fn unverified_claims(text: &str) -> Option<Value> {
     Some(claims)
 }
 
-fn scopes(claims: &Value, config: &JwtConfig) -> Scopes {
-    let words = texts(find(claims, &config.scopes_claim)).flat_map(str::split_ascii_whitespace);
-    Scopes::from_words(words.filter_map(|word| word.strip_prefix(config.scope_prefix.as_str())))
+fn scopes(claims: &Value, name: &str, prefix: &str) -> Scopes {
+    let words = texts(find(claims, name)).flat_map(str::split_ascii_whitespace);
+    Scopes::from_words(words.filter_map(|word| word.strip_prefix(prefix)))
 }
 
 /// The texts in a claim that is either a text or an array.

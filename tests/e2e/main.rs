@@ -19,6 +19,7 @@ mod components;
 mod console;
 mod documentation;
 mod durable;
+mod end_users;
 mod grpc;
 mod guest_http;
 mod guest_languages;

@@ -81,6 +81,11 @@ pub fn ledger_v2() -> Bytes {
     replace_mark(&ledger(), "ledger-edition-v1", "ledger-edition-v2")
 }
 
+/// From `tests/guests`: has members, and an `authorize` that admits only them.
+pub fn private_room() -> Bytes {
+    built("tests/guests/private_room")
+}
+
 /// From `tests/guests`: exports resources, and functions of the same name in two interfaces.
 pub fn purse() -> Bytes {
     built("tests/guests/purse")

@@ -1,0 +1,3 @@
+//! The people who use an application: what they reach with their own tokens, and what not.
+
+mod fixture;

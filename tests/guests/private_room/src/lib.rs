@@ -1,0 +1,82 @@
+//! Does what `wit/world.wit` says of each function.
+
+mod rule;
+
+use oprc::odgm::types::ObjectRef;
+use oprc::odgm::{context, fields, messages, objects, workflows};
+
+wit_bindgen::generate!({ path: ["../../../wit", "wit"], world: "test:private-room/room", generate_all });
+
+struct Room;
+
+impl Guest for Room {
+    fn create() {
+        Self::invite(context::user().expect("a user").id);
+    }
+
+    fn invite(user: String) {
+        fields::set_text(&format!("member:{user}"), "true");
+    }
+
+    fn kick(user: String) {
+        fields::delete(&format!("member:{user}"));
+    }
+
+    fn has_member(user: String) -> bool {
+        fields::get(&format!("member:{user}")).is_some()
+    }
+
+    fn post(text: String) -> i64 {
+        let count = fields::increment("count", 1);
+        fields::set_text(&format!("note:{count:06}"), &text);
+        count
+    }
+
+    fn notes() -> Vec<String> {
+        let notes = fields::list("note:", "", 1_000).items.into_iter();
+        notes
+            .map(|note| String::from_utf8(note.value).expect("a text"))
+            .collect()
+    }
+
+    fn whoami() -> Option<(String, String)> {
+        context::user().map(|user| (user.id, user.claims))
+    }
+
+    fn whoami_later() -> Option<(String, String)> {
+        workflows::await_signal("wait", "proceed", None);
+        workflows::next();
+        Self::whoami()
+    }
+
+    fn proceed() {
+        workflows::signal("proceed", b"null", None);
+    }
+
+    fn visit(room: String) -> String {
+        let claims = context::user().expect("a user").claims;
+        call(&room, "post", &format!("[{claims:?}]")).expect("a count");
+        Self::post(claims);
+        call(&room, "whoami", "").expect("an identity")
+    }
+
+    fn request_notes(reply: String) {
+        messages::request(&own(), "notes", b"", &reply, "notes");
+    }
+}
+
+fn own() -> ObjectRef {
+    context::self_().expect("an object")
+}
+
+/// Calls another room, and returns the JSON of its result.
+fn call(room: &str, method: &str, arguments: &str) -> Result<String, objects::Error> {
+    let other = ObjectRef {
+        id: room.into(),
+        ..own()
+    };
+    let result = objects::invoke(&other, method, arguments.as_bytes())?;
+    Ok(String::from_utf8(result).expect("JSON"))
+}
+
+export!(Room);

@@ -1,0 +1,30 @@
+//! The room's `authorize`.
+
+use crate::exports::oprc::odgm::authorization::{self, Identity};
+use crate::oprc::odgm::{context, fields};
+use crate::{Guest as _, Room, call};
+
+impl authorization::Guest for Room {
+    fn authorize(user: Identity, method: String) -> bool {
+        let rule = fields::get_text("rule").unwrap_or_default();
+        match rule.split(' ').collect::<Vec<_>>()[..] {
+            ["trap"] => panic!("the rule is broken"),
+            ["spin"] => loop {
+                std::hint::black_box(());
+            },
+            ["write"] => fields::set_text("asked", "true"),
+            ["initialize"] => fields::initialize("asked", b"true"),
+            ["http"] => drop(wasip2::http::types::Fields::new()),
+            ["call", deciding, room] => {
+                let answer = call(room, deciding, &format!("[{:?}]", user.id));
+                return answer.is_ok_and(|answer| answer == "true");
+            }
+            _ => {}
+        }
+
+        match method.as_str() {
+            "create" => context::version() == 0,
+            _ => Self::has_member(user.id),
+        }
+    }
+}

@@ -148,7 +148,7 @@ fn changes_are_deployed_and_the_state_is_kept() {
         let input = project.path("input");
         fs::write(
             &input,
-            "a.value\na.add [1]\na.refuse [\"closed\", 1]\n:exit\n:quit\n",
+            "a.value\na.add [1]\na.refuse [\"closed\", 1]\n:as ann\na.add [10]\n:as\na.add [1]\n:exit\n:quit\n",
         )
         .unwrap();
         let session = project.cli(&["dev", "project"], Some(&input)).await;
@@ -156,7 +156,12 @@ fn changes_are_deployed_and_the_state_is_kept() {
             session.err.contains("closed") && session.err.contains(":quit"),
             "{session:#?}"
         );
-        assert!(session.ok().contains("\n5\n6\n"));
+        assert!(
+            session.err.contains("dev.NAME") && session.err.contains("(denied)"),
+            "{session:#?}"
+        );
+        let out = session.ok();
+        assert!(out.contains("\n5\n6\n") && out.contains("\n7\n"), "{out}");
         assert!(
             TcpStream::connect(("127.0.0.1", port)).is_err(),
             "the server has ended"

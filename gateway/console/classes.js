@@ -3,6 +3,7 @@
 import { get, path, send } from "./api.js";
 import { deployForm } from "./deploy.js";
 import { badge, button, confirmed, facts, h, link, notify, pages, time } from "./dom.js";
+import { entryPoints } from "./exposure.js";
 import { indexes } from "./indexes.js";
 import { failedCalls, logs } from "./logs.js";
 import { methodForms } from "./methods.js";
@@ -76,6 +77,7 @@ async function methods({ name, signal }) {
   return [
     h("p", {}, `Version ${document.version}`, canaryBadge(document.canary)),
     ...(document.doc ? [h("p", { class: "doc" }, document.doc)] : []),
+    ...entryPoints(document),
     h(
       "label",
       {},
@@ -148,6 +150,7 @@ async function versions({ name, signal, reload }) {
 async function settings({ name, signal }) {
   const document = await describe(name, signal);
   const { limits, reach } = document;
+  if (!limits) return h("p", {}, "The scope call does not show the settings of a class.");
   const listed = (items, otherwise) =>
     items?.length ? items.join(", ") : items ? "none" : otherwise;
   const panel = (entries) => h("div", { class: "panel" }, facts(entries));

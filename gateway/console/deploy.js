@@ -2,6 +2,7 @@
 
 import { ApiError, parse, path, send } from "./api.js";
 import { failure, h, href, notify, table } from "./dom.js";
+import { entryPoints } from "./exposure.js";
 
 /** A form that takes files also if they are dropped anywhere in the page, until `signal` aborts. */
 export function deployForm({ signal }) {
@@ -62,7 +63,7 @@ export function deployForm({ signal }) {
       };
       const plan = await upload({ ...query, dry_run: true });
       result.replaceChildren(
-        ...plan.classes.flatMap(changes),
+        ...plan.classes.flatMap((it) => [...changes(it), ...entryPoints(it)]),
         ...verdict(plan, () => deploy(query)),
       );
     });

@@ -9,6 +9,7 @@ pub use crate::admin::classes::documents::{
     CanaryDocument, ClassDocument, ClassSummary, McpDocument, MethodDocument, ParamDocument,
     ReachDocument, ScheduleDocument, SuspensionDocument,
 };
+pub use crate::admin::classes::exposure::{Audience, EntryPoints, ExposureDocument};
 pub use crate::admin::classes::indexes::{IndexDocument, IndexState};
 pub use crate::admin::classes::statistics::{
     CallSummary, IntervalDocument, MethodStatisticsDocument, StatisticsDocument, StorageDocument,

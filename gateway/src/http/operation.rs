@@ -171,6 +171,12 @@ impl Operations {
         found.map_or(&[], Vec::as_slice)
     }
 
+    /// All operations, in no particular order.
+    #[cfg(test)]
+    pub(crate) fn into_all(self) -> impl Iterator<Item = Operation> {
+        self.0.into_values().flatten()
+    }
+
     /// The operation for a POST to `route`.
     pub(crate) fn post(&self, route: &str) -> Option<&Operation> {
         let mut of_route = self.0.get(route)?.iter();

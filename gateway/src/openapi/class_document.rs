@@ -16,8 +16,9 @@ const FUNCTION_ROUTE: &str = "/api/v1/classes/{class}/functions/{function}";
 /// The schemas of the gateway's document that calls use.
 const CALL_SCHEMAS: [&str; 3] = ["Problem", "Invocation", "Octets"];
 
-/// Generates the document of a class from that of the `gateway`.
-pub(super) fn class_document(gateway: &Value, class: &Class) -> Value {
+/// Generates the document of a class from that of the `gateway`. With `only_public`, it has only
+/// the calls that the scope `call` permits.
+pub(super) fn class_document(gateway: &Value, class: &Class, only_public: bool) -> Value {
     let mut schemas = Map::new();
     for name in CALL_SCHEMAS {
         schemas.insert(
@@ -63,15 +64,21 @@ pub(super) fn class_document(gateway: &Value, class: &Class) -> Value {
     }
     for method in class.described_methods() {
         let kind = class.settings.kind_of(&method.name);
-        if kind == MethodKind::Task {
+        let is_shown =
+            |is_function| !only_public || class.settings.is_public(&method.name, is_function);
+        let as_method = kind != MethodKind::Task && is_shown(false);
+        let as_function = kind == MethodKind::Plain && is_shown(true);
+        if !as_method && !as_function {
             continue;
         }
         let types = MethodTypes::new(method, &mut schemas);
-        add(METHOD_ROUTE, "post", "invoke", Some(&types));
-        if kind == MethodKind::Plain {
+        if as_method {
+            add(METHOD_ROUTE, "post", "invoke", Some(&types));
+        }
+        if as_function {
             add(FUNCTION_ROUTE, "post", "call", Some(&types));
         }
-        if method.readonly {
+        if as_method && method.readonly {
             add(METHOD_ROUTE, "get", "read", Some(&types));
         }
     }

@@ -21,7 +21,8 @@ pub(crate) async fn of_gateway(State(document): State<Document>) -> Response {
 
 /// Read the OpenAPI document of a class
 ///
-/// It has the types of the methods of the deployed version.
+/// It has the types of the methods of the deployed version. A client with only the scope `call`
+/// gets the public ones.
 #[utoipa::path(get, path = "/api/v1/classes/{class}/openapi.json", operation_id = "documentClass",
     responses((status = 200, description = "The document.", body = Object)))]
 pub(crate) async fn of_class(
@@ -30,10 +31,11 @@ pub(crate) async fn of_class(
     Path(name): Path<ClassName>,
 ) -> Result<Response> {
     let (_, class) = context.find_class(&name).await?;
+    let only_public = context.caller.is_end_user(Some(&name));
     // for a large class this takes a good part of a second
     let built = spawn_blocking(move || {
         let gateway = serde_json::from_slice(&gateway.0).unwrap_or_default();
-        Json(class_document(&gateway, &class)).into_response()
+        Json(class_document(&gateway, &class, only_public)).into_response()
     });
     built
         .await

@@ -16,7 +16,7 @@ use crate::routes::gateway_document;
 use crate::test_types::{list, named, names, option, record, result, variant};
 
 fn class_document(class: &Class) -> Value {
-    super::class_document::class_document(&gateway_document(), class)
+    super::class_document::class_document(&gateway_document(), class, false)
 }
 
 /// Validates values against one schema.

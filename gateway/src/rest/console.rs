@@ -61,6 +61,7 @@ static FILES: &[ConsoleFile] = &[
     console_file!("classes.js", SCRIPT),
     console_file!("deploy.js", SCRIPT),
     console_file!("dom.js", SCRIPT),
+    console_file!("exposure.js", SCRIPT),
     console_file!("failures.js", SCRIPT),
     console_file!("fields.js", SCRIPT),
     console_file!("form.js", SCRIPT),

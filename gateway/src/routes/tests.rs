@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use oprc_types::id::ClassName;
 use serde_json::{Value, json};
 
-use super::gateway_document;
+use super::{gateway_document, rest_routes};
+use crate::grpc;
+use crate::http::operation::Scope;
 use crate::rest::class_http::redirects::{RedirectError, check_target};
 
 /// The paths of the document, each with its operations by their methods.
@@ -38,6 +40,21 @@ fn only_probes_and_the_document_are_public() {
         Vec::from_iter(public),
         ["/healthz", "/openapi.json", "/readyz"]
     );
+}
+
+/// Pages and the standard services of gRPC are in no document, so the end-to-end test with a
+/// stranger reads them from this snapshot.
+#[test]
+fn routes_without_credentials_are_known() {
+    let (_, rest, _) = rest_routes().finish();
+    let mut lines: Vec<_> = rest
+        .into_all()
+        .chain(grpc::operations())
+        .filter(|operation| operation.scope == Scope::Public)
+        .map(|operation| format!("{} {}", operation.method.unwrap(), operation.route))
+        .collect();
+    lines.sort();
+    insta::assert_snapshot!(lines.join("\n"));
 }
 
 #[test]

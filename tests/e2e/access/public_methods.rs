@@ -59,10 +59,10 @@ async fn description_causes_no_queries_with_only_the_scope_call(kind: Kind) {
     let _logs_on_panic = server.show_logs_on_panic();
     let class = Class::deploy(&root, "Task", guests::prober(), &index("by-due", &["due"])).await;
     built(&class).await;
-    for (scope, state) in [("call", "unknown"), ("read", "ready")] {
+    for (scope, state) in [("call", None), ("read", Some("ready"))] {
         let (_, client) = key(&root, &[scope.into()]).await;
         let description = client.get(class.path()).send().await.json();
-        assert_eq!(description["indexes"][0]["state"], state);
+        assert_eq!(description["indexes"][0]["state"].as_str(), state);
     }
 }
 

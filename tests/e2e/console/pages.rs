@@ -11,6 +11,7 @@ use crate::access::authorization::closed;
 /// A message that fails is a dead letter at once.
 const ONE_ATTEMPT: &str = "[class.messages]\nattempts = 1";
 const INDEX: &str = "[[class.index]]\nname = \"by-count\"\nfields = [\"count\"]";
+const PUBLIC: &str = "allow.methods = ['shout']";
 const DAY_MS: u64 = 24 * 3600 * 1000;
 /// The walk along the links ends within this number of pages.
 const PAGES_MAX: usize = 40;
@@ -42,6 +43,8 @@ fn every_page_shows_its_content_and_is_accessible() {
             ("#/failures".to_owned(), "li a", "1 dead letter"),
             ("#/failures".to_owned(), "li a", "1 paused item"),
             ("#/audit".to_owned(), "main li", mail.name.as_str()),
+            (of_mail(""), "tr", "Only the scope callmethodsshout"),
+            (of_mail(""), ".answer", "to admit users"),
             (of_mail("/logs"), ".lines li", "shouted hello"),
             (of_mail("/versions"), ".answer", "version 2, serves 10 %"),
             (of_mail("/settings"), "dl > div", "messages_max50"),
@@ -205,7 +208,7 @@ fn links(page: &mut WebPage) -> Vec<String> {
 
 /// A class with objects, an index, a timer, a dead letter, output and a canary.
 async fn class_in_use(root: &Http) -> Class {
-    let manifest = format!("{ONE_ATTEMPT}\n[class.limits]\nmessages_max = 50\n{INDEX}");
+    let manifest = format!("{PUBLIC}\n{ONE_ATTEMPT}\n[class.limits]\nmessages_max = 50\n{INDEX}");
     let class = Class::deploy(root, "Mail", guests::mailer(), &manifest).await;
     add_dead_letters(&class, 1).await;
     let alice = class.object("alice");

@@ -141,7 +141,7 @@ fn path_is_public_while_all_running_versions_list_it() {
             let args = ["class", "rollback", &class.name];
             let printed = server.cli_with(&args, &env, None).await.ok();
             assert!(
-                printed.contains("without a token: /echo, /plain"),
+                printed.contains("without a token  HTTP paths  /echo, /plain"),
                 "{printed}"
             );
             assert_eq!(public().await, ["/plain", "/echo"]);

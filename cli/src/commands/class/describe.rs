@@ -48,7 +48,7 @@ fn text(class: &ClassDocument, stored: Option<&StorageDocument>) -> String {
             "quarantined",
             suspension.and_then(|it| list(&it.quarantined)),
         ),
-        ("grid", Some(class.grid.clone())),
+        ("grid", Some(class.grid.clone()).filter(|it| !it.is_empty())),
         ("colocate", class.colocate.clone()),
         ("instances", class.instances.clone()),
         ("expire after", class.expire_after_hours.map(idle)),
@@ -71,8 +71,7 @@ fn text(class: &ClassDocument, stored: Option<&StorageDocument>) -> String {
 }
 
 /// What the class may use, and who may use it.
-fn access(of: &ClassDocument) -> [Property; 12] {
-    let names = |names: &Option<Vec<_>>| Some(output::list_or(names.as_ref()?, "none"));
+fn access(of: &ClassDocument) -> [Property; 10] {
     let classes = |names: Option<&Vec<_>>| Some(output::list_or(names?, "no other class"));
     let tools = |mcp: &McpDocument| format!("{} (object by {})", mcp.tools.join(", "), mcp.object);
     let reach = of.reach.as_ref();
@@ -82,8 +81,6 @@ fn access(of: &ClassDocument) -> [Property; 12] {
         ("http to", list(&of.http_origins)),
         ("tcp to", list(&of.tcp_addresses)),
         ("networks", list(&of.networks)),
-        ("public methods", names(&of.public_methods)),
-        ("public functions", names(&of.public_functions)),
         ("mcp tools", of.mcp.as_ref().map(tools)),
         ("may use", classes(of.allowed_classes.as_ref())),
         ("used by", classes(of.allowed_callers.as_ref())),

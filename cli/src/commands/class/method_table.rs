@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use oprc_gateway::documents::{ClassDocument, DeployResult, MethodDocument};
 
+use super::exposure;
 use crate::terminal::output;
 
 /// The names that begin with that of an interface, such as `stock.get`.
@@ -12,19 +13,11 @@ pub(crate) fn names_with_interface(class: &ClassDocument) -> impl Iterator<Item 
     names.filter(|name| name.contains('.'))
 }
 
-/// A table of the signatures, and a line for each handler.
+/// A table of the signatures, a line for each handler, and what end users can reach.
 pub(crate) fn of_deployment(deployed: &DeployResult) -> String {
     let rows = deployed.methods.iter().map(row);
-    with_handlers(rows.collect(), deployed.generic, deployed.serves_http)
-        + &public_paths(&deployed.public_paths)
-}
-
-/// A further paragraph with the HTTP paths that need no token; empty if there are none.
-fn public_paths(paths: &[String]) -> String {
-    if paths.is_empty() {
-        return String::new();
-    }
-    format!("\n\npublic, without a token: {}", paths.join(", "))
+    let methods = with_handlers(rows.collect(), deployed.generic, deployed.serves_http);
+    exposure::appended_to(methods, deployed.exposure.as_ref())
 }
 
 /// As [`of_deployment`], with the documentation of each method below its signature, and the types
@@ -37,8 +30,8 @@ pub(super) fn of_class(class: &ClassDocument) -> String {
         rows.push(row(method));
         rows.extend(lines.map(|line| [String::new(), format!("  {line}")]));
     }
-    let methods =
-        with_handlers(rows, class.generic, class.serves_http) + &public_paths(&class.public_paths);
+    let methods = with_handlers(rows, class.generic, class.serves_http);
+    let methods = exposure::appended_to(methods, class.exposure.as_ref());
 
     let definitions = class
         .methods
@@ -65,10 +58,12 @@ fn row(method: &MethodDocument) -> [String; 2] {
 }
 
 fn with_handlers(rows: Vec<[String; 2]>, generic: bool, serves_http: bool) -> String {
-    let accepts_any = generic || rows.is_empty() && !serves_http;
+    if rows.is_empty() && !generic && !serves_http {
+        return "it has no method that you can call".to_owned();
+    }
     let parts = [
         (!rows.is_empty()).then(|| output::table(["access", "method"], rows)),
-        accepts_any.then(|| "its handler accepts any method name".to_owned()),
+        generic.then(|| "its handler accepts any method name".to_owned()),
         serves_http.then(|| "it serves HTTP requests at /api/v1/classes/.../http".to_owned()),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join("\n\n")
@@ -130,7 +125,7 @@ mod tests {
         let handler = "its handler accepts any method name";
         assert_eq!(
             (table(true, false).as_str(), table(false, false).as_str()),
-            (handler, handler)
+            (handler, "it has no method that you can call")
         );
         let http = "it serves HTTP requests at /api/v1/classes/.../http";
         assert_eq!(

@@ -2,6 +2,7 @@
 
 mod config;
 pub(crate) mod describe;
+pub(crate) mod exposure;
 pub(crate) mod method_table;
 mod transfer;
 mod typed_client;

@@ -2,13 +2,19 @@
 
 use oprc_gateway::documents::{DeploymentPreview, SettingChange};
 
+use crate::commands::class::exposure;
 use crate::terminal::output::{self, cell, short_digest};
 
 /// Name of the change that has the digests of the components.
 const COMPONENT: &str = "component";
 
-/// A sentence and a table of the changes.
+/// The changes, and what end users could reach afterwards.
 pub(super) fn text(preview: &DeploymentPreview) -> String {
+    exposure::appended_to(changes(preview), preview.exposure.as_ref())
+}
+
+/// A sentence and a table of the changes.
+fn changes(preview: &DeploymentPreview) -> String {
     let DeploymentPreview { class, version, .. } = preview;
     let is_new = |change: &SettingChange| change.name == COMPONENT && change.before.is_none();
     if preview.changes.is_empty() {

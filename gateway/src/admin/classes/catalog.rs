@@ -57,8 +57,13 @@ pub(crate) async fn list(
     responses((status = 200, description = "The class.", body = ClassDocument)))]
 pub(crate) async fn describe(context: Context, Path(name): Path<ClassName>) -> Result<Response> {
     let (view, class) = context.find_class(&name).await?;
+    let reader = &context.caller;
+    if reader.is_end_user(Some(&name)) {
+        return Ok(Json(ClassDocument::public(&view, &class, reader)).into_response());
+    }
+
     let indexes = describe_indexes(&context, &view, &class).await?;
-    Ok(Json(ClassDocument::new(&view, &class, indexes)).into_response())
+    Ok(Json(ClassDocument::new(&view, &class, indexes, reader)).into_response())
 }
 
 /// List the versions of a class, oldest first

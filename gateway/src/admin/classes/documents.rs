@@ -15,8 +15,10 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 use utoipa::openapi::{ObjectBuilder, Type};
 
+use super::exposure::{ExposureDocument, public_part};
 use super::indexes::IndexDocument;
 use crate::admin::text::{hex, non_empty};
+use crate::auth::Caller;
 
 /// A version of a class.
 #[derive(Serialize, Deserialize, ToSchema)]
@@ -74,7 +76,8 @@ impl From<&Class> for ClassSummary {
     }
 }
 
-/// A class with its settings and methods.
+/// A class with its settings and methods. A client with only the scope `call` gets the public
+/// methods, and no other settings.
 #[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = Class)]
 pub struct ClassDocument {
@@ -91,6 +94,7 @@ pub struct ClassDocument {
     /// Milliseconds since the Unix epoch.
     pub deployed_at_ms: u64,
     /// The grid that stores the objects.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub grid: String,
     /// The component has a generic handler, which accepts every method name.
     pub generic: bool,
@@ -126,6 +130,11 @@ pub struct ClassDocument {
     /// Functions that they may call, as in `allow.functions`; absent for none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub public_functions: Option<Vec<String>>,
+    /// Functions that end users may call too, as in `allow.user_functions`; absent for none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub user_functions: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub exposure: Option<ExposureDocument>,
     /// What the key that deployed the class may use, so that the class may use no more; absent for
     /// everything.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -153,6 +162,7 @@ pub struct ClassDocument {
     /// The calls at fixed times.
     pub schedules: Vec<ScheduleDocument>,
     /// The limits, with the keys of the manifest.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schema(schema_with = limits_schema)]
     pub limits: BTreeMap<String, u64>,
     pub methods: Vec<MethodDocument>,
@@ -163,7 +173,22 @@ pub struct ClassDocument {
 }
 
 impl ClassDocument {
-    pub(super) fn new(view: &CatalogView, class: &Class, indexes: Vec<IndexDocument>) -> Self {
+    /// The description for a `reader` who can only call the class.
+    pub(super) fn public(view: &CatalogView, class: &Class, reader: &Caller) -> Self {
+        Self {
+            exposure: None,
+            limits: BTreeMap::new(),
+            suspension: None,
+            ..Self::new(view, &public_part(class), Vec::new(), reader)
+        }
+    }
+
+    pub(super) fn new(
+        view: &CatalogView,
+        class: &Class,
+        indexes: Vec<IndexDocument>,
+        reader: &Caller,
+    ) -> Self {
         let settings = &class.settings;
         let access = settings.access.as_ref();
         let patterns = |classes: Option<&ClassPatterns>| Some(classes?.patterns.clone());
@@ -190,6 +215,8 @@ impl ClassDocument {
             public_methods: Some(settings.public_methods.clone()).filter(|names| !names.is_empty()),
             public_functions: Some(settings.public_functions.clone())
                 .filter(|names| !names.is_empty()),
+            user_functions: settings.user_functions.clone(),
+            exposure: ExposureDocument::new(class, reader),
             reach: reach.map(|reach| ReachDocument {
                 callable: reach.callable.patterns.clone(),
                 readable: reach.readable.patterns.clone(),

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use oprc_types::access::Action;
 use oprc_types::error::Code;
 use oprc_types::id::ClassName;
 use oprc_types::limits::STATISTICS_INTERVAL_MS;
@@ -12,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::admin::requests::ask_hosts;
+use crate::auth::Permission;
 use crate::context::Context;
 use crate::error::Result;
 use crate::http::{Json, Path};
@@ -156,12 +158,18 @@ impl MethodCounts {
 }
 
 /// Read the calls, errors and durations of a class's methods in the last hour
+///
+/// The scope `call` is not enough, because they name internal methods.
 #[utoipa::path(get, path = "/api/v1/classes/{class}/statistics", operation_id = "readStatistics",
     responses((status = 200, description = "The statistics.", body = StatisticsDocument)))]
 pub(crate) async fn read(
     context: Context,
     Path(class): Path<ClassName>,
 ) -> Result<Json<StatisticsDocument>> {
+    if context.caller.is_end_user(Some(&class)) {
+        context.check(Permission::InClass(Action::Read, &class))?;
+    }
+
     context.find_class(&class).await?;
     let class = class.to_string();
     let op = ReadStatistics { class };

@@ -12,7 +12,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
+use crate::admin::classes::exposure::ExposureDocument;
 use crate::admin::text::{hex, non_empty};
+use crate::auth::Caller;
 use crate::error::ProblemDocument;
 
 /// The component, methods and settings of a class as texts, by name. Settings that are not set are
@@ -39,6 +41,8 @@ pub struct DeploymentPreview {
     pub version: u64,
     /// The differences to the current version, ordered by name. All settings if the class is new.
     pub changes: Vec<SettingChange>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub exposure: Option<ExposureDocument>,
 }
 
 /// A difference between two versions of a class.
@@ -55,11 +59,12 @@ pub struct SettingChange {
 
 impl DeploymentPreview {
     /// The difference between the `current` version and the `checked` one.
-    pub(super) fn new(current: Option<&Class>, checked: &Class) -> Self {
+    pub(super) fn new(current: Option<&Class>, checked: &Class, reader: &Caller) -> Self {
         Self {
             class: checked.name.clone(),
             version: checked.version,
             changes: changes(current.map(settings).unwrap_or_default(), settings(checked)),
+            exposure: ExposureDocument::new(checked, reader),
         }
     }
 }

@@ -6,7 +6,9 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::admin::classes::documents::{MethodDocument, methods};
+use crate::admin::classes::exposure::ExposureDocument;
 use crate::admin::text::hex;
+use crate::auth::Caller;
 
 /// The result of a deployment.
 #[derive(Serialize, Deserialize, ToSchema)]
@@ -22,9 +24,8 @@ pub struct DeployResult {
     pub generic: bool,
     /// The class has an HTTP handler or assets for requests to `/api/v1/classes/{class}/http`.
     pub serves_http: bool,
-    /// The HTTP paths that need no credentials. `/app/*` stands for all below `/app/`.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub public_paths: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub exposure: Option<ExposureDocument>,
     pub methods: Vec<MethodDocument>,
     /// If the version is a canary, the percentage of objects that it serves.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -51,8 +52,9 @@ pub struct ProjectResult {
 }
 
 impl ProjectResult {
-    pub(crate) fn new(deployed: &DeployedClasses) -> Self {
-        let classes = deployed.items.iter().map(DeployResult::new).collect();
+    pub(crate) fn new(deployed: &DeployedClasses, reader: &Caller) -> Self {
+        let result = |class| DeployResult::new(class, reader);
+        let classes = deployed.items.iter().map(result).collect();
         Self { classes }
     }
 
@@ -67,7 +69,7 @@ impl ProjectResult {
 }
 
 impl DeployResult {
-    fn new(deployed: &Deployed) -> Self {
+    fn new(deployed: &Deployed, reader: &Caller) -> Self {
         let class = &deployed.class;
         Self {
             class: class.name.clone(),
@@ -75,7 +77,7 @@ impl DeployResult {
             digest: hex(&class.digest),
             generic: class.generic,
             serves_http: class.serves_http,
-            public_paths: class.settings.public_paths().to_vec(),
+            exposure: ExposureDocument::new(class, reader),
             methods: methods(class),
             canary: Some(deployed.canary_percent).filter(|share| *share > 0),
             ended_canary: Some(deployed.ended_canary_version).filter(|version| *version > 0),

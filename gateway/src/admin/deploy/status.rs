@@ -141,7 +141,7 @@ pub(super) async fn respond(
         id: id.to_string(),
         state: status.state().as_str().to_owned(),
         elapsed_ms: (!is_lost).then_some(status.elapsed_ms),
-        result: deployed.map(ProjectResult::new),
+        result: deployed.map(|it| ProjectResult::new(it, &context.caller)),
         problem: problem.and_then(|problem| problem_document(&problem.on("deploy", subject))),
     };
     Json(document).into_response()

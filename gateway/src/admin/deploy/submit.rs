@@ -90,7 +90,8 @@ pub(super) async fn deploy(
         let op = Box::new(PreviewDeployment { deploy });
         let (_, plan) = send_deployment(context, &upload, components, op).await?;
         let view = context.state.catalog();
-        let preview = |class: &Class| DeploymentPreview::new(view.class(&class.name), class);
+        let preview =
+            |class: &Class| DeploymentPreview::new(view.class(&class.name), class, &context.caller);
         return Ok(Outcome::Planned {
             classes: plan.classes.iter().map(preview).collect(),
             refusal: plan.refusal,
@@ -103,7 +104,10 @@ pub(super) async fn deploy(
     match answer {
         DeployAnswer::Deployed(deployed) => {
             await_revision(&context, deployed.revision(), Some(host)).await;
-            Ok(Outcome::Deployed(ProjectResult::new(&deployed)))
+            Ok(Outcome::Deployed(ProjectResult::new(
+                &deployed,
+                &context.caller,
+            )))
         }
         DeployAnswer::Accepted(state) => {
             let number = state.number;
@@ -141,7 +145,7 @@ pub(super) async fn redeploy(
     let answer = Box::pin(change_catalog(&context, op, Idempotency::None));
     let deployed = unless_stopped(&context, answer).await?;
     await_revision(&context, deployed.revision(), None).await;
-    Ok(ProjectResult::new(&deployed))
+    Ok(ProjectResult::new(&deployed, &context.caller))
 }
 
 /// The same request with at least `ms` from now, unless the client has set its deadline.

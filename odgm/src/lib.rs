@@ -75,7 +75,7 @@ pub use raft::{AwakeGuard, ReplayedLogs, RestoredGroup};
 pub use records::{
     AsyncInvocation, BeginLock, Change, ChangeDeadLetters, Commit, CommitOutcome, CommitReply,
     DELETION_TIMER, DeadLetterAction, DeadLetterKey, DeadLetterRecord, EXPIRY_TIMER, EndState,
-    EnqueueResult, Head, InvocationFailure, JobAddress, JobEnd, JobRecord, JournalEntry,
+    EnqueueResult, Erasure, Head, InvocationFailure, JobAddress, JobEnd, JobRecord, JournalEntry,
     JournalEvent, LockChange, LockTotals, Message, MessageEffects, MessageKind, NewInputs,
     ObjectLock, OutgoingMessage, PendingInvocation, PlannedOutcome, Progress, ReadyKey, Rejection,
     ReleasedCall, ReplaceTurn, ReplyAddress, RunStart, SentAttempt, SettleAction, SettleMessage,

@@ -14,6 +14,8 @@ pub(super) struct Filter {
     pub(super) scope: ObjectScope,
     /// Only events that change a field whose key begins with this prefix.
     pub(super) keys: String,
+    /// Only the output and the end of this group of tasks.
+    pub(super) group: Option<u64>,
 }
 
 /// The objects that a subscriber wants.
@@ -39,7 +41,11 @@ impl Filter {
             ObjectScope::Object(object, _) => event.object == object.as_str(),
             ObjectScope::Prefix(prefix) => event.object.starts_with(prefix),
         };
-        is_in_scope && (self.keys.is_empty() || may_change(event, &self.keys))
+        let is_of_group = match self.group {
+            Some(_) => event.group == self.group,
+            None => event.group_end.is_none(),
+        };
+        is_in_scope && is_of_group && (self.keys.is_empty() || may_change(event, &self.keys))
     }
 
     /// The subscriber's part of the hub's position `cursor`.

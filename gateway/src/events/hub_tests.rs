@@ -66,6 +66,7 @@ fn by_prefix(prefix: &str) -> Filter {
     Filter {
         scope: ObjectScope::Prefix(prefix.into()),
         keys: String::new(),
+        group: None,
     }
 }
 
@@ -73,6 +74,7 @@ fn by_object(object: &str, partition: PartitionId) -> Filter {
     Filter {
         scope: ObjectScope::Object(object.parse().unwrap(), partition),
         keys: String::new(),
+        group: None,
     }
 }
 

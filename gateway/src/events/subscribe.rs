@@ -68,6 +68,7 @@ pub(crate) async fn subscribe(
     let queue = Arc::new(Queue::new(Filter {
         scope,
         keys: request.keys,
+        group: request.group,
     }));
     let mut subscriber = Subscriber {
         state: state.clone(),

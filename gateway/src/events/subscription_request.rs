@@ -20,6 +20,8 @@ pub(crate) struct SubscriptionRequest {
     pub(super) prefix: String,
     /// Only events that change a field whose key begins with this prefix.
     pub(super) keys: String,
+    /// Only the output and the end of this group of tasks.
+    pub(super) group: Option<u64>,
     pub(super) since: StartPosition,
     pub(super) content: EventContent,
     /// The stream ends when its caller may no longer do this in the class.
@@ -48,6 +50,7 @@ impl SubscriptionRequest {
         Ok(Self {
             prefix,
             keys,
+            group: None,
             since: StartPosition::parse(since)?,
             content: EventContent::Changes,
             action: Action::Read,
@@ -60,7 +63,20 @@ impl SubscriptionRequest {
         Self {
             prefix: String::new(),
             keys: String::new(),
+            group: None,
             since: StartPosition::Now,
+            content: EventContent::Changes,
+            action: Action::Call,
+        }
+    }
+
+    /// A subscription to the tasks of a call that the subscriber has made.
+    pub(crate) const fn for_group(group: u64, after: EventCursor) -> Self {
+        Self {
+            prefix: String::new(),
+            keys: String::new(),
+            group: Some(group),
+            since: StartPosition::After(after),
             content: EventContent::Changes,
             action: Action::Call,
         }
@@ -83,6 +99,7 @@ impl SubscriptionRequest {
         Self {
             prefix: String::new(),
             keys: String::new(),
+            group: None,
             since: StartPosition::Now,
             content,
             action: Action::Read,

@@ -93,7 +93,7 @@ impl ObjectService for Objects {
         let write = WriteRequest {
             class: message.class_name,
             object: message.object,
-            mode: WriteMode::Delete,
+            mode: WriteMode::of_deletion(message.erase),
             set: Vec::new(),
             delete: Vec::new(),
             options: message.options,

@@ -4,6 +4,7 @@ use axum::http::HeaderValue;
 use oprc_types::id::{ClassName, ObjectId};
 use serde::Deserialize;
 
+use super::output_request::{OutputDocument, OutputRequest};
 use crate::error::{ApiError, Result};
 use crate::events::SubscriptionRequest;
 use crate::http::Segment as _;
@@ -27,6 +28,7 @@ pub(super) enum ClientRequest {
     Unsubscribe,
     Call(CallRequest),
     Describe(DescribeRequest),
+    Output(OutputRequest),
     Wait(AsyncInvocationId),
     Cancel(AsyncInvocationId),
     /// New credentials of the same caller, as the value of `Authorization`.
@@ -79,6 +81,7 @@ struct MessageDocument<'a> {
     idempotency_key: Option<String>,
     timeout_ms: Option<u64>,
     describe: Option<DescribeDocument>,
+    output: Option<OutputDocument>,
     wait: Option<String>,
     cancel: Option<String>,
     token: Option<String>,
@@ -170,6 +173,9 @@ impl ClientRequest {
             document
                 .describe
                 .map(|it| DescribeRequest::parse(&it).map(Self::Describe)),
+            document
+                .output
+                .map(|it| OutputRequest::parse(it).map(Self::Output)),
             document
                 .wait
                 .map(|it| AsyncInvocationId::from_text(&it).map(Self::Wait)),

@@ -19,6 +19,8 @@ pub(crate) mod handshake;
 mod object_connection;
 mod object_events;
 mod object_session;
+mod output;
+mod output_request;
 mod requests;
 mod server_message;
 mod session;

@@ -13,7 +13,7 @@ use super::client_socket::{ClientSocket, Ending};
 use super::describe::describe;
 use super::requests::Client;
 use super::streams::Streams;
-use super::{server_message, workflows};
+use super::{output, server_message, workflows};
 use crate::error::{ApiError, Result};
 use crate::events::{Hubs, heartbeat_interval};
 
@@ -112,6 +112,10 @@ impl Session {
             ClientRequest::Unsubscribe => {
                 let detail = format!("there is no open subscription {id:?}");
                 return Err(ApiError::new(Code::NotFound, detail));
+            }
+            ClientRequest::Output(request) => {
+                let opening = output::open(client, hubs, id.clone(), request);
+                self.streams.open(&id, opening)?;
             }
             ClientRequest::Call(request) => {
                 self.answer(id.clone(), async move { client.call(&id, &request).await });

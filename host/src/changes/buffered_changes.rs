@@ -20,6 +20,8 @@ pub(crate) const ITEM_MEMORY_BYTES: usize = 192;
 #[derive(Debug, Default, Clone)]
 pub(crate) struct BufferedChanges {
     pub(crate) fields: WriteBuffer,
+    /// The deletion in `fields` also erases the history of the object.
+    pub(crate) erases: bool,
     pub(crate) expirations: FieldExpirations,
     pub(crate) events: EmittedEvents,
     pub(crate) messages: SentMessages,

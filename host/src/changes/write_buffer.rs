@@ -221,8 +221,9 @@ impl WriteBuffer {
             .take_while(move |(key, _)| key.starts_with(prefix))
     }
 
-    /// The change to commit, for an object that `exists` or not. `None` if there is none.
-    pub(crate) fn into_change(self, exists: bool) -> Option<ObjectChange> {
+    /// The change to commit. `None` if there is none. A deletion counts even if the object has no
+    /// fields, because it can have timers, tasks and a history.
+    pub(crate) fn into_change(self) -> Option<ObjectChange> {
         let writes: Vec<_> = self
             .writes
             .into_iter()
@@ -231,7 +232,7 @@ impl WriteBuffer {
                 value,
             })
             .collect();
-        let change = match (self.cleared && exists, writes.is_empty()) {
+        let change = match (self.cleared, writes.is_empty()) {
             (true, true) => Change::Delete,
             (true, false) => Change::Recreate,
             (false, true) => return None,
@@ -307,20 +308,16 @@ mod tests {
         buffer.clear();
         assert_eq!(buffer.get(&key("a")), Lookup::Buffered(None));
         buffer.set(key("b"), "2".into(), &limits()).unwrap();
-        let change = buffer.into_change(true).unwrap();
+        let change = buffer.into_change().unwrap();
         assert_eq!((change.change, change.writes.len()), (Change::Recreate, 1));
     }
 
     #[test]
-    fn change_depends_on_whether_the_object_exists() {
-        assert!(WriteBuffer::default().into_change(true).is_none());
-        let cleared = || {
-            let mut buffer = WriteBuffer::default();
-            buffer.clear();
-            buffer
-        };
-        assert_eq!(cleared().into_change(true).unwrap().change, Change::Delete);
-        assert!(cleared().into_change(false).is_none());
+    fn clear_without_writes_is_a_deletion() {
+        assert!(WriteBuffer::default().into_change().is_none());
+        let mut buffer = WriteBuffer::default();
+        buffer.clear();
+        assert_eq!(buffer.into_change().unwrap().change, Change::Delete);
     }
 
     #[test]

@@ -36,11 +36,16 @@ fn has_workflows(snapshot: &TurnSnapshot) -> Result<bool, Problem> {
 }
 
 /// The mark that a turn commits instead of a deletion that [`must_wait`].
-pub(super) fn mark(snapshot: &TurnSnapshot) -> OutgoingMessage {
+pub(super) fn mark(snapshot: &TurnSnapshot, erases: bool) -> OutgoingMessage {
     let location = &snapshot.location;
     let class = snapshot.class.as_str();
     let object = snapshot.object.as_str();
-    let mut mark = OutgoingMessage::deletion(class, object, location.partition.id());
+    let partition = location.partition.id();
+    let mut mark = if erases {
+        OutgoingMessage::erasure(class, object, partition)
+    } else {
+        OutgoingMessage::deletion(class, object, partition)
+    };
     mark.message.class_number = Some(location.class);
     mark
 }

@@ -31,8 +31,9 @@ pub(super) fn expiry_timer(
         return None;
     }
 
-    // Without the old timer, a new one replaces it.
+    // Without the old timer, a new one replaces it. A deletion cancels the old one.
     let waiting_ms = snapshot.timer_due_ms(EXPIRY_TIMER).ok().flatten();
+    let waiting_ms = waiting_ms.filter(|_| !change.change.ends_incarnation());
     let due_ms = next_due_ms(u64::from(hours), snapshot.now_ms(), waiting_ms)?;
     Some(object_timer(snapshot, due_ms))
 }

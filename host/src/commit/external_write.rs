@@ -194,8 +194,8 @@ fn change(write: &WriteObject, snapshot: &TurnSnapshot) -> Result<Option<ObjectC
     let absent = || Problem::new(Code::NotFound, "no such object");
     let exists = snapshot.head.is_some();
     let (change, writes) = match write.mode() {
-        WriteMode::Delete if exists => (Change::Delete, Vec::new()),
-        WriteMode::Delete => return Err(absent()),
+        WriteMode::Delete if !exists => return Err(absent()),
+        WriteMode::Delete | WriteMode::Erase => (Change::Delete, Vec::new()),
         WriteMode::Replace => {
             let values = write.fields.iter().filter(|field| field.value.is_some());
             (Change::Replace, values.cloned().collect())
@@ -245,10 +245,14 @@ pub(crate) fn write_set_of_write(
     // before the reads, whose number it limits
     check_size(&write.fields, &snapshot.location.limits)?;
 
+    let erases = write.mode() == WriteMode::Erase;
     // An object without fields can have workflows too.
-    if write.mode() == WriteMode::Delete && deletion::must_wait(snapshot)? {
+    if write.mode().deletes_object() && deletion::must_wait(snapshot)? {
         let mut write_set = WriteSet::unchanged();
-        write_set.messages.sends.push(deletion::mark(snapshot));
+        write_set
+            .messages
+            .sends
+            .push(deletion::mark(snapshot, erases));
         return Ok(Some(write_set));
     }
 
@@ -261,6 +265,7 @@ pub(crate) fn write_set_of_write(
     check_state_version(builder.class, snapshot, &change)?;
     let expirations = expirations(write, snapshot, &mut change)?;
     let mut write_set = builder.of_write(change, expirations)?;
+    write_set.erases = erases;
     if let Some(at_ms) = write.object_expires_at_ms {
         let timer = requested_timer(snapshot, at_ms)?;
         write_set.messages.sends.push(timer);

@@ -11,7 +11,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use oprc_odgm::{
-    Change, Commit, CommitReply, Head, OtherCommit, PendingCommit, Rejection, StoredOutcome,
+    Change, Commit, CommitReply, Erasure, Head, OtherCommit, PendingCommit, Rejection,
+    StoredOutcome,
 };
 use oprc_telemetry::trace::{KeyValue, Span, SpanKind};
 use oprc_types::error::{Code, Execution, Problem};
@@ -85,6 +86,9 @@ pub(crate) fn commit_of(
         base: snapshot.base(),
         change: write_set.change.change as i32,
         writes: write_set.change.writes,
+        erasure: write_set.erases.then(|| Erasure {
+            class: snapshot.class.to_string(),
+        }),
         invocation: invocation.to_owned(),
         outcome: write_set.outcome,
         emitted: write_set.events,

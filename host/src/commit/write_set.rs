@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 use oprc_odgm::{
-    Change, CommitOutcome, Head, LockChange, Message, MessageEffects, OutgoingMessage, Progress,
-    ReleasedCall, SettleAction, SettleMessage, StoredResult, TimerTotals, is_time_record,
+    Change, CommitOutcome, Head, LockChange, Message, MessageEffects, MessageKind, OutgoingMessage,
+    Progress, ReleasedCall, SettleAction, SettleMessage, StoredResult, TimerTotals, is_time_record,
     shortened_problem,
 };
 use oprc_types::catalog::{Class, ClassAccess, ClassUse};
@@ -12,8 +12,9 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::limits::{
     OBJECT_TIMERS_BYTES_MAX, OBJECT_TIMERS_MAX, RELEASED_ARGUMENTS_BYTES_MAX,
 };
-use oprc_types::wire::{Emitted, TurnEffects};
+use oprc_types::wire::{Emitted, TaskGroup, TurnEffects};
 use oprc_wasm::{CallOutput, GuestMessage, Purpose};
+use uuid::Uuid;
 
 use super::deletion;
 use super::expiry_timer::FieldTimes;
@@ -31,6 +32,8 @@ use crate::turn::snapshot::TurnSnapshot;
 /// What a turn wants to commit.
 pub(crate) struct WriteSet {
     pub(crate) change: ObjectChange,
+    /// The deletion in `change` also erases the history of the object.
+    pub(crate) erases: bool,
     pub(crate) events: Vec<Emitted>,
     pub(crate) messages: MessageEffects,
     /// The outcome to store for repetitions of the call.
@@ -169,7 +172,7 @@ impl<'a> WriteSetBuilder<'a> {
     ) -> Result<WriteSet, Problem> {
         let mut set = WriteSet::unchanged();
         let is_cleared = !changes.fields.shows_committed();
-        if let Some(change) = changes.fields.into_change(self.snapshot.head.is_some()) {
+        if let Some(change) = changes.fields.into_change() {
             set.change = change;
         }
         set.events = changes.events.items;
@@ -181,11 +184,14 @@ impl<'a> WriteSetBuilder<'a> {
         if is_cleared && deletion::must_wait(self.snapshot)? {
             if set.change.writes.is_empty() {
                 set.change = ObjectChange::none();
-                set.messages.sends.push(deletion::mark(self.snapshot));
+                set.messages
+                    .sends
+                    .push(deletion::mark(self.snapshot, changes.erases));
             } else if !self.class.settings.workflows.is_empty() {
                 return Err(deletion::cannot_recreate());
             }
         }
+        set.erases = changes.erases && set.change.change.ends_incarnation();
 
         let mut fired = self.apply_times(&mut set, changes.expirations, budget)?;
         fired.extend(events);
@@ -205,6 +211,10 @@ impl<'a> WriteSetBuilder<'a> {
 
         let builder = WriteSetBuilder::new(&class, self.snapshot, self.source);
         let mut set = builder.of_changes(changes, Vec::new(), &mut ReadBudget::default())?;
+        // A hook that rewrites all fields leaves the object its timers, tasks and connections.
+        if set.change.change == Change::Recreate && !set.erases {
+            set.change.change = Change::Replace;
+        }
         set.keeps_turn = true;
         Ok(set)
     }
@@ -311,6 +321,7 @@ impl WriteSet {
     pub(crate) fn unchanged() -> Self {
         Self {
             change: ObjectChange::none(),
+            erases: false,
             events: Vec::new(),
             messages: MessageEffects::default(),
             outcome: None,
@@ -335,8 +346,34 @@ impl WriteSet {
                 Ok(reply) => reply.clone(),
                 Err(problem) => StoredResult::Failed(problem.clone()),
             };
-            self.outcome = Some(key.outcome(result, &snapshot.location.limits));
+            let mut outcome = key.outcome(result, &snapshot.location.limits);
+            if key.is_from_client() {
+                outcome.tasks = self.group_tasks(snapshot);
+            }
+            self.outcome = Some(outcome);
         }
+    }
+
+    /// Makes a group of the tasks that the turn starts, if there are any.
+    fn group_tasks(&mut self, snapshot: &TurnSnapshot) -> Option<TaskGroup> {
+        let new_group = || TaskGroup {
+            id: Uuid::new_v4().as_u64_pair().1,
+            after: *snapshot.location.partition.follow_events().borrow(),
+        };
+        let mut group = None;
+        for OutgoingMessage { message, .. } in &mut self.messages.sends {
+            if message.kind() == MessageKind::Task {
+                message.group = Some(group.get_or_insert_with(new_group).id);
+            }
+        }
+        group
+    }
+
+    /// The write set that drops the message of a turn without a run.
+    pub(crate) fn dropping(source: TurnSource) -> Self {
+        let mut set = Self::unchanged();
+        set.messages.settle = consume(source);
+        set
     }
 
     /// Ends the lock with this id. After a `failure` with effects that stand, the message that the
@@ -439,7 +476,7 @@ impl WriteSet {
     /// cancels all.
     pub(crate) fn changes_timers(&self) -> bool {
         let ObjectChange { change, writes } = &self.change;
-        *change == Change::Delete
+        change.ends_incarnation()
             || writes.iter().any(|write| is_time_record(&write.key))
             || !self.messages.cancels.is_empty()
             || self.messages.sends.iter().any(|sent| sent.key.is_some())

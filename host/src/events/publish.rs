@@ -60,7 +60,7 @@ async fn publish_new_events(
         if std::mem::replace(&mut revision, view.revision) != view.revision {
             names.clear();
         }
-        for event in &page.items {
+        for event in page.items.iter().filter(|event| event.group_end.is_none()) {
             let name = names.entry(event.class).or_insert_with(|| {
                 let class = view.classes.iter().find(|class| class.id == event.class);
                 class.map(|class| class.name.clone())

@@ -266,8 +266,9 @@ impl RunOutcome {
     ) -> Self {
         let mut sends = planned.iter().flatten().flat_map(|set| &set.messages.sends);
         let is_deferred = sends.any(|sent| sent.message.is_deletion());
+        let erases = planned.iter().flatten().any(|set| set.erases);
         let written = Written {
-            created: snapshot.head.is_none() && !is_deferred,
+            created: snapshot.head.is_none() && !is_deferred && !erases,
             is_deferred,
             ..Written::default()
         };

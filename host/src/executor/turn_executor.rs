@@ -245,6 +245,7 @@ impl TurnExecutor {
                 DuplicateCheck::Duplicate(outcome) => return Ok(*outcome),
                 DuplicateCheck::Again => continue,
             }
+            request.check_task_owner(&snapshot)?;
             Span::current().set(|| [partition(snapshot.location.partition.id())]);
 
             if let ResolvedBody::Method(class, _) = &body
@@ -442,6 +443,9 @@ impl TurnExecutor {
         let target = CallTarget::Object(request.object);
         let builder = |class| WriteSetBuilder::new(class, &snapshot, TurnSource::Caller);
         let planned = match &body {
+            _ if request.source.is_for_deleted(snapshot.base()) => {
+                Ok(Some(WriteSet::dropping(request.source)))
+            }
             ResolvedBody::Method(class, call)
                 if call.kind(&class.class.settings) == MethodKind::Workflow =>
             {
@@ -714,7 +718,8 @@ fn check_not_cancelled(
         return Ok(());
     }
     let reader = location.partition.reader();
-    let stored = reader.stored_outcome(location.class, request.object, &call.invoke.invocation)?;
+    let stored =
+        reader.outcome_for_replay(location.class, request.object, &call.invoke.invocation)?;
     match stored.map(TurnOutcome::replay) {
         Some(Err(problem)) if problem.kind() == Code::CallTimeout => Err(problem),
         _ => Ok(()),

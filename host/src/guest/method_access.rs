@@ -224,6 +224,12 @@ impl ObjectAccess for MethodAccess {
         Ok(())
     }
 
+    fn erase(&mut self) -> Result<(), Problem> {
+        self.clear()?;
+        self.changes.erases = true;
+        Ok(())
+    }
+
     fn expire(&mut self, key: FieldKey, after_ms: Option<u64>) -> Result<(), Problem> {
         self.check_writable("expire", key.as_str())?;
         if after_ms.is_some() {

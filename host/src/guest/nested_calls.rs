@@ -173,6 +173,7 @@ impl CallingRun<'_> {
             team: self.call.team.map_or(0, Team::number),
             is_replay: self.call.is_replay,
             is_task: self.call.kind == MethodKind::Task,
+            task_owner: self.call.task_owner.clone(),
         });
 
         let has_same_owner = self

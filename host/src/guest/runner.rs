@@ -13,7 +13,7 @@ use oprc_telemetry::trace::{Span, SpanKind, TRACEPARENT, TRACESTATE};
 use oprc_types::catalog::{Class, MethodKind};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
-use oprc_types::wire::{Header, Invoke, Invoked};
+use oprc_types::wire::{Header, Invoke, Invoked, TaskOwner};
 use oprc_wasm::logs::{GuestLogContext, GuestLogs};
 use oprc_wasm::{
     CallContext, CallOutput, HttpRequest, ObjectAccess, ScheduledCall, TaskContext, is_slow_request,
@@ -195,6 +195,7 @@ pub(crate) fn call_context(class: &LoadedClass, call: &MethodCall<'_>) -> CallCo
         keyed: invoke.keyed || attempt.is_some(),
         attempts: attempt.unwrap_or_default(),
         is_replay: false,
+        task_owner: None,
         chain: invoke.chain.clone(),
         age: invoke.age,
         calling_class: calling_class(invoke),
@@ -297,12 +298,16 @@ pub(crate) async fn run_task(
     task: TaskContext,
 ) -> Result<CallOutput, Problem> {
     call.check_allowed(&guests.objects.catalog(), &class.name, None)?;
-    let access = FunctionAccess::of_task(guests.objects.clone(), task);
     let mut context = call_context(class, call);
     context.limits.wall_ms = context.limits.task_wall_ms;
     context.limits.cpu_ms = context.limits.task_cpu_ms;
     context.attempts = 0; // all attempts give the same call the same id
+    context.task_owner = task.incarnation.map(|incarnation| TaskOwner {
+        object: task.owner.to_string(),
+        incarnation,
+    });
 
+    let access = FunctionAccess::of_task(guests.objects.clone(), task);
     let (result, access) = guests.call(class, context, access).await;
     result.map_err(|problem| {
         let problem = with_effects(problem, &access.listed_effects(), false);

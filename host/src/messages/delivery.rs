@@ -184,6 +184,11 @@ async fn run_message(
         return Ok(DeliveryOutcome::Moved(other));
     }
     if class.is_readonly(&method) && kind == MethodKind::Plain {
+        let replica = turns.locator.partition(partition)?;
+        let head = replica.reader().head(class.class.id, &object)?;
+        if call.source.is_for_deleted(head.unwrap_or_default().tag) {
+            return Ok(DeliveryOutcome::Ran);
+        }
         let result = run_read_only(turns, &class, &object, &call).await?;
         let value = result
             .payload

@@ -58,6 +58,7 @@ pub(super) async fn run_attempt(
         output_starts: &turns.output_starts,
         term: partition.leader_term()?,
         ready: ready.key,
+        group: ready.message.group,
         class: class.class.id,
         owner: ObjectId::parse(&job.object)?,
         run: TaskRun {
@@ -65,10 +66,14 @@ pub(super) async fn run_attempt(
             attempt: job.runs,
         },
     };
+    let head = partition.reader().head(attempt.class, &attempt.owner)?;
+    let current = head.map(|head| head.tag.incarnation);
+    let incarnation = ready.message.incarnation.or(current);
     let (output, pieces) = mpsc::channel(WAITING_PIECES_MAX);
     let task = TaskContext {
         id: task_id(&partition, &ready.message, attempt.class)?,
         owner: attempt.owner.clone(),
+        incarnation,
         run: attempt.run.clone(),
         retried_since_ms: retried_since_ms(&partition, &ready.message, job.runs)?,
         output,
@@ -77,7 +82,7 @@ pub(super) async fn run_attempt(
     // The output of a guest that fails is committed too.
     let guest = async { Ok(run_task(&turns.guests, class, &call, task).await) };
     let output = tokio::select! {
-        ended = async { tokio::try_join!(guest, attempt.commit_output(pieces)) } => ended?.0?,
+        ended = async { tokio::try_join!(guest, attempt.commit_output(pieces, incarnation == current)) } => ended?.0?,
         () = attempt.until_cancelled() => return Err(cancelled()),
     };
     let value = output.payload.filter(|_| ready.message.reply_to.is_some());
@@ -130,6 +135,7 @@ struct Attempt<'a> {
     output_starts: &'a OutputStarts,
     term: u64,
     ready: ReadyKey,
+    group: Option<u64>,
     class: ClassId,
     owner: ObjectId,
     run: TaskRun,
@@ -137,11 +143,19 @@ struct Attempt<'a> {
 
 impl Attempt<'_> {
     /// Commits the output in batches, until the guest has ended. A piece after a pause leaves at
-    /// once.
-    async fn commit_output(&self, mut pieces: mpsc::Receiver<Emitted>) -> Result<(), Problem> {
+    /// once. Output is dropped unless the task still `has_owner`, because the clients of the next
+    /// incarnation would get it.
+    async fn commit_output(
+        &self,
+        mut pieces: mpsc::Receiver<Emitted>,
+        has_owner: bool,
+    ) -> Result<(), Problem> {
         let mut due = Instant::now();
         let mut start = None;
         while let Some(first) = pieces.recv().await {
+            if !has_owner {
+                continue;
+            }
             start.get_or_insert_with(|| {
                 let owner = (self.class, self.owner.to_string());
                 self.output_starts
@@ -170,7 +184,7 @@ impl Attempt<'_> {
         loop {
             match self
                 .partition
-                .publish(self.term, self.ready, owner, &self.run, batch)
+                .publish(self.term, self.ready, owner, &self.run, self.group, batch)
                 .await
             {
                 Err(refusal) if matches!(refusal.kind(), Code::Overloaded | Code::DiskFull) => {

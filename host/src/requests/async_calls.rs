@@ -289,6 +289,7 @@ pub(super) async fn cancel(
         retention_ms: client_retention_ms(&class.settings.limits),
         result: Some(StoredResult::Failed(cancelled())),
         is_nested: false,
+        tasks: None,
     };
     drop(catalog);
     partition
@@ -431,9 +432,12 @@ fn undecided(pending: PendingInvocation, is_running: bool) -> Invocation {
 fn decided(stored: StoredOutcome) -> Invocation {
     let state = match &stored.outcome.result {
         // a call whose result is not stored is done too: `problem` says so
-        Some(StoredResult::Invoked(_) | StoredResult::TooLarge(_) | StoredResult::Dropped(_)) => {
-            InvocationState::Done
-        }
+        Some(
+            StoredResult::Invoked(_)
+            | StoredResult::TooLarge(_)
+            | StoredResult::Dropped(_)
+            | StoredResult::Erased(true),
+        ) => InvocationState::Done,
         _ => InvocationState::Failed,
     };
     let mut invocation = in_state(state, &stored.outcome.fingerprint);

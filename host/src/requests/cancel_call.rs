@@ -29,6 +29,7 @@ pub(crate) async fn cancel_call(
         retention_ms: NESTED_CALL_RETENTION_MS,
         result: Some(StoredResult::Failed(cancelled())),
         is_nested: true,
+        tasks: None,
     };
     let partition = &location.partition;
     let cancellation = partition

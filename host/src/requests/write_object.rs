@@ -34,7 +34,7 @@ pub(crate) async fn write_object(
         }
         // Before the turn, whose cancellation wakes the paused ones.
         let workflows = match write.mode() {
-            WriteMode::Delete => awaited_workflows(turns, &class, &object)?,
+            WriteMode::Delete | WriteMode::Erase => awaited_workflows(turns, &class, &object)?,
             _ => Vec::new(),
         };
         let request = TurnRequest::write(&class, &object, &write, deadline);

@@ -28,6 +28,7 @@ use crate::requests::administration::{change_catalog, read_config, unknown_chang
 use crate::requests::async_calls::{read_invocation, submit};
 use crate::requests::cancel_call::cancel_call;
 use crate::requests::class_http::{begin_upload, handle_http};
+use crate::requests::find_output::find_output;
 use crate::requests::invoke::{callee, invoke};
 use crate::requests::query_objects::{count_objects, query_objects};
 use crate::requests::read_object::{list_fields, list_objects, read_field, read_object};
@@ -139,6 +140,7 @@ impl Server {
             Op::ReadEvents(read) => {
                 answer_to(&read)(read_events(turns, &read, deadline, ending).await?)
             }
+            Op::FindOutput(find) => answer_to(&find)(find_output(turns, &find, deadline).await?),
             Op::Submit(request) => {
                 answer_to(&request)(submit(turns, running, request, deadline).await?)
             }
@@ -299,6 +301,7 @@ fn subject_of(op: &Op) -> (&'static str, String) {
         Op::ReadCatalog(_) => ("read", "the catalog".to_owned()),
         Op::ReadStatus(_) => ("read", "the status".to_owned()),
         Op::ReadEvents(read) => ("watch", read.class.clone()),
+        Op::FindOutput(find) => ("read output of", format!("{}/{}", find.class, find.object)),
         Op::ReadLogs(read) => ("read logs of", read.class.clone()),
         Op::ListWork(list) => ("list work of", list.filter.class.clone()),
         Op::ChangeWork(change) => ("change work of", change.filter.class.clone()),

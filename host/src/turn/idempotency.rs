@@ -33,6 +33,8 @@ pub(crate) struct IdempotencyKey<'a> {
     fingerprint: Bytes,
     /// A turn has made the call, whatever its origin.
     is_nested: bool,
+    /// The replay of a durable turn waits for the call.
+    is_for_replay: bool,
     deadline: Instant,
 }
 
@@ -52,6 +54,7 @@ impl<'a> IdempotencyKey<'a> {
     pub(crate) fn of_call(invoke: &'a Invoke, deadline: Instant) -> Option<Self> {
         let is_nested = !invoke.chain.is_empty();
         let mut key = Self::new(&invoke.invocation, invoke.keyed, is_nested, deadline)?;
+        key.is_for_replay = invoke.chain.iter().any(|caller| caller.is_replay);
         if key.origin != KeyOrigin::Gateway {
             key.fingerprint = fingerprint(&[
                 invoke.method.as_bytes(),
@@ -91,6 +94,7 @@ impl<'a> IdempotencyKey<'a> {
             origin,
             fingerprint: Bytes::new(),
             is_nested,
+            is_for_replay: false,
             deadline,
         })
     }
@@ -103,6 +107,11 @@ impl<'a> IdempotencyKey<'a> {
     /// Distinguishes the call from another one under the same key.
     pub(crate) fn fingerprint(&self) -> &Bytes {
         &self.fingerprint
+    }
+
+    /// Whether a client has made the call itself, and has chosen the key.
+    pub(crate) fn is_from_client(&self) -> bool {
+        self.origin == KeyOrigin::Client && !self.is_nested
     }
 
     /// Whether the outcome is stored also if the call wrote nothing or failed.
@@ -129,6 +138,7 @@ impl<'a> IdempotencyKey<'a> {
             retention_ms: self.retention_ms(limits),
             result: Some(bounded(result)),
             is_nested: self.is_nested,
+            tasks: None,
         }
     }
 
@@ -253,7 +263,12 @@ fn stored_outcome(
     let class = snapshot.location.class;
     let object = &snapshot.object;
     let id = key.invocation;
-    if let Some(stored) = partition.reader().stored_outcome(class, object, id)? {
+    let stored = if key.is_for_replay {
+        partition.reader().outcome_for_replay(class, object, id)?
+    } else {
+        partition.reader().stored_outcome(class, object, id)?
+    };
+    if let Some(stored) = stored {
         key.check(&stored)?;
         return TurnOutcome::replay(stored)
             .map(|outcome| DuplicateCheck::Duplicate(outcome.into()));
@@ -298,8 +313,8 @@ impl TurnOutcome {
     /// Reads the stored outcome of a call that took effect before.
     ///
     /// # Errors
-    /// The problem that the call failed with; `payload-too-large` if its result is not stored, or
-    /// `nondeterministic-replay` if a turn needs it.
+    /// The problem that the call failed with; `payload-too-large` if its result is not stored,
+    /// `conflict` if it is erased, or `nondeterministic-replay` if a turn needs it.
     pub(crate) fn replay(stored: StoredOutcome) -> Result<Self, Problem> {
         let reply = match stored.outcome.result {
             Some(reply @ (StoredResult::Invoked(_) | StoredResult::Written(_))) => reply,
@@ -315,6 +330,9 @@ impl TurnOutcome {
                     bytes,
                     "was not stored, because the disk was full",
                 ));
+            }
+            Some(StoredResult::Erased(has_succeeded)) => {
+                return Err(erased(has_succeeded, stored.outcome.is_nested));
             }
             None => return Err(unexpected_kind()),
         };
@@ -364,6 +382,21 @@ fn no_result(bytes: u64, reason: &str) -> Problem {
         "read the object to see the call's effect; a retry under another key would repeat it",
     );
     as_replayed(problem)
+}
+
+/// The call ran before its object was erased. A guest that has made it must not take this for the
+/// answer of the method.
+fn erased(has_succeeded: bool, is_nested: bool) -> Problem {
+    let detail = if has_succeeded {
+        "the call took effect before; its result was erased with the object"
+    } else {
+        "the call failed before; its error was erased with the object"
+    };
+    if is_nested {
+        return Problem::new(Code::NondeterministicReplay, detail);
+    }
+    let hint = "do not retry: under another key, the call would run on a new object";
+    as_replayed(Problem::new(Code::Conflict, detail).hint(hint).public())
 }
 
 /// The calling turn has seen the result in an earlier run, and must not go on with another one.

@@ -11,12 +11,13 @@ use oprc_types::catalog::{CatalogView, ClassSettings, MethodKind};
 use oprc_types::clock::now_ms;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ClassName, FieldKey, MethodName, ObjectId};
-use oprc_types::wire::{Admission, Consistency, Invoke, PayloadForm, TurnAge, WriteObject};
+use oprc_types::wire::{Admission, Consistency, Invoke, PayloadForm, Tag, TurnAge, WriteObject};
 use oprc_wasm::Authorization;
 use oprc_wasm::value::is_json;
 use tokio::time::Instant;
 
 use super::idempotency::IdempotencyKey;
+use super::snapshot::TurnSnapshot;
 use crate::mailbox::turn_queue::QueuePosition;
 use crate::mailbox::{MailboxCall, QueuedCall};
 
@@ -98,6 +99,8 @@ pub(crate) struct Delivery {
     pub(crate) has_reply: bool,
     /// The message is one attempt of a step. Its workflow decides about the next one.
     pub(crate) is_step: bool,
+    /// See [`Message::receiver_incarnation`].
+    pub(crate) incarnation: Option<u64>,
 }
 
 impl MethodCall<'_> {
@@ -267,6 +270,25 @@ impl<'a> TurnRequest<'a> {
         catalog.check_writable(self.class)
     }
 
+    /// Checks that the caller is no task of a deleted incarnation of this object. Such a task takes
+    /// a moment to stop, and its call would create the object again.
+    ///
+    /// # Errors
+    /// `conflict`
+    pub(crate) fn check_task_owner(&self, snapshot: &TurnSnapshot) -> Result<(), Problem> {
+        if let TurnBody::Method(call) = self.body
+            && let Some(caller) = call.invoke.chain.last()
+            && let Some(owner) = &caller.task_owner
+            && caller.class == self.class.as_str()
+            && owner.object == self.object.as_str()
+            && owner.incarnation != snapshot.base().incarnation
+        {
+            let detail = "the object that has started the task was deleted";
+            return Err(Problem::not_run(Code::Conflict, detail));
+        }
+        Ok(())
+    }
+
     /// How the turn queues up in the mailbox of its object.
     pub(crate) fn queued_call(&self) -> QueuedCall {
         let mut queued = QueuedCall {
@@ -301,6 +323,7 @@ impl TurnSource {
             kind: message.message.kind(),
             has_reply: message.message.reply_to.is_some(),
             is_step: of_step.is_some(),
+            incarnation: message.message.receiver_incarnation(),
         };
         let message = &message.message;
         match &message.async_invocation {
@@ -325,6 +348,12 @@ impl TurnSource {
                 Some(delivery)
             }
         }
+    }
+
+    /// Whether the call delivers a message for another incarnation than that of `current`.
+    pub(crate) fn is_for_deleted(self, current: Tag) -> bool {
+        let wanted = self.delivery().and_then(|delivery| delivery.incarnation);
+        wanted.is_some_and(|wanted| wanted != current.incarnation)
     }
 
     /// Whether the call delivers a message whose sender gets a reply.

@@ -149,6 +149,7 @@ pub(crate) fn decide_retry(
         kind,
         has_reply,
         is_step,
+        ..
     } = source.delivery()?;
     let policy = RetryPolicy::of_messages(settings, kind);
     if is_final(problem, source) {

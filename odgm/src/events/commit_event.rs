@@ -5,7 +5,7 @@ use oprc_types::wire::{Event, FieldAction, FieldWrite, ObjectAction, Tag};
 use prost::Message as _;
 use prost::encoding::{WireType, encode_key, encode_varint, int32, message, string};
 
-use super::records::StoredEvent;
+use super::records::{Bookmark, StoredEvent};
 use crate::error::OdgmError;
 use crate::records::{Change, Commit, Head};
 
@@ -25,6 +25,8 @@ pub(crate) struct AppliedCommit<'a> {
     pub(crate) before: Option<Head>,
     /// The object after the commit.
     pub(crate) after: Option<Head>,
+    /// It erases the history of the object.
+    pub(crate) erases: bool,
 }
 
 /// Creates the event of a commit; `None` if the commit neither changed the object nor emitted
@@ -43,8 +45,13 @@ pub(crate) fn commit_event(
         change,
         before,
         after,
+        erases,
     } = applied;
-    let action = object_action(change, before, after);
+    // An erasure needs an event for its bookmark, even if the object does not exist.
+    let action = match object_action(change, before, after) {
+        ObjectAction::None if erases => ObjectAction::Delete,
+        action => action,
+    };
     if action == ObjectAction::None && commit.emitted.is_empty() {
         return Ok(None);
     }
@@ -80,14 +87,18 @@ pub(crate) fn commit_event(
     let settle = commit.settle.as_ref();
     let rest = Event {
         task: settle.and_then(|settle| settle.task.clone()),
+        group: settle.and_then(|settle| settle.group),
         tag: event_tag(before, after),
         action: action as i32,
         unlisted,
         ..Event::default()
     };
     rest.encode_raw(&mut encoded);
-    let class = commit.class;
-    Ok(Some(StoredEvent { class, encoded }))
+    Ok(Some(StoredEvent {
+        class: commit.class,
+        encoded,
+        bookmark: erases.then(|| Bookmark::Erasure(commit.object.clone())),
+    }))
 }
 
 /// Adds an item to [`Event::changes`] of an encoded event.

@@ -5,6 +5,9 @@
 //! of the commits. The log is bounded: its start moves forward block by block, and compactions drop
 //! the records before it (`storage/expiry.rs`).
 //!
+//! A *bookmark* finds an event by its meaning, and leaves the log with it. That of an erasure hides
+//! the earlier events of its object from all readers.
+//!
 //! `commit_event` describes a commit, `writer` appends, and `reads` returns pages.
 
 mod commit_event;
@@ -16,6 +19,6 @@ mod writer;
 
 pub(crate) use self::commit_event::{AppliedCommit, OLD_VALUES_BYTES_MAX, commit_event};
 pub use self::reads::EventFilter;
-pub(crate) use self::reads::read_events;
+pub(crate) use self::reads::{has_group_end, read_events};
 pub(crate) use self::records::StoredEvent;
 pub(crate) use self::writer::EventWriter;

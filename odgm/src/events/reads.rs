@@ -2,7 +2,7 @@
 
 use oprc_types::id::ClassId;
 use oprc_types::limits::EVENT_PAGE_BYTES_MAX;
-use oprc_types::wire::{Event, EventPage};
+use oprc_types::wire::{Event, EventPage, GroupEnd, GroupEndReason, ObjectAction};
 
 use super::records::EntryEvents;
 use crate::error::OdgmError;
@@ -69,16 +69,21 @@ pub(crate) fn read_events(
             }
             if filter.class.is_none_or(|selected| selected == class) {
                 let event: Event = decode(encoded)?;
-                if filter.matches_object(&event.object) {
+                if filter.matches_object(&event.object)
+                    && let Some(event) = readable(
+                        state,
+                        Event {
+                            seq,
+                            class,
+                            ..event
+                        },
+                    )?
+                {
                     bytes += encoded.len();
                     if bytes > EVENT_PAGE_BYTES_MAX && !page.items.is_empty() {
                         break 'page;
                     }
-                    page.items.push(Event {
-                        seq,
-                        class,
-                        ..event
-                    });
+                    page.items.push(event);
                 }
             }
             page.read_up_to = seq;
@@ -92,4 +97,38 @@ pub(crate) fn read_events(
     }
     page.more = page.read_up_to < newest;
     Ok(page)
+}
+
+/// What readers get of an event. If its object was erased later, that is only an end for which a
+/// stream may wait: of an incarnation, or of a group of tasks.
+fn readable(state: &ReplicaState, event: Event) -> Result<Option<Event>, OdgmError> {
+    let erasure = state.space().erasure_event(event.class, &event.object);
+    if event.seq >= state.db().newest().number(&erasure)? {
+        return Ok(Some(event));
+    }
+
+    let is_deletion = matches!(
+        event.action(),
+        ObjectAction::Delete | ObjectAction::Recreate
+    );
+    let group_end = event
+        .group_end
+        .map(|_| GroupEnd::of(GroupEndReason::Deleted));
+    Ok((is_deletion || group_end.is_some()).then(|| Event {
+        seq: event.seq,
+        class: event.class,
+        object: event.object,
+        tag: event.tag,
+        action: event.action,
+        group: event.group,
+        group_end,
+        ..Event::default()
+    }))
+}
+
+/// Whether the log has the event that ends this group of tasks.
+pub(crate) fn has_group_end(state: &ReplicaState, group: u64) -> Result<bool, OdgmError> {
+    let source = state.db().newest();
+    let space = state.space();
+    Ok(source.number(&space.group_end_event(group))? > source.number(&space.event_log_bounds())?)
 }

@@ -6,6 +6,8 @@
 
 use oprc_types::id::ClassId;
 use oprc_types::limits::{EVENT_LOG_BYTES_MAX, EVENT_LOG_EVENTS_MAX};
+use oprc_types::wire::Event;
+use prost::Message as _;
 use prost::encoding::{decode_varint, encode_varint};
 
 use crate::error::OdgmError;
@@ -22,9 +24,28 @@ pub(crate) struct StoredEvent {
     pub(crate) class: ClassId,
     /// The encoded [`oprc_types::wire::Event`], without `seq` and `class`.
     pub(crate) encoded: Vec<u8>,
+    pub(crate) bookmark: Option<Bookmark>,
+}
+
+/// What the number of an event is stored under.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum Bookmark {
+    /// The erasure of the object with this id.
+    Erasure(String),
+    /// The end of the task group with this id.
+    GroupEnd(u64),
 }
 
 impl StoredEvent {
+    /// The event that ends a group of tasks.
+    pub(crate) fn of_group_end(mut event: Event) -> Self {
+        Self {
+            class: std::mem::take(&mut event.class),
+            encoded: event.encode_to_vec(),
+            bookmark: event.group.map(Bookmark::GroupEnd),
+        }
+    }
+
     /// Adds the event to the record of its entry.
     pub(super) fn append_to(&self, record: &mut Vec<u8>) {
         encode_varint(self.class.0, record);

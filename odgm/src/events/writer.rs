@@ -4,8 +4,9 @@ use oprc_types::id::ClassId;
 use prost::Message as _;
 use rocksdb::WriteBatch;
 
-use super::records::{Block, BoundsRecord, EntryEvents, StoredEvent};
+use super::records::{Block, Bookmark, BoundsRecord, EntryEvents, StoredEvent};
 use crate::error::OdgmError;
+use crate::records::NumberRecord;
 use crate::storage::ReplicaState;
 
 /// The end of a partition's event log after the last applied entry.
@@ -51,12 +52,22 @@ impl EventWriter {
         }
         let bytes = events.clone().map(|event| event.encoded.len() + 8).sum();
         let mut record = Vec::with_capacity(bytes);
+        let space = state.space();
+        let mut last = self.open.last.max(numbers_after);
         for event in events {
+            last += 1;
             event.append_to(&mut record);
             self.classes.push(event.class);
+            if let Some(bookmark) = &event.bookmark {
+                let key = match bookmark {
+                    Bookmark::Erasure(object) => space.erasure_event(event.class, object),
+                    Bookmark::GroupEnd(group) => space.group_end_event(*group),
+                };
+                let number = NumberRecord { value: last }.encode_to_vec();
+                batch.put_cf(state.db().family_of(&key), key, number);
+            }
         }
-        let space = state.space();
-        let last = self.open.last.max(numbers_after) + count as u64;
+
         self.open.add(last, count, &record);
         let key = space.event(last);
         batch.put_cf(state.db().family_of(&key), key, record);
@@ -92,6 +103,7 @@ mod tests {
         let event = StoredEvent {
             class: ClassId(1),
             encoded: Vec::new(),
+            bookmark: None,
         };
         let entry = vec![event; 128];
         let mut writer = EventWriter::open(&state).unwrap();

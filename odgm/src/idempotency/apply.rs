@@ -1,7 +1,9 @@
 //! Stores the outcomes of calls for as long as retries can come. No outcome expires earlier.
 
+use std::sync::LazyLock;
+
 use oprc_types::id::ClassId;
-use oprc_types::limits::{KIB, NESTED_CALL_RETENTION_MS};
+use oprc_types::limits::{IDEMPOTENCY_RETENTION_HOURS, KIB, NESTED_CALL_RETENTION_MS};
 use oprc_types::wire::Tag;
 use prost::Message as _;
 
@@ -18,6 +20,10 @@ const OVERHEAD_BYTES: usize = 64;
 /// An outcome up to this size with a short retention does not count for its class. Every call
 /// stores one, also a call that deletes data, and the rate of commits bounds their number.
 const UNCOUNTED_BYTES_MAX: usize = KIB;
+/// The invocation id of an erasure. No call has it, because of the control character.
+pub(super) const ERASURE_ID: &str = "\0erasure";
+/// An erasure is stored a day longer than any outcome, because the clocks of leaders differ.
+const ERASURE_RETENTION_MS: u64 = (IDEMPOTENCY_RETENTION_HOURS.cap + 24) * 3_600_000;
 
 /// Names the sum of the counted outcomes of a class that expire shortly before `at_ms`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,6 +44,8 @@ pub(crate) enum OutcomeWrite<'a> {
         /// The object's version after the call.
         tag: Option<Tag>,
         expires_ms: u64,
+        /// The number of the commit.
+        number: u64,
     },
     SetClock(u64),
     AddToBucket(Bucket, ClassUsage),
@@ -109,6 +117,7 @@ pub(crate) fn expire_outcomes(
 /// after the commit.
 pub(crate) fn store_outcome<'a>(
     commit: &'a Commit,
+    number: u64,
     tag: Option<Tag>,
     now_ms: u64,
     mut write: impl FnMut(OutcomeWrite<'a>),
@@ -133,5 +142,21 @@ pub(crate) fn store_outcome<'a>(
         outcome,
         tag,
         expires_ms,
+        number,
     });
+}
+
+/// Erases the results that the commits before the one with this number have stored for its object.
+pub(crate) fn erase_outcomes(commit: &Commit, number: u64, now_ms: u64) -> OutcomeWrite<'_> {
+    static EMPTY: LazyLock<CommitOutcome> = LazyLock::new(CommitOutcome::default);
+
+    OutcomeWrite::Store {
+        class: commit.class,
+        object: &commit.object,
+        invocation: ERASURE_ID,
+        outcome: &EMPTY,
+        tag: None,
+        expires_ms: now_ms.saturating_add(ERASURE_RETENTION_MS),
+        number,
+    }
 }

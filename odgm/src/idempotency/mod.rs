@@ -9,6 +9,9 @@
 //! the same time share a *bucket* with their sum, which is subtracted when the clock reaches its
 //! end.
 //!
+//! The erasure of an object stores one more outcome, under a reserved id, which outlasts all
+//! earlier ones. Readers get those without their results.
+//!
 //! `apply` decides, and `stored` reads and writes the database.
 
 mod apply;
@@ -22,9 +25,9 @@ pub(crate) mod stored_tests;
 pub(crate) use self::apply::Bucket;
 pub(crate) use self::apply::CLOCK_STEP_MS;
 pub(crate) use self::apply::{
-    OutcomeWrite, RetainedOutcomes, expire_outcomes, is_under_client_key, outcome_usage,
-    store_outcome,
+    OutcomeWrite, RetainedOutcomes, erase_outcomes, expire_outcomes, is_under_client_key,
+    outcome_usage, store_outcome,
 };
 pub use self::stored::ListedOutcome;
 pub(crate) use self::stored::outcome_page;
-pub(crate) use self::stored::{put_outcomes, read_outcome};
+pub(crate) use self::stored::{put_outcomes, read_outcome, read_outcome_for_replay};

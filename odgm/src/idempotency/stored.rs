@@ -7,9 +7,11 @@ use prost::Message as _;
 use prost::encoding::{message, uint64};
 use rocksdb::WriteBatch;
 
-use super::apply::{Bucket, OutcomeWrite, RetainedOutcomes};
+use super::apply::{Bucket, ERASURE_ID, OutcomeWrite, RetainedOutcomes};
 use crate::error::OdgmError;
-use crate::records::{ClassUsage, NumberRecord, StoredOutcome, StoredOutcomeRecord};
+use crate::records::{
+    ClassUsage, CommitOutcome, NumberRecord, StoredOutcome, StoredOutcomeRecord, StoredResult,
+};
 use crate::storage::key_layout::KeySpace;
 use crate::storage::scan::{ScanSource, decode};
 use crate::storage::state_key::StateKey;
@@ -34,6 +36,7 @@ pub(crate) fn put_outcomes<'w>(
                 outcome,
                 tag,
                 expires_ms,
+                number,
             } => {
                 // A `StoredOutcomeRecord`, without a clone of the outcome.
                 record.clear();
@@ -41,6 +44,7 @@ pub(crate) fn put_outcomes<'w>(
                 uint64::encode(1, &expires_ms, &mut record);
                 message::encode(2, outcome, &mut record);
                 message::encode_repeated(3, tag.as_slice(), &mut record);
+                uint64::encode(4, &number, &mut record);
                 let key = space.stored_outcome(class, object, invocation);
                 batch.put_cf(state.db().family_of(&key), key, &record);
             }
@@ -65,19 +69,67 @@ pub(crate) fn put_outcomes<'w>(
     Ok(())
 }
 
-/// The outcome under `key`, unless it has expired. Most calls are new, and the Bloom filters answer
-/// for them.
+/// The outcome of a call, unless it has expired. It has no content if its object was erased since.
 pub(crate) fn read_outcome(
+    source: ScanSource<'_>,
+    space: KeySpace,
+    class: ClassId,
+    object: &str,
+    invocation: &str,
+) -> Result<Option<StoredOutcome>, OdgmError> {
+    let key = space.stored_outcome(class, object, invocation);
+    let Some(mut record) = read_record(source, space, &key)? else {
+        return Ok(None);
+    };
+    if record.commit < last_erasure(source, space, class, object)? {
+        redact(&mut record.outcome);
+    }
+    Ok(Some(record.into()))
+}
+
+/// The outcome under `key` with its content, even after an erasure.
+pub(crate) fn read_outcome_for_replay(
     source: ScanSource<'_>,
     space: KeySpace,
     key: &[u8],
 ) -> Result<Option<StoredOutcome>, OdgmError> {
+    Ok(read_record(source, space, key)?.map(StoredOutcome::from))
+}
+
+/// The number of the commit that has last erased the object; 0 if there is none.
+fn last_erasure(
+    source: ScanSource<'_>,
+    space: KeySpace,
+    class: ClassId,
+    object: &str,
+) -> Result<u64, OdgmError> {
+    let key = space.stored_outcome(class, object, ERASURE_ID);
+    Ok(read_record(source, space, &key)?.map_or(0, |erasure| erasure.commit))
+}
+
+/// Removes a result or an error. A success without content stays, so that it still answers retries.
+fn redact(outcome: &mut CommitOutcome) {
+    let has_succeeded = match &outcome.result {
+        Some(StoredResult::Written(_)) => return,
+        Some(StoredResult::Invoked(invoked)) if invoked.payload.is_none() => return,
+        result => !matches!(result, Some(StoredResult::Failed(_))),
+    };
+    outcome.result = Some(StoredResult::Erased(has_succeeded));
+}
+
+/// The outcome under `key`, unless it has expired. Most calls are new, and the Bloom filters answer
+/// for them.
+fn read_record(
+    source: ScanSource<'_>,
+    space: KeySpace,
+    key: &[u8],
+) -> Result<Option<StoredOutcomeRecord>, OdgmError> {
     let Some(bytes) = source.get_bytes(key)? else {
         return Ok(None);
     };
     read_meter::count(bytes.len());
     let record: StoredOutcomeRecord = decode(&bytes)?;
-    Ok((record.expires_ms >= source.number(&space.retention())?).then(|| record.into()))
+    Ok((record.expires_ms >= source.number(&space.retention())?).then_some(record))
 }
 
 /// A stored outcome in a listing.
@@ -90,7 +142,8 @@ pub struct ListedOutcome {
     pub stored_ms: u64,
 }
 
-/// A page of an object's outcomes. Their positions are their invocation ids.
+/// A page of an object's outcomes. Their positions are their invocation ids. These name the
+/// callers, so erased outcomes are left out.
 pub(crate) fn outcome_page(
     state: &ReplicaState,
     class: ClassId,
@@ -100,6 +153,7 @@ pub(crate) fn outcome_page(
     let source = state.db().newest();
     let horizon = source.horizon(state.space())?;
     let prefix = state.space().stored_outcome(class, object, "");
+    let erasure = last_erasure(source, state.space(), class, object)?;
     let after = [&prefix, range.after].concat();
     let mut records = source.prefix(prefix.clone()).after(&after);
     let mut items = Vec::new();
@@ -108,11 +162,14 @@ pub(crate) fn outcome_page(
         if horizon.has_passed(key, value) {
             continue;
         }
+        let record: StoredOutcomeRecord = decode(value)?;
+        if record.commit < erasure || key[prefix.len()..] == *ERASURE_ID.as_bytes() {
+            continue;
+        }
         if items.len() == range.items || (bytes >= range.bytes && !items.is_empty()) {
             return Ok(RecordPage { items, more: true });
         }
         bytes += value.len();
-        let record: StoredOutcomeRecord = decode(value)?;
         let listed = ListedOutcome {
             stored_ms: record.expires_ms - record.outcome.retention_ms,
             stored: record.into(),

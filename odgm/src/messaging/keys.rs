@@ -25,6 +25,9 @@
 //! | `09 0a, class number, state, object, workflow` | a workflow that has ended |
 //! | `09 0b, time, index, nth` | names an ended workflow that is deleted at this time |
 //! | `09 0c, message` | why the message waits for another attempt |
+//! | `09 10, group` | a group with unfinished tasks |
+//! | `09 11, class, object` | number of the object's dead letters, and which are erased |
+//! | `09 12, class number, state, object, workflow` | an ended workflow of a deleted object, until it expires |
 //! | `0a 00, to partition` | bounds of the outbox for this partition |
 //! | `0a 01, from partition` | high-water mark: number of the last message accepted from this partition |
 //! | `0b, class, index, nth` | a dead letter |
@@ -65,6 +68,9 @@ pub(super) const CHILD_WORKFLOW: Kind = Kind(&[0x09, 0x09]);
 pub(crate) const ENDED_WORKFLOW: Kind = Kind(&[0x09, 0x0a]);
 pub(super) const WORKFLOW_EXPIRY: Kind = Kind(&[0x09, 0x0b]);
 pub(super) const FAILURE: Kind = Kind(&[0x09, 0x0c]);
+pub(crate) const TASK_GROUP: Kind = Kind(&[0x09, 0x10]);
+const OBJECT_LETTERS: Kind = Kind(&[0x09, 0x11]);
+pub(super) const HIDDEN_WORKFLOW: Kind = Kind(&[0x09, 0x12]);
 pub(super) const OUTBOX: Kind = Kind(&[0x0a, 0x00]);
 pub(crate) const HIGH_WATER_MARK: Kind = Kind(&[0x0a, 0x01]);
 
@@ -196,6 +202,11 @@ pub(crate) fn dead_letter(class: &str, key: DeadLetterKey) -> Vec<u8> {
         .text(class)
         .number(key.index)
         .raw(key.nth.to_be_bytes())
+}
+
+/// The record about the dead letters of an object.
+pub(super) fn object_letters(class: &str, object: &str) -> Vec<u8> {
+    OBJECT_LETTERS.text(class).raw(object)
 }
 
 /// Takes the last bytes off a key. Keys are parsed from their end, so they may still have the

@@ -13,8 +13,8 @@ use super::keys::KeyParts as _;
 use crate::error::OdgmError;
 use crate::records::{
     DELETION_TIMER, DeadLetterKey, DeadLetterRecord, EndState, InvocationFailure, JobAddress,
-    JobRecord, JournalEntry, JournalIndex, Message, OutboxRecord, PendingInvocation, ReadyKey,
-    ReadyRecord, TimerRecord,
+    JobRecord, JournalEntry, JournalIndex, Message, ObjectLetters, OutboxRecord, PendingInvocation,
+    ReadyKey, ReadyRecord, TimerRecord,
 };
 use crate::storage::scan::decode;
 use crate::storage::{PageRange, RecordPage, ReplicaState, Wakeups, scan};
@@ -261,7 +261,8 @@ impl<'s> Messages<'s> {
             .prefix(&keys::DEAD_LETTER.text(class))
             .after(&after.unwrap_or_default());
         letters.page(items, bytes, |key, value| {
-            Ok((keys::parse_dead_letter(key)?, decode(value)?))
+            let key = keys::parse_dead_letter(key)?;
+            Ok((key, self.readable_letter(key, decode(value)?)?))
         })
     }
 
@@ -271,7 +272,27 @@ impl<'s> Messages<'s> {
         class: &str,
         key: DeadLetterKey,
     ) -> Result<Option<DeadLetterRecord>, OdgmError> {
-        self.get(&keys::dead_letter(class, key))
+        let letter = self.get(&keys::dead_letter(class, key))?;
+        letter
+            .map(|letter| self.readable_letter(key, letter))
+            .transpose()
+    }
+
+    /// Removes the content of a letter if it is erased.
+    fn readable_letter(
+        self,
+        key: DeadLetterKey,
+        mut letter: DeadLetterRecord,
+    ) -> Result<DeadLetterRecord, OdgmError> {
+        if self.is_erased(&letter.message.class, letter.message.subject(), key)? {
+            letter.redact();
+        }
+        Ok(letter)
+    }
+
+    fn is_erased(self, class: &str, object: &str, key: DeadLetterKey) -> Result<bool, OdgmError> {
+        let letters: Option<ObjectLetters> = self.get(&keys::object_letters(class, object))?;
+        Ok(letters.is_some_and(|letters| key < letters.erased_before))
     }
 
     /// The key of a class's newest dead letter. Those of later entries have greater keys.
@@ -288,7 +309,15 @@ impl<'s> Messages<'s> {
         object: &str,
         invocation: &str,
     ) -> Result<Option<PendingInvocation>, OdgmError> {
-        self.get(&keys::invocation(class, object, invocation))
+        let mut pending: Option<PendingInvocation> =
+            self.get(&keys::invocation(class, object, invocation))?;
+        if let Some(call) = &mut pending
+            && let (Some(letter), Some(key)) = (&mut call.dead, call.letter)
+            && self.is_erased(&call.class, object, key)?
+        {
+            letter.redact();
+        }
+        Ok(pending)
     }
 
     /// An unfinished task or workflow.

@@ -102,8 +102,6 @@ impl CommittedState for ReplicaState {
         object: &str,
         invocation: &str,
     ) -> Result<Option<StoredOutcome>, OdgmError> {
-        let space = self.space();
-        let key = space.stored_outcome(class, object, invocation);
-        read_outcome(self.db.newest(), space, &key)
+        read_outcome(self.db.newest(), self.space(), class, object, invocation)
     }
 }

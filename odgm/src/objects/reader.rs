@@ -14,7 +14,7 @@ use rocksdb::DBPinnableSlice;
 
 use super::field_range::FieldRange;
 use crate::error::OdgmError;
-use crate::idempotency::read_outcome;
+use crate::idempotency::{read_outcome, read_outcome_for_replay};
 use crate::messaging::keys as message_keys;
 use crate::records::{Head, ObjectRecord, ReadyKey, SMALL_BYTES_MAX, StoredOutcome, TimerTotals};
 use crate::storage::database_snapshot::DatabaseSnapshot;
@@ -151,9 +151,25 @@ impl Reader {
         object: &ObjectId,
         invocation: &str,
     ) -> Result<Option<StoredOutcome>, OdgmError> {
+        let source = self.scan_source();
+        read_outcome(source, self.space(), class, object.as_str(), invocation)
+    }
+
+    /// Like [`Self::stored_outcome`], but with its content even if the object was erased. This is
+    /// only for the replay of the durable turn that has made the call: it has seen the answer
+    /// before the erasure, and cannot finish without it.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn outcome_for_replay(
+        &self,
+        class: ClassId,
+        object: &ObjectId,
+        invocation: &str,
+    ) -> Result<Option<StoredOutcome>, OdgmError> {
         let space = self.space();
         let key = space.stored_outcome(class, object.as_str(), invocation);
-        read_outcome(self.scan_source(), space, &key)
+        read_outcome_for_replay(self.scan_source(), space, &key)
     }
 
     /// A field's value. `None` if the object has no such field. `head` is the object's head from

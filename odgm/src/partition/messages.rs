@@ -15,6 +15,7 @@ use super::group_command::{COMMAND_MAX, run_holding};
 use super::handle::Partition;
 use super::problems::{not_leader, stopped_while_pending, unconfirmed};
 use crate::error::OdgmError;
+use crate::events::has_group_end;
 use crate::messaging::keys::KeyParts as _;
 use crate::messaging::{Messages, ReadyEntry, keys};
 use crate::objects::CommittedState as _;
@@ -502,6 +503,7 @@ impl Partition {
         ready: ReadyKey,
         (class, object): (ClassId, &ObjectId),
         task: &TaskRun,
+        group: Option<u64>,
         output: &[Emitted],
     ) -> Result<(), Problem> {
         let commit = self.commit_beside(term, class, object.as_str(), |record| {
@@ -510,6 +512,7 @@ impl Partition {
                 key: ready,
                 action: SettleAction::Publish as i32,
                 task: Some(task.clone()),
+                group,
                 ..SettleMessage::default()
             });
         });
@@ -517,6 +520,16 @@ impl Partition {
             CommitReply::Committed(_) | CommitReply::Rejected(Rejection::Settled) => Ok(()),
             _ => Err(not_leader(None)),
         }
+    }
+
+    /// Whether the event that ends a group of tasks is still to come, or still in the event log.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn has_task_group(&self, group: u64) -> Result<bool, OdgmError> {
+        // In this order: the entry that removes the record appends the event.
+        let unfinished = self.messages().get::<()>(&keys::TASK_GROUP.number(group))?;
+        Ok(unfinished.is_some() || has_group_end(self.state(), group)?)
     }
 
     /// Commits a change of messages that concerns no object, so that only `record.term` and the

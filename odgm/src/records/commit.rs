@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use oprc_types::error::Problem;
 use oprc_types::id::ClassId;
-use oprc_types::wire::{Emitted, FieldWrite, Invoked, Tag, Written};
+use oprc_types::wire::{Emitted, FieldWrite, Invoked, Tag, TaskGroup, Written};
 use prost::Message as _;
 
 use super::locks::LockChange;
@@ -72,9 +72,22 @@ pub struct Commit {
     /// The commit cancels the asynchronous call `invocation`.
     #[prost(bool, tag = "27")]
     pub cancels_invocation: bool,
+    /// Makes the history of the object unreadable, if the change [ends](Change::ends_incarnation)
+    /// it.
+    #[prost(message, optional, tag = "40")]
+    pub erasure: Option<Erasure>,
     /// Begins or ends the lock of the object.
     #[prost(oneof = "LockChange", tags = "20, 21, 22, 23")]
     pub lock_change: Option<LockChange>,
+}
+
+/// The erasure of an object's events, stored results and dead letters. Those of the erasing commit
+/// itself remain.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Erasure {
+    /// The name of the class, under which dead letters are stored.
+    #[prost(string, tag = "1")]
+    pub class: String,
 }
 
 impl Commit {
@@ -120,11 +133,14 @@ pub struct CommitOutcome {
     #[prost(uint64, tag = "2")]
     pub retention_ms: u64,
     /// The caller's result.
-    #[prost(oneof = "StoredResult", tags = "3, 4, 5, 6, 7")]
+    #[prost(oneof = "StoredResult", tags = "3, 4, 5, 6, 7, 10")]
     pub result: Option<StoredResult>,
     /// A turn has made the call. It must get the same result if it runs again.
     #[prost(bool, tag = "8")]
     pub is_nested: bool,
+    /// The tasks that the call has started, if a client has chosen its key.
+    #[prost(message, optional, tag = "9")]
+    pub tasks: Option<TaskGroup>,
 }
 
 /// The result of a call. Object versions in it are not set: [`StoredOutcome::tag`] has the version.
@@ -146,6 +162,9 @@ pub enum StoredResult {
     /// was full.
     #[prost(uint64, tag = "7")]
     Dropped(u64),
+    /// What a reader gets once the object is erased: only whether the call succeeded.
+    #[prost(bool, tag = "10")]
+    Erased(bool),
 }
 
 /// The stored outcome of a call that took effect before.
@@ -172,6 +191,13 @@ pub enum Change {
     /// Do not change the object. The commit only stores an outcome, emits events or changes
     /// messages.
     Keep = 4,
+}
+
+impl Change {
+    /// Whether the object is deleted, even if a new one takes its id.
+    pub fn ends_incarnation(self) -> bool {
+        matches!(self, Self::Delete | Self::Recreate)
+    }
 }
 
 /// The partition's reply to a commit.

@@ -21,7 +21,8 @@ mod verification;
 
 pub(crate) use self::class_usage::ClassUsage;
 pub use self::commit::{
-    Change, Commit, CommitOutcome, CommitReply, Head, Rejection, StoredOutcome, StoredResult,
+    Change, Commit, CommitOutcome, CommitReply, Erasure, Head, Rejection, StoredOutcome,
+    StoredResult,
 };
 pub(crate) use self::commit::{ENTRY_COMMITS_MAX, INCARNATION_POSITION_BITS};
 pub(crate) use self::commit_batch::CommitBatch;
@@ -35,9 +36,10 @@ pub use self::locks::{
     BeginLock, LockChange, LockTotals, NewInputs, ObjectLock, PlannedOutcome, ReplaceTurn,
 };
 pub(crate) use self::messaging::{
-    AcceptMessages, EnqueueInvocation, FireTimers, JobReference, JournalIndex, KeyList,
-    MessageCommand, MessageOperation, MessageReply, OutboxRecord, PurgeQueues, QueueRecord,
-    ReadyRecord, RunSchedule, TimerRecord, Totals, TrimOutbox,
+    AcceptMessages, DELETED_INCARNATION, EnqueueInvocation, FireTimers, GroupRecord, JobReference,
+    JournalIndex, KeyList, MessageCommand, MessageOperation, MessageReply, ObjectLetters,
+    OutboxRecord, PurgeQueues, QueueRecord, ReadyRecord, RunSchedule, TimerRecord, Totals,
+    TrimOutbox,
 };
 pub use self::messaging::{
     AsyncInvocation, ChangeDeadLetters, DELETION_TIMER, DeadLetterAction, DeadLetterKey,

@@ -16,6 +16,9 @@ pub(crate) struct StoredOutcomeRecord {
     /// The object's version after the commit; none if the object does not exist then.
     #[prost(message, optional, tag = "3")]
     pub(crate) tag: Option<Tag>,
+    /// The number of the commit, which grows with its position in the log.
+    #[prost(uint64, tag = "4")]
+    pub(crate) commit: u64,
 }
 
 impl From<StoredOutcomeRecord> for StoredOutcome {

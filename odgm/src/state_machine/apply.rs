@@ -26,24 +26,29 @@ use super::entry_state::EntryState;
 use super::object_size::object_bytes_after;
 use super::state_write::StateWrite;
 use crate::error::OdgmError;
-use crate::events::{AppliedCommit, commit_event};
+use crate::events::{AppliedCommit, StoredEvent, commit_event};
+use crate::idempotency::erase_outcomes;
 use crate::index::rows::write_index_rows;
 use crate::locks::{ObjectLocks, apply_lock, check_lock};
 use crate::messaging;
 use crate::messaging::MessageTransaction;
 use crate::objects::CommittedState;
 use crate::objects::apply::next_head;
-use crate::records::{Change, Commit, CommitReply, Head, LockChange, ReadyKey, Rejection};
+use crate::records::{
+    Change, Commit, CommitReply, DELETED_INCARNATION, Head, LockChange, ReadyKey, Rejection,
+};
 
 /// Applies a commit that has passed the fences. Returns the object's version after it.
 /// `old_values_bytes` is the size of the old values that it may still read. `new_number` was never
-/// used before in this partition; a new object takes it as its incarnation.
+/// used before in this partition; a new object takes it as its incarnation. `now_ms` is the clock
+/// by which outcomes expire.
 pub(super) fn apply_to<'a>(
     state: &mut EntryState<'_, 'a, impl CommittedState + ObjectLocks>,
     messages: &mut MessageTransaction<'_>,
     commit: &'a Commit,
     old_values_bytes: &mut usize,
     new_number: u64,
+    now_ms: u64,
     writes: &mut Vec<StateWrite<'a>>,
 ) -> Result<Option<Tag>, OdgmError> {
     let class = commit.class;
@@ -59,16 +64,24 @@ pub(super) fn apply_to<'a>(
         writes.push(StateWrite::SetClassRevision { class, revision });
     }
 
-    if change == Change::Delete {
-        messaging::cancel_all(messages, commit.class, &commit.object)?;
+    let erases = change.ends_incarnation() && end_incarnation(messages, commit)?;
+    if erases {
+        let write = erase_outcomes(commit, new_number, now_ms);
+        writes.push(StateWrite::Outcome(write));
     }
-    apply_messages(messages, commit)?;
+
+    let after = next_head(change, before, new_number);
+    let incarnation = match change {
+        Change::Delete => Some(DELETED_INCARNATION),
+        _ => after.map(|head| head.tag.incarnation),
+    };
+    apply_messages(messages, commit, incarnation)?;
     writes.extend(apply_lock(state, commit, || messages.now_ms())?.map(StateWrite::Lock));
 
     // The size and the event read the same old values, so these count once.
     let mut left_for_size = *old_values_bytes;
     let bytes = object_bytes_after(state, commit, before, &mut left_for_size)?;
-    let after = next_head(change, before, new_number).map(|head| Head { bytes, ..head });
+    let after = after.map(|head| Head { bytes, ..head });
 
     let event = commit_event(
         AppliedCommit {
@@ -76,6 +89,7 @@ pub(super) fn apply_to<'a>(
             change,
             before,
             after,
+            erases,
         },
         old_values_bytes,
         |field_generation, key| {
@@ -85,6 +99,9 @@ pub(super) fn apply_to<'a>(
     )?;
     *old_values_bytes = left_for_size.min(*old_values_bytes);
     writes.extend(event.map(StateWrite::AppendEvent));
+    for end in messages.events.drain(..) {
+        writes.push(StateWrite::AppendEvent(StoredEvent::of_group_end(end)));
+    }
 
     if change != Change::Keep {
         write_index_rows(state, commit, before, after, |row| {
@@ -95,6 +112,22 @@ pub(super) fn apply_to<'a>(
         object.change(after, &commit.writes);
     }
     Ok(after.map(|head| head.tag))
+}
+
+/// Ends the work of an object that the commit deletes. Returns whether it is erased too, on request
+/// of this commit or of one whose deletion has waited for workflows.
+fn end_incarnation(
+    messages: &mut MessageTransaction<'_>,
+    commit: &Commit,
+) -> Result<bool, OdgmError> {
+    let requested = messaging::requested_erasure(messages, commit.class, &commit.object)?;
+    messaging::cancel_all(messages, commit.class, &commit.object)?;
+
+    let erasure = commit.erasure.as_ref().or(requested.as_ref());
+    if let Some(erasure) = erasure {
+        messaging::erase_dead_letters(messages, &erasure.class, &commit.object)?;
+    }
+    Ok(erasure.is_some())
 }
 
 /// Checks the fences of a commit. Returns its reply if one of them stops it.
@@ -169,7 +202,11 @@ fn has_cancelled_timers(
     Ok(true)
 }
 
-fn apply_messages(messages: &mut MessageTransaction<'_>, commit: &Commit) -> Result<(), OdgmError> {
+fn apply_messages(
+    messages: &mut MessageTransaction<'_>,
+    commit: &Commit,
+    incarnation: Option<u64>,
+) -> Result<(), OdgmError> {
     // A commit that begins a lock only checks that the timers exist. Its turn cancels them when it
     // ends.
     let begins_lock = matches!(commit.lock_change, Some(LockChange::Begin(_)));
@@ -192,6 +229,7 @@ fn apply_messages(messages: &mut MessageTransaction<'_>, commit: &Commit) -> Res
     messaging::send_all(
         messages,
         commit.class,
+        incarnation,
         &commit.sends,
         commit.settle.as_ref(),
     )?;

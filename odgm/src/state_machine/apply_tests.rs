@@ -354,7 +354,7 @@ proptest! {
             let mut old_values_bytes = usize::MAX;
             let mut state = EntryState::new(&before);
             let reply = check_commit(&state, &messages, commit, 1).unwrap().unwrap_or_else(|| {
-                let tag = apply_to(&mut state, &mut messages, commit, &mut old_values_bytes, position, &mut writes);
+                let tag = apply_to(&mut state, &mut messages, commit, &mut old_values_bytes, position, 0, &mut writes);
                 CommitReply::Committed(tag.unwrap())
             });
             writes.extend(state.into_object_writes());

@@ -119,8 +119,16 @@ impl<'s, 'a, S: CommittedState + RetainedOutcomes + ObjectLocks> BatchApplier<'s
             let state = &mut self.state;
             let earlier_writes = writes.len();
             let number = (self.index << INCARNATION_POSITION_BITS) + replies.len() as u64;
-            let tag = apply_to(state, messages, commit, old_values_bytes, number, writes)?;
-            store_outcome(commit, tag, self.now_ms, |write| {
+            let tag = apply_to(
+                state,
+                messages,
+                commit,
+                old_values_bytes,
+                number,
+                self.now_ms,
+                writes,
+            )?;
+            store_outcome(commit, number, tag, self.now_ms, |write| {
                 writes.push(StateWrite::Outcome(write));
             });
             replies.push(CommitReply::Committed(tag));

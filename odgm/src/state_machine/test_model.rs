@@ -159,12 +159,14 @@ impl StoredCalls {
                 outcome,
                 tag,
                 expires_ms,
+                number,
             } => {
                 let key = (class, object.to_owned(), invocation.to_owned());
                 let record = StoredOutcomeRecord {
                     expires_ms,
                     outcome: outcome.clone(),
                     tag,
+                    commit: number,
                 };
                 assert!(self.outcomes.insert(key, record).is_none());
             }

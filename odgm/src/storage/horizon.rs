@@ -7,7 +7,9 @@ use prost::Message as _;
 use rocksdb::CompactionDecision;
 
 use super::key_encoding::take_number;
-use super::key_layout::{EVENT, STATE_PREFIX_BYTES, STORED_OUTCOME, StateId, is_expiring};
+use super::key_layout::{
+    ERASURE_EVENT, EVENT, GROUP_END_EVENT, STATE_PREFIX_BYTES, STORED_OUTCOME, StateId, is_expiring,
+};
 use crate::records::NumberRecord;
 
 /// How far the records of a partition have expired. It never goes back within a replica generation.
@@ -30,6 +32,9 @@ impl Horizon {
                 }
                 Some((&EVENT, mut rest)) => {
                     take_number(&mut rest).is_some_and(|last| last <= self.trimmed_event)
+                }
+                Some((&(ERASURE_EVENT | GROUP_END_EVENT), _)) => {
+                    NumberRecord::decode(value).is_ok_and(|seq| seq.value <= self.trimmed_event)
                 }
                 _ => false,
             }

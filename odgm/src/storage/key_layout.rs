@@ -27,6 +27,8 @@
 //! | `owner, generation, class, object, 02, field generation, field` | a field of a large object |
 //! | `owner, generation, expiring, 05, class, object, invocation` | the stored outcome of a call |
 //! | `owner, generation, expiring, 0c, number` | the events of an entry, up to this number |
+//! | `owner, generation, expiring, 20, class, object` | the number of the event that has erased the object |
+//! | `owner, generation, expiring, 21, task group` | the number of the event that has ended the group |
 //!
 //! `owner` is a [`StateId`].
 //!
@@ -67,6 +69,8 @@ pub(super) const AUDIT_LOG: u8 = 0x18;
 pub(super) const GROUP_PARTITIONS: u8 = 0x19;
 pub(super) const INDEXES: u8 = 0x1a;
 pub(super) const INDEX_ROW: u8 = 0x1b;
+pub(super) const ERASURE_EVENT: u8 = 0x20;
+pub(super) const GROUP_END_EVENT: u8 = 0x21;
 
 pub(super) const OBJECT_HEAD: u8 = 0x01;
 pub(super) const OBJECT_FIELD: u8 = 0x02;
@@ -285,6 +289,18 @@ impl KeySpace {
     /// The key of the events of one log entry. `seq` is the sequence number of its last event.
     pub(crate) fn event(self, seq: u64) -> Vec<u8> {
         self.expiring_record(EVENT, seq)
+    }
+
+    /// The number of the event that has last erased an object.
+    pub(crate) fn erasure_event(self, class: ClassId, object: &str) -> Vec<u8> {
+        let mut key = self.expiring_record(ERASURE_EVENT, class.0);
+        key.extend_from_slice(object.as_bytes());
+        key
+    }
+
+    /// The number of the event that has ended a group of tasks.
+    pub(crate) fn group_end_event(self, group: u64) -> Vec<u8> {
+        self.expiring_record(GROUP_END_EVENT, group)
     }
 
     /// Bounds of the event log.

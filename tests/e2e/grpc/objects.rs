@@ -98,6 +98,7 @@ async fn objects(server: Server) {
         class_name,
         object,
         options: None,
+        erase: false,
     };
     let gone = objects
         .delete(delete.clone())

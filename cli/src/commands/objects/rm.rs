@@ -19,6 +19,10 @@ pub(crate) struct RmArgs {
     pub(crate) address: Address,
     /// Remove only this field of the object
     pub(crate) field: Option<FieldKey>,
+    /// Also make the object's events, task output, stored results and dead letters unreadable; the
+    /// object may be removed already
+    #[arg(long, conflicts_with_all = ["field", "purge"])]
+    pub(crate) erase: bool,
     /// Remove the objects of the class, too
     #[arg(long, conflicts_with = "field")]
     pub(crate) purge: bool,
@@ -47,6 +51,11 @@ pub(crate) async fn run(client: &Client, args: RmArgs) -> Result<()> {
             let usage = "--purge applies to a class, not to an object";
             return Err(Failure::usage(usage));
         }
+        (None, None) if args.erase => {
+            let usage = "--erase applies to an object: use CLASS/ID, or --purge for a class";
+            return Err(Failure::usage(usage));
+        }
+        (Some(_), None) if args.erase => format!("{address} and its history"),
         (None, None) if args.purge => format!("{address} and all its objects"),
         (None, None) => {
             format!("{address}; its objects are kept for the next deployment of the class")
@@ -58,6 +67,7 @@ pub(crate) async fn run(client: &Client, args: RmArgs) -> Result<()> {
         }
     };
     let request = client.delete(&path).switch("purge", args.purge);
+    let request = request.switch("erase", args.erase);
     let response = request.switch("force", args.force).send().await?;
     if address.object.is_some() && response.status == 202 {
         return client.show(&response, |DeferredDeletion { detail }| detail);

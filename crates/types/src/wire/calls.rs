@@ -240,6 +240,20 @@ pub struct WaitingCaller {
     /// It is a task, whose next attempt makes the call under the same id.
     #[prost(bool, tag = "5")]
     pub is_task: bool,
+    /// The object that has started the task, if it existed then.
+    #[prost(message, optional, tag = "6")]
+    pub task_owner: Option<TaskOwner>,
+}
+
+/// The incarnation of an object that a task belongs to.
+#[derive(Clone, PartialEq, Eq, Hash, prost::Message)]
+pub struct TaskOwner {
+    /// The id of the object.
+    #[prost(string, tag = "1")]
+    pub object: String,
+    /// See [`super::Tag::incarnation`].
+    #[prost(uint64, tag = "2")]
+    pub incarnation: u64,
 }
 
 /// A request header with a text value.

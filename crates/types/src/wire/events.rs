@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{Condition, Field, Tag, TaskRun};
+use super::{Condition, Field, GroupEnd, Tag, TaskRun};
 use crate::id::{ClassId, PartitionId};
 
 /// The event of one commit. Events of a partition are numbered from 1 without gaps, in the order of
@@ -40,6 +40,13 @@ pub struct Event {
     /// Set if `emitted` is the output of a task, and not of a turn.
     #[prost(message, optional, tag = "10")]
     pub task: Option<TaskRun>,
+    /// The id of the [`super::TaskGroup`] whose output or end this is.
+    #[prost(fixed64, optional, tag = "12")]
+    pub group: Option<u64>,
+    /// Set if the event only says that the last task of `group` has ended. It has no version then,
+    /// and only the readers of the group get it.
+    #[prost(message, optional, tag = "13")]
+    pub group_end: Option<GroupEnd>,
 }
 
 /// The values of the fields that a commit changed, read from one state of the object after the

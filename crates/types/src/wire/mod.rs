@@ -28,6 +28,7 @@ mod operations;
 mod pairing;
 mod queries;
 mod statistics;
+mod task_groups;
 mod trace;
 mod transactions;
 mod turn_effects;
@@ -42,7 +43,7 @@ pub use backup::{
 };
 pub use calls::{
     Admission, AwaitObject, CancelCall, CancelledCall, CancelledState, Header, Invoke, Invoked,
-    PayloadForm, TurnAge, WaitingCaller,
+    PayloadForm, TaskOwner, TurnAge, WaitingCaller,
 };
 pub use class_config::{ChangeConfig, ConfigRead, ReadConfig};
 pub use class_storage::{ClassStorage, Quota, StorageLimit};
@@ -90,6 +91,7 @@ pub use queries::{
 pub use statistics::{
     CallInterval, ClassStatistics, DurationCount, ErrorCount, MethodStatistics, ReadStatistics,
 };
+pub use task_groups::{FindOutput, FoundOutput, GroupEnd, GroupEndReason, TaskGroup};
 pub use trace::Trace;
 pub use transactions::{
     Branch, BranchPrepared, CallInTransaction, CalledInTransaction, DrainPartition, FinishBranch,

@@ -109,6 +109,20 @@ pub enum WriteMode {
     Delete = 2,
     /// They remain, and deleting a missing field fails with `not-found`.
     DeleteField = 3,
+    /// Like `Delete`, and the object's history becomes unreadable. The object need not exist.
+    Erase = 4,
+}
+
+impl WriteMode {
+    /// The mode that deletes an object, with or without its history.
+    pub const fn of_deletion(erases: bool) -> Self {
+        if erases { Self::Erase } else { Self::Delete }
+    }
+
+    /// Whether the write deletes the whole object.
+    pub const fn deletes_object(self) -> bool {
+        matches!(self, Self::Delete | Self::Erase)
+    }
 }
 
 /// A new value of a field.

@@ -24,6 +24,7 @@ use super::objects::{
 };
 use super::queries::{QueryCount, QueryObjects, QueryPage};
 use super::statistics::{ClassStatistics, ReadStatistics};
+use super::task_groups::{FindOutput, FoundOutput};
 use super::transactions::{TransactionRequest, TransactionResult};
 use super::verification::{BeginVerification, BegunVerifications};
 use super::work::{ChangeWork, ListWork, WorkChanged, WorkPage};
@@ -90,6 +91,9 @@ pub enum Op {
     /// Read events of a class's objects in one partition.
     #[prost(message, tag = "44")]
     ReadEvents(ReadEvents),
+    /// Find the task output of a call in the event log.
+    #[prost(message, tag = "45")]
+    FindOutput(FindOutput),
     /// Accept an asynchronous call.
     #[prost(message, tag = "50")]
     Submit(Submit),
@@ -281,6 +285,9 @@ pub enum Answer {
     /// Of [`Op::ReadEvents`].
     #[prost(message, tag = "44")]
     Events(EventPage),
+    /// Of [`Op::FindOutput`].
+    #[prost(message, tag = "45")]
+    FoundOutput(FoundOutput),
     /// Of [`Op::Submit`]: the call is durable.
     #[prost(message, tag = "50")]
     Submitted(Invocation),

@@ -14,8 +14,8 @@ use oprc_types::wire::{
     AwaitedWorkflow, Consistency, FieldWrite, Object, ObjectAddress, Precondition, Tag, WriteMode,
     WriteObject, Written,
 };
-use serde::Serialize;
-use utoipa::ToSchema;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
 
 use super::json::{ObjectDocument, WriteKind, WriteRequest, read_object};
 use crate::context::Context;
@@ -219,23 +219,33 @@ impl DeferredDeletion {
     }
 }
 
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct EraseParam {
+    /// Also make the object's events, task output, stored results and dead letters unreadable. The
+    /// object need not exist then.
+    #[param(default = false)]
+    erase: Option<bool>,
+}
+
 /// Delete an object
 ///
 /// If the object has workflows, they are cancelled, and it is deleted when they have ended. The
 /// request need not be repeated. Until then, changes by clients are refused with 409.
 #[utoipa::path(delete, path = "/api/v1/classes/{class}/objects/{id}", operation_id = "deleteObject",
-    params(WriteCondition, IdempotencyKey),
+    params(EraseParam, WriteCondition, IdempotencyKey),
     responses((status = 204, description = "The object was deleted.", headers(("Oprc-Invocation-Id"), ("Idempotency-Replayed"))),
         (status = 202, description = "The deletion waits for workflows.", body = DeferredDeletion,
             headers(("Oprc-Invocation-Id"), ("Idempotency-Replayed")))))]
 pub(crate) async fn delete(
     context: Context,
     Path((class, object)): ObjectPath,
+    Query(EraseParam { erase }): Query<EraseParam>,
     WriteCondition(precondition): WriteCondition,
     id: IdempotencyKey,
 ) -> Result<Response> {
     let write = ObjectWrite {
-        mode: WriteMode::Delete,
+        mode: WriteMode::of_deletion(erase.unwrap_or_default()),
         fields: Vec::new(),
         expires_at_ms: BTreeMap::new(),
         object_expires_at_ms: None,

@@ -11,7 +11,7 @@ use oprc_types::error::Problem;
 use oprc_types::id::{ClassId, ClassName, MethodName};
 use oprc_types::limits::{LIMIT_SETTINGS, NESTED_CALL_MS_MAX, WORKFLOW_CPU_FACTOR};
 use oprc_types::text::SharedText;
-use oprc_types::wire::{Header, PayloadForm, TurnAge, WaitingCaller};
+use oprc_types::wire::{Header, PayloadForm, TaskOwner, TurnAge, WaitingCaller};
 use tokio::time::Instant;
 
 use crate::configuration::ClassConfig;
@@ -70,6 +70,8 @@ pub struct CallContext {
     pub attempts: u64,
     /// The run finishes a durable turn.
     pub is_replay: bool,
+    /// For a task, the incarnation that it belongs to.
+    pub task_owner: Option<TaskOwner>,
     /// The callers that wait for this call, from the outermost to the direct one.
     pub chain: Vec<WaitingCaller>,
     /// The age of the outermost caller in `chain`. `None` if there is none.
@@ -134,6 +136,7 @@ impl CallContext {
             keyed: false,
             attempts: 0,
             is_replay: false,
+            task_owner: None,
             chain: Vec::new(),
             age: None,
             calling_class: None,

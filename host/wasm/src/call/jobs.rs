@@ -15,6 +15,8 @@ pub struct TaskContext {
     pub id: String,
     /// The object that has started it.
     pub owner: ObjectId,
+    /// The incarnation of that object. `None` if it does not exist yet.
+    pub incarnation: Option<u64>,
     pub run: TaskRun,
     /// When the task has begun, in milliseconds since the Unix epoch. `None` in its first run.
     pub retried_since_ms: Option<u64>,

@@ -84,6 +84,10 @@ pub trait ObjectAccess: Any + Send {
     fn clear(&mut self) -> Result<(), Problem> {
         Err(no_object())
     }
+    /// Deletes the object, and makes its history unreadable.
+    fn erase(&mut self) -> Result<(), Problem> {
+        Err(no_object())
+    }
     /// Sets the time after which a field is deleted, if the turn commits. `None` if the field is to
     /// remain.
     fn expire(&mut self, _key: FieldKey, _after_ms: Option<u64>) -> Result<(), Problem> {

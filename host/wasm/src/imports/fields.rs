@@ -117,6 +117,10 @@ impl Host for StoreData {
     fn clear(&mut self) -> Result<()> {
         Ok(self.bound_object("fields.clear")?.clear()?)
     }
+
+    fn erase(&mut self) -> Result<()> {
+        Ok(self.bound_object("fields.erase")?.erase()?)
+    }
 }
 
 /// Sets a field, if the value is within its limit.

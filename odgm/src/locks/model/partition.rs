@@ -211,6 +211,7 @@ fn stored(call: &Call, outcome: Outcome) -> CommitOutcome {
             ..Invoked::default()
         })),
         is_nested: call.is_nested(),
+        tasks: None,
     }
 }
 

@@ -1,13 +1,16 @@
 //! Messages that have used up their attempts, and released turns. They are stored until an operator
 //! retries or deletes them.
+//!
+//! An object can have any number of them, so its erasure only notes the last key. Readers get the
+//! earlier letters without their content, and these are never retried.
 
 use super::transaction::MessageTransaction;
 use super::{delivery_queues, invocation_index, replies};
 use crate::error::OdgmError;
 use crate::messaging::keys;
 use crate::records::{
-    ChangeDeadLetters, DeadLetterAction, DeadLetterKey, DeadLetterRecord, PendingInvocation,
-    ReadyKey, ReleasedCall, shortened_problem,
+    ChangeDeadLetters, DeadLetterAction, DeadLetterKey, DeadLetterRecord, Message, ObjectLetters,
+    PendingInvocation, ReadyKey, ReleasedCall, shortened_problem,
 };
 
 /// Stores a dead letter for a synchronous call.
@@ -23,17 +26,18 @@ pub(crate) fn add_released(
         effects: Some(released.effects.clone()),
         is_synchronous: true,
     };
-    add(messages, letter);
-    Ok(())
+    add(messages, letter)
 }
 
 /// Stores a dead letter.
-pub(super) fn add(messages: &mut MessageTransaction<'_>, mut letter: DeadLetterRecord) {
-    let ReadyKey { index, nth, .. } = messages.new_key(0);
-    let key = DeadLetterKey { index, nth };
+pub(super) fn add(
+    messages: &mut MessageTransaction<'_>,
+    mut letter: DeadLetterRecord,
+) -> Result<(), OdgmError> {
+    let key = new_key(messages);
     messages.put(keys::dead_letter(&letter.message.class, key), &letter);
     let message = std::mem::take(&mut letter.message);
-    messages.count_stored(&message, 1);
+    count(messages, &message, 1)?;
     let call = PendingInvocation {
         dead: Some(letter),
         letter: Some(key),
@@ -41,27 +45,66 @@ pub(super) fn add(messages: &mut MessageTransaction<'_>, mut letter: DeadLetterR
         ..PendingInvocation::default()
     };
     invocation_index::add(messages, &message, call);
+    Ok(())
 }
 
-/// Retries or deletes dead letters. Returns how many it has changed. Those of synchronous calls are
-/// not retried.
+/// Erases the letters that an object has now.
+pub(crate) fn erase(
+    messages: &mut MessageTransaction<'_>,
+    class: &str,
+    object: &str,
+) -> Result<(), OdgmError> {
+    let now = new_key(messages);
+    let key = keys::object_letters(class, object);
+    messages.update(Some(key), |letters: &mut ObjectLetters| {
+        letters.erased_before = now;
+    })
+}
+
+fn new_key(messages: &mut MessageTransaction<'_>) -> DeadLetterKey {
+    let ReadyKey { index, nth, .. } = messages.new_key(0);
+    DeadLetterKey { index, nth }
+}
+
+/// Counts a letter that is stored (1) or removed (-1), for its class and for its object.
+fn count(
+    messages: &mut MessageTransaction<'_>,
+    message: &Message,
+    change: i64,
+) -> Result<(), OdgmError> {
+    messages.count_stored(message, change);
+
+    let key = keys::object_letters(&message.class, message.subject());
+    let before: ObjectLetters = messages.get(&key)?.unwrap_or_default();
+    match before.count.saturating_add_signed(change) {
+        0 => messages.delete(key),
+        count => messages.put(key, &ObjectLetters { count, ..before }),
+    }
+    Ok(())
+}
+
+/// Retries or deletes dead letters. Returns how many it has changed. Those of synchronous calls and
+/// erased ones are not retried.
 pub(super) fn change(
     messages: &mut MessageTransaction<'_>,
     change: &ChangeDeadLetters,
 ) -> Result<u64, OdgmError> {
     let mut changed = 0;
-    for letter in &change.letters {
-        let key = keys::dead_letter(&change.class, *letter);
+    for &position in &change.letters {
+        let key = keys::dead_letter(&change.class, position);
         let Some(letter) = messages.get::<DeadLetterRecord>(&key)? else {
             continue;
         };
         let mut message = letter.message;
-        if letter.is_synchronous && change.action() == DeadLetterAction::Retry {
+        let of_object = keys::object_letters(&message.class, message.subject());
+        let of_object: ObjectLetters = messages.get(&of_object)?.unwrap_or_default();
+        let is_final = letter.is_synchronous || position < of_object.erased_before;
+        if is_final && change.action() == DeadLetterAction::Retry {
             continue;
         }
 
         messages.delete(key);
-        messages.count_stored(&message, -1);
+        count(messages, &message, -1)?;
         invocation_index::remove(messages, &message)?;
 
         if change.action() == DeadLetterAction::Retry {

@@ -18,7 +18,9 @@ use super::{delivery_queues, ended_workflows, replies, timers, workflows};
 use crate::error::OdgmError;
 use crate::messaging::keys;
 use crate::messaging::keys::KeyParts as _;
-use crate::records::{DELETION_TIMER, JournalEvent, Message, OutgoingMessage, TimerRecord};
+use crate::records::{
+    DELETION_TIMER, Erasure, JournalEvent, Message, OutgoingMessage, ReadyKey, TimerRecord,
+};
 
 /// Marks an object for deletion, and cancels its workflows. `mark` is an
 /// [`OutgoingMessage::deletion`].
@@ -28,6 +30,10 @@ pub(super) fn request(
     mark: &OutgoingMessage,
 ) -> Result<(), OdgmError> {
     let object = &mark.message.object;
+    // An erasure replaces a deletion, and never the reverse.
+    if mark.message.is_erasure() {
+        timers::cancel(messages, class, object, DELETION_TIMER)?;
+    }
     if !timers::has_timer(messages, class, object, DELETION_TIMER)? {
         let never = messages.new_key(NEVER_MS);
         timers::set(messages, class, never, mark.clone())?;
@@ -58,9 +64,7 @@ fn close(
         return Ok(());
     }
     let missing = || OdgmError::corrupt("a deletion", "its timer is missing");
-    let name = keys::timer_name(class, object, DELETION_TIMER);
-    let never = messages.get(&name)?.ok_or_else(missing)?;
-    let mark: TimerRecord = messages.get(&keys::TIMER.at(never))?.ok_or_else(missing)?;
+    let (never, mark) = read_mark(messages, class, object)?.ok_or_else(missing)?;
     let mut message = mark.outgoing.message.clone();
 
     timers::cancel_all(messages, class, object)?;
@@ -69,6 +73,29 @@ fn close(
 
     messages.assign_id(&mut message)?;
     delivery_queues::push(messages, &message)
+}
+
+fn read_mark(
+    messages: &MessageTransaction<'_>,
+    class: ClassId,
+    object: &str,
+) -> Result<Option<(ReadyKey, TimerRecord)>, OdgmError> {
+    let Some(never) = messages.get(&keys::timer_name(class, object, DELETION_TIMER))? else {
+        return Ok(None);
+    };
+    let mark = messages.get(&keys::TIMER.at(never))?;
+    Ok(mark.map(|mark| (never, mark)))
+}
+
+/// The erasure that the object is marked for, if any.
+pub(crate) fn requested_erasure(
+    messages: &MessageTransaction<'_>,
+    class: ClassId,
+    object: &str,
+) -> Result<Option<Erasure>, OdgmError> {
+    let mark = read_mark(messages, class, object)?.map(|(_, mark)| mark.outgoing.message);
+    let erasure = mark.filter(Message::is_erasure);
+    Ok(erasure.map(|mark| Erasure { class: mark.class }))
 }
 
 /// Whether the object is marked for deletion, and has no workflow left.

@@ -86,7 +86,8 @@ pub(super) fn forget(
     Ok(handled)
 }
 
-/// Deletes the ended workflows of an object. Those that are too much for one entry expire now.
+/// Deletes the ended workflows of an object. Those that are too much for one entry move to keys
+/// where no reader finds them, and expire now.
 pub(super) fn forget_of_object(
     messages: &mut MessageTransaction<'_>,
     class: ClassId,
@@ -106,12 +107,18 @@ pub(super) fn forget_of_object(
     let forgotten = forget(messages, &expiries)? as usize;
     let at_ms = messages.now_ms()?;
     for &expiry in &expiries[forgotten..] {
-        // The old key stays, because the record names it. It finds nothing when it is due.
-        if let Some(reference) = messages.get::<JobReference>(&keys::WORKFLOW_EXPIRY.at(expiry))? {
-            messages.put(
-                keys::WORKFLOW_EXPIRY.at(ReadyKey { at_ms, ..expiry }),
-                &reference,
-            );
+        let old_expiry = keys::WORKFLOW_EXPIRY.at(expiry);
+        if let Some(mut reference) = messages.get::<JobReference>(&old_expiry)?
+            && let Some(job) = messages.get::<JobRecord>(&reference.job)?
+        {
+            // The key keeps its length, and so the record counts the same for its class.
+            let hidden = keys::HIDDEN_WORKFLOW.raw(&reference.job[keys::ENDED_WORKFLOW.0.len()..]);
+            messages.put(hidden.clone(), &job);
+            messages.delete(std::mem::replace(&mut reference.job, hidden));
+
+            messages.delete(old_expiry);
+            let now = ReadyKey { at_ms, ..expiry };
+            messages.put(keys::WORKFLOW_EXPIRY.at(now), &reference);
         }
     }
     Ok(())

@@ -26,6 +26,7 @@ mod send;
 mod settlement;
 #[cfg(test)]
 mod simulation_tests;
+mod task_groups;
 #[cfg(test)]
 mod test_partition;
 #[cfg(test)]
@@ -40,8 +41,8 @@ mod workflows;
 
 pub(crate) use self::apply_command::apply_command;
 pub use self::backoff::NEVER_MS;
-pub(crate) use self::dead_letters::add_released;
-pub(crate) use self::deletion::cancel_all;
+pub(crate) use self::dead_letters::{add_released, erase as erase_dead_letters};
+pub(crate) use self::deletion::{cancel_all, requested_erasure};
 pub(crate) use self::delivery_queues::is_ready;
 pub(crate) use self::invocation_index::mark_cancelled;
 pub(crate) use self::schedules::purge as purge_schedules;

@@ -8,11 +8,11 @@ use oprc_types::id::ClassId;
 use oprc_types::wire::{JobKind, Outcome, OutcomeKind};
 
 use super::transaction::MessageTransaction;
-use super::{delivery_queues, job_index, outbox};
+use super::{delivery_queues, job_index, outbox, task_groups};
 use crate::error::OdgmError;
 use crate::messaging::keys;
 use crate::messaging::keys::KeyParts as _;
-use crate::records::{JobRecord, Message, MessageKind, step_task_key};
+use crate::records::{DELETED_INCARNATION, JobRecord, Message, MessageKind, step_task_key};
 
 /// Ends a message that has left its queue or the dead letters for good. `outcome` is `None` if it
 /// is deleted without a run.
@@ -22,14 +22,16 @@ pub(super) fn finish(
     outcome: Option<Outcome>,
 ) -> Result<(), OdgmError> {
     job_index::remove(messages, message)?;
+    task_groups::finish(messages, message, outcome.as_ref())?;
     if let (MessageKind::ResumedWorkflow, Some(workflow)) = (message.kind(), message.job()) {
         let prefix = step_task_key(workflow.name, "");
         for key in messages.keys(&task_key(workflow.class, workflow.object, &prefix))? {
-            cancel_record(messages, &key, false)?;
+            cancel_record(messages, &key, |task| task.reply_to = None)?;
         }
     }
 
-    let Some(to) = &message.reply_to else {
+    let has_sender = message.incarnation != Some(DELETED_INCARNATION);
+    let Some(to) = message.reply_to.as_ref().filter(|_| has_sender) else {
         return Ok(());
     };
 
@@ -48,6 +50,7 @@ pub(super) fn finish(
             .to_owned(),
         outcome: Some(outcome.unwrap_or_else(|| deleted(message))),
         step: to.step,
+        incarnation: message.incarnation,
         depth: message.depth,
         traceparent: message.traceparent.clone(),
         ..Message::default()
@@ -76,7 +79,7 @@ pub(super) fn cancel_task(
     object: &str,
     key: &str,
 ) -> Result<(), OdgmError> {
-    cancel_record(messages, &task_key(class, object, key), true)
+    cancel_record(messages, &task_key(class, object, key), |_| {})
 }
 
 /// Stops the tasks of a deleted object. They do not reply, which would create the object again.
@@ -91,7 +94,9 @@ pub(super) fn drop_tasks(
             .get(&key)?
             .is_some_and(|task: JobRecord| task.step.is_empty())
         {
-            cancel_record(messages, &key, false)?;
+            cancel_record(messages, &key, |task| {
+                task.incarnation = Some(DELETED_INCARNATION);
+            })?;
         }
     }
     Ok(())
@@ -101,10 +106,11 @@ fn task_key(class: ClassId, object: &str, name: &str) -> Vec<u8> {
     keys::jobs(class, JobKind::Task).text(object).raw(name)
 }
 
+/// Cancels the task whose record has this key. `change` is applied to its message before it ends.
 fn cancel_record(
     messages: &mut MessageTransaction<'_>,
     key: &[u8],
-    replies: bool,
+    change: impl FnOnce(&mut Message),
 ) -> Result<(), OdgmError> {
     let Some(key) = messages.get::<JobRecord>(key)?.and_then(|task| task.ready) else {
         return Ok(());
@@ -112,6 +118,6 @@ fn cancel_record(
     let ready = delivery_queues::take_ready(messages, key)?;
     let mut task = delivery_queues::first(messages, &ready)?;
     delivery_queues::pop(messages, &ready, &task)?;
-    task.reply_to.take_if(|_| !replies);
+    change(&mut task);
     finish(messages, &task, Some(Outcome::of(OutcomeKind::Cancelled)))
 }

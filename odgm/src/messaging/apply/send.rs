@@ -4,26 +4,32 @@ use oprc_types::id::ClassId;
 
 use super::handover::Handover;
 use super::transaction::MessageTransaction;
-use super::{deletion, job_index, outbox, replies, timers, workflows};
+use super::{deletion, job_index, outbox, replies, task_groups, timers, workflows};
 use crate::error::OdgmError;
 use crate::messaging::keys;
 use crate::messaging::keys::KeyParts as _;
-use crate::records::{JournalEvent, MessageKind, OutgoingMessage, ReadyKey, SettleMessage, Totals};
+use crate::records::{
+    DELETED_INCARNATION, JournalEvent, MessageKind, OutgoingMessage, ReadyKey, SettleMessage,
+    Totals,
+};
 
 /// Sends the messages of a commit, or stores them as timers. `class` is the number of the sender's
-/// class, and `settle` is what the commit does next.
+/// class, `incarnation` is that of the sender after the commit, and `settle` is what the commit
+/// does next.
 ///
 /// # Errors
 /// The kind of a message is unknown to this build, or a stored record cannot be read.
 pub(crate) fn send_all(
     messages: &mut MessageTransaction<'_>,
     class: ClassId,
+    incarnation: Option<u64>,
     sends: &[OutgoingMessage],
     settle: Option<&SettleMessage>,
 ) -> Result<(), OdgmError> {
+    task_groups::add(messages, sends)?;
     let mut handover = Handover::of(messages, settle)?;
     for outgoing in sends {
-        send_one(messages, class, outgoing, handover.as_mut())?;
+        send_one(messages, class, incarnation, outgoing, handover.as_mut())?;
     }
     Ok(())
 }
@@ -35,12 +41,13 @@ pub(crate) fn send(
     class: ClassId,
     outgoing: &OutgoingMessage,
 ) -> Result<(), OdgmError> {
-    send_one(messages, class, outgoing, None)
+    send_one(messages, class, None, outgoing, None)
 }
 
 fn send_one(
     messages: &mut MessageTransaction<'_>,
     class: ClassId,
+    incarnation: Option<u64>,
     outgoing: &OutgoingMessage,
     handover: Option<&mut Handover<'_>>,
 ) -> Result<(), OdgmError> {
@@ -67,15 +74,15 @@ fn send_one(
             // the cancellation queues up here first, and is forwarded behind it.
             let mut outgoing = outgoing.clone();
             outgoing.to_partition = messages.partition;
-            send_call(messages, class, &mut outgoing)
+            send_call(messages, class, incarnation, &mut outgoing)
         }
         MessageKind::Task => {
             replies::cancel_task(messages, class, &message.from_object, &message.key)?;
-            send_call(messages, class, &mut outgoing.clone())
+            send_call(messages, class, incarnation, &mut outgoing.clone())
         }
         MessageKind::Plain | MessageKind::Workflow | MessageKind::ResumedWorkflow => {
             let mut sent = outgoing.clone();
-            send_call(messages, class, &mut sent)?;
+            send_call(messages, class, incarnation, &mut sent)?;
             handover.map_or(Ok(()), |handover| handover.offer(messages, &sent.message))
         }
     }
@@ -85,14 +92,27 @@ fn send_one(
 fn send_call(
     messages: &mut MessageTransaction<'_>,
     class: ClassId,
+    incarnation: Option<u64>,
     outgoing: &mut OutgoingMessage,
 ) -> Result<(), OdgmError> {
     outgoing.message.sender_number = Some(class);
-    let message = &outgoing.message;
+    let message = &mut outgoing.message;
     let is_own_call = message.is_to_sender() && message.is_call();
     let comes_back = is_own_call || message.kind() == MessageKind::Task;
     if comes_back && deletion::is_closing(messages, class, &message.from_object)? {
-        return Ok(());
+        message.incarnation = Some(DELETED_INCARNATION);
+        return task_groups::finish(messages, message, None);
+    }
+    // A task of the turn that deletes its object still runs, because it may clean up elsewhere.
+    // Its key is left to the next incarnation.
+    if incarnation == Some(DELETED_INCARNATION) {
+        if is_own_call {
+            return Ok(());
+        }
+        message.key.clear();
+    }
+    if comes_back || message.reply_to.is_some() {
+        message.incarnation = incarnation;
     }
 
     let key = messages.assign_id(&mut outgoing.message)?;

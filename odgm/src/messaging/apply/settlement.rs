@@ -123,6 +123,7 @@ fn give_up(
 
     if message.kind() == MessageKind::Task {
         message.key.clear(); // another task may have it when the letter is retried
+        message.group = None;
     }
     let letter = DeadLetterRecord {
         message,
@@ -132,8 +133,7 @@ fn give_up(
         effects: settle.effects.clone(),
         is_synchronous: is_step,
     };
-    dead_letters::add(messages, letter);
-    Ok(())
+    dead_letters::add(messages, letter)
 }
 
 /// Makes a dead letter of a message whose durable turn ends with the purge of its class. Otherwise

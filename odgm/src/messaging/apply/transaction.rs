@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use oprc_types::id::{ClassId, PartitionId};
+use oprc_types::wire::Event;
 
 use crate::error::OdgmError;
 use crate::messaging::keys;
@@ -52,6 +53,8 @@ pub(crate) struct MessageTransaction<'s> {
     pub(super) wakeups: Wakeups,
     /// How the entry changes the counters of classes.
     pub(crate) usage: BTreeMap<ClassId, ClassUsage>,
+    /// The ends of task groups, which the caller moves to the event log.
+    pub(crate) events: Vec<Event>,
 }
 
 impl<'s> MessageTransaction<'s> {
@@ -74,6 +77,7 @@ impl<'s> MessageTransaction<'s> {
             changes: BTreeMap::new(),
             wakeups: Wakeups::default(),
             usage: BTreeMap::new(),
+            events: Vec::new(),
         }
     }
 

@@ -64,7 +64,7 @@ fn end(partition: &mut TestPartition, read_until: u64, signals: &[u64], sends: &
     };
     let last = turn(first(partition), progress);
     partition.entry(5, |messages| {
-        send_all(messages, CLASS, sends, Some(&last)).unwrap();
+        send_all(messages, CLASS, None, sends, Some(&last)).unwrap();
         settle(messages, &last).unwrap();
     });
 }

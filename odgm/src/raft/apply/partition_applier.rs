@@ -6,7 +6,7 @@ use rocksdb::WriteBatch;
 use tokio::sync::Notify;
 
 use crate::error::OdgmError;
-use crate::events::EventWriter;
+use crate::events::{EventWriter, StoredEvent};
 use crate::locks::ObjectLocks as _;
 use crate::messaging::{
     MessageTransaction, Messages, apply_command, purge_schedules, purge_timers, send_parked_timers,
@@ -96,6 +96,11 @@ impl PartitionApplier {
         let state = &self.state;
         let mut messages = begin_messages(state, at, command.now_ms);
         let reply = apply_command(&mut messages, command, at.leader_id.term)?;
+
+        let ends = messages.events.drain(..).map(StoredEvent::of_group_end);
+        let ends: Vec<_> = ends.collect();
+        self.events
+            .append(state, batch, messages.sequences_after, ends.iter());
         self.wakeups = Messages(state).put(batch, messages);
         Ok(reply)
     }

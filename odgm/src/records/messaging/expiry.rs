@@ -27,6 +27,8 @@ pub const DELETION_TIMER: &str = "\0deletion";
 const DELETION_SENDER: &str = "$deletion";
 /// What listings show in place of a method.
 const DELETION_METHOD: &str = "delete";
+/// The same for a deletion that erases the object.
+const ERASURE_METHOD: &str = "erase";
 
 /// The name of the timer that deletes the field with this key.
 pub fn field_timer(key: &str) -> String {
@@ -62,6 +64,13 @@ impl OutgoingMessage {
         timer
     }
 
+    /// Like [`Self::deletion`], and the deletion erases the object.
+    pub fn erasure(class: &str, object: &str, partition: PartitionId) -> Self {
+        let mut timer = Self::deletion(class, object, partition);
+        timer.message.method = ERASURE_METHOD.into();
+        timer
+    }
+
     /// The timer of a field, for an object in `partition`. It replaces an earlier one.
     pub fn field_expiry(
         class: &str,
@@ -88,6 +97,11 @@ impl Message {
     /// Whether the message deletes a receiver that has waited for its workflows.
     pub fn is_deletion(&self) -> bool {
         self.from_class == DELETION_SENDER
+    }
+
+    /// Whether it also erases that receiver.
+    pub(crate) fn is_erasure(&self) -> bool {
+        self.is_deletion() && self.method == ERASURE_METHOD
     }
 
     /// Whether the message deletes a receiver whose time is over.

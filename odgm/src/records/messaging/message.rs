@@ -16,6 +16,9 @@ const OVERHEAD_BYTES: usize = 64;
 /// Longer texts of a problem are cut before a dead letter stores them.
 const PROBLEM_TEXT_BYTES_MAX: usize = 4096;
 
+/// The [`Message::incarnation`] of what a turn sends that deletes its object. No object has it.
+pub(crate) const DELETED_INCARNATION: u64 = u64::MAX;
+
 /// A durable call of a method or function.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Message {
@@ -73,6 +76,13 @@ pub struct Message {
     /// for the run of a schedule.
     #[prost(message, optional, tag = "18")]
     pub sender_number: Option<ClassId>,
+    /// For a task, a request, its reply, and a call of the sender itself: the incarnation of the
+    /// object that the work comes back to. Absent if that object did not exist yet.
+    #[prost(uint64, optional, tag = "40")]
+    pub incarnation: Option<u64>,
+    /// The id of the [`oprc_types::wire::TaskGroup`] of a task.
+    #[prost(fixed64, optional, tag = "41")]
+    pub group: Option<u64>,
     /// What it asks for.
     #[prost(enumeration = "MessageKind", tag = "19")]
     pub kind: i32,
@@ -213,6 +223,19 @@ impl Message {
     /// Whether an object has sent it to itself.
     pub fn is_to_sender(&self) -> bool {
         self.class_number == self.sender_number && self.object == self.from_object
+    }
+
+    /// The incarnation that the receiver must have. The message is dropped otherwise. A workflow
+    /// that has begun needs no check, because a deletion waits for it.
+    pub fn receiver_incarnation(&self) -> Option<u64> {
+        let comes_back = self.outcome.is_some() || self.is_to_sender();
+        self.incarnation
+            .filter(|_| comes_back && self.kind() != MessageKind::ResumedWorkflow)
+    }
+
+    /// The object that the work belongs to: its receiver, or the owner of a task.
+    pub(crate) fn subject(&self) -> &str {
+        self.job().map_or(&self.object, |job| job.object)
     }
 
     /// Whether it has a delivery queue to itself, because it takes long.
@@ -451,6 +474,9 @@ pub struct SettleMessage {
     /// For [`SettleAction::Publish`].
     #[prost(message, optional, tag = "11")]
     pub task: Option<TaskRun>,
+    /// The [`Message::group`] of that task.
+    #[prost(fixed64, optional, tag = "12")]
+    pub group: Option<u64>,
 }
 
 impl SettleMessage {

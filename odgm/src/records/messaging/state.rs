@@ -6,9 +6,9 @@ use std::iter;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
-use oprc_types::error::Problem;
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassId;
-use oprc_types::wire::{Outcome, OutcomeKind, TurnEffects};
+use oprc_types::wire::{GroupEnd, Outcome, OutcomeKind, TurnEffects};
 
 use super::jobs::StepFailure;
 use super::message::{Message, OutgoingMessage, ReadyKey};
@@ -222,6 +222,17 @@ impl JobRecord {
     }
 }
 
+/// A group with unfinished tasks.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct GroupRecord {
+    /// Their number.
+    #[prost(uint32, tag = "1")]
+    pub(crate) unfinished: u32,
+    /// How the others have ended.
+    #[prost(message, required, tag = "2")]
+    pub(crate) end: GroupEnd,
+}
+
 /// The end of a workflow.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct JobEnd {
@@ -342,6 +353,36 @@ pub struct DeadLetterRecord {
     /// `message` describes a synchronous call or the attempt of a step. It is never delivered.
     #[prost(bool, tag = "6")]
     pub is_synchronous: bool,
+}
+
+impl DeadLetterRecord {
+    /// Removes the arguments, the sender or caller, the error and the effects, for a reader of an
+    /// erased object. What remains can only be purged.
+    pub(crate) fn redact(&mut self) {
+        let message = std::mem::take(&mut self.message);
+        self.message = Message {
+            object: message.subject().to_owned(),
+            class_number: message.bound_class(),
+            class: message.class,
+            method: message.method,
+            sent_ms: message.sent_ms,
+            ..Message::default()
+        };
+        let detail = "the call has failed, and its object was erased since";
+        self.problem = Problem::new(Code::Conflict, detail).public();
+        self.effects = None;
+        self.is_synchronous = true;
+    }
+}
+
+/// The dead letters of one object. This is stored while it has any.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(crate) struct ObjectLetters {
+    #[prost(uint64, tag = "1")]
+    pub(crate) count: u64,
+    /// Those with lower keys are erased.
+    #[prost(message, required, tag = "2")]
+    pub(crate) erased_before: DeadLetterKey,
 }
 
 /// Identifies a dead letter within its partition and class.

@@ -13,7 +13,8 @@
 //!
 //! The handlers are in [`rest`] (calls and objects), [`admin`], [`logs`], [`events`] and
 //! [`web_socket`]. [`grpc`], [`mcp`] and [`zenoh_api`] parse their requests into the same types and
-//! call the same functions. [`openapi`] completes the API documents.
+//! call the same functions. [`openapi`] completes the API documents. [`live`] repeats the calls
+//! that clients subscribe to.
 #![allow(
     rustdoc::private_intra_doc_links,
     reason = "this page is a map for readers of the code"
@@ -35,6 +36,7 @@ mod grpc;
 mod http;
 mod layers;
 mod limits;
+mod live;
 mod log_budget;
 mod logs;
 mod mcp;

@@ -15,6 +15,7 @@ use governor::clock::Clock;
 use governor::{DefaultDirectRateLimiter, Quota};
 use oprc_telemetry::metrics::Counter;
 use oprc_types::access::{JWT_CALLER_PREFIX, KEY_CALLER_PREFIX};
+use oprc_types::id::ClassName;
 use oprc_types::limits::KIB;
 use oprc_types::rate_limits::RateLimits;
 use parking_lot::Mutex;
@@ -33,6 +34,8 @@ const ADMIN_REQUESTS_MAX: usize = 256;
 const LIMITERS_MAX: usize = 10_000;
 /// Anyone may be able to get a JWT, so one subject can have only this fraction of the open streams.
 const SUBJECT_STREAMS_DIVISOR: usize = 10;
+/// Runs of the live methods of one class that begin together.
+const LIVE_RUNS_MAX: usize = 16;
 const VISITOR_LIMITS_HINT: &str = "retry after the time in Retry-After; requests without a token are limited by \
     the settings public-rate and public-concurrency, and to half of the limits of their class";
 
@@ -124,6 +127,7 @@ pub(crate) struct Limits {
     class_calls_max: u64,
     callers: Cache<String, Arc<Limiter>>,
     classes: Cache<String, Arc<Limiter>>,
+    live_runs: Cache<ClassName, Arc<Semaphore>>,
     subject_streams: Arc<SubjectStreams>,
 }
 
@@ -177,6 +181,7 @@ impl Limits {
             class_calls_max: config.concurrency_max as u64,
             callers: Cache::new(LIMITERS_MAX),
             classes: Cache::new(LIMITERS_MAX),
+            live_runs: Cache::new(LIMITERS_MAX),
             subject_streams: Arc::default(),
         }
     }
@@ -260,6 +265,14 @@ impl Limits {
         limiter
             .admit()
             .inspect_err(|_| self.calls.rejected.increment())
+    }
+
+    /// The queue in which the live methods of `class` wait to run. One commit can wake thousands,
+    /// which would otherwise take all slots from its other calls.
+    pub(crate) fn live_runs(&self, class: &ClassName) -> Arc<Semaphore> {
+        let create = || Ok::<_, std::convert::Infallible>(Arc::new(Semaphore::new(LIVE_RUNS_MAX)));
+        let Ok(queue) = self.live_runs.get_or_insert_with(class, create);
+        queue
     }
 
     fn limiter_of(&self, caller: &Caller) -> Option<Arc<Limiter>> {

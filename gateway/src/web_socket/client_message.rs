@@ -27,6 +27,8 @@ pub(super) enum ClientRequest {
     Subscribe(SubscribeRequest),
     Unsubscribe,
     Call(CallRequest),
+    /// A subscription to a read-only method.
+    Live(ParsedCall),
     Describe(DescribeRequest),
     Output(OutputRequest),
     Wait(AsyncInvocationId),
@@ -74,6 +76,8 @@ pub(super) struct CallRequest {
 struct MessageDocument<'a> {
     id: String,
     subscribe: Option<SubscribeDocument>,
+    #[serde(borrow)]
+    live: Option<InvokeDocument<'a>>,
     #[serde(default)]
     unsubscribe: bool,
     #[serde(borrow)]
@@ -166,6 +170,7 @@ impl ClientRequest {
         };
         let requests: &mut [Option<Result<Self>>] = &mut [
             document.call.map(call),
+            document.live.map(|it| ParsedCall::new(&it).map(Self::Live)),
             document
                 .subscribe
                 .map(|it| SubscribeRequest::parse(it).map(Self::Subscribe)),

@@ -16,6 +16,7 @@ mod describe;
 #[cfg(test)]
 mod fuzz_tests;
 pub(crate) mod handshake;
+mod live_method;
 mod object_connection;
 mod object_events;
 mod object_session;

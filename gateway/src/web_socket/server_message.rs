@@ -99,7 +99,7 @@ pub(super) fn error(id: Option<&str>, error: &ApiError) -> String {
 }
 
 /// The documents have only strings, numbers and JSON texts, so this cannot fail.
-fn to_text(message: &impl Serialize) -> String {
+pub(super) fn to_text(message: &impl Serialize) -> String {
     serde_json::to_string(message).unwrap_or_default()
 }
 

@@ -11,6 +11,7 @@ use tokio::task::JoinSet;
 use super::client_message::{ClientMessage, ClientRequest};
 use super::client_socket::{ClientSocket, Ending};
 use super::describe::describe;
+use super::live_method;
 use super::requests::Client;
 use super::streams::Streams;
 use super::{output, server_message, workflows};
@@ -105,6 +106,10 @@ impl Session {
             ClientRequest::Subscribe(request) => {
                 self.streams
                     .open(&id, client.subscribe(hubs, id.clone(), request))?;
+            }
+            ClientRequest::Live(call) => {
+                self.streams
+                    .open(&id, live_method::subscribe(client, hubs, id.clone(), call))?;
             }
             ClientRequest::Unsubscribe if self.streams.close(&id) => {
                 return Ok(Some(server_message::unsubscribed(&id)));

@@ -3,6 +3,7 @@
 
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ObjectId;
+use oprc_types::read_set::Dependency;
 use oprc_types::wire::{Consistency, Invoke, Invoked};
 
 use super::idle_upgrades::upgrade_object;
@@ -36,24 +37,31 @@ pub(crate) async fn run_read_only(
         Box::pin(upgrade_if_writable(turns, snapshot, call)).await?;
         (snapshot, permission) = Box::pin(read_snapshot(turns, class, object, call)).await?;
     }
-    let version = Some(snapshot.base().version);
+    let tag = snapshot.base();
 
     let guests = &turns.guests;
-    let run = MethodAccess::new(guests.objects.clone(), snapshot, RunMode::Plain, true);
+    let mut run = MethodAccess::new(guests.objects.clone(), snapshot, RunMode::Plain, true);
+    let live = run.external.record_if_live(call.invoke);
     // also for a message: nested calls only read, so they need no ids that differ between attempts
     let source = TurnSource::Caller;
     let context = call_context(class, &MethodCall { source, ..*call });
     let (result, run) = guests.attempt(class, call, context, run, |_| false).await;
-    if run.has_initialized && result.is_ok() && !only_authorizes {
+    let mut outcome = if run.has_initialized && result.is_ok() && !only_authorizes {
         drop(run);
-        return Box::pin(run_as_turn(turns, class, object, call)).await;
-    }
+        Box::pin(run_as_turn(turns, class, object, call)).await
+    } else {
+        result.map(|output| Invoked {
+            version: Some(tag.version),
+            stale_ms: permission.stale_ms,
+            ..reply(class, output)
+        })
+    };
 
-    Ok(Invoked {
-        version,
-        stale_ms: permission.stale_ms,
-        ..reply(class, result?)
-    })
+    if let Some(live) = live {
+        live.add(Dependency::on_object(&class.name, object.as_str()));
+        live.report(tag, &mut outcome);
+    }
+    outcome
 }
 
 /// The committed state of the object, with the consistency that the call asks for.

@@ -13,6 +13,8 @@ use oprc_telemetry::failpoint::failpoint;
 use oprc_types::catalog::MethodKind;
 use oprc_types::clock::now_ms;
 use oprc_types::error::Problem;
+use oprc_types::read_set::Dependency;
+use oprc_types::wire::Invoke;
 use oprc_wasm::journal::EffectList;
 use oprc_wasm::{
     CallContext, CallOutcome, Callee, EffectPermission, InstanceReuse, KeyBasis, OutgoingContext,
@@ -23,6 +25,7 @@ use tokio::time::Instant;
 use super::atomic_calls;
 use super::durable_calls::{DurableCall, state_of};
 use super::function_calls::{FunctionCalls, check_outcome_is_kept};
+use super::live_reads::LiveReads;
 use super::nested_calls::{CallPlan, CallingRun, arguments_digest, send};
 use crate::atomic::transaction_scope::TransactionScope;
 use crate::durable::state_machine::{DurableTurn, LazyTurn, TurnState};
@@ -97,6 +100,8 @@ pub(crate) struct ExternalAccess {
     pub(super) authorization: AuthorizationState,
     /// When the task has begun, if the run is not its first attempt.
     pub(super) retried_since_ms: Option<u64>,
+    /// Set if the run is one of a live method.
+    pub(super) live: Option<LiveReads>,
     calls: u64,
     function_calls: FunctionCalls,
     /// Computed once, because the arguments can be large.
@@ -115,12 +120,20 @@ impl ExternalAccess {
             reads_only,
             authorization: AuthorizationState::NotAsked,
             retried_since_ms: None,
+            live: None,
             calls: 0,
             function_calls: FunctionCalls::default(),
             arguments_digest: OnceLock::new(),
             requests: OnceLock::new(),
             list: OnceLock::new(),
         }
+    }
+
+    /// If the call is live, restricts the run to reads, and returns their record.
+    pub(crate) fn record_if_live(&mut self, invoke: &Invoke) -> Option<LiveReads> {
+        self.reads_only |= invoke.is_live;
+        self.live = invoke.is_live.then(LiveReads::default);
+        self.live.clone()
     }
 
     /// The effects so far. A transaction has none before its commit.
@@ -168,12 +181,20 @@ impl ExternalAccess {
             number: if is_function { 0 } else { self.calls },
         };
         self.calls += 1;
+        // Also a call that is rejected, or fails before it reads, may succeed after a change.
+        if let Some((live, object)) = self.live.as_ref().zip(callee.object.as_ref()) {
+            live.add(Dependency::on_object(&callee.class, object.as_str()));
+        }
 
         let durable = self
             .turn(call, own)
             .map(|turn| DurableCall::new(&client, turn, &from, &callee, until));
         let mut plan = from.plan(callee, &client.catalog());
         plan = client.check_not_purged(call.class_id).and(plan);
+        if let Ok(CallPlan::Send(outgoing)) = &mut plan {
+            outgoing.invoke.is_live = self.live.is_some();
+            outgoing.live.clone_from(&self.live);
+        }
         if let Ok(CallPlan::Send(outgoing)) = &mut plan
             && from.is_outside_turns()
         {
@@ -230,6 +251,7 @@ impl ExternalAccess {
     ) -> OutgoingContext {
         let permission = match self.mode {
             _ if call.kind == MethodKind::Workflow => EffectPermission::Workflow,
+            _ if self.live.is_some() => EffectPermission::LiveMethod,
             _ if self.reads_only => EffectPermission::ReadOnlyMethod,
             RunMode::Atomic(_) => EffectPermission::AtomicMethod,
             RunMode::Plain | RunMode::Durable(_) => EffectPermission::All,

@@ -9,6 +9,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ClassName, ObjectId};
+use oprc_types::read_set::Dependency;
 use oprc_types::wire::{
     Consistency, EffectState, FieldPage, ListFields, TurnEffects, WriteMode, WriteObject,
 };
@@ -29,7 +30,7 @@ use crate::problems::ExternalEffects;
 
 /// The grid as a function sees it.
 pub(crate) struct FunctionAccess {
-    external: ExternalAccess,
+    pub(super) external: ExternalAccess,
     /// Set if the function runs as a task.
     task: Option<Box<TaskContext>>,
     /// The manifest lists the function in `readonly`.
@@ -114,6 +115,10 @@ impl ObjectAccess for FunctionAccess {
         range: KeyRange,
         until: Instant,
     ) -> BoxFuture<'static, Result<Option<FieldPage>, Problem>> {
+        if let Some(live) = &self.external.live {
+            live.add(Dependency::on_object(&call.class, object.as_str()));
+        }
+
         let client = self.external.client.clone();
         let class = call.class.clone();
         let class_id = call.class_id;

@@ -6,7 +6,7 @@ use oprc_types::dependencies::Dependencies;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, MethodName};
 use oprc_types::read_set::{Dependency, ReadSet};
-use oprc_types::wire::{Invoke, Invoked, Tag};
+use oprc_types::wire::{Invoked, Tag};
 use oprc_wasm::ObjectRead;
 use oprc_wasm::journal::Answer;
 use parking_lot::Mutex;
@@ -16,11 +16,6 @@ use parking_lot::Mutex;
 pub(crate) struct LiveReads(Arc<Mutex<Dependencies>>);
 
 impl LiveReads {
-    /// `None` unless the call is live.
-    pub(crate) fn of(invoke: &Invoke) -> Option<Self> {
-        invoke.is_live.then(Self::default)
-    }
-
     pub(crate) fn add(&self, dependency: Dependency) {
         self.0.lock().extend([dependency]);
     }
@@ -63,5 +58,6 @@ impl LiveReads {
 pub(crate) fn cannot_be_live(method: &MethodName) -> Problem {
     let detail = format!("{method} may write, so a client cannot subscribe to it");
     Problem::not_run(Code::Invalid, detail)
+        .public()
         .hint("mark it with @readonly, or list it in `readonly` in the manifest")
 }

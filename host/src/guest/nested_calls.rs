@@ -20,6 +20,7 @@ use oprc_types::wire::{Invoke, Invoked, PayloadForm, WaitingCaller};
 use oprc_wasm::{CallContext, CallOutcome, Callee, call_deadline};
 use tokio::time::{Instant, sleep};
 
+use super::live_reads::LiveReads;
 use super::standing_effects::NESTED_ID_PREFIX;
 use crate::components::class_registry::find_class;
 use crate::grid::object_client::{ObjectClient, receive_until};
@@ -64,6 +65,8 @@ pub(super) struct OutgoingCall {
     /// call's own deadline, a timeout ends the run. The guest must not see it, because the caller
     /// could then choose which call fails.
     pub(super) caller_limit: Instant,
+    /// Gets the reads of the callee, if a live method waits for it.
+    pub(super) live: Option<LiveReads>,
 }
 
 impl OutgoingCall {
@@ -212,6 +215,7 @@ impl CallingRun<'_> {
             callee,
             invoke,
             caller_limit: call_deadline(self.call.deadline),
+            live: None,
         }
     }
 
@@ -274,8 +278,14 @@ pub(super) async fn send(
     let reads_only = outgoing.reads_only();
     let is_shortened = outgoing.caller_limit < until;
     let until = until.min(outgoing.caller_limit);
+    let live = outgoing.live.clone();
     let call = async move { send_until_accepted(&client, outgoing, until).await };
-    match receive_until(call, until).await {
+    let mut outcome = receive_until(call, until).await;
+    if let Some(live) = live {
+        live.add_call(&mut outcome);
+    }
+
+    match outcome {
         Ok(Invoked { payload, .. }) => Ok(CallOutcome::Returned(payload.unwrap_or_default())),
         // It changes nothing, so this is certain without a cancellation.
         Err(problem) if reads_only && problem.kind() == Code::Deadline => {

@@ -13,7 +13,7 @@ use oprc_telemetry::trace::{Span, SpanKind, TRACEPARENT, TRACESTATE};
 use oprc_types::catalog::{Class, MethodKind};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
-use oprc_types::wire::{Header, Invoke, Invoked, TaskOwner};
+use oprc_types::wire::{Header, Invoke, Invoked, Tag, TaskOwner};
 use oprc_wasm::logs::{GuestLogContext, GuestLogs};
 use oprc_wasm::{
     CallContext, CallOutput, HttpRequest, ObjectAccess, ScheduledCall, TaskContext, is_slow_request,
@@ -244,7 +244,8 @@ pub(crate) async fn run_function(
     }
     call.check_allowed(&guests.objects.catalog(), &class.name, None)?;
 
-    let access = FunctionAccess::new(guests.objects.clone(), class.is_readonly(call.method));
+    let mut access = FunctionAccess::new(guests.objects.clone(), class.is_readonly(call.method));
+    let live = access.external.record_if_live(call.invoke);
     let mut context = call_context(class, call);
     let is_trusted_message = matches!(call.source, TurnSource::Message { .. })
         && is_trusted_sender(&guests.objects, class, &call.invoke.sending_class);
@@ -259,6 +260,12 @@ pub(crate) async fn run_function(
     let (result, access) = guests
         .attempt(class, call, context, access, has_effects)
         .await;
+
+    if let Some(live) = live {
+        let mut outcome = result.map(|output| reply(class, output));
+        live.report(Tag::default(), &mut outcome);
+        return outcome;
+    }
 
     let effects = access.effects();
     let output = checked(call.invoke, effects, result).map_err(|problem| {

@@ -9,6 +9,7 @@ use oprc_types::wire::{Consistency, Invoke, Invoked};
 use tokio::time::Instant;
 
 use crate::executor::{TurnExecutor, run_read_only};
+use crate::guest::live_reads::cannot_be_live;
 use crate::guest::runner::run_function;
 use crate::metrics::CallSource;
 use crate::turn::object_location::check_class;
@@ -99,6 +100,9 @@ async fn run(
         .resolve(name, CallTarget::new(object, &invoke.invocation))
         .await?;
     check_class(invoke.class_id, class.class.id)?;
+    if invoke.is_live && !invoke.only_authorize && !class.is_readonly(method) {
+        return Err(cannot_be_live(method));
+    }
     let Some(object) = object else {
         if invoke.only_authorize {
             return Ok(Invoked::default()); // a function has no object that could refuse it

@@ -189,15 +189,6 @@ impl InvocationRequest<'_> {
         }
     }
 
-    /// The message that asks only the object's `authorize` about `method`, which can be
-    /// [`oprc_types::access::CONNECT_METHOD`].
-    pub(crate) fn authorization(&self, method: &MethodName, revision: u64) -> Invoke {
-        Invoke {
-            only_authorize: true,
-            ..self.invoke(method, Some(true), Consistency::Lease, revision)
-        }
-    }
-
     /// Runs the call and returns its result. `consistency` is `None` for the gateway's default.
     ///
     /// # Errors
@@ -235,6 +226,46 @@ impl InvocationRequest<'_> {
         consistency: Option<Consistency>,
         socket_class: Option<ClassId>,
     ) -> Result<Invoked> {
+        let complete = |invoke: &mut Invoke| {
+            if let Some(class_id) = socket_class {
+                invoke.class_id = class_id;
+                invoke.is_from_outside = false;
+            }
+        };
+        self.send(method, consistency, complete).await
+    }
+
+    /// As [`Self::run`], for a live method of the class with this number. With `only_authorize`,
+    /// the method can be [`oprc_types::access::CONNECT_METHOD`].
+    pub(crate) async fn run_live(
+        &self,
+        class_id: ClassId,
+        only_authorize: bool,
+    ) -> Result<Invoked> {
+        let method = if only_authorize {
+            self.address.method.clone()
+        } else {
+            self.address.resolve(self.context).await?
+        };
+        // A stale replica may lack a commit whose event has passed.
+        let is_stale = self.context.state.consistency(None) == Consistency::Stale;
+        let complete = |invoke: &mut Invoke| {
+            invoke.is_live = true;
+            invoke.readonly = Some(true);
+            invoke.class_id = class_id;
+            invoke.only_authorize = only_authorize;
+        };
+        self.send(&method, is_stale.then_some(Consistency::Lease), complete)
+            .await
+    }
+
+    /// Sends the call, which `complete` can change, and counts it in the metrics.
+    async fn send(
+        &self,
+        method: &MethodName,
+        consistency: Option<Consistency>,
+        complete: impl Fn(&mut Invoke),
+    ) -> Result<Invoked> {
         let state = &self.context.state;
         let consistency = self.address.consistency(self.context, consistency);
         let MethodAddress { class, object, .. } = self.address;
@@ -255,10 +286,7 @@ impl InvocationRequest<'_> {
             };
             let revision = known.map_or(0, |class| class.revision);
             let mut invoke = self.invoke(method, Some(readonly), consistency, revision);
-            if let Some(class_id) = socket_class {
-                invoke.class_id = class_id;
-                invoke.is_from_outside = false;
-            }
+            complete(&mut invoke);
             let op = invoke.into_op();
             ClusterRequest { op, idempotency }
         };

@@ -282,6 +282,8 @@ pub enum EffectPermission {
     All,
     /// A read-only method may not.
     ReadOnlyMethod,
+    /// A live method sends no requests, because nothing tells when their responses change.
+    LiveMethod,
     /// What an atomic method calls is part of its transaction. It may have no other effects.
     AtomicMethod,
     /// A workflow sends no requests at all, because each of its turns would repeat them.
@@ -319,6 +321,7 @@ pub struct OutgoingContext {
 
 /// Up to `limit` fields or objects, whose keys or ids begin with `prefix` and are greater than
 /// `after`.
+#[derive(Clone)]
 pub struct KeyRange {
     pub prefix: String,
     pub after: String,
@@ -342,6 +345,7 @@ pub enum CallOutcome {
 }
 
 /// A committed read of the objects of a class.
+#[derive(Clone)]
 pub enum ObjectRead {
     /// One field of an object. The answer is [`Answer::Field`].
     Field(ObjectId, FieldKey),

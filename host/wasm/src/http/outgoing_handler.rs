@@ -271,6 +271,13 @@ impl OutgoingRequests {
                     .get_or_init(|| Problem::new(Code::Invalid, detail).hint("send it in a task"));
                 return Err(Error::HttpRequestDenied);
             }
+            EffectPermission::LiveMethod => {
+                let detail = "a live method sent an HTTP request, whose response cannot be watched";
+                let hint = "let a task store the response, or call the method without subscribing";
+                self.misuse
+                    .get_or_init(|| Problem::new(Code::Invalid, detail).hint(hint));
+                return Err(Error::HttpRequestDenied);
+            }
             _ if method.is_safe() => return Ok(()),
             EffectPermission::All => return Ok(()),
             EffectPermission::ReadOnlyMethod => "readonly",

@@ -1,0 +1,235 @@
+//! Keeps asking an object's `authorize` whether a connection may stay open.
+//!
+//! A refusal arrives some time after the commit that causes it. So the messages of a commit wait
+//! until a run that has seen this commit agrees.
+
+use std::future::pending;
+use std::sync::Arc;
+
+use oprc_types::access::CONNECT_METHOD;
+use oprc_types::error::Code;
+use oprc_types::id::{ClassName, MethodName, ObjectId};
+use oprc_types::wire::{Admission, Event, ObjectAction, Tag};
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::runs::{LiveCall, Outcome, Runs};
+use crate::context::Context;
+use crate::error::{ApiError, Result};
+use crate::events::Hubs;
+
+/// The right of one caller to be connected to one object. Empty if the caller needs none.
+pub(crate) struct AccessWatch(Option<Checks>);
+
+struct Checks {
+    state: watch::Receiver<State>,
+    /// Makes the next run due.
+    demand: Arc<Notify>,
+    /// A task, because a run must end also while the client does not read.
+    _task: AbortOnDropHandle<()>,
+}
+
+struct State {
+    last: Agreement,
+    end: Option<End>,
+}
+
+/// Why there are no further runs.
+enum End {
+    Refused(ApiError),
+    Deleted,
+}
+
+/// A run in which `authorize` has agreed.
+#[derive(Clone, Copy)]
+struct Agreement {
+    begun: Instant,
+    seen: Tag,
+    basis: Basis,
+}
+
+/// What an answer depends on.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Basis {
+    /// The class has no `authorize`.
+    Nothing,
+    OwnObject,
+    /// Their events are in no order with those of the object.
+    OtherObjects,
+}
+
+impl Agreement {
+    /// Whether it holds for the commit of `event`, which has happened before `arrived`.
+    fn holds_for(&self, event: &Event, arrived: Instant) -> bool {
+        if self.basis == Basis::Nothing || self.begun > arrived {
+            return true;
+        }
+        let is_own = self.basis == Basis::OwnObject;
+        match event.action() {
+            // No run sees the object after this, so its last state decides.
+            ObjectAction::Delete => is_own && event.tag.version == self.seen.version + 1,
+            ObjectAction::None if !is_own => event.tag < self.seen,
+            _ => event.tag <= self.seen,
+        }
+    }
+}
+
+impl AccessWatch {
+    /// Asks for the first time.
+    ///
+    /// # Errors
+    /// `denied`, and why the object cannot answer.
+    pub(crate) async fn open(
+        context: &Context,
+        hubs: &Arc<Hubs>,
+        class: &ClassName,
+        object: &ObjectId,
+    ) -> Result<Self> {
+        if context.caller.admission(class) == Admission::Trusted {
+            return Ok(Self(None));
+        }
+
+        let call = LiveCall {
+            class: class.clone(),
+            object: Some(object.clone()),
+            method: MethodName::parse(CONNECT_METHOD)?,
+            payload: None,
+            headers: Vec::new(),
+        };
+        let mut runs = Runs::new(context, hubs.clone(), call).await?;
+        let last = ask(&mut runs).await.map_err(|end| end.error())?;
+
+        let (sender, state) = watch::channel(State { last, end: None });
+        let demand = Arc::new(Notify::new());
+        let task = tokio::spawn(keep_asking(runs, demand.clone(), sender));
+        Ok(Self(Some(Checks {
+            state,
+            demand,
+            _task: AbortOnDropHandle::new(task),
+        })))
+    }
+
+    /// Waits until the caller may get the messages in `event`.
+    ///
+    /// # Errors
+    /// `denied`; `not-found` if the object is deleted; and why it cannot answer.
+    pub(crate) async fn confirm(&mut self, event: &Event) -> Result<()> {
+        let Some(checks) = &mut self.0 else {
+            return Ok(());
+        };
+        let arrived = Instant::now();
+        loop {
+            {
+                let state = checks.state.borrow_and_update();
+                if state.last.holds_for(event, arrived) {
+                    return Ok(());
+                }
+                if let Some(end) = &state.end {
+                    return Err(end.error());
+                }
+                // A change of the object causes a run by itself.
+                if event.action() == ObjectAction::None {
+                    checks.demand.notify_one();
+                }
+            }
+            let panicked = |_| ApiError::new(Code::Internal, "the check of the access has failed");
+            checks.state.changed().await.map_err(panicked)?;
+        }
+    }
+
+    /// Waits for a refusal. A deletion is none, because its event ends the connection. Cancel safe.
+    pub(crate) async fn refused(&mut self) -> ApiError {
+        let Some(checks) = &mut self.0 else {
+            return pending().await;
+        };
+        let is_refused = |state: &State| matches!(state.end, Some(End::Refused(_)));
+        let error = (checks.state.wait_for(is_refused).await.ok())
+            .and_then(|state| state.end.as_ref().map(End::error));
+        match error {
+            Some(error) => error,
+            None => pending().await,
+        }
+    }
+}
+
+impl End {
+    fn error(&self) -> ApiError {
+        match self {
+            Self::Refused(error) => error.clone(),
+            Self::Deleted => ApiError::new(Code::NotFound, "the object is deleted"),
+        }
+    }
+}
+
+async fn keep_asking(mut runs: Runs, demand: Arc<Notify>, sender: watch::Sender<State>) {
+    loop {
+        tokio::select! {
+            () = runs.due() => {}
+            () = demand.notified() => {}
+        }
+        match ask(&mut runs).await {
+            Ok(agreement) => sender.send_modify(|state| state.last = agreement),
+            Err(end) => return sender.send_modify(|state| state.end = Some(end)),
+        }
+    }
+}
+
+async fn ask(runs: &mut Runs) -> Result<Agreement, End> {
+    let begun = Instant::now();
+    match runs.run().await {
+        Outcome::Returned(_) => Ok(Agreement {
+            begun,
+            seen: runs.seen,
+            basis: match runs.dependencies.as_set().len() {
+                0 => Basis::Nothing,
+                _ if runs.reads_only_its_object() => Basis::OwnObject,
+                _ => Basis::OtherObjects,
+            },
+        }),
+        Outcome::Failed(error) | Outcome::Refused(error) => Err(End::Refused(error)),
+        Outcome::Deleted => Err(End::Deleted),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn agreement_holds_only_for_commits_that_it_has_seen() {
+        let tag = |version| Tag {
+            incarnation: 1,
+            version,
+        };
+        for (basis, action, version, expected) in [
+            (Basis::Nothing, ObjectAction::Update, 6, true),
+            (Basis::OwnObject, ObjectAction::Update, 5, true),
+            (Basis::OwnObject, ObjectAction::Update, 6, false),
+            (Basis::OwnObject, ObjectAction::None, 5, true),
+            (Basis::OwnObject, ObjectAction::Delete, 6, true),
+            (Basis::OwnObject, ObjectAction::Delete, 7, false),
+            (Basis::OtherObjects, ObjectAction::Update, 5, true),
+            (Basis::OtherObjects, ObjectAction::None, 4, true),
+            (Basis::OtherObjects, ObjectAction::None, 5, false),
+            (Basis::OtherObjects, ObjectAction::Delete, 6, false),
+        ] {
+            let begun = Instant::now();
+            let agreement = Agreement {
+                begun,
+                seen: tag(5),
+                basis,
+            };
+            let event = Event {
+                tag: tag(version),
+                action: action as i32,
+                ..Event::default()
+            };
+            assert_eq!(
+                agreement.holds_for(&event, begun),
+                expected,
+                "{action:?} {version}"
+            );
+        }
+    }
+}

@@ -6,8 +6,9 @@ use std::process::Command;
 use oprc_tests::{Class, Cli, Plan, eventually, guests, require, run, tool_dir, write_secret};
 use serde_json::json;
 
-const MANIFEST: &str =
-    "readonly = ['balance']\nmcp = { object = 'caller', tools = ['balance', 'withdraw'] }";
+const MANIFEST: &str = "readonly = ['balance']
+allow.methods = ['balance', 'withdraw']
+mcp = { object = 'caller', tools = ['balance', 'withdraw'] }";
 
 /// The scripts. Their arguments are a token and the URLs of the class at both gateways.
 fn clients() -> [(&'static str, Command); 2] {

@@ -32,6 +32,7 @@ fn catalog() -> CatalogView {
         ..Class::default()
     };
     class.settings.readonly = vec!["value".into()];
+    class.settings.public_methods = vec!["value".into(), "m".into()];
     class.settings.limits.payload_kib = 1;
     CatalogView {
         classes: [class].into(),

@@ -19,7 +19,7 @@ use oprc_types::wire::{Answer, Invoke, Invoked, Op, WaitingCaller};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::test_host::{TestHost, deploy_revision, new_revision, soon};
+use super::test_host::{TestHost, deploy_revision, deploy_with, new_revision, soon};
 use crate::guest::runner::run_function;
 use crate::requests::invoke::invoke;
 use crate::tests::guest;
@@ -51,6 +51,8 @@ impl Scene {
         host.mesh.serve(ids.clone()).await.unwrap();
         let component = guest("guest_handler");
         let digest = upload(&host.runtime, &component).await.unwrap();
+        let callee = Manifest::parse("[class.allow]\nmethods = ['put']").unwrap();
+        deploy_with(&host.odgm, digest, callee).await;
         let mut settings = Manifest::parse(manifest).unwrap().settings;
         settings.limits.wall_ms = WALL_MS.cap;
         settings.access = ClassSettings::of_team("A*").access;

@@ -48,8 +48,11 @@ pub(super) async fn deploy_caller(host: &TestHost, atomic: &[&str]) {
     let digest = upload(&host.runtime, &guest("guest_handler"))
         .await
         .unwrap();
-    let accepts =
-        Manifest::parse("[class.allow]\natomic_callers = ['A']\nfunctions = ['echo']").unwrap();
+    let manifest = "[class.allow]
+        atomic_callers = ['A']
+        methods = ['echo', 'put', 'value']
+        functions = ['echo']";
+    let accepts = Manifest::parse(manifest).unwrap();
     deploy_with(&host.odgm, digest, accepts).await;
     let mut settings = Manifest::default().settings;
     settings.limits.wall_ms = WALL_MS.cap;

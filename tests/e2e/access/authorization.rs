@@ -178,7 +178,7 @@ async fn scopes_are_enforced(kind: Kind) {
         &root,
         "Scoped",
         guests::counter(),
-        "allow.functions = ['value']",
+        "allow = { methods = ['increment'], functions = ['value'] }",
     )
     .await;
     let other = Class::deploy(&root, "Other", guests::counter(), "").await;

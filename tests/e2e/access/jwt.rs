@@ -105,11 +105,16 @@ async fn scopes_and_names_are_enforced(kind: Kind) {
             .to_string();
         assert!(result.contains(missing), "{result}");
     }
-    // also routes that need no particular scope, or check it later
+    // a token without scopes reads nothing, and sees no class
     let stranger = root.with_key(&mint.token("bob", "openid profile"));
-    for path in [&hers.object("o").path(), "/api/v1/classes", "/api/v1/ws"] {
-        stranger.get(path).send().await.problem(Code::Denied);
-    }
+    class
+        .through(&stranger)
+        .object("o")
+        .get()
+        .await
+        .problem(Code::Denied);
+    let classes = stranger.get("/api/v1/classes").send().await.expect(200);
+    assert_eq!(classes.json()["items"], json!([]));
     by_grpc(&server, &class, &alice, &mint).await;
     let url = server.url();
     let shown = [("OPRC_SERVER", url.as_str()), ("OPRC_KEY", alice.as_str())];

@@ -19,7 +19,13 @@ async fn client_cannot_run_half_of_a_method_as_a_function(kind: Kind) {
     let (server, root) = closed(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
     let (_, user) = key(&root, &["call".into()]).await;
-    let class = Class::deploy(&root, "Prize", guests::caller(), "").await;
+    let class = Class::deploy(
+        &root,
+        "Prize",
+        guests::caller(),
+        "allow.methods = ['relay']",
+    )
+    .await;
     let pay =
         json!({ "class": class.name, "id": "wallet", "method": "add", "payload": r#"{"by": 1}"# });
     for preference in ["wait=1", "respond-async"] {
@@ -52,6 +58,20 @@ async fn manifest_limits_clients_with_only_the_scope_call(kind: Kind) {
     assert_eq!(description["public_functions"], json!(["generation"]));
     let misspelled = class.redeploy(guests::prober(), "allow.methods = ['vlaue']");
     misspelled.await.problem(Code::InvalidComponent);
+}
+
+async fn nothing_is_public_without_a_mark(kind: Kind) {
+    let (server, root) = closed(kind).await;
+    let _logs_on_panic = server.show_logs_on_panic();
+    let class = Class::deploy(&root, "Account", guests::prober(), "").await;
+    let object = class
+        .through(&key(&root, &["call".into()]).await.1)
+        .object("o");
+    let denied = object.invoke("add", json!([1])).await.problem(Code::Denied);
+    assert!(
+        denied["hint"].to_string().contains("mark add as public"),
+        "{denied}"
+    );
 }
 
 async fn description_causes_no_queries_with_only_the_scope_call(kind: Kind) {
@@ -100,7 +120,13 @@ async fn waiting_message_does_not_reach_a_method_that_is_no_longer_public(kind: 
     let mailer = Class::deploy(&plugin, "ShopPlugin", guests::mailer(), "").await;
     // The second owner can deploy the sender, but the sender's owner cannot deploy the receiver.
     for owner in [&root, &team_key(&root, "Shop", &[]).await] {
-        let class = Class::deploy(owner, "ShopAccount", guests::prober(), "").await;
+        let class = Class::deploy(
+            owner,
+            "ShopAccount",
+            guests::prober(),
+            "allow.methods = ['add']",
+        )
+        .await;
         assert_waiting_message_is_denied(&root, &mailer, &class).await;
     }
 }
@@ -123,7 +149,7 @@ async fn assert_waiting_message_is_denied(root: &Http, mailer: &Class, class: &C
 async fn waiting_call_does_not_reach_a_method_that_is_no_longer_public(kind: Kind) {
     let (server, root) = closed(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
-    let manifest = "allow.functions = ['touch']";
+    let manifest = "allow = { methods = ['add'], functions = ['touch'] }";
     let class = Class::deploy(&root, "Account", guests::prober(), manifest).await;
     let user = class.through(&key(&root, &["call".into()]).await.1);
     let read_only = format!("{}/read-only", class.path());
@@ -145,7 +171,7 @@ async fn waiting_call_does_not_reach_a_method_that_is_no_longer_public(kind: Kin
 async fn failure_of_an_asynchronous_call_leaves_no_dead_letter(kind: Kind) {
     let (server, root) = closed(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
-    let manifest = "allow.functions = ['peek']\nmessages.attempts = 2";
+    let manifest = "allow = { methods = ['explode'], functions = ['peek'] }\nmessages.attempts = 2";
     let class = Class::deploy(&root, "Account", guests::prober(), manifest).await;
     for (scope, dead_letters) in [("call", 0), ("invoke", 2)] {
         let class = class.through(&key(&root, &[scope.into()]).await.1);
@@ -166,7 +192,8 @@ async fn failure_of_an_asynchronous_call_leaves_no_dead_letter(kind: Kind) {
 async fn asynchronous_call_of_an_unknown_method_is_not_retried(kind: Kind) {
     let (server, root) = closed(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
-    let class = Class::deploy(&root, "Generic", guests::kv(), "messages.attempts = 2").await;
+    let manifest = "allow.methods = ['absent']\nmessages.attempts = 2";
+    let class = Class::deploy(&root, "Generic", guests::kv(), manifest).await;
     let class = class.through(&key(&root, &["call".into()]).await.1);
     let call = later(class.object("o").method("absent"));
     let outcome = decided(&class, &accepted(&call.send().await)).await;
@@ -179,7 +206,10 @@ async fn asynchronous_call_that_times_out_in_a_request_has_an_outcome(kind: Kind
     let (server, root) = closed(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
     let origin = HttpOrigin::new().await;
-    let manifest = format!("limits.wall_ms = 1000\nallow.http = [{:?}]", origin.url());
+    let manifest = format!(
+        "limits.wall_ms = 1000\nallow.methods = ['fetch-and-count']\nallow.http = [{:?}]",
+        origin.url()
+    );
     let class = Class::deploy(&root, "Web", guests::web(), &manifest).await;
     let class = class.through(&key(&root, &["call".into()]).await.1);
     let arguments = request("GET", origin.url() + "/slow");
@@ -196,7 +226,9 @@ async fn asynchronous_call_with_too_many_nested_calls_has_an_outcome(kind: Kind)
     let pause = json!([slow.name, "o", "key", 300]).to_string();
     let arguments = json!([slow.name, vec!["o"; 5_000], "peek-twice", pause]);
     for setting in ["atomic", "readonly"] {
-        let manifest = format!("{setting} = ['peek-many']\nlimits.wall_ms = 1000");
+        let manifest = format!(
+            "{setting} = ['peek-many']\nallow.methods = ['peek-many']\nlimits.wall_ms = 1000"
+        );
         let class = Class::deploy(&root, "Batch", guests::caller(), &manifest).await;
         let class = class.through(&user);
         let call = later(class.object("o").method("peek-many").json(&arguments));
@@ -208,7 +240,8 @@ async fn asynchronous_call_with_too_many_nested_calls_has_an_outcome(kind: Kind)
 async fn released_asynchronous_call_leaves_a_dead_letter(kind: Kind) {
     let (server, root) = closed(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
-    let class = Class::deploy(&root, "Slow", guests::caller(), "limits.wall_ms = 1000").await;
+    let manifest = "allow.methods = ['ask-and-linger']\nlimits.wall_ms = 1000";
+    let class = Class::deploy(&root, "Slow", guests::caller(), manifest).await;
     let user = class.through(&key(&root, &["call".into()]).await.1);
     let arguments = json!([class.name, "called", "add", "[1]", 60_000]);
     let call = later(user.object("o").method("ask-and-linger").json(&arguments));
@@ -219,6 +252,7 @@ async fn released_asynchronous_call_leaves_a_dead_letter(kind: Kind) {
 }
 
 embedded!(
+    nothing_is_public_without_a_mark,
     released_asynchronous_call_leaves_a_dead_letter,
     asynchronous_call_with_too_many_nested_calls_has_an_outcome,
     asynchronous_call_that_times_out_in_a_request_has_an_outcome,

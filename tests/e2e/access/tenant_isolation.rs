@@ -8,6 +8,9 @@ use serde_json::{Value, json};
 use crate::access::authorization::{closed, key};
 use crate::objects::queries::{built, guest_condition, index};
 
+/// Opens the prober's methods, so that only the rule under test can deny a call of another team.
+const PUBLIC: &str = "allow.methods = ['add', 'circumstances-of-call', 'value']\n";
+
 /// The cluster of two teams, whose classes begin with `Red` and `Blue`.
 struct Teams {
     server: Server,
@@ -22,7 +25,7 @@ impl Teams {
         let (server, root) = closed(kind).await;
         let blue = team_key(&root, "Blue", &[]).await;
         let red = team_key(&root, "Red", more_for_red).await;
-        let payroll = Class::deploy(&blue, "Blue", guests::prober(), "").await;
+        let payroll = Class::deploy(&blue, "Blue", guests::prober(), PUBLIC).await;
         payroll
             .object("payroll")
             .invoke("add", json!({ "by": 7 }))
@@ -323,14 +326,14 @@ async fn teams_share_what_both_allow(kind: Kind) {
         &blue,
         "Blue",
         guests::prober(),
-        "[class.allow]\ncallers = [\"Red*\"]",
+        &format!("{PUBLIC}allow.callers = ['Red*']"),
     )
     .await;
     let private = Class::deploy(
         &blue,
         "Blue",
         guests::prober(),
-        "[class.allow]\ncallers = []",
+        &format!("{PUBLIC}allow.callers = []"),
     )
     .await;
     let red = team_key(&root, "Red", &["invoke:Blue*"]).await;
@@ -392,9 +395,10 @@ async fn atomic_method_includes_another_team_only_with_consent(kind: Kind) {
     let atomic = "atomic = [\"ask\", \"ask-and-fail\", \"ask-function\"]";
     let caller = Class::deploy(&red, "Red", guests::caller(), atomic).await;
     let own = Class::deploy(&red, "Red", guests::prober(), "").await;
-    let attempts = Class::deploy(&blue, "Blue", guests::prober(), "readonly = [\"value\"]").await;
-    let open = "[class.allow]\natomic_callers = [\"Red*\"]";
-    let open = Class::deploy(&blue, "Blue", guests::prober(), open).await;
+    let manifest = format!("{PUBLIC}readonly = ['value']");
+    let attempts = Class::deploy(&blue, "Blue", guests::prober(), &manifest).await;
+    let open = format!("{PUBLIC}allow.atomic_callers = ['Red*']");
+    let open = Class::deploy(&blue, "Blue", guests::prober(), &open).await;
     let ask = async |caller: &Class, method: &str, arguments: Value| {
         caller
             .object("o")

@@ -12,7 +12,7 @@ pub(crate) const ROOM: &str = "readonly = ['has-member', 'notes', 'whoami']
 workflows = ['whoami-later']
 allow.methods = [
     'create', 'invite', 'kick', 'post', 'notes',
-    'whoami', 'whoami-later', 'visit', 'request-notes',
+    'whoami', 'whoami-later', 'visit', 'resign', 'request-notes',
 ]
 ";
 

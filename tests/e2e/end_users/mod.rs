@@ -1,7 +1,6 @@
 //! The people who use an application: what they reach with their own tokens, and what not.
 
 mod authorize;
-mod connections;
-mod errors;
-mod exposure;
 mod fixture;
+mod identity;
+mod reach;

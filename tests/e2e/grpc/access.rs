@@ -95,7 +95,7 @@ async fn each(
 async fn keys_are_enforced(kind: Kind) {
     let (server, root) = closed(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
-    let class = Class::deploy(&root, "Closed", guests::prober(), "").await;
+    let class = Class::deploy(&root, "Closed", guests::prober(), "allow.methods = ['add']").await;
     let absent = Class {
         name: "Absent".to_owned(),
         ..class.clone()

@@ -10,7 +10,8 @@ use crate::access::authorization::{closed, key};
 
 const ACCOUNT: &str = "readonly = ['balance']\nmcp.tools = ['balance', 'deposit', 'Withdraw']";
 const SAGA: &str =
-    "mcp = { object = 'caller', tools = ['checkout', 'relay', 'wrong', 'notify', 'total'] }";
+    "mcp = { object = 'caller', tools = ['checkout', 'relay', 'wrong', 'notify', 'total'] }
+allow.methods = ['checkout', 'relay', 'wrong', 'notify', 'total']";
 const INVALID_PARAMS: i32 = -32_602;
 
 /// What a client speaks.

@@ -54,10 +54,15 @@ impl Guest for Room {
     }
 
     fn visit(room: String) -> String {
-        let claims = context::user().expect("a user").claims;
-        call(&room, "post", &format!("[{claims:?}]")).expect("a count");
-        Self::post(claims);
+        call(&room, "post", r#"["a visitor"]"#).expect("a count");
+        Self::post(format!("a visit to {room}"));
         call(&room, "whoami", "").expect("an identity")
+    }
+
+    fn resign(room: String) {
+        let user = context::user().expect("a user");
+        call(&room, "kick", &format!("[{:?}]", user.id)).expect("no failure");
+        Self::post(user.claims);
     }
 
     fn request_notes(reply: String) {

@@ -73,6 +73,10 @@ pub fn serve(request: IncomingRequest, answer: ResponseOutparam) {
             );
             assert!(end.is_empty(), "as asked");
         }
+        ["user"] => {
+            let user = context::user().map(|user| format!("{} {}", user.id, user.claims));
+            respond(answer, 200, &[], user.unwrap_or_default().as_bytes());
+        }
         ["who"] => respond(answer, 200, &[], who().as_bytes()),
         ["store", class, id] => store(&request, answer, class, id),
         ["relay"] => {

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 use super::*;
+use crate::auth::jwt::test_issuer::encode;
 use crate::testing::headers;
 use futures::FutureExt as _;
 use oprc_types::error::Code;
@@ -196,4 +197,45 @@ async fn waiting_stream_keeps_no_catalog() {
     assert!(lost.as_mut().now_or_never().is_none());
     directory.update_catalog(Arc::new(view(2, Vec::new())));
     assert_eq!(Arc::strong_count(&catalog), 1);
+}
+
+fn unsecured(claims: &str) -> String {
+    format!("{}.{}.", encode(r#"{"alg":"none"}"#), encode(claims))
+}
+
+fn bearer(authenticator: &Authenticator, token: &str) -> Result<Caller, ApiError> {
+    authenticate(
+        authenticator,
+        &[("authorization", &format!("Bearer {token}"))],
+        1,
+    )
+}
+
+#[test]
+fn made_up_users_exist_only_in_development_without_keys() {
+    let limits = Some(RateLimits::default());
+    let open = || Authenticator::new(Access::Open).unwrap();
+    let development = open().with_made_up_users(limits);
+    assert!(authenticate(&development, &[], 1).unwrap().is_admin());
+
+    for token in ["dev.ann".to_owned(), unsecured(r#"{"sub":"ann"}"#)] {
+        let ann = bearer(&development, &token).unwrap();
+        assert_eq!(ann.name(), "jwt:ann");
+        assert!(ann.is_end_user(None));
+        assert!(development.revalidate(&ann, &view(1, Vec::new())).is_ok());
+
+        for other in [open(), with_root_key().with_made_up_users(limits)] {
+            let error = bearer(&other, &token).unwrap_err();
+            assert_eq!(error.problem().kind(), Code::Unauthenticated);
+        }
+    }
+
+    for mistaken in [
+        "ann",
+        "dev.",
+        &unsecured("{}"),
+        &unsecured(r#"{"sub":"ann","exp":1}"#),
+    ] {
+        assert!(bearer(&development, mistaken).is_err(), "{mistaken}");
+    }
 }

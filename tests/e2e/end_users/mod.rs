@@ -1,6 +1,8 @@
 //! The people who use an application: what they reach with their own tokens, and what not.
 
 mod authorize;
+mod errors;
 mod fixture;
 mod identity;
 mod reach;
+mod sign_in;

@@ -56,7 +56,7 @@ pub(crate) async fn connect(
 }
 
 impl Socket {
-    async fn try_open(http: &Http, headers: &[(&str, &str)]) -> Result<Self, u16> {
+    pub(crate) async fn try_open(http: &Http, headers: &[(&str, &str)]) -> Result<Self, u16> {
         connect(http, "/api/v1/ws", headers).await.map(Self)
     }
 

@@ -49,6 +49,15 @@ impl Guest for Room {
         Self::whoami()
     }
 
+    fn fail() {
+        call("vault", "post", r#"["opened"]"#).expect("a count");
+        Self::fail_later();
+    }
+
+    fn fail_later() {
+        panic!("the password is swordfish");
+    }
+
     fn proceed() {
         workflows::signal("proceed", b"null", None);
     }

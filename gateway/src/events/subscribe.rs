@@ -57,9 +57,9 @@ pub(crate) async fn subscribe(
         return Err(closed(StreamEnd::Stopping));
     }
     let permit = state.limits.admit_stream(&context.caller)?;
-    let content = request.content;
+    let kind = request.content;
     let (lease, partitions) =
-        open_hub(context, hubs, &view, &deployed, class, object, content).await?;
+        open_hub(context, hubs, &view, &deployed, class, object, kind).await?;
     let scope = match object {
         None => ObjectScope::Prefix(request.prefix),
         Some(object) => ObjectScope::Object(object.clone(), partitions[0]),
@@ -113,7 +113,7 @@ pub(super) async fn open_hub(
     deployed: &Class,
     class: &ClassName,
     object: Option<&ObjectId>,
-    content: EventContent,
+    kind: EventContent,
 ) -> Result<(Arc<HubLease>, Vec<PartitionId>)> {
     let no_partition = || {
         ApiError::new(
@@ -135,7 +135,7 @@ pub(super) async fn open_hub(
         class: class.clone(),
         class_id: deployed.id,
         partitions: all_partitions,
-        content,
+        content: kind,
     };
     let state = &context.state;
     let lease = hubs.lease(key, |hub| state.spawn(supervise(state.clone(), hub)));

@@ -71,7 +71,7 @@ impl Watch {
         };
         let class = ClassName::parse(&dependency.class)?;
         let subject = &dependency.subject;
-        let (object, content) = match dependency.kind() {
+        let (object, kind) = match dependency.kind() {
             DependencyKind::Object | DependencyKind::Connections => {
                 (Some(ObjectId::parse(subject)?), EventContent::Changes)
             }
@@ -80,7 +80,7 @@ impl Watch {
         };
 
         let object = object.as_ref();
-        let (lease, _) = open_hub(context, hubs, view, deployed, &class, object, content).await?;
+        let (lease, _) = open_hub(context, hubs, view, deployed, &class, object, kind).await?;
         lease.hub.watch(dependency, &self.signal);
         self.entries.push(Entry {
             dependency: dependency.clone(),

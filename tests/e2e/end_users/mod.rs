@@ -4,5 +4,7 @@ mod authorize;
 mod errors;
 mod fixture;
 mod identity;
+mod live_benchmark;
+mod live_methods;
 mod reach;
 mod sign_in;

@@ -144,7 +144,7 @@ fn sockets_and_subscriptions_are_limited_by_the_flag() {
 }
 
 /// Raises the soft limit on the open files of this process to the hard limit, and returns it.
-fn raise_file_limit() -> usize {
+pub(crate) fn raise_file_limit() -> usize {
     let prlimit = |args: &[&str]| {
         let pid = std::process::id().to_string();
         let output = Command::new("prlimit")

@@ -4,7 +4,7 @@ mod answer_streams;
 mod events;
 mod events_clients;
 mod events_resume;
-mod idle_sockets;
+pub(crate) mod idle_sockets;
 mod live_queries;
 mod object_sockets;
 pub(crate) mod web_sockets;

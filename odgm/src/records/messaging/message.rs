@@ -495,6 +495,7 @@ impl SettleMessage {
 /// Replicas call this when they apply a release, so all builds must return the same texts.
 pub fn shortened_problem(problem: &Problem) -> Problem {
     Problem {
+        reads: None,
         detail: shortened_text(&problem.detail),
         error: shortened_text(&problem.error),
         backtrace: shortened_text(&problem.backtrace),

@@ -1,5 +1,6 @@
 //! Does what `wit/world.wit` says of each function.
 
+mod look;
 mod rule;
 
 use oprc::odgm::types::ObjectRef;
@@ -37,6 +38,10 @@ impl Guest for Room {
         notes
             .map(|note| String::from_utf8(note.value).expect("a text"))
             .collect()
+    }
+
+    fn look(class: String, what: String) -> Result<String, String> {
+        look::look(&class, &what)
     }
 
     fn whoami() -> Option<(String, String)> {

@@ -1,0 +1,58 @@
+//! Each way in which a live method can read other objects.
+
+use wasip2::http::outgoing_handler;
+use wasip2::http::types::{Fields, OutgoingRequest, Scheme};
+
+use crate::oprc::odgm::objects::{self, Condition, ObjectRef, Operator, Query};
+
+pub(crate) fn look(class: &str, what: &str) -> Result<String, String> {
+    let room = |id: &str| ObjectRef {
+        class: class.into(),
+        id: id.into(),
+    };
+    let text = |bytes| String::from_utf8(bytes).expect("a text");
+    let (way, subject) = what.split_once(' ').unwrap_or((what, ""));
+    let conditions = vec![Condition {
+        field: "tags".into(),
+        operator: Operator::Has,
+        value: format!("{subject:?}"),
+    }];
+
+    match way {
+        "get" => objects::get(&room(subject), "count")
+            .map(text)
+            .ok_or("no count".into()),
+        "via" => {
+            let arguments = format!("[{class:?}, {subject:?}]");
+            let result = objects::invoke(&room("middle"), "look", arguments.as_bytes());
+            result.map(text).map_err(|_| "the callee has failed".into())
+        }
+        "find" => {
+            let query = Query {
+                conditions,
+                order: String::new(),
+                fields: Vec::new(),
+                after: None,
+            };
+            let found = objects::find(class, &query, 10).items.into_iter();
+            Ok(found.map(|found| found.id).collect())
+        }
+        "count" => Ok(objects::count(class, &conditions).to_string()),
+        "list" => Ok(objects::list(class, "", "", 10).items.len().to_string()),
+        "post" => Ok(format!(
+            "{:?}",
+            objects::invoke(&room(subject), "post", br#"["a"]"#)
+        )),
+        "http" => {
+            let request = OutgoingRequest::new(Fields::new());
+            request.set_scheme(Some(&Scheme::Http)).expect("a scheme");
+            request.set_authority(Some(subject)).expect("an authority");
+            request.set_path_with_query(Some("/")).expect("a path");
+            if let Ok(response) = outgoing_handler::handle(request, None) {
+                response.subscribe().block();
+            }
+            Ok("sent".into())
+        }
+        _ => panic!("no such way"),
+    }
+}

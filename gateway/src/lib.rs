@@ -33,6 +33,7 @@ mod file_watcher;
 #[cfg(test)]
 mod fuzz_tests;
 mod grpc;
+mod held_connections;
 mod http;
 mod layers;
 mod limits;

@@ -17,6 +17,7 @@ use tokio_util::task::TaskTracker;
 use crate::auth::{Authenticator, Caller, RejectionLog};
 use crate::config::GatewayConfig;
 use crate::error::Result;
+use crate::held_connections::HeldConnections;
 use crate::limits::Limits;
 use crate::metrics::Metrics;
 
@@ -24,6 +25,7 @@ use crate::metrics::Metrics;
 pub(crate) struct GatewayState {
     pub(crate) mesh: Mesh,
     pub(crate) cluster: ClusterClient,
+    pub(crate) connections: Arc<HeldConnections>,
     pub(crate) config: GatewayConfig,
     pub(crate) limits: Arc<Limits>,
     pub(crate) authenticator: Authenticator,
@@ -47,6 +49,7 @@ impl GatewayState {
         let other_sources = config.metric_sources.0.iter().cloned();
         Self {
             cluster: ClusterClient::new(mesh.clone()),
+            connections: HeldConnections::new(),
             metrics_page: MetricsPage::new(own_sources.into_iter().chain(other_sources)),
             authenticator: authenticator.with_made_up_users(config.made_up_users),
             mesh,

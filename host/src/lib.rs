@@ -14,6 +14,7 @@ mod atomic;
 mod changes;
 mod commit;
 mod components;
+mod connections;
 mod deploy;
 mod durable;
 mod events;

@@ -74,13 +74,13 @@ pub use partition::{Cancellation, READY_HORIZON};
 pub use raft::{AwakeGuard, ReplayedLogs, RestoredGroup};
 pub use records::{
     AsyncInvocation, BeginLock, Change, ChangeDeadLetters, Commit, CommitOutcome, CommitReply,
-    DELETION_TIMER, DeadLetterAction, DeadLetterKey, DeadLetterRecord, EXPIRY_TIMER, EndState,
-    EnqueueResult, Erasure, Head, InvocationFailure, JobAddress, JobEnd, JobRecord, JournalEntry,
-    JournalEvent, LockChange, LockTotals, Message, MessageEffects, MessageKind, NewInputs,
-    ObjectLock, OutgoingMessage, PendingInvocation, PlannedOutcome, Progress, ReadyKey, Rejection,
-    ReleasedCall, ReplaceTurn, ReplyAddress, RunStart, SentAttempt, SettleAction, SettleMessage,
-    StepEnd, StepFailure, StepStart, StoredOutcome, StoredResult, TimerTotals, WorkflowEnd,
-    field_timer, shortened_problem, step_task_key,
+    Connection, DELETION_TIMER, DeadLetterAction, DeadLetterKey, DeadLetterRecord, EXPIRY_TIMER,
+    EndState, EnqueueResult, Erasure, Head, InvocationFailure, JobAddress, JobEnd, JobRecord,
+    JournalEntry, JournalEvent, LockChange, LockTotals, Message, MessageEffects, MessageKind,
+    NewInputs, ObjectLock, OutgoingMessage, PendingInvocation, PlannedOutcome, Progress, ReadyKey,
+    Rejection, ReleasedCall, ReplaceTurn, ReplyAddress, RunStart, SentAttempt, SettleAction,
+    SettleMessage, StepEnd, StepFailure, StepStart, StoredOutcome, StoredResult, TimerTotals,
+    WorkflowEnd, field_timer, shortened_problem, step_task_key,
 };
 pub use startup::OpenedDataDir;
 pub use storage::log_writer::LogStats;

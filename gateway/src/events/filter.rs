@@ -14,6 +14,8 @@ pub(super) struct Filter {
     pub(super) scope: ObjectScope,
     /// Only events that change a field whose key begins with this prefix.
     pub(super) keys: String,
+    /// Also the events that are only for connections.
+    pub(super) is_for_connection: bool,
     /// Only the output and the end of this group of tasks.
     pub(super) group: Option<u64>,
 }
@@ -45,7 +47,10 @@ impl Filter {
             Some(_) => event.group == self.group,
             None => event.group_end.is_none(),
         };
-        is_in_scope && is_of_group && (self.keys.is_empty() || may_change(event, &self.keys))
+        is_in_scope
+            && (self.is_for_connection || !event.is_only_for_connections())
+            && is_of_group
+            && (self.keys.is_empty() || may_change(event, &self.keys))
     }
 
     /// The subscriber's part of the hub's position `cursor`.

@@ -67,6 +67,7 @@ fn by_prefix(prefix: &str) -> Filter {
         scope: ObjectScope::Prefix(prefix.into()),
         keys: String::new(),
         group: None,
+        is_for_connection: false,
     }
 }
 
@@ -75,6 +76,7 @@ fn by_object(object: &str, partition: PartitionId) -> Filter {
         scope: ObjectScope::Object(object.parse().unwrap(), partition),
         keys: String::new(),
         group: None,
+        is_for_connection: false,
     }
 }
 
@@ -258,6 +260,7 @@ fn queue_past_its_size_in_bytes_is_dropped_unless_it_was_empty() {
     let emitted = vec![Emitted {
         topic: "t".into(),
         payload: vec![b'7'; QUEUE_BYTES_MAX].into(),
+        notice: None,
     }];
     hub.deliver(
         PartitionId(1),

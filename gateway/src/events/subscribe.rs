@@ -68,6 +68,7 @@ pub(crate) async fn subscribe(
     let queue = Arc::new(Queue::new(Filter {
         scope,
         keys: request.keys,
+        is_for_connection: request.is_for_connection,
         group: request.group,
     }));
     let mut subscriber = Subscriber {

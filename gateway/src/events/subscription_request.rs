@@ -26,6 +26,8 @@ pub(crate) struct SubscriptionRequest {
     pub(super) content: EventContent,
     /// The stream ends when its caller may no longer do this in the class.
     pub(super) action: Action,
+    /// It also has the events that are only for connections.
+    pub(super) is_for_connection: bool,
 }
 
 /// Where a stream begins.
@@ -54,6 +56,7 @@ impl SubscriptionRequest {
             since: StartPosition::parse(since)?,
             content: EventContent::Changes,
             action: Action::Read,
+            is_for_connection: false,
         })
     }
 
@@ -67,6 +70,7 @@ impl SubscriptionRequest {
             since: StartPosition::Now,
             content: EventContent::Changes,
             action: Action::Call,
+            is_for_connection: true,
         }
     }
 
@@ -79,6 +83,7 @@ impl SubscriptionRequest {
             since: StartPosition::After(after),
             content: EventContent::Changes,
             action: Action::Call,
+            is_for_connection: false,
         }
     }
 
@@ -103,6 +108,7 @@ impl SubscriptionRequest {
             since: StartPosition::Now,
             content,
             action: Action::Read,
+            is_for_connection: false,
         }
     }
 }

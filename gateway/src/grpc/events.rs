@@ -244,6 +244,7 @@ mod tests {
         let emit = |payload: &'static [u8]| Emitted {
             topic: "t\"1".into(),
             payload: payload.into(),
+            notice: None,
         };
         Event {
             object: "o\"1".into(),

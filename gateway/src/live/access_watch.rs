@@ -110,6 +110,12 @@ impl AccessWatch {
         })))
     }
 
+    /// The incarnation of the object that has agreed last. `None` if no existing one was asked.
+    pub(crate) fn incarnation(&self) -> Option<u64> {
+        let seen = self.0.as_ref()?.state.borrow().last.seen;
+        (seen.version > 0).then_some(seen.incarnation)
+    }
+
     /// Waits until the caller may get the messages in `event`.
     ///
     /// # Errors

@@ -117,7 +117,7 @@ fn streams(table: Table) -> Table {
             routes!(web_socket::handshake::open),
         )
         .with_upgrade()
-        // by default it also needs `read`, which the handler checks
+        // without `authorize` it also needs `read`, which the handler checks
         .route(
             "open web socket",
             CALL,

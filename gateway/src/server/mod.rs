@@ -204,9 +204,10 @@ impl Gateway {
     }
 }
 
-/// Starts the tasks that keep certificates and keys up to date until the shutdown.
+/// Starts the tasks that keep certificates, keys and connections up to date until the shutdown.
 fn spawn_background_tasks(state: &GatewayState, tls: Option<&Arc<Tls>>) {
-    let mut tasks = Vec::new();
+    let reports = state.connections.clone().report(state.mesh.clone());
+    let mut tasks = vec![reports.boxed()];
     if let Some(tls) = tls {
         tasks.push(
             tls.clone()

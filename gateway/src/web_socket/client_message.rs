@@ -1,6 +1,8 @@
 //! Parses the messages of clients. Each has an `id` and one request.
 
 use axum::http::HeaderValue;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use oprc_types::id::{ClassName, ObjectId};
 use serde::Deserialize;
 
@@ -33,6 +35,8 @@ pub(super) enum ClientRequest {
     Output(OutputRequest),
     Wait(AsyncInvocationId),
     Cancel(AsyncInvocationId),
+    Connect(ConnectRequest),
+    Send(SendRequest),
     /// New credentials of the same caller, as the value of `Authorization`.
     Token(HeaderValue),
     /// A sign of life. Browsers hide the pings of the protocol from their pages.
@@ -45,6 +49,20 @@ pub(super) struct DescribeRequest {
     pub(super) class: ClassName,
     pub(super) object: Option<ObjectId>,
     pub(super) version: Option<u64>,
+}
+
+/// A connection to an object.
+#[derive(Debug)]
+pub(super) struct ConnectRequest {
+    pub(super) class: ClassName,
+    pub(super) object: ObjectId,
+}
+
+/// A message on a connection.
+#[derive(Debug)]
+pub(super) enum SendRequest {
+    Text(String),
+    Bytes(Vec<u8>),
 }
 
 /// A subscription to events.
@@ -88,6 +106,8 @@ struct MessageDocument<'a> {
     output: Option<OutputDocument>,
     wait: Option<String>,
     cancel: Option<String>,
+    connect: Option<ConnectDocument>,
+    send: Option<SendDocument>,
     token: Option<String>,
     #[serde(default)]
     ping: bool,
@@ -99,6 +119,21 @@ struct DescribeDocument {
     class: String,
     object: Option<String>,
     version: Option<u64>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ConnectDocument {
+    class: String,
+    object: String,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum SendDocument {
+    Text(String),
+    /// In base64.
+    Bytes(String),
 }
 
 /// The options of event streams and live queries in REST.
@@ -187,6 +222,12 @@ impl ClientRequest {
             document
                 .cancel
                 .map(|it| AsyncInvocationId::from_text(&it).map(Self::Cancel)),
+            document
+                .connect
+                .map(|it| ConnectRequest::parse(&it).map(Self::Connect)),
+            document
+                .send
+                .map(|it| SendRequest::parse(it).map(Self::Send)),
             document.token.map(|it| authorization(&it).map(Self::Token)),
             document.ping.then_some(Ok(Self::Ping)),
         ];
@@ -205,6 +246,27 @@ fn authorization(token: &str) -> Result<HeaderValue> {
         .map_err(|_| ApiError::invalid("the token has control characters"))?;
     value.set_sensitive(true);
     Ok(value)
+}
+
+impl ConnectRequest {
+    fn parse(document: &ConnectDocument) -> Result<Self> {
+        Ok(Self {
+            class: ClassName::parse(&document.class)?,
+            object: ObjectId::parse(&document.object)?,
+        })
+    }
+}
+
+impl SendRequest {
+    fn parse(document: SendDocument) -> Result<Self> {
+        match document {
+            SendDocument::Text(text) => Ok(Self::Text(text)),
+            SendDocument::Bytes(encoded) => STANDARD
+                .decode(encoded)
+                .map(Self::Bytes)
+                .map_err(|error| ApiError::invalid(format!("bytes is not base64: {error}"))),
+        }
+    }
 }
 
 impl DescribeRequest {

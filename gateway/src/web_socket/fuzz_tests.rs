@@ -20,6 +20,8 @@ fn message() -> impl Strategy<Value = Vec<u8>> {
         r#""call":{"class":"A","object":"b","function":"f","payload": [1e999, "\ud800", {"x": null}] }"#,
         r#""describe":{"class":"A","object":"b","version":2}"#,
         r#""wait":"AQID""#,
+        r#""connect":{"class":"A","object":"b"}"#,
+        r#""send":{"bytes":"/w=="}"#,
         r#""token":"a.b.c""#,
         r#""idempotency_key":"k""#,
         r#""timeout_ms":18446744073709551615"#,

@@ -7,21 +7,16 @@ use axum::extract::ws::WebSocketUpgrade;
 use axum::extract::{FromRequestParts, State};
 use axum::http::request::Parts;
 use axum::response::Response;
-use oprc_types::access::Action;
-use oprc_types::catalog::CallTarget;
-use oprc_types::error::Code;
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::limits::KIB;
 
 use super::client_socket::ClientSocket;
-use super::object_connection::ObjectConnection;
-use super::object_session;
 use super::requests::Client;
 use super::session::Session;
-use crate::auth::Permission;
+use super::{connection, object_session};
 use crate::context::Context;
 use crate::error::{ApiError, Result};
-use crate::events::{Hubs, SubscriptionRequest, subscribe};
+use crate::events::Hubs;
 use crate::http::Path;
 use crate::rest::calls::guest_headers::guest_headers;
 
@@ -52,8 +47,9 @@ pub(crate) async fn open(State(hubs): State<Arc<Hubs>>, handshake: Handshake) ->
 
 /// Open a WebSocket that methods of the object serve
 ///
-/// The class declares the methods in its manifest; see `docs/build/object-websockets.md`. Needs the
-/// scopes `call` and `read`. Browsers can send the token as the subprotocol `oprc.bearer.TOKEN`.
+/// The class declares the methods in its manifest; see `docs/build/object-websockets.md`. Without
+/// `authorize` in the class, this needs the scopes `call` and `read`. Browsers can send the token
+/// as the subprotocol `oprc.bearer.TOKEN`.
 #[utoipa::path(
     get, path = "/api/v1/classes/{class}/objects/{id}/socket", operation_id = "openObjectSocket",
     responses((status = 101, description = "The connection is a WebSocket."))
@@ -63,35 +59,25 @@ pub(crate) async fn open_object(
     Path((class, object)): Path<(ClassName, ObjectId)>,
     handshake: Handshake,
 ) -> Result<Response> {
-    let context = &handshake.client.context;
-    let (_, deployed) = context.find_class(&class).await?;
-    let Some(methods) = &deployed
-        .serving(CallTarget::Object(&object))
-        .settings
-        .socket
-    else {
-        let detail = format!("objects of class {class} accept no WebSockets");
-        return Err(
-            ApiError::new(Code::NotFound, detail).hint("add [class.socket] to the manifest")
-        );
-    };
-    if !methods.allows_without_read {
-        context.check(Permission::InClass(Action::Read, &class))?;
-    }
-    let class_id = deployed.id;
-    // before the first call, so that the client gets what this call emits
-    let request = SubscriptionRequest::for_socket();
-    let events = subscribe(context, &hubs, &class, Some(&object), request).await?;
-    Ok(handshake.accept(move |client, socket| {
-        let connection = ObjectConnection::new(client, class, class_id, object);
-        object_session::serve(connection, events, socket)
-    }))
+    // Before the upgrade, so that the client misses nothing from the moment its socket is open.
+    let client = &handshake.client;
+    let (input, inbox) = connection::channel();
+    let opening = connection::open(
+        client.clone(),
+        &client.context,
+        &hubs,
+        &class,
+        &object,
+        inbox,
+    );
+    let outputs = Box::pin(opening).await?;
+    Ok(handshake.accept(|client, socket| object_session::serve(client, input, outputs, socket)))
 }
 
 /// As axum's [`WebSocketUpgrade`], with the client and the errors of the gateway.
 pub(crate) struct Handshake {
     upgrade: WebSocketUpgrade,
-    client: Client,
+    client: Arc<Client>,
 }
 
 impl<S: Sync> FromRequestParts<S> for Handshake {
@@ -108,7 +94,7 @@ impl<S: Sync> FromRequestParts<S> for Handshake {
         })?;
         let context = Context::of(&parts.extensions)?.renewable();
         let headers = guest_headers(&parts.headers)?;
-        let client = Client { context, headers };
+        let client = Arc::new(Client { context, headers });
         Ok(Self { upgrade, client })
     }
 }
@@ -116,7 +102,10 @@ impl<S: Sync> FromRequestParts<S> for Handshake {
 impl Handshake {
     /// Opens the WebSocket. `serve` then runs until its end, and the shutdown of the gateway waits
     /// for it.
-    fn accept<F>(self, serve: impl FnOnce(Client, ClientSocket) -> F + Send + 'static) -> Response
+    fn accept<F>(
+        self,
+        serve: impl FnOnce(Arc<Client>, ClientSocket) -> F + Send + 'static,
+    ) -> Response
     where
         F: Future<Output = ()> + Send + 'static,
     {

@@ -4,21 +4,20 @@
 //!
 //! - `GET /ws`: one WebSocket for many subscriptions and calls ([`session`]). Each message is a
 //!   JSON document with an `id` that the client chooses.
-//! - `GET /classes/{class}/objects/{id}/socket`: a WebSocket that methods of the object serve
-//!   ([`object_session`]). The gateway holds it, so the object uses no resources between two
-//!   messages.
+//! - `GET /classes/{class}/objects/{id}/socket`: a WebSocket for a single [`connection`] to an
+//!   object ([`object_session`]). `/ws` carries any number of them ([`connection_streams`]).
 //!
 //! See `docs/call/websockets.md` and `docs/build/object-websockets.md`.
 
 mod client_message;
 mod client_socket;
+mod connection;
+mod connection_streams;
 mod describe;
 #[cfg(test)]
 mod fuzz_tests;
 pub(crate) mod handshake;
 mod live_method;
-mod object_connection;
-mod object_events;
 mod object_session;
 mod output;
 mod output_request;

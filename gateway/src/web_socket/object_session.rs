@@ -1,136 +1,111 @@
-//! Serves one WebSocket of an object. Each message of the client is a call, and the client gets
-//! what the object emits for it.
+//! Serves a WebSocket that carries a single connection: its frames are the connection's messages.
 
 use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::extract::ws::{Message, close_code};
-use futures::future::BoxFuture;
-use futures::{FutureExt as _, StreamExt as _};
+use futures::StreamExt as _;
+use futures::future::OptionFuture;
 use oprc_types::error::{Code, Problem};
-use tokio::task::JoinSet;
 
 use super::client_socket::{ClientSocket, Ending};
-use super::object_connection::{ConnectionEvent, ObjectConnection};
-use super::object_events;
-use crate::error::{Result, public};
-use crate::events::{Item, Subscription, heartbeat_interval};
+use super::connection::{Data, End, Handled, Input, Output, Outputs};
+use super::requests::Client;
+use crate::error::public;
+use crate::events::heartbeat_interval;
 
-/// The call in progress, if there is one. The gateway reads the next message after it, so that
-/// calls run in order. It is a task, because it must end and free its permits also while the client
-/// does not read.
-type CurrentCall = JoinSet<Result<()>>;
+/// Size of the reason in a close frame (RFC 6455, 5.5).
+const REASON_BYTES_MAX: usize = 123;
 
-/// Serves the socket until one side closes it. `events` are those of the object; they also end when
-/// the gateway shuts down.
+/// Serves the socket until one side closes it. The outputs also end when the gateway shuts down.
 pub(super) async fn serve(
-    connection: ObjectConnection,
-    mut events: Subscription,
+    client: Arc<Client>,
+    input: Input,
+    outputs: Outputs,
     mut socket: ClientSocket,
 ) {
-    let connection = Arc::new(connection);
-    let connected = call(&connection, ConnectionEvent::Connect).await;
-    let is_rejected =
-        matches!(&connected, Err(error) if error.problem().kind() == Code::FunctionError);
-    let mut current_call = CurrentCall::new();
-    let Err(ending) = match connected {
-        Ok(()) => exchange(&connection, &mut events, &mut socket, &mut current_call).await,
-        Err(error) => Err(ending_of(error.problem())),
-    };
-    // the client has sent this message before the connection ended
-    while current_call.join_next().await.is_some() {}
+    let Err(ending) = exchange(&client, input, outputs, &mut socket).await;
     socket.close(ending).await;
-    if is_rejected {
-        return; // the object has stored nothing about the connection
-    }
-    if let Err(error) = call(&connection, ConnectionEvent::Close).await {
-        // No warning: a class could cause one for each connection.
-        tracing::debug!(problem = %error.problem(), "an object does not know that a client has left");
-    }
 }
 
 /// Exchanges messages until the connection has to end.
 async fn exchange(
-    connection: &Arc<ObjectConnection>,
-    events: &mut Subscription,
+    client: &Client,
+    input: Input,
+    mut outputs: Outputs,
     socket: &mut ClientSocket,
-    current_call: &mut CurrentCall,
 ) -> Result<Infallible, Ending> {
     let mut pings = heartbeat_interval();
+    // The gateway reads the next message after the call of this one.
+    let mut current: Option<Handled> = None;
     loop {
+        let is_reading = current.is_none();
         tokio::select! {
-            message = socket.receive(), if current_call.is_empty() => {
-                let event = match message? {
-                    Message::Text(text) => ConnectionEvent::Text(text),
-                    binary => ConnectionEvent::Binary(binary.into_data()),
-                };
-                current_call.spawn(call(connection, event));
+            message = socket.receive(), if is_reading => {
+                current = Some(input.send(match message? {
+                    Message::Text(text) => Data::Text(text),
+                    binary => Data::Binary(binary.into_data()),
+                }));
             }
-            Some(result) = current_call.join_next() => {
-                let result = result.map_err(|_| Ending::Disconnected)?; // it panicked
-                result.map_err(|error| ending_of(error.problem()))?;
-            }
-            Some(item) = events.next() => forward(connection, item, socket).await?,
-            _ = pings.tick() => socket.ping(&connection.client.context, current_call.is_empty()).await?,
+            Some(_) = OptionFuture::from(current.as_mut()) => current = None,
+            Some(batch) = outputs.next() => forward(client, batch, socket).await?,
+            _ = pings.tick() => socket.ping(&client.context, is_reading).await?,
         }
     }
 }
 
-/// Calls the method for `event`. Boxed, so that a connection without a call uses little memory.
-fn call(
-    connection: &Arc<ObjectConnection>,
-    event: ConnectionEvent,
-) -> BoxFuture<'static, Result<()>> {
-    let connection = connection.clone();
-    async move { connection.call(&event).await }.boxed()
-}
-
-/// Sends the messages of a commit. Missing events end the connection, like the end of the events.
 async fn forward(
-    connection: &ObjectConnection,
-    item: Item,
+    client: &Client,
+    batch: Vec<Output>,
     socket: &mut ClientSocket,
 ) -> Result<(), Ending> {
-    let reason = match item {
-        Item::Commit(commit) => {
-            let event = &commit.event;
-            let (messages, ending) =
-                object_events::messages(&event.emitted, event.task.as_ref(), &connection.id);
-            socket.send(messages).await?;
-            return ending.map_or(Ok(()), Err);
+    let mut messages = Vec::new();
+    let mut result = Ok(());
+    for output in batch {
+        match output {
+            Output::Opened(_) => {}
+            Output::Message(Data::Text(text)) => messages.push(Message::Text(text)),
+            Output::Message(Data::Binary(bytes)) => messages.push(Message::Binary(bytes)),
+            Output::End(end) => result = Err(ending(client, end)),
         }
-        // The connection has missed nothing since its start, and a new one would find the same gap.
-        Item::Gap(gap) if !gap.tasks.is_empty() => {
-            let notices: Vec<_> = gap
-                .tasks
-                .iter()
-                .map(object_events::incomplete_output)
-                .collect();
-            return socket.send(notices).await;
-        }
-        Item::Gap(gap) => gap.reason.as_str(),
-        Item::End(end) => end.reason(),
-        Item::Opened(_) | Item::Heartbeat(_) | Item::Result(_) => return Ok(()),
-    };
-    Err(match connection.client.context.present_caller() {
-        Ok(_) => Ending::close(close_code::AWAY, reason),
-        Err(_) => Ending::credentials_revoked(),
-    })
+    }
+    socket.send(messages).await?;
+    result
 }
 
-/// Why a failed call ends the connection: the error that the method returned, or the code of the
-/// problem.
+fn ending(client: &Client, end: End) -> Ending {
+    match end {
+        End::Closed(reason) => closed_by_object(&reason),
+        End::Deleted => Ending::close(close_code::NORMAL, "deleted"),
+        End::Interrupted(_) if client.context.present_caller().is_err() => {
+            Ending::credentials_revoked()
+        }
+        End::Interrupted(reason) => Ending::close(close_code::AWAY, reason),
+        End::Failed(error) => ending_of(client.failed(error).problem()),
+    }
+}
+
+/// Why a failed call ends the connection: the error that the method returned, without the quotes of
+/// a JSON string, or the code of the problem.
 fn ending_of(problem: &Problem) -> Ending {
     match problem.kind() {
-        Code::FunctionError => object_events::closed_by_object(&problem.error),
+        Code::FunctionError => {
+            let text = serde_json::from_str::<String>(&problem.error);
+            closed_by_object(text.as_ref().unwrap_or(&problem.error))
+        }
         Code::Unauthenticated => Ending::credentials_revoked(),
+        Code::Denied => Ending::close(close_code::POLICY, Code::Denied.as_str()),
         code => Ending::close(close_code::ERROR, public(code).as_str()),
     }
 }
 
+fn closed_by_object(reason: &str) -> Ending {
+    let end = reason.floor_char_boundary(REASON_BYTES_MAX);
+    Ending::close(close_code::POLICY, &reason[..end])
+}
+
 #[cfg(test)]
 mod tests {
-    use super::object_events::REASON_BYTES_MAX;
     use super::*;
 
     #[test]

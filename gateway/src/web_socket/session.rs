@@ -5,11 +5,13 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::extract::ws::{Message, close_code};
+use futures::StreamExt as _;
 use oprc_types::error::Code;
 use tokio::task::JoinSet;
 
 use super::client_message::{ClientMessage, ClientRequest};
 use super::client_socket::{ClientSocket, Ending};
+use super::connection_streams::ConnectionStreams;
 use super::describe::describe;
 use super::live_method;
 use super::requests::Client;
@@ -27,16 +29,18 @@ pub(super) struct Session {
     client: Arc<Client>,
     hubs: Arc<Hubs>,
     streams: Streams,
+    connections: ConnectionStreams,
     /// Tasks, because requests must end and free their permits also while the client does not read.
     requests: JoinSet<String>,
 }
 
 impl Session {
-    pub(super) fn new(client: Client, hubs: Arc<Hubs>) -> Self {
+    pub(super) fn new(client: Arc<Client>, hubs: Arc<Hubs>) -> Self {
         Self {
-            client: Arc::new(client),
+            client,
             hubs,
             streams: Streams::new(),
+            connections: ConnectionStreams::default(),
             requests: JoinSet::new(),
         }
     }
@@ -60,12 +64,13 @@ impl Session {
         let client = self.client.clone();
         let mut pings = heartbeat_interval();
         loop {
-            let is_reading = self.requests.len() < REQUESTS_MAX;
+            let is_reading = self.requests.len() + self.connections.pending.len() < REQUESTS_MAX;
             let reply = tokio::select! {
                 message = socket.receive(), if is_reading => self.begin(&message?),
                 // an error means that the task has panicked
                 Some(reply) = self.requests.join_next() => Some(reply.map_err(|_| Ending::Disconnected)?),
                 message = self.streams.next() => message,
+                Some(_) = self.connections.pending.next() => None,
                 _ = pings.tick() => {
                     socket.ping(&client.context, is_reading).await?;
                     None
@@ -140,6 +145,11 @@ impl Session {
                     workflows::cancel(&client, &id, &call).await
                 });
             }
+            ClientRequest::Connect(request) => {
+                self.connections
+                    .connect(&mut self.streams, client, hubs, id, request)?;
+            }
+            ClientRequest::Send(request) => self.connections.send(&self.streams, &id, request)?,
             ClientRequest::Token(token) => {
                 self.answer(id.clone(), async move { client.renew(&id, token).await });
             }

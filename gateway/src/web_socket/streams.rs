@@ -77,6 +77,11 @@ impl Streams {
         Ok(())
     }
 
+    /// Whether a stream has this id, until the client has got its last message.
+    pub(super) fn contains(&self, id: &str) -> bool {
+        self.tasks.contains_key(id)
+    }
+
     /// Drops a stream with its waiting messages. Returns whether one has this id.
     pub(super) fn close(&mut self, id: &str) -> bool {
         self.tasks.remove(id).is_some()

@@ -227,14 +227,14 @@ async fn message_of_a_socket_is_a_call_of_the_class_at_the_handshake() {
     server.mesh.announce_catalog(server.host.view().into());
     let mut socket = EventStream::open_socket(&server, "/classes/Room/objects/a/socket").await;
     socket.send(&text_frame(b'a', 60_000)).await;
-    until("the message is a call", || {
-        server.host.invocations().len() == 1
+    until("the message is a call after the admission", || {
+        server.host.invocations().len() == 2
     })
     .await;
     let class_id = server.host.view().class("Room").unwrap().id;
     assert_ne!(class_id, ClassId::NONE);
     assert_eq!(
-        server.host.invocations()[0].class_id,
+        server.host.invocations()[1].class_id,
         class_id,
         "the call cannot reach the next class with this name"
     );

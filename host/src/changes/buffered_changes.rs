@@ -240,6 +240,7 @@ mod emitted_events_tests {
         Emitted {
             topic: "t".into(),
             payload: vec![0; bytes - 1].into(),
+            notice: None,
         }
     }
 

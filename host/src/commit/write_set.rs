@@ -3,16 +3,16 @@
 
 use bytes::Bytes;
 use oprc_odgm::{
-    Change, CommitOutcome, Head, LockChange, Message, MessageEffects, MessageKind, OutgoingMessage,
-    Progress, ReleasedCall, SettleAction, SettleMessage, StoredResult, TimerTotals, is_time_record,
-    shortened_problem,
+    Change, CommitOutcome, Connection, Head, LockChange, Message, MessageEffects, MessageKind,
+    OutgoingMessage, Progress, ReleasedCall, SettleAction, SettleMessage, StoredResult,
+    TimerTotals, is_time_record, shortened_problem,
 };
 use oprc_types::catalog::{Class, ClassAccess, ClassUse};
 use oprc_types::error::{Code, Problem};
 use oprc_types::limits::{
     OBJECT_TIMERS_BYTES_MAX, OBJECT_TIMERS_MAX, RELEASED_ARGUMENTS_BYTES_MAX,
 };
-use oprc_types::wire::{Emitted, TaskGroup, TurnEffects};
+use oprc_types::wire::{ConnectionStep, Emitted, Invoke, NoticeKind, TaskGroup, TurnEffects};
 use oprc_wasm::{CallOutput, GuestMessage, Purpose};
 use uuid::Uuid;
 
@@ -74,11 +74,12 @@ impl<'a> WriteSetBuilder<'a> {
         result: &Result<CallOutput, Problem>,
     ) -> Result<WriteSet, Problem> {
         let Err(problem) = result else {
-            let set = self.of_finished(call, changes, result)?;
+            let mut set = self.of_finished(call, changes, result)?;
             // The calls of other objects and of tasks may be a part of a compensation.
             if self.source == TurnSource::Caller && call.invoke.chain.is_empty() {
                 deletion::check_client_turn(self.class, self.snapshot, &set.change, &set.messages)?;
             }
+            set.change_connection(self.snapshot, call.invoke);
             return Ok(set);
         };
         let events = Vec::from_iter(event_of(self.class, call, result));
@@ -330,6 +331,33 @@ impl WriteSet {
         }
     }
 
+    /// Adds or removes the connection that a successful call opens or closes, if any. The notice
+    /// comes first, so a connection gets the messages of `on_connect`, and none of `on_close`.
+    pub(crate) fn change_connection(&mut self, snapshot: &TurnSnapshot, invoke: &Invoke) {
+        let Some(call) = &invoke.connection else {
+            return;
+        };
+        let kind = match call.step() {
+            ConnectionStep::Open => {
+                let connection = Connection {
+                    id: call.id,
+                    caller: invoke.caller.clone(),
+                    claims: invoke.claims.clone(),
+                    is_closed: false,
+                };
+                let class = snapshot.class.as_str();
+                let timer =
+                    OutgoingMessage::connection(class, snapshot.object.as_str(), connection);
+                self.messages.sends.push(timer);
+                NoticeKind::Opened
+            }
+            ConnectionStep::Message => return,
+            ConnectionStep::Close => NoticeKind::Removed,
+        };
+        let notice = Emitted::for_connections(Some(call.id), kind, Bytes::new());
+        self.events.insert(0, notice);
+    }
+
     /// Stores `reply` for retries of the call, if that has a key and this commit decides it. A
     /// message that the commit does not consume may run again.
     pub(crate) fn store_outcome(
@@ -473,10 +501,12 @@ impl WriteSet {
     }
 
     /// Whether the commit sets or cancels timers of its object, or times of its fields. A deletion
-    /// cancels all.
+    /// cancels all. Connections are stored as timers too.
     pub(crate) fn changes_timers(&self) -> bool {
         let ObjectChange { change, writes } = &self.change;
+        let mut notices = self.events.iter().filter_map(|item| item.notice);
         change.ends_incarnation()
+            || notices.any(|notice| notice.is_change())
             || writes.iter().any(|write| is_time_record(&write.key))
             || !self.messages.cancels.is_empty()
             || self.messages.sends.iter().any(|sent| sent.key.is_some())

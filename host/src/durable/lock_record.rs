@@ -129,6 +129,7 @@ impl LockRecord {
             keyed: call.keyed,
             chain: call.chain.clone(),
             age: Some(age),
+            connection: call.connection.clone(),
             sending_class: sending_class.unwrap_or_default(),
             ..Invoke::default()
         };

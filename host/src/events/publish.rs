@@ -60,7 +60,10 @@ async fn publish_new_events(
         if std::mem::replace(&mut revision, view.revision) != view.revision {
             names.clear();
         }
-        for event in page.items.iter().filter(|event| event.group_end.is_none()) {
+        for event in &page.items {
+            if event.group_end.is_some() || event.is_only_for_connections() {
+                continue;
+            }
             let name = names.entry(event.class).or_insert_with(|| {
                 let class = view.classes.iter().find(|class| class.id == event.class);
                 class.map(|class| class.name.clone())

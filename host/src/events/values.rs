@@ -41,6 +41,7 @@ pub(super) fn add_values(
             event.changes = Vec::new();
             event.unlisted = 0;
             event.emitted = Vec::new();
+            event.to_connections = Vec::new();
         }
         count += 1;
         if bytes_read() > read_end {

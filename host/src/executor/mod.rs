@@ -9,6 +9,7 @@
 //! one is retried when [`reservation`] finds the busy object free. An object with an earlier state
 //! version first gets its [`state_upgrade`].
 
+mod connection_turn;
 pub(crate) mod idle_upgrades;
 pub(crate) mod output_starts;
 pub(crate) mod participant;

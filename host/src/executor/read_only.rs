@@ -86,7 +86,12 @@ async fn read_snapshot(
     };
     let permission =
         confirm_object_read(replica, location.class, object, consistency, call.deadline).await?;
-    let reader = location.partition.object_snapshot(location.class, object)?;
+    // Connections are stored beside the object, and must be of the same moment as its fields.
+    let reader = if class.class.settings.socket.is_some() {
+        replica.snapshot()
+    } else {
+        replica.object_snapshot(location.class, object)?
+    };
     let snapshot = TurnSnapshot::new(&class.name, object, location, permission.term, reader, None)?;
     Ok((snapshot, permission))
 }

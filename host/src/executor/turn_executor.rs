@@ -21,10 +21,11 @@ use oprc_telemetry::trace::Span;
 use oprc_types::catalog::{CallTarget, Class, MethodKind};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
-use oprc_types::wire::{AwaitObject, WriteObject};
+use oprc_types::wire::{AwaitObject, Invoke, WriteObject};
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::task::TaskTracker;
 
+use super::connection_turn;
 use super::output_starts::OutputStarts;
 use super::run_outcome::{CompletedRun, RunOutcome};
 use super::state_upgrade::upgrade_state;
@@ -95,6 +96,7 @@ enum ResolvedBody<'a> {
     Method(LoadedClass, MethodCall<'a>),
     Write(Arc<Class>, &'a WriteObject),
     FieldExpiry(Arc<Class>, &'a FieldKey),
+    Connection(&'a Invoke),
 }
 
 impl TurnExecutor {
@@ -409,6 +411,10 @@ impl TurnExecutor {
                 let (class, location) = self.locator.find(name, object)?;
                 Ok((ResolvedBody::Write(class, write), location))
             }
+            TurnBody::Connection(invoke) => {
+                let location = self.locator.locate(name, object)?;
+                Ok((ResolvedBody::Connection(invoke), location))
+            }
             TurnBody::FieldExpiry(key) => {
                 let (class, location) = self.locator.find(name, object)?;
                 Ok((ResolvedBody::FieldExpiry(class, key), location))
@@ -440,6 +446,13 @@ impl TurnExecutor {
         body: ResolvedBody<'_>,
         snapshot: TurnSnapshot,
     ) -> RunOutcome {
+        if let Some(call) = request.connection() {
+            match Box::pin(connection_turn::has_ended(&snapshot, call)).await {
+                Ok(false) => {}
+                ended => return connection_turn::skipped(snapshot, ended.map(drop)),
+            }
+        }
+
         let target = CallTarget::Object(request.object);
         let builder = |class| WriteSetBuilder::new(class, &snapshot, TurnSource::Caller);
         let planned = match &body {
@@ -463,6 +476,9 @@ impl TurnExecutor {
             }
             ResolvedBody::Write(class, write) => {
                 write_set_of_write(builder(class.serving(target)), write, request.source)
+            }
+            ResolvedBody::Connection(invoke) => {
+                return connection_turn::without_method(request, snapshot, invoke);
             }
             ResolvedBody::FieldExpiry(class, key) => {
                 write_set_of_expiry(builder(class.serving(target)), key, request.source).map(Some)

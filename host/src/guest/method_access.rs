@@ -9,7 +9,8 @@ use futures::future::BoxFuture;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
 use oprc_types::limits::{PAGE_BYTES_MAX, PAGE_ITEMS_MAX};
-use oprc_types::wire::{Emitted, Field};
+use oprc_types::read_set::Dependency;
+use oprc_types::wire::{ConnectionId, ConnectionStep, Emitted, Field, Notice};
 use oprc_wasm::journal::{Answer, Journal};
 use oprc_wasm::{
     CallContext, CallOutcome, Callee, GuestMessage, InstanceLease, InstanceReuse, ObjectAccess,
@@ -242,8 +243,39 @@ impl ObjectAccess for MethodAccess {
     }
 
     fn emit(&mut self, emitted: Emitted) -> Result<(), Problem> {
-        self.check_writable("emit", &emitted.topic)?;
+        let operation = emitted.notice.map_or("emit", |_| "connections.send");
+        self.check_writable(operation, &emitted.topic)?;
         self.changes.events.add(emitted)
+    }
+
+    fn connections(&mut self, call: &CallContext) -> Result<Vec<(ConnectionId, String)>, Problem> {
+        self.note_read("connections.list", "");
+        if let Some(live) = &self.external.live {
+            let TurnSnapshot { class, object, .. } = &self.snapshot;
+            live.add(Dependency::on_connections(class, object.as_str()));
+        }
+
+        let stored = self.snapshot.connections()?.into_iter();
+        let mut open: Vec<_> = stored
+            .filter(|connection| !connection.is_closed)
+            .map(|connection| (connection.id, connection.caller))
+            .collect();
+
+        if let Some(own) = &call.connection {
+            match own.step() {
+                ConnectionStep::Open => open.push((own.id, call.caller.clone())),
+                ConnectionStep::Message => {}
+                ConnectionStep::Close => open.retain(|(id, _)| *id != own.id),
+            }
+        }
+        let emitted = self.changes.events.items.iter();
+        for close in emitted
+            .filter_map(|item| item.notice)
+            .filter(Notice::is_change)
+        {
+            open.retain(|(id, _)| !close.is_for(*id));
+        }
+        Ok(open)
     }
 
     fn now_ms(&self) -> u64 {

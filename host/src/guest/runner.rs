@@ -199,6 +199,7 @@ pub(crate) fn call_context(class: &LoadedClass, call: &MethodCall<'_>) -> CallCo
         chain: invoke.chain.clone(),
         age: invoke.age,
         calling_class: calling_class(invoke),
+        connection: invoke.connection.clone(),
         access: class.access.clone(),
         egress: class.egress.clone(),
         config: class.config.clone(),

@@ -8,6 +8,7 @@ use oprc_types::id::{ClassName, MethodName, ObjectId};
 use oprc_types::wire::{Consistency, Invoke, Invoked};
 use tokio::time::Instant;
 
+use crate::connections;
 use crate::executor::{TurnExecutor, run_read_only};
 use crate::guest::live_reads::cannot_be_live;
 use crate::guest::runner::run_function;
@@ -111,6 +112,9 @@ async fn run(
     };
     let readonly = invoke.only_authorize || class.is_readonly(method);
     call.check_readonly(readonly)?;
+    if invoke.connection.is_some() {
+        return Box::pin(connections::run_call(turns, &class, object, call)).await;
+    }
     if readonly {
         return run_read_only(turns, &class, object, &call).await;
     }

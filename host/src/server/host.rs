@@ -25,6 +25,7 @@ use crate::atomic::recovery::watch_branches;
 use crate::components::class_registry::ClassRegistry;
 use crate::components::fetch::ComponentFetcher;
 use crate::components::{maintenance, preload};
+use crate::connections::close_abandoned;
 use crate::deploy::{DeployContext, Deployments};
 use crate::events::publish;
 use crate::executor::TurnExecutor;
@@ -139,6 +140,7 @@ impl Host {
             invocations: Arc::default(),
             response_streams: ResponseStreams::new(odgm.node_id()),
             uploads: Arc::default(),
+            connections: Arc::default(),
         });
         let host = Self {
             metric_sources: vec![odgm.clone(), Arc::new(metrics)],
@@ -163,9 +165,11 @@ impl Host {
         let stop = || self.stop.clone();
         let classes = &server.turns.classes;
         let invocations = server.invocations.clone();
+        let reports = server.connections.clone();
         // These end by themselves after `stop`, once their own tasks have ended.
         let tasks = &self.tasks;
         tasks.spawn(delivery_loop::run(odgm(), turns(), invocations, stop()));
+        tasks.spawn(close_abandoned(odgm(), turns(), reports, stop()));
         tasks.spawn(recovery::run(odgm(), turns(), stop()));
         tasks.spawn(publish(mesh.event_publisher().await?, odgm(), stop()));
         self.spawn(watch_branches(server.turns.transactions.clone()));

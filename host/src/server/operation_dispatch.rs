@@ -18,6 +18,7 @@ use oprc_types::wire::{
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::connections::{self, Reports};
 use crate::deploy::{self, DeployContext};
 use crate::events::read_events;
 use crate::executor::TurnExecutor;
@@ -49,6 +50,8 @@ pub(crate) struct Server {
     /// Slow responses of HTTP handlers.
     pub(crate) response_streams: ResponseStreams,
     pub(crate) uploads: Arc<Uploads>,
+    /// The connections that gateways hold.
+    pub(crate) connections: Arc<Reports>,
 }
 
 impl OperationHandler for Server {
@@ -182,6 +185,15 @@ impl Server {
                 await_object(turns, request).await?;
                 answer(Empty {})
             }
+            Op::CloseConnection(request) => {
+                connections::close(turns, &request).await?;
+                answer_to(&request)(Empty {})
+            }
+            Op::ReportConnections(report) => {
+                let answer = answer_to(&report);
+                self.connections.record(report);
+                answer(Empty {})
+            }
             Op::VerifyReplicas(begin) => {
                 answer_to(&begin)(odgm.verify_replicas(begin.trusted).await?)
             }
@@ -273,6 +285,8 @@ fn subject_of(op: &Op) -> (&'static str, String) {
         Op::WriteUpload(_) => ("write", "an upload".to_owned()),
         Op::ReadResponse(_) => ("read", "the response of an HTTP handler".to_owned()),
         Op::AwaitObject(request) => ("wait for", object(&request.class, &request.object)),
+        Op::CloseConnection(close) => ("disconnect from", object(&close.class, &close.object)),
+        Op::ReportConnections(_) => ("report", "connections".to_owned()),
         Op::CancelCall(call) => ("withdraw a call of", object(&call.class, &call.object)),
         Op::ReadInvocation(read) => ("read invocation", read.invocation.clone()),
         Op::ReadObject(address) => ("get", object(&address.class, &address.object)),

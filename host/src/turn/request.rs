@@ -11,7 +11,9 @@ use oprc_types::catalog::{CatalogView, ClassSettings, MethodKind};
 use oprc_types::clock::now_ms;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ClassName, FieldKey, MethodName, ObjectId};
-use oprc_types::wire::{Admission, Consistency, Invoke, PayloadForm, Tag, TurnAge, WriteObject};
+use oprc_types::wire::{
+    Admission, ConnectionCall, Consistency, Invoke, PayloadForm, Tag, TurnAge, WriteObject,
+};
 use oprc_wasm::Authorization;
 use oprc_wasm::value::is_json;
 use tokio::time::Instant;
@@ -48,6 +50,8 @@ pub(crate) enum TurnBody<'a> {
     Write(&'a WriteObject),
     /// The deletion of a field whose time is over. It needs no guest either.
     FieldExpiry(&'a FieldKey),
+    /// Adds or removes the connection of this call, without a method.
+    Connection(&'a Invoke),
 }
 
 /// A call of a method or function.
@@ -127,10 +131,7 @@ impl MethodCall<'_> {
         let method = self.method.as_str();
         let socket = settings.socket.as_ref();
         let is_connect = socket.is_some_and(|it| it.connect.as_deref() == Some(method));
-        let is_message = socket.is_some_and(|it| it.message.as_deref() == Some(method));
-        // The object must learn that a client has left, also one that it no longer admits.
-        let is_close = settings.is_for_sockets(method) && !is_connect && !is_message;
-        (!is_close).then_some(Authorization {
+        Some(Authorization {
             is_for_connection: is_connect || method == CONNECT_METHOD,
             runs_method: !self.invoke.only_authorize,
         })
@@ -253,6 +254,16 @@ impl<'a> TurnRequest<'a> {
         }
     }
 
+    /// The connection that the turn runs for, if any.
+    pub(crate) fn connection(&self) -> Option<&ConnectionCall> {
+        match self.body {
+            TurnBody::Method(MethodCall { invoke, .. }) | TurnBody::Connection(invoke) => {
+                invoke.connection.as_deref()
+            }
+            TurnBody::Write(_) | TurnBody::FieldExpiry(_) => None,
+        }
+    }
+
     /// Whether a method runs for a message or an asynchronous call.
     pub(crate) fn is_message(&self) -> bool {
         matches!(self.body, TurnBody::Method(call) if call.source.delivery().is_some())
@@ -305,7 +316,7 @@ impl<'a> TurnRequest<'a> {
                 MailboxCall::of_method(call.method, call.invoke)
             }
             TurnBody::Write(write) => MailboxCall::of_write(&write.invocation),
-            TurnBody::FieldExpiry(_) => MailboxCall::of_write(""),
+            TurnBody::FieldExpiry(_) | TurnBody::Connection(_) => MailboxCall::of_write(""),
         };
         queued.description = Some(Arc::new(description));
         queued

@@ -1,12 +1,12 @@
 //! What an attempt of a turn starts from: the object, and everything that its commit is fenced by.
 
 use bytes::Bytes;
-use oprc_odgm::{AwakeGuard, FieldRange, Head, Reader, Rejection, TimerTotals};
+use oprc_odgm::{AwakeGuard, Connection, FieldRange, Head, Reader, Rejection, TimerTotals};
 use oprc_types::catalog::{Class, STATE_VERSION_FIELD, stored_state_version};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
 use oprc_types::limits::{KIB, PAGE_BYTES_MAX, WRITE_KIB};
-use oprc_types::wire::{Field, Tag};
+use oprc_types::wire::{ConnectionId, Field, Tag};
 
 use super::object_location::ObjectLocation;
 use crate::changes::write_buffer::Lookup;
@@ -272,6 +272,25 @@ impl TurnSnapshot {
                 _ => return Ok((merged.items, merged.more)),
             }
         }
+    }
+
+    /// A connection of the object. Turns that change connections are never built on, so the
+    /// committed state is complete.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub(crate) fn connection(&self, id: ConnectionId) -> Result<Option<Connection>, Problem> {
+        Ok(self
+            .reader
+            .connection(self.location.class, &self.object, id)?)
+    }
+
+    /// The same for all connections, oldest first.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub(crate) fn connections(&self) -> Result<Vec<Connection>, Problem> {
+        Ok(self.reader.connections(self.location.class, &self.object)?)
     }
 
     /// Number and size of the object's messages that are not due yet, without those of commits in

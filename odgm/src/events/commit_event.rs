@@ -27,6 +27,7 @@ pub(crate) struct AppliedCommit<'a> {
     pub(crate) after: Option<Head>,
     /// It erases the history of the object.
     pub(crate) erases: bool,
+    pub(crate) connections_changed: bool,
 }
 
 /// Creates the event of a commit; `None` if the commit neither changed the object nor emitted
@@ -46,10 +47,13 @@ pub(crate) fn commit_event(
         before,
         after,
         erases,
+        connections_changed,
     } = applied;
-    // An erasure needs an event for its bookmark, even if the object does not exist.
+    // Even if the object does not exist, an erasure needs an event for its bookmark, and
+    // connections need one for their end.
+    let ends_connections = change == Change::Delete && connections_changed;
     let action = match object_action(change, before, after) {
-        ObjectAction::None if erases => ObjectAction::Delete,
+        ObjectAction::None if erases || ends_connections => ObjectAction::Delete,
         action => action,
     };
     if action == ObjectAction::None && commit.emitted.is_empty() {
@@ -66,7 +70,7 @@ pub(crate) fn commit_event(
     // commit, without clones.
     let mut encoded = Vec::with_capacity(USUAL_EVENT_BYTES);
     string::encode(2, &commit.object, &mut encoded);
-    message::encode_repeated(7, &commit.emitted, &mut encoded);
+    encode_emitted(commit, &mut encoded);
     // Hidden records have keys that begin with a control character. They are no changes of fields.
     let writes = writes
         .iter()
@@ -84,10 +88,10 @@ pub(crate) fn commit_event(
             encode_change(write, field as i32, &mut encoded);
         }
     }
-    let settle = commit.settle.as_ref();
     let rest = Event {
-        task: settle.and_then(|settle| settle.task.clone()),
-        group: settle.and_then(|settle| settle.group),
+        task: commit.task().cloned(),
+        connections_changed,
+        group: commit.settle.as_ref().and_then(|settle| settle.group),
         tag: event_tag(before, after),
         action: action as i32,
         unlisted,
@@ -99,6 +103,20 @@ pub(crate) fn commit_event(
         encoded,
         bookmark: erases.then(|| Bookmark::Erasure(commit.object.clone())),
     }))
+}
+
+/// Adds [`Event::emitted`] and [`Event::to_connections`] to an encoded event.
+fn encode_emitted(commit: &Commit, event: &mut Vec<u8>) {
+    let is_mixed_output =
+        commit.task().is_some() && commit.emitted.iter().any(|piece| piece.notice.is_some());
+    for emitted in &commit.emitted {
+        if emitted.notice.is_none() {
+            message::encode(7, emitted, event);
+        }
+        if emitted.notice.is_some() || is_mixed_output {
+            message::encode(16, emitted, event);
+        }
+    }
 }
 
 /// Adds an item to [`Event::changes`] of an encoded event.

@@ -2,7 +2,7 @@
 
 use oprc_types::id::ClassId;
 use oprc_types::limits::EVENT_PAGE_BYTES_MAX;
-use oprc_types::wire::{Event, EventPage, GroupEnd, GroupEndReason, ObjectAction};
+use oprc_types::wire::{Event, EventPage, GroupEnd, GroupEndReason, NoticeKind, ObjectAction};
 
 use super::records::EntryEvents;
 use crate::error::OdgmError;
@@ -99,8 +99,8 @@ pub(crate) fn read_events(
     Ok(page)
 }
 
-/// What readers get of an event. If its object was erased later, that is only an end for which a
-/// stream may wait: of an incarnation, or of a group of tasks.
+/// What readers get of an event. If its object was erased later, that is only what a stream may
+/// wait for: the end of an incarnation or of a group of tasks, or the admission of a connection.
 fn readable(state: &ReplicaState, event: Event) -> Result<Option<Event>, OdgmError> {
     let erasure = state.space().erasure_event(event.class, &event.object);
     if event.seq >= state.db().newest().number(&erasure)? {
@@ -111,15 +111,28 @@ fn readable(state: &ReplicaState, event: Event) -> Result<Option<Event>, OdgmErr
         event.action(),
         ObjectAction::Delete | ObjectAction::Recreate
     );
+    let action = if is_deletion {
+        event.action()
+    } else {
+        ObjectAction::None
+    };
     let group_end = event
         .group_end
         .map(|_| GroupEnd::of(GroupEndReason::Deleted));
-    Ok((is_deletion || group_end.is_some()).then(|| Event {
+    let mut to_connections = event.to_connections;
+    to_connections.retain(|item| {
+        item.notice
+            .is_some_and(|notice| notice.kind() == NoticeKind::Opened)
+    });
+
+    let is_awaited = is_deletion || group_end.is_some() || !to_connections.is_empty();
+    Ok(is_awaited.then(|| Event {
         seq: event.seq,
         class: event.class,
         object: event.object,
         tag: event.tag,
-        action: event.action,
+        action: action as i32,
+        to_connections,
         group: event.group,
         group_end,
         ..Event::default()

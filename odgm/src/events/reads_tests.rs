@@ -27,6 +27,7 @@ fn emit(object: &str, bytes: usize) -> Commit {
     let emitted = vec![Emitted {
         topic: "t".into(),
         payload: Bytes::from(vec![7; bytes]),
+        notice: None,
     }];
     Commit {
         emitted,

@@ -6,7 +6,7 @@
 //! | --- | --- |
 //! | `04` | the clock: the latest time that a leader has proposed, in milliseconds since the Unix epoch |
 //! | `07, to partition, number` | a message in the outbox |
-//! | `08 00, due time, index, nth` | a timer |
+//! | `08 00, due time, index, nth` | a timer, or a connection |
 //! | `08 01, class, object, name` | the key of the timer with this name |
 //! | `08 02, queue` | number of timers whose messages will enter this queue |
 //! | `08 03, class, object, due time, index, nth` | a timer that became due while a turn had locked its object |

@@ -8,8 +8,8 @@ use super::reads::Messages;
 use crate::error::OdgmError;
 use crate::messaging::keys;
 use crate::messaging::keys::KeyParts as _;
-use crate::records::{OutboxRecord, QueueRecord, ReadyRecord};
-use crate::storage::scan::decode;
+use crate::records::{CONNECTION_DUE_MS, OutboxRecord, QueueRecord, ReadyRecord};
+use crate::storage::scan::{Records, decode};
 
 /// Size after which a count of one kind ends. The database reads the values too, and one can have
 /// 16 MiB.
@@ -54,17 +54,18 @@ impl QueueDepths {
     /// and the paused workflows, each on its own.
     pub(crate) fn count(stored: Messages<'_>, limit: u64, now_ms: u64) -> Result<Self, OdgmError> {
         let scan = |kind: keys::Kind| stored.prefix(kind.0).uncached();
-        let count = |kind| {
-            let page = scan(kind).page(limit as usize, COUNTED_BYTES_MAX, |_, _| Ok(()));
+        let count = |records: Records<'_>| {
+            let page = records.page(limit as usize, COUNTED_BYTES_MAX, |_, _| Ok(()));
             page.map(|(records, _)| records.len() as u64)
         };
         let outboxes =
             scan(keys::OUTBOX).map(|_, value| Ok(decode::<OutboxRecord>(value)?.depth()));
+        let timers = stored.range(keys::TIMER.0, &keys::TIMER.number(CONNECTION_DUE_MS));
         let mut depths = Self {
             outbox: outboxes.sum::<Result<_, _>>()?,
-            timers: count(keys::TIMER)?,
-            dead: count(keys::DEAD_LETTER)?,
-            paused: count(keys::PAUSED_WORKFLOW)?,
+            timers: count(timers.uncached())?,
+            dead: count(scan(keys::DEAD_LETTER))?,
+            paused: count(scan(keys::PAUSED_WORKFLOW))?,
             ..Self::default()
         };
         // The queues are visited in the order in which they are ready, so waiting workflows cannot

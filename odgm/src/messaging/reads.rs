@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use oprc_types::id::{ClassId, ClassName, PartitionId};
-use oprc_types::wire::JobKind;
+use oprc_types::wire::{CloseConnection, JobKind};
 use rocksdb::WriteBatch;
 
 use super::apply::{MessageStore, MessageTransaction, Record, Records};
@@ -12,9 +12,9 @@ use super::keys;
 use super::keys::KeyParts as _;
 use crate::error::OdgmError;
 use crate::records::{
-    DELETION_TIMER, DeadLetterKey, DeadLetterRecord, EndState, InvocationFailure, JobAddress,
-    JobRecord, JournalEntry, JournalIndex, Message, ObjectLetters, OutboxRecord, PendingInvocation,
-    ReadyKey, ReadyRecord, TimerRecord,
+    CONNECTION_DUE_MS, DELETION_TIMER, DeadLetterKey, DeadLetterRecord, EndState,
+    InvocationFailure, JobAddress, JobRecord, JournalEntry, JournalIndex, Message, ObjectLetters,
+    OutboxRecord, PendingInvocation, ReadyKey, ReadyRecord, TimerRecord,
 };
 use crate::storage::scan::decode;
 use crate::storage::{PageRange, RecordPage, ReplicaState, Wakeups, scan};
@@ -100,7 +100,7 @@ impl<'s> Messages<'s> {
     }
 
     /// Like [`Self::prefix`]. It reads no record or tombstone from `end` on.
-    fn range(self, start: &[u8], end: &[u8]) -> scan::Records<'s> {
+    pub(super) fn range(self, start: &[u8], end: &[u8]) -> scan::Records<'s> {
         let keys = self.stored_key(start)..self.stored_key(end);
         self.0.db.newest().range(keys)
     }
@@ -401,6 +401,34 @@ impl<'s> Messages<'s> {
         Ok(page.0)
     }
 
+    /// The connections of all objects that were added after the one with the key `after`, oldest
+    /// first. Each has its key, and the request that would close it.
+    pub(crate) fn connections_after(
+        self,
+        after: ReadyKey,
+    ) -> Result<Vec<(ReadyKey, CloseConnection)>, OdgmError> {
+        let timers = self
+            .prefix(&keys::TIMER.number(CONNECTION_DUE_MS))
+            .after(&self.stored_key(&keys::TIMER.at(after)));
+        let connections = timers.map(|key, value| {
+            let at = keys::parse_at(key)?;
+            let TimerRecord { outgoing, class } = decode(value)?;
+            let message = outgoing.message;
+            // A guest can set a timer for the same time.
+            let Some(connection) = message.connection else {
+                return Ok(None);
+            };
+            let request = CloseConnection {
+                class: message.class,
+                class_id: class,
+                object: message.object,
+                id: connection.id,
+            };
+            Ok(Some((at, request)))
+        });
+        connections.filter_map(Result::transpose).collect()
+    }
+
     /// The key of the first timer in a range.
     pub(crate) fn first_timer(self, range: Range<ReadyKey>) -> Result<Option<ReadyKey>, OdgmError> {
         let timers = self.range(&keys::TIMER.at(range.start), &keys::TIMER.at(range.end));
@@ -417,8 +445,8 @@ impl<'s> Messages<'s> {
         items: usize,
         bytes: usize,
     ) -> Result<(Vec<NamedTimer>, bool), OdgmError> {
-        // The timers that delete the object or a field are not listed. Only their names begin with
-        // a zero byte.
+        // The timers that the platform sets are not listed. Only their names begin with a zero
+        // byte.
         let after = after.as_bytes().max(&[0, u8::MAX]);
         let range = PageRange {
             after,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use oprc_types::id::{ClassId, FieldKey, ObjectId};
 use oprc_types::limits::MIB;
-use oprc_types::wire::{Field, ObjectEntry};
+use oprc_types::wire::{ConnectionId, Field, ObjectEntry};
 use prost::Message as _;
 use rocksdb::DBPinnableSlice;
 
@@ -16,7 +16,11 @@ use super::field_range::FieldRange;
 use crate::error::OdgmError;
 use crate::idempotency::{read_outcome, read_outcome_for_replay};
 use crate::messaging::keys as message_keys;
-use crate::records::{Head, ObjectRecord, ReadyKey, SMALL_BYTES_MAX, StoredOutcome, TimerTotals};
+use crate::messaging::keys::KeyParts as _;
+use crate::records::{
+    CONNECTION_PREFIX, Connection, Head, ObjectRecord, ReadyKey, SMALL_BYTES_MAX, StoredOutcome,
+    TimerRecord, TimerTotals, connection_timer,
+};
 use crate::storage::database_snapshot::DatabaseSnapshot;
 use crate::storage::key_layout::KeySpace;
 use crate::storage::read_meter::LOOKUP_BYTES;
@@ -244,6 +248,46 @@ impl Reader {
         let key = message_keys::timer_totals(class, object);
         let totals = self.scan_source().get(&self.space().message_record(&key))?;
         Ok(totals.unwrap_or_default())
+    }
+
+    /// A connection of the object, open or closed.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn connection(
+        &self,
+        class: ClassId,
+        object: &ObjectId,
+        id: ConnectionId,
+    ) -> Result<Option<Connection>, OdgmError> {
+        let key = message_keys::timer_name(class, object.as_str(), &connection_timer(id));
+        let at = self.scan_source().get(&self.space().message_record(&key))?;
+        at.map_or(Ok(None), |at| self.connection_at(at))
+    }
+
+    /// All connections of the object, oldest first.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn connections(
+        &self,
+        class: ClassId,
+        object: &ObjectId,
+    ) -> Result<Vec<Connection>, OdgmError> {
+        let prefix = message_keys::timer_name(class, object.as_str(), CONNECTION_PREFIX);
+        let names = self
+            .scan_source()
+            .prefix(self.space().message_record(&prefix));
+        let mut timers = names.values().collect::<Result<Vec<ReadyKey>, _>>()?;
+        timers.sort_unstable();
+        let read = |at| self.connection_at(at).transpose();
+        timers.into_iter().filter_map(read).collect()
+    }
+
+    fn connection_at(&self, at: ReadyKey) -> Result<Option<Connection>, OdgmError> {
+        let key = self.space().message_record(&message_keys::TIMER.at(at));
+        let timer: Option<TimerRecord> = self.scan_source().get(&key)?;
+        Ok(timer.and_then(|timer| Some(*timer.outgoing.message.connection?)))
     }
 
     /// Returns a page of the object's fields in key order, and whether more follow.

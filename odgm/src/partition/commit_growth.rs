@@ -5,7 +5,7 @@
 //!
 //! | exempt commit | what it may add |
 //! | --- | --- |
-//! | deletes fields, timers or an object, cancels jobs, or settles a message | a problem of [`SMALL_PROBLEM_BYTES_MAX`] |
+//! | deletes fields, timers, connections or an object, cancels jobs, or settles a message | a problem of [`SMALL_PROBLEM_BYTES_MAX`] |
 //! | deletes an object, or consumes a message | also an outcome with a result of [`SMALL_RESULT_BYTES_MAX`] |
 //! | cancels an asynchronous call | an outcome with a result of [`CANCELLATION_BYTES_MAX`] |
 //! | ends a durable turn | [`LOCK_END_BYTES_MAX`], and a dead letter of [`RELEASE_BYTES_MAX`] |
@@ -18,6 +18,7 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::limits::{
     KIB, LISTED_EFFECT_TEXT_BYTES_MAX, LISTED_EFFECTS_MAX, RELEASED_ARGUMENTS_BYTES_MAX,
 };
+use oprc_types::wire::{Emitted, NoticeKind};
 use prost::Message;
 
 use crate::records::{Change, Commit, LockChange, SettleAction, StoredResult};
@@ -197,9 +198,15 @@ fn data_bytes(commit: &Commit) -> usize {
     let problem_bytes = optional_bytes(settle.and_then(|settle| settle.problem.as_ref()))
         + optional_bytes(commit.released.as_ref().map(|call| &call.problem));
     list_bytes(commit.writes.iter().filter(|write| write.value.is_some()))
-        + list_bytes(&commit.emitted)
+        + list_bytes(commit.emitted.iter().filter(|item| !is_removal(item)))
         + optional_bytes(progress.filter(|progress| progress.end.is_none()))
         + if_above(SMALL_PROBLEM_BYTES_MAX, problem_bytes)
+}
+
+/// Whether it is the notice with which a commit removes a connection.
+fn is_removal(emitted: &Emitted) -> bool {
+    let kind = emitted.notice.map(|notice| notice.kind());
+    kind == Some(NoticeKind::Removed)
 }
 
 fn message_bytes(commit: &Commit) -> usize {

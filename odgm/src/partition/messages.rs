@@ -7,7 +7,7 @@ use std::time::Duration;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassId, ClassName, ObjectId};
 use oprc_types::limits::MIB;
-use oprc_types::wire::{Emitted, JobKind, TaskRun};
+use oprc_types::wire::{CloseConnection, Emitted, JobKind, TaskRun};
 use tokio::time::timeout;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
@@ -100,6 +100,20 @@ impl Partition {
     ) -> Result<Vec<ReadyEntry>, OdgmError> {
         let end = ReadyKey::first_at(self.now_ms() + READY_HORIZON.as_millis() as u64);
         self.messages().ready_entries(from..end, limit)
+    }
+
+    /// The connections that were added after the one with the key `after`, oldest first. Each has
+    /// its key, and the request that would close it. The default key precedes all.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub async fn connections_after(
+        &self,
+        after: ReadyKey,
+    ) -> Result<Vec<(ReadyKey, CloseConnection)>, OdgmError> {
+        self.state()
+            .run_search(move |state| Messages(state).connections_after(after))
+            .await
     }
 
     /// Settles a message without changing an object. Has no effect if the message was settled

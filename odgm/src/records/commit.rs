@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use oprc_types::error::Problem;
 use oprc_types::id::ClassId;
-use oprc_types::wire::{Emitted, FieldWrite, Invoked, Tag, TaskGroup, Written};
+use oprc_types::wire::{Emitted, FieldWrite, Invoked, Tag, TaskGroup, TaskRun, Written};
 use prost::Message as _;
 
 use super::locks::LockChange;
@@ -50,7 +50,7 @@ pub struct Commit {
     /// committed.
     #[prost(message, optional, tag = "9")]
     pub outcome: Option<CommitOutcome>,
-    /// Custom events that the guest has emitted.
+    /// Custom events that the guest has emitted, and notices for connections.
     #[prost(message, repeated, tag = "16")]
     pub emitted: Vec<Emitted>,
     /// See [`MessageEffects::sends`].
@@ -115,6 +115,11 @@ impl Commit {
     /// [`OdgmError::Corrupt`] if this build cannot read it.
     pub fn from_bytes(bytes: &Bytes) -> Result<Self, OdgmError> {
         Self::decode(bytes.clone()).map_err(|error| OdgmError::corrupt("a stored commit", error))
+    }
+
+    /// The task whose output the commit is; `None` for a turn.
+    pub(crate) fn task(&self) -> Option<&TaskRun> {
+        self.settle.as_ref()?.task.as_ref()
     }
 
     /// The size in the log.

@@ -36,18 +36,18 @@ pub use self::locks::{
     BeginLock, LockChange, LockTotals, NewInputs, ObjectLock, PlannedOutcome, ReplaceTurn,
 };
 pub(crate) use self::messaging::{
-    AcceptMessages, DELETED_INCARNATION, EnqueueInvocation, FireTimers, GroupRecord, JobReference,
-    JournalIndex, KeyList, MessageCommand, MessageOperation, MessageReply, ObjectLetters,
-    OutboxRecord, PurgeQueues, QueueRecord, ReadyRecord, RunSchedule, TimerRecord, Totals,
-    TrimOutbox,
+    AcceptMessages, CONNECTION_DUE_MS, CONNECTION_PREFIX, DELETED_INCARNATION, EnqueueInvocation,
+    FireTimers, GroupRecord, JobReference, JournalIndex, KeyList, MessageCommand, MessageOperation,
+    MessageReply, ObjectLetters, OutboxRecord, PurgeQueues, QueueRecord, ReadyRecord, RunSchedule,
+    TimerRecord, Totals, TrimOutbox, connection_timer,
 };
 pub use self::messaging::{
-    AsyncInvocation, ChangeDeadLetters, DELETION_TIMER, DeadLetterAction, DeadLetterKey,
-    DeadLetterRecord, EXPIRY_TIMER, EndState, EnqueueResult, InvocationFailure, JobAddress, JobEnd,
-    JobRecord, JournalEntry, JournalEvent, Message, MessageEffects, MessageKind, OutgoingMessage,
-    PendingInvocation, Progress, ReadyKey, ReleasedCall, ReplyAddress, RunStart, SentAttempt,
-    SettleAction, SettleMessage, StepEnd, StepFailure, StepStart, TimerTotals, WorkflowEnd,
-    field_timer, shortened_problem, step_task_key,
+    AsyncInvocation, ChangeDeadLetters, Connection, DELETION_TIMER, DeadLetterAction,
+    DeadLetterKey, DeadLetterRecord, EXPIRY_TIMER, EndState, EnqueueResult, InvocationFailure,
+    JobAddress, JobEnd, JobRecord, JournalEntry, JournalEvent, Message, MessageEffects,
+    MessageKind, OutgoingMessage, PendingInvocation, Progress, ReadyKey, ReleasedCall,
+    ReplyAddress, RunStart, SentAttempt, SettleAction, SettleMessage, StepEnd, StepFailure,
+    StepStart, TimerTotals, WorkflowEnd, field_timer, shortened_problem, step_task_key,
 };
 pub(crate) use self::object::{ObjectRecord, SMALL_BYTES_MAX, TIME_PREFIX};
 pub(crate) use self::outcomes::StoredOutcomeRecord;

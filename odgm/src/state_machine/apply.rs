@@ -76,6 +76,7 @@ pub(super) fn apply_to<'a>(
         _ => after.map(|head| head.tag.incarnation),
     };
     apply_messages(messages, commit, incarnation)?;
+    let connections_changed = messaging::change_connections(messages, commit)?;
     writes.extend(apply_lock(state, commit, || messages.now_ms())?.map(StateWrite::Lock));
 
     // The size and the event read the same old values, so these count once.
@@ -90,6 +91,7 @@ pub(super) fn apply_to<'a>(
             before,
             after,
             erases,
+            connections_changed,
         },
         old_values_bytes,
         |field_generation, key| {

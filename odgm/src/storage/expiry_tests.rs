@@ -85,6 +85,7 @@ fn trimmed_events_leave_the_disk() {
     emit.emitted = vec![Emitted {
         topic: "t".into(),
         payload: vec![7; EMITTED_BYTES_MAX].into(),
+        notice: None,
     }];
     for index in 1..=40 {
         apply_at(&replica, index, std::slice::from_ref(&emit));

@@ -5,9 +5,9 @@ use oprc_types::wire::{Op, PeerOperation};
 /// The priority of a request. A reply and a cancellation have the class of their request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TrafficClass {
-    /// Pings, the status, the catalog, and what operators need to stop a class or a key. These
-    /// overtake data and log entries, so that a busy host or one behind a slow link is not taken
-    /// for a dead one, and can still be administered.
+    /// Pings, the status, the catalog, leases, and what operators need to stop a class or a key.
+    /// These overtake data and log entries, so that a busy host or one behind a slow link is not
+    /// taken for a dead one, and can still be administered.
     Control,
     /// All other messages.
     Data,
@@ -26,6 +26,7 @@ impl TrafficClass {
             | Some(
                 Op::ReadStatus(_)
                 | Op::ReadCatalog(_)
+                | Op::ReportConnections(_)
                 | Op::ChangeKey(_)
                 | Op::ChangeSuspension(_)
                 | Op::RollBack(_)

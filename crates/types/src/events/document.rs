@@ -112,6 +112,7 @@ mod tests {
         let emitted = |topic: &str, payload: &'static [u8]| Emitted {
             topic: topic.into(),
             payload: bytes::Bytes::from_static(payload),
+            notice: None,
         };
         let event = Event {
             seq: 7,

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::Consistency;
+use super::{ConnectionCall, Consistency};
 use crate::error::Problem;
 use crate::id::{ClassId, ClassName, IdError, MethodName, ObjectId};
 use crate::read_set::ReadSet;
@@ -93,6 +93,10 @@ pub struct Invoke {
     /// longer, even if the call wrote nothing or failed.
     #[prost(bool, tag = "13")]
     pub keyed: bool,
+    /// Set for the methods of `[class.socket]`. A class without `on_connect` admits a connection
+    /// by a call of [`crate::access::CONNECT_METHOD`].
+    #[prost(message, optional, boxed, tag = "26")]
+    pub connection: Option<Box<ConnectionCall>>,
     /// The callers that wait for this call, the outermost first; empty if a client made the call.
     #[prost(message, repeated, tag = "16")]
     pub chain: Vec<WaitingCaller>,
@@ -280,6 +284,10 @@ pub struct Invoked {
     /// exist.
     #[prost(uint64, optional, tag = "3")]
     pub version: Option<u64>,
+    /// With [`Invoke::connection`], the incarnation of the object after the call; 0 if the object
+    /// does not exist.
+    #[prost(uint64, tag = "11")]
+    pub incarnation: u64,
     /// See [`super::Object::stale_ms`].
     #[prost(uint64, optional, tag = "4")]
     pub stale_ms: Option<u64>,

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{Condition, Field, GroupEnd, Tag, TaskRun};
+use super::{Condition, ConnectionId, Field, GroupEnd, Notice, NoticeKind, Tag, TaskRun};
 use crate::id::{ClassId, PartitionId};
 
 /// The event of one commit. Events of a partition are numbered from 1 without gaps, in the order of
@@ -30,6 +30,13 @@ pub struct Event {
     /// What the guest emitted, in order.
     #[prost(message, repeated, tag = "7")]
     pub emitted: Vec<Emitted>,
+    /// The notices for the object's connections, which no stream of events shows. If there are any
+    /// in the output of a task, its other pieces stand between them, so that all keep their order.
+    #[prost(message, repeated, tag = "16")]
+    pub to_connections: Vec<Emitted>,
+    /// The commit has changed the open connections of the object.
+    #[prost(bool, tag = "11")]
+    pub connections_changed: bool,
     /// The number of the object's class.
     #[prost(message, required, tag = "8")]
     pub class: ClassId,
@@ -47,6 +54,15 @@ pub struct Event {
     /// and only the readers of the group get it.
     #[prost(message, optional, tag = "13")]
     pub group_end: Option<GroupEnd>,
+}
+
+impl Event {
+    /// Whether the event has notices for connections, and nothing for other readers.
+    pub fn is_only_for_connections(&self) -> bool {
+        !self.to_connections.is_empty()
+            && self.emitted.is_empty()
+            && self.action() == ObjectAction::None
+    }
 }
 
 /// The values of the fields that a commit changed, read from one state of the object after the
@@ -89,6 +105,21 @@ pub struct Emitted {
     /// Any bytes.
     #[prost(bytes = "bytes", tag = "2")]
     pub payload: Bytes,
+    /// Set, in place of a topic, if it is for connections.
+    #[prost(message, optional, tag = "3")]
+    pub notice: Option<Notice>,
+}
+
+impl Emitted {
+    /// A notice for one connection, or for all.
+    pub fn for_connections(to: Option<ConnectionId>, kind: NoticeKind, payload: Bytes) -> Self {
+        let kind = kind as i32;
+        Self {
+            topic: String::new(),
+            payload,
+            notice: Some(Notice { to, kind }),
+        }
+    }
 }
 
 /// How a commit changed an object as a whole.

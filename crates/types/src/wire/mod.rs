@@ -11,6 +11,7 @@ mod calls;
 mod class_config;
 mod class_storage;
 mod classes;
+mod connections;
 mod consistency;
 mod deployments;
 mod empty;
@@ -51,6 +52,10 @@ pub use classes::{
     ChangeSuspension, ChunkRead, ChunkStored, ClassDeployment, ClassVersions, Deploy, Deployed,
     DeployedClasses, DeploymentPlan, FetchComponent, ListVersions, PreviewDeployment, Promotion,
     PutChunk, ReadChunk, RemoveClass, Revision, Rollback,
+};
+pub use connections::{
+    CloseConnection, ConnectionCall, ConnectionId, ConnectionStep, Notice, NoticeKind,
+    ReportConnections,
 };
 pub use consistency::Consistency;
 pub use deployments::{

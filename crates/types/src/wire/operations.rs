@@ -10,6 +10,7 @@ use super::classes::{
     DeploymentPlan, FetchComponent, ListVersions, PreviewDeployment, Promotion, PutChunk,
     ReadChunk, RemoveClass, Revision, Rollback,
 };
+use super::connections::{CloseConnection, ReportConnections};
 use super::deployments::{DeploymentStatus, ReadDeployment};
 use super::empty::Empty;
 use super::events::{EventPage, ReadEvents};
@@ -124,6 +125,12 @@ pub enum Op {
     /// Wait until an object is free.
     #[prost(message, tag = "85")]
     AwaitObject(AwaitObject),
+    /// End a connection of an object.
+    #[prost(message, tag = "170")]
+    CloseConnection(CloseConnection),
+    /// Renew the leases of a gateway's connections.
+    #[prost(message, tag = "171")]
+    ReportConnections(ReportConnections),
     /// Split the group of several partitions.
     #[prost(message, tag = "86")]
     SplitGroup(SplitGroup),
@@ -312,6 +319,12 @@ pub enum Answer {
     /// Of [`Op::AwaitObject`].
     #[prost(message, tag = "85")]
     ObjectFree(Empty),
+    /// Of [`Op::CloseConnection`].
+    #[prost(message, tag = "170")]
+    ConnectionClosed(Empty),
+    /// Of [`Op::ReportConnections`].
+    #[prost(message, tag = "171")]
+    ConnectionsReported(Empty),
     /// Of [`Op::SplitGroup`].
     #[prost(message, tag = "86")]
     GroupSplit(Revision),

@@ -8,7 +8,7 @@ use oprc_types::catalog::{CallTarget, CatalogView, MethodKind};
 use oprc_types::error::{Code, Execution};
 use oprc_types::id::{ClassId, ClassName, MethodName, ObjectId};
 use oprc_types::wire::{
-    Admission, Consistency, Header, Invoke, Invoked, Operation as _, PayloadForm,
+    Admission, ConnectionCall, Consistency, Header, Invoke, Invoked, Operation as _, PayloadForm,
 };
 use tokio::time::Instant;
 
@@ -180,6 +180,7 @@ impl InvocationRequest<'_> {
             chain: Vec::new(),
             age: None,
             may_yield: false,
+            connection: None,
             sending_class: String::new(),
             class_id: ClassId::NONE,
             is_from_outside: admission != Admission::Trusted,
@@ -215,8 +216,8 @@ impl InvocationRequest<'_> {
     }
 
     /// As [`Self::run`], without the check of the method. For a method of `[class.socket]`,
-    /// `socket_class` is the number of the class that the WebSocket has connected to. Such a method
-    /// need not be public, but the host asks `authorize` for all except `on_close`.
+    /// `socket` has the number of the class that the client has connected to, and its connection.
+    /// Such a method need not be public, but the host asks `authorize`.
     ///
     /// # Errors
     /// As [`Context::call`].
@@ -224,10 +225,11 @@ impl InvocationRequest<'_> {
         &self,
         method: &MethodName,
         consistency: Option<Consistency>,
-        socket_class: Option<ClassId>,
+        socket: Option<(ClassId, ConnectionCall)>,
     ) -> Result<Invoked> {
         let complete = |invoke: &mut Invoke| {
-            if let Some(class_id) = socket_class {
+            if let Some((class_id, connection)) = socket {
+                invoke.connection = Some(Box::new(connection));
                 invoke.class_id = class_id;
                 invoke.is_from_outside = false;
             }

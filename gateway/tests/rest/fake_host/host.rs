@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use oprc_mesh::{Mesh, OperationHandler};
-use oprc_types::access::ApiKey;
+use oprc_types::access::{ApiKey, CONNECT_METHOD};
 use oprc_types::catalog::{CatalogView, Class, Grid, Node, PartitionInfo};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{Digest, GroupId, NodeId, PartitionId};
@@ -172,7 +172,7 @@ impl FakeHost {
         invoked.class_version = Some(3);
         match &*invoke.method {
             "echo" => {}
-            "reset" => invoked.payload = None,
+            "reset" | CONNECT_METHOD => invoked.payload = None,
             "hang" => self.hang_permits.acquire().await.unwrap().forget(),
             "panic" => panic!("panic for a test"),
             "refuse" => {
@@ -229,6 +229,7 @@ impl FakeHost {
             let emitted = Emitted {
                 topic: "t".into(),
                 payload,
+                notice: None,
             };
             events.push(Event {
                 seq,
@@ -351,6 +352,8 @@ impl FakeHost {
             }),
             Op::ChangeKey(_) => Answer::KeyChanged(revision()),
             Op::VerifyReplicas(begin) => verifications(&begin),
+            Op::CloseConnection(_) => Answer::ConnectionClosed(Empty {}),
+            Op::ReportConnections(_) => Answer::ConnectionsReported(Empty {}),
             Op::SetHost(_) => Answer::HostSet(revision()),
             Op::RecordOperation(_) => Answer::OperationRecorded(Empty {}),
             Op::ChangeConfig(_) => Answer::ConfigChanged(revision()),

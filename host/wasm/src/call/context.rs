@@ -11,7 +11,7 @@ use oprc_types::error::Problem;
 use oprc_types::id::{ClassId, ClassName, MethodName};
 use oprc_types::limits::{LIMIT_SETTINGS, NESTED_CALL_MS_MAX, WORKFLOW_CPU_FACTOR};
 use oprc_types::text::SharedText;
-use oprc_types::wire::{Header, PayloadForm, TaskOwner, TurnAge, WaitingCaller};
+use oprc_types::wire::{ConnectionCall, Header, PayloadForm, TaskOwner, TurnAge, WaitingCaller};
 use tokio::time::Instant;
 
 use crate::configuration::ClassConfig;
@@ -78,6 +78,8 @@ pub struct CallContext {
     pub age: Option<TurnAge>,
     /// The class whose code made this call or sent this message. `None` if a client did.
     pub calling_class: Option<String>,
+    /// The connection that the method runs for, if it is one of `[class.socket]`.
+    pub connection: Option<Box<ConnectionCall>>,
     /// The classes that the guest may use.
     pub access: Arc<ClassAccess>,
     /// Where the guest may connect.
@@ -140,6 +142,7 @@ impl CallContext {
             chain: Vec::new(),
             age: None,
             calling_class: None,
+            connection: None,
             access: Arc::default(),
             egress: Arc::default(),
             config: Arc::default(),

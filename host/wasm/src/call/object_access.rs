@@ -97,6 +97,14 @@ pub trait ObjectAccess: Any + Send {
     fn emit(&mut self, _emitted: wire::Emitted) -> Result<(), Problem> {
         Err(no_object())
     }
+    /// The ids and callers of the open connections, oldest first, as the run of `call` has left
+    /// them so far.
+    fn connections(
+        &mut self,
+        _call: &CallContext,
+    ) -> Result<Vec<(wire::ConnectionId, String)>, Problem> {
+        Err(no_object())
+    }
     /// The time from which delays of messages are counted, in milliseconds since the Unix epoch.
     fn now_ms(&self) -> u64 {
         clock::now_ms()

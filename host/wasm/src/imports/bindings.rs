@@ -134,6 +134,9 @@ wasmtime::component::bindgen!({
     // only imports that may call another host or need several steps are async, because synchronous
     // calls are cheaper
     imports: {
+        "oprc:odgm/connections.send-text": async | trappable,
+        "oprc:odgm/connections.send-bytes": async | trappable,
+        "oprc:odgm/connections.close": async | trappable,
         "oprc:odgm/fields.list": async | trappable,
         "oprc:odgm/objects.get": async | trappable,
         "oprc:odgm/objects.list": async | trappable,

@@ -114,8 +114,17 @@ pub(super) fn emitted(topic: String, payload: Vec<u8>, operation: &str) -> Resul
         let what = format!("a topic may be {allowed}, and {given:?} is not");
         return Err(misuse(operation, what).into());
     }
-    let payload = payload.into();
-    Ok(Emitted { topic, payload })
+    // Such an event looks private, but would reach all readers of the class and no connection.
+    if let Some("socket" | "socket-binary" | "socket-close") = topic.split('/').next() {
+        let problem = misuse(operation, format!("the topic {topic:?} is reserved"));
+        let hint = "send to connections with the SDK's `socket`, or with `oprc:odgm/connections`";
+        return Err(problem.hint(hint).into());
+    }
+    Ok(Emitted {
+        topic,
+        payload: payload.into(),
+        notice: None,
+    })
 }
 
 impl events::Host for StoreData {

@@ -7,6 +7,7 @@
 mod arguments;
 pub(crate) mod bindings;
 mod config;
+mod connections;
 mod context;
 mod fields;
 mod head_response;

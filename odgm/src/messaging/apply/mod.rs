@@ -5,6 +5,7 @@ mod apply_command;
 #[cfg(test)]
 mod async_invocation_tests;
 mod backoff;
+mod connections;
 mod dead_letters;
 mod deletion;
 mod delivery_queues;
@@ -41,6 +42,7 @@ mod workflows;
 
 pub(crate) use self::apply_command::apply_command;
 pub use self::backoff::NEVER_MS;
+pub(crate) use self::connections::change_connections;
 pub(crate) use self::dead_letters::{add_released, erase as erase_dead_letters};
 pub(crate) use self::deletion::{cancel_all, requested_erasure};
 pub(crate) use self::delivery_queues::is_ready;

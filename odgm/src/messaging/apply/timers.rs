@@ -8,7 +8,7 @@ use super::{job_index, outbox};
 use crate::error::OdgmError;
 use crate::messaging::keys;
 use crate::messaging::keys::KeyParts as _;
-use crate::records::{FireTimers, OutgoingMessage, ReadyKey, TimerRecord};
+use crate::records::{CONNECTION_PREFIX, FireTimers, OutgoingMessage, ReadyKey, TimerRecord};
 use crate::storage::scan::decode;
 
 /// Size of the timers that one entry fires. A single timer may be larger.
@@ -63,7 +63,8 @@ pub(crate) fn cancel(
     Ok(false)
 }
 
-/// Cancels all timers of an object, because it is deleted.
+/// Cancels all timers of an object, because it is deleted. Its connections remain: they get the
+/// messages of its last turn.
 pub(crate) fn cancel_all(
     messages: &mut MessageTransaction<'_>,
     class: ClassId,
@@ -72,7 +73,9 @@ pub(crate) fn cancel_all(
     let prefix = keys::timer_name(class, object, "");
     for key in messages.keys(&prefix)? {
         let name = String::from_utf8_lossy(&key[prefix.len()..]);
-        cancel(messages, class, object, &name)?;
+        if !name.starts_with(CONNECTION_PREFIX) {
+            cancel(messages, class, object, &name)?;
+        }
     }
     Ok(())
 }
@@ -110,7 +113,7 @@ fn remove(
 }
 
 /// Counts a timer that is stored (1) or removed (-1): for its class, for its delivery queue and for
-/// its object.
+/// its object. A connection counts only for its class.
 fn count(
     messages: &mut MessageTransaction<'_>,
     timer: &TimerRecord,
@@ -118,6 +121,9 @@ fn count(
 ) -> Result<(), OdgmError> {
     let message = &timer.outgoing.message;
     messages.count_stored(message, change);
+    if message.connection.is_some() {
+        return Ok(());
+    }
     messages.count_in(keys::QUEUE_TIMERS.raw(keys::queue_of(message)), 0, change)?;
     let totals = keys::timer_totals(timer.class, &message.from_object);
     messages.count_in(totals, timer.outgoing.bytes(), change)

@@ -9,6 +9,7 @@ use oprc_types::id::{ClassId, PartitionId};
 use oprc_types::text::truncated;
 use oprc_types::wire::{Header, JobKind, Outcome, TaskRun, TurnEffects};
 
+use super::connection::{CONNECTION_DUE_MS, Connection, connection_timer};
 use super::jobs::{JobAddress, Progress};
 
 /// Approximate size of a message without its content.
@@ -97,6 +98,9 @@ pub struct Message {
     /// Set if the sender gets a reply.
     #[prost(message, optional, boxed, tag = "22")]
     pub reply_to: Option<Box<ReplyAddress>>,
+    /// Set if the message is never sent, and only stores a connection of its object.
+    #[prost(message, optional, boxed, tag = "30")]
+    pub connection: Option<Box<Connection>>,
     /// Set if the message is a reply.
     #[prost(message, optional, tag = "23")]
     pub outcome: Option<Outcome>,
@@ -262,10 +266,10 @@ impl Message {
             .unwrap_or(ClassId::NONE)
     }
 
-    /// Whether it calls a method or function. The other messages cancel a job, or delete an object
-    /// or a field.
+    /// Whether it calls a method or function. The other messages cancel a job, delete an object or
+    /// a field, or store a connection.
     pub fn is_call(&self) -> bool {
-        !self.deletes_state() && !self.kind().is_cancellation()
+        !self.deletes_state() && !self.kind().is_cancellation() && self.connection.is_none()
     }
 
     /// The approximate size, for limits on batches.
@@ -285,7 +289,8 @@ impl Message {
             .as_ref()
             .map_or(0, AsyncInvocation::bytes);
         let outcome = self.outcome.as_ref().map_or(0, prost::Message::encoded_len);
-        let content = self.payload.len() + outcome;
+        let connection = self.connection.as_deref().map_or(0, Connection::bytes);
+        let content = self.payload.len() + outcome + connection;
         content + names + async_invocation + self.traceparent.len() + OVERHEAD_BYTES
     }
 }
@@ -352,6 +357,24 @@ pub struct OutgoingMessage {
 }
 
 impl OutgoingMessage {
+    /// The timer that adds a connection to an object.
+    pub fn connection(class: &str, object: &str, connection: Connection) -> Self {
+        let key = Some(connection_timer(connection.id));
+        let message = Message {
+            from_object: object.to_owned(),
+            class: class.to_owned(),
+            object: object.to_owned(),
+            connection: Some(Box::new(connection)),
+            ..Message::default()
+        };
+        Self {
+            message,
+            due_ms: CONNECTION_DUE_MS,
+            key,
+            ..Self::default()
+        }
+    }
+
     /// The approximate size in the log.
     pub fn bytes(&self) -> usize {
         self.message.bytes() + self.key.as_ref().map_or(0, String::len) + 16

@@ -3,6 +3,7 @@
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
+use oprc::odgm::connections::{self, Receiver};
 use oprc::odgm::types::ObjectRef;
 use oprc::odgm::{context, events, fields, objects};
 
@@ -65,6 +66,17 @@ fn step(step: Step) -> String {
         Step::Increment((key, delta)) => fields::increment(&key, delta).to_string(),
         Step::Clear(_) => {
             fields::clear();
+            "ok".to_owned()
+        }
+        Step::Broadcast(text) => {
+            connections::send_text(&Receiver::All, &text);
+            "ok".to_owned()
+        }
+        Step::Close((connection, reason)) => {
+            connections::close(
+                &connection.map_or(Receiver::All, Receiver::Connection),
+                &reason,
+            );
             "ok".to_owned()
         }
         Step::Emit((topic, payload)) => {
@@ -226,7 +238,7 @@ impl Guest for Prober {
 
     fn enter(connection: String) {
         fields::set(&format!("in/{connection}"), b"1");
-        events::emit(&format!("socket/{connection}"), connection.as_bytes());
+        connections::send_text(&Receiver::Connection(connection.clone()), &connection);
     }
 
     fn receive(
@@ -235,11 +247,11 @@ impl Guest for Prober {
         bytes: Option<Vec<u8>>,
     ) -> Result<(), String> {
         if let Some(bytes) = bytes {
-            events::emit(&format!("socket/{connection}"), &bytes);
+            connections::send_bytes(&Receiver::Connection(connection), &bytes);
         }
         match text {
             Some(text) if text == "bye" => return Err(text),
-            Some(text) => events::emit("socket", text.as_bytes()),
+            Some(text) => connections::send_text(&Receiver::All, &text),
             None => {}
         }
         Ok(())
@@ -247,7 +259,7 @@ impl Guest for Prober {
 
     fn depart(connection: String) {
         fields::delete(&format!("in/{connection}"));
-        events::emit("socket", b"left");
+        connections::send_text(&Receiver::All, "left");
     }
 
     fn touch() -> u32 {

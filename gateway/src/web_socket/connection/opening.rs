@@ -1,0 +1,78 @@
+//! Checks that a client may connect, and has the object admit it.
+
+use std::sync::Arc;
+
+use oprc_types::access::{Action, admits_no_users};
+use oprc_types::catalog::{CallTarget, Class};
+use oprc_types::error::Code;
+use oprc_types::id::{ClassName, ObjectId};
+
+use super::calls::{Calls, Inbox};
+use super::delivery::{Delivery, Outputs, ended};
+use super::notices::End;
+use crate::auth::Permission;
+use crate::context::Context;
+use crate::error::{ApiError, Result};
+use crate::events::{Hubs, SubscriptionRequest, subscribe};
+use crate::live::AccessWatch;
+use crate::web_socket::requests::Client;
+
+/// Opens a connection, and returns once the object has decided about it. `context` is that of the
+/// admitted request. Dropping the future or its outputs closes the connection.
+///
+/// # Errors
+/// `not-found` without `[class.socket]`, `denied`, and those of [`subscribe`]. Any other failure of
+/// `on_connect` is the only output, because a browser cannot read the error of a handshake.
+pub(crate) async fn open(
+    client: Arc<Client>,
+    context: &Context,
+    hubs: &Arc<Hubs>,
+    class: &ClassName,
+    object: &ObjectId,
+    inbox: Inbox,
+) -> Result<Outputs> {
+    let (_, deployed) = context.find_class(class).await?;
+    let serving = deployed.serving(CallTarget::Object(object));
+    check_client(context, class, serving)?;
+    // The output of a task can be the answer to another user's call.
+    let may_read = context
+        .check(Permission::InClass(Action::Read, class))
+        .is_ok();
+    let gets_output = may_read || !serving.settings.has_authorize;
+
+    let access = AccessWatch::open(context, hubs, class, object).await?;
+    let asked = access.incarnation();
+
+    // Before the admission, so that the client gets the messages of `on_connect`.
+    let request = SubscriptionRequest::for_socket();
+    let events = subscribe(context, hubs, class, Some(object), request).await?;
+
+    let calls = Calls::new(client, class.clone(), deployed.id, object.clone());
+    match calls.start(inbox).await {
+        // The object that has agreed was deleted meanwhile.
+        Ok(admitted) if asked.is_some_and(|asked| asked != admitted.incarnation) => {
+            Ok(ended(End::Deleted))
+        }
+        Ok(admitted) => Ok(Delivery::start(admitted, events, access, gets_output)),
+        Err(error) if error.problem().kind() == Code::Denied => Err(error),
+        Err(error) => Ok(ended(End::Failed(error))),
+    }
+}
+
+/// Checks the scopes that a connection needs if no `authorize` decides about it.
+fn check_client(context: &Context, name: &ClassName, class: &Class) -> Result<()> {
+    let settings = &class.settings;
+    if !settings.has_authorize && context.caller.is_user(name) {
+        return Err(admits_no_users(name.as_str()).into());
+    }
+    let Some(socket) = &settings.socket else {
+        let detail = format!("objects of class {name} accept no connections");
+        return Err(
+            ApiError::new(Code::NotFound, detail).hint("add [class.socket] to the manifest")
+        );
+    };
+    if settings.has_authorize || socket.allows_without_read {
+        return Ok(());
+    }
+    context.check(Permission::InClass(Action::Read, name))
+}

@@ -11,7 +11,7 @@ use crate::id::{ClassName, GroupId, NodeId, ObjectId, PartitionId, function_call
 /// version.
 ///
 /// Unreleased builds have used the lower numbers.
-pub const CLUSTER_VERSION: u32 = 22;
+pub const CLUSTER_VERSION: u32 = 23;
 
 /// The Raft group of the catalog itself.
 pub const CATALOG_GROUP: GroupId = GroupId(0);

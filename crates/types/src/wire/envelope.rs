@@ -5,7 +5,7 @@ use super::trace::Trace;
 use crate::error::Problem;
 
 /// The version of the envelope and of the meaning of the operations.
-pub const VERSION: u32 = 5;
+pub const VERSION: u32 = 6;
 /// The detail of the problem with which a host answers an operation of a newer version. Never
 /// changes: callers compare it.
 pub const UNKNOWN_OPERATION: &str = "this host does not know the requested operation";

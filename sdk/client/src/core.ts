@@ -1,0 +1,190 @@
+// The state of a client that outlives its users' sessions.
+import { CallError, notify } from "./errors.js";
+import type { Address } from "./protocol.js";
+import { Session, type Owner, type Status } from "./session.js";
+import { userOf } from "./token.js";
+import { Semaphore } from "./waits.js";
+
+/** A JWT or an API key. Nothing stands for a user who is not signed in. */
+export type Token = string | null | undefined;
+
+export interface ClientOptions {
+  /** The gateway, or several of one cluster. By default the origin of the page. */
+  url?: string | readonly string[];
+  /**
+   * A function is asked for each call and subscription, for each reconnect, and before its last
+   * token expires. So it should keep a token while that is fresh, as OIDC libraries do.
+   */
+  token?: Token | (() => Token | PromiseLike<Token>);
+  /** The time for a call with all its retries; 30 seconds by default. */
+  timeoutMs?: number;
+}
+
+export interface CallOptions {
+  timeoutMs?: number;
+  /**
+   * Each call has a random key, so that its retries take effect once. Set it for a single call that
+   * must take effect once even if your program restarts and repeats it.
+   */
+  idempotencyKey?: string;
+  /** Stops waiting for the call, which may still take effect. */
+  signal?: AbortSignal;
+}
+
+export interface ObjectTarget {
+  core: Core;
+  address: Address;
+}
+
+export interface MethodTarget extends ObjectTarget {
+  method: string;
+  options?: CallOptions;
+}
+
+/** Something after which a refused stream can succeed. */
+export type Change = { kind: "credentials" } | { kind: "write"; object: string; exists: boolean };
+
+export const keyOf = (address: Address): string => `${address.class}/${address.object ?? ""}`;
+
+interface Question {
+  session: Promise<Session>;
+  isOpen: boolean;
+}
+
+export class Core implements Owner {
+  readonly options: ClientOptions;
+  readonly statusListeners: Set<(status: Status) => void> = new Set();
+  readonly changeListeners: Set<(change: Change) => void> = new Set();
+  status: Status = "idle";
+  readonly #queues = new Map<string, Semaphore>();
+  #current?: { user: string; session: Session };
+  /** The newest question to the application's `token`. */
+  #question?: Question;
+  #closed?: CallError;
+
+  constructor(options: ClientOptions) {
+    this.options = options;
+  }
+
+  /** Not part of the constructor, because a server that renders a page has no `location`. */
+  urls(): string[] {
+    const page = globalThis.location?.origin;
+    const urls = [this.options.url ?? page ?? []].flat().flatMap((url) => url.split(","));
+    const whole = urls.map((url) => (url.startsWith("/") ? page + url : url.trim()));
+    if (whole.length === 0 || !whole.every((url) => /^https?:\/\//.test(url))) {
+      throw new CallError("invalid", "the client has no valid URL", {
+        hint: 'pass one as in createClient({ url: "http://localhost:8080" })',
+      });
+    }
+    return whole.map((url) => url.replace(/\/+$/, ""));
+  }
+
+  /** The session of the user who is signed in now. Concurrent callers share one question. */
+  session(): Promise<Session> {
+    return this.#question?.isOpen ? this.#question.session : this.#ask();
+  }
+
+  /** Asks for the token although a question is open, whose answer can be for the previous user. */
+  async refresh(): Promise<void> {
+    try {
+      await this.#ask();
+    } catch (error) {
+      // Some libraries throw when nobody is signed in.
+      this.#sessionOf(null);
+      throw error;
+    } finally {
+      this.announce({ kind: "credentials" });
+    }
+  }
+
+  /** Runs the jobs for one object one after the other. A retry could otherwise be overtaken. */
+  async inOrder<T>(address: Address, signal: AbortSignal, job: () => Promise<T>): Promise<T> {
+    if (address.object === undefined) return job();
+    const key = keyOf(address);
+    const queue = this.#queues.get(key) ?? new Semaphore(1);
+    this.#queues.set(key, queue);
+    try {
+      return await queue.run(signal, job);
+    } finally {
+      if (this.#queues.get(key)?.isIdle) this.#queues.delete(key);
+    }
+  }
+
+  setStatus(status: Status): void {
+    if (status === this.status) return;
+    this.status = status;
+    // later, because a listener can use the client, which is in the middle of a transition
+    queueMicrotask(() => {
+      for (const listener of this.statusListeners) notify(listener, status);
+    });
+  }
+
+  announce(change: Change): void {
+    for (const listener of this.changeListeners) listener(change);
+  }
+
+  close(): void {
+    this.#closed = new CallError("closed", "the client was closed");
+    this.#current?.session.end(this.#closed);
+    this.announce({ kind: "credentials" });
+  }
+
+  async #ask(): Promise<Session> {
+    if (this.#closed) throw this.#closed;
+    this.#question = undefined;
+    const { token: source } = this.options;
+    let answer;
+    try {
+      answer = typeof source === "function" ? source() : source;
+    } catch (cause) {
+      noToken(cause);
+    }
+    if (typeof answer !== "object" || answer === null) return this.#sessionOf(answer);
+
+    const session = Promise.resolve(answer)
+      .finally(() => (question.isOpen = false))
+      .then((token) => {
+        return this.#question === question ? this.#sessionOf(token) : this.#overtaken(token);
+      }, noToken);
+    const question: Question = { session, isOpen: true };
+    this.#question = question;
+    return session;
+  }
+
+  /** The late answer to an earlier question must not bring its user back. */
+  async #overtaken(token: Token): Promise<Session> {
+    await this.#question?.session;
+    if (this.#current?.user !== userOf(checked(token))) throw userChanged();
+    return this.#current.session;
+  }
+
+  #sessionOf(answer: Token): Session {
+    if (this.#closed) throw this.#closed;
+    const token = checked(answer);
+    const user = userOf(token);
+    const previous = this.#current;
+    if (previous?.user === user) {
+      previous.session.useToken(token);
+      return previous.session;
+    }
+
+    this.#current = { user, session: new Session(this, token) };
+    if (previous) {
+      previous.session.end(userChanged());
+      this.announce({ kind: "credentials" });
+    }
+    return this.#current.session;
+  }
+}
+
+const userChanged = () => new CallError("user-changed", "the user has signed in or out");
+
+function noToken(cause: unknown): never {
+  throw new CallError("unauthenticated", `cannot get a token: ${String(cause)}`, { cause });
+}
+
+/** A browser would reject other characters with a message that shows the token. */
+function checked(answer: Token): string {
+  const token = String(answer ?? "").trim();
+  return /^[\w!#$%&'*+.^`|~-]*$/.test(token) ? token : noToken('expected a JWT or API key, without "Bearer"');
+}

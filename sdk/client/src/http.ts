@@ -1,0 +1,77 @@
+// The two requests that do not use the WebSocket.
+import { amended, CallError, problemError, unreachable } from "./errors.js";
+import { parse, stringify } from "./json.js";
+import type { Invocation, Message, Problem } from "./protocol.js";
+
+export interface Endpoint {
+  url: string;
+  /** Empty without credentials. */
+  token: string;
+}
+
+const credentials = (token: string) => token && { Authorization: `Bearer ${token}` };
+
+/**
+ * Finds out whether a gateway has refused a handshake, whose response browsers hide. The same
+ * request without the upgrade passes the same checks.
+ */
+export async function findRefusal(
+  { url, token }: Endpoint,
+  signal: AbortSignal,
+): Promise<CallError | undefined> {
+  try {
+    const response = await fetch(`${url}/api/v1/ws`, { headers: { ...credentials(token) }, signal });
+    const problem = (await response.json()) as Problem;
+    const isRefused = [401, 403, 421].includes(response.status) && problem.code;
+    return isRefused ? problemError(problem) : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/** Sends a call that is too large for the WebSocket, and returns the reply in the same form. */
+export async function post(
+  { url, token }: Endpoint,
+  request: { call: object; idempotency_key: string },
+  signal: AbortSignal,
+): Promise<Message> {
+  const headers = {
+    ...credentials(token),
+    Accept: "application/json",
+    "Content-Type": "application/json",
+    "Idempotency-Key": request.idempotency_key,
+  };
+  const body = stringify(request.call);
+  signal.throwIfAborted();
+
+  let response: Response | undefined;
+  let json: unknown;
+  try {
+    response = await fetch(`${url}/api/v1/invoke`, { method: "POST", headers, body, signal });
+    json = parse((await response.text()) || "null");
+  } catch {
+    if (signal.aborted) throw amended(signal.reason, { mayHaveTakenEffect: true });
+  }
+
+  if (!response || json === undefined || !(response.ok || (json as Problem | null)?.code)) {
+    if (response?.status !== 413) throw unreachable(`no gateway has answered at ${url}`, true);
+    throw new CallError("payload-too-large", `the call is too large for a proxy at ${url}`);
+  }
+  return replyOf(response, json);
+}
+
+function replyOf({ ok, status, headers }: Response, json: unknown): Message {
+  const number = (name: string) => (headers.has(name) ? Number(headers.get(name)) : undefined);
+  if (!ok) {
+    throw problemError(json as Problem, {
+      replayed: headers.has("Idempotency-Replayed"),
+      retry_after_ms: 1_000 * (number("Retry-After") || 0),
+    });
+  }
+  if (status === 202) return { invocation: json as Invocation };
+  return {
+    result: json,
+    version: number("Oprc-Version"),
+    class_version: number("Oprc-Class-Version"),
+  };
+}

@@ -1,0 +1,127 @@
+// The types of a method, which the client learns from the gateway. It keeps them until a value
+// does not fit them, or a result comes from another version of the class.
+import type { MethodTarget } from "./core.js";
+import { amended, CallError, toCallError } from "./errors.js";
+import type { ClassDescription, MethodDescription, Returned } from "./protocol.js";
+import type { Link } from "./session.js";
+import { ANY, Decoder, Encoder, Misfit } from "./values.js";
+import { until } from "./waits.js";
+
+export interface Signature {
+  version: number;
+  /** Absent for a generic handler, and for a method that the server will refuse with its reason. */
+  method?: MethodDescription;
+}
+
+/** A call whose arguments are JSON. */
+export interface Prepared extends Signature {
+  call: object;
+}
+
+/** Whether the kept types will do, or the version whose types are needed. */
+type Wanted = "kept" | "fresh" | number;
+
+const letters = (name: string) => name.toLowerCase().replace(/[^\p{L}\d]/gu, "");
+
+export async function describe(
+  { socket, descriptions }: Link,
+  { address, method }: MethodTarget,
+  wanted: Wanted,
+  signal: AbortSignal,
+): Promise<Signature> {
+  const version = typeof wanted === "number" ? wanted : undefined;
+  const key = version === undefined ? address.class : `${address.class} ${version}`;
+  let description = descriptions.get(key);
+  if (!description || wanted === "fresh") {
+    description = socket.request({ describe: { ...address, version } }).then(
+      ({ result }) => result as ClassDescription,
+      (error) => {
+        descriptions.delete(key);
+        descriptions.delete(address.class);
+        throw amended(toCallError(error), { mayHaveTakenEffect: false });
+      },
+    );
+    descriptions.set(key, description).set(address.class, description);
+  }
+
+  const described = await until(description, signal);
+  const found =
+    described.methods.find(({ schema }) => schema.name === method) ??
+    described.methods.find(({ schema }) => letters(schema.name) === letters(method));
+  return { version: described.version, method: found };
+}
+
+/** Converts the arguments. Only by fresh types are any of them rejected or left out. */
+export async function prepare(
+  link: Link,
+  target: MethodTarget,
+  args: unknown[],
+  signal: AbortSignal,
+  wanted: Wanted = "kept",
+): Promise<Prepared> {
+  const { version, method } = await describe(link, target, wanted, signal);
+  const encoder = new Encoder(method?.schema.$defs);
+  try {
+    const payload = method ? byName(encoder, method, args) : encoder.part("arguments", ANY, args);
+    const call = { ...target.address, function: method?.name ?? target.method, payload };
+    if (wanted === "fresh" || (method && encoder.undeclared === 0)) return { version, method, call };
+  } catch (error) {
+    if (!(error instanceof Misfit)) throw error;
+    if (wanted === "fresh") {
+      throw new CallError("invalid", `${target.method}(${error.path}): ${error.reason}`);
+    }
+  }
+  return prepare(link, target, args, signal, "fresh");
+}
+
+function byName(encoder: Encoder, method: MethodDescription, args: unknown[]): object {
+  const rest = [...args];
+  const members = method.schema.params.flatMap(({ name, required, schema }) => {
+    const value = schema.format === "rest" ? rest.splice(0) : rest.shift();
+    return value === undefined && !required ? [] : [[name, encoder.part(name, schema, value)]];
+  });
+  // As for any function, `ids.map(board.remove)` may pass more than it takes.
+  encoder.undeclared += rest.length;
+  return Object.fromEntries(members);
+}
+
+/** The version whose types a result needs, unless it has those of `signature`. */
+export function otherVersion(signature: Signature, returned: Returned): number | undefined {
+  return returned.class_version === signature.version ? undefined : returned.class_version;
+}
+
+export function decodeResult({ method }: Signature, json: unknown = null): unknown {
+  const schema = method ? method.schema.result : ANY;
+  try {
+    return schema && new Decoder(method?.schema.$defs).part("result", schema, json);
+  } catch (error) {
+    if (!(error instanceof Misfit)) throw error;
+    throw new CallError("unexpected-response", `${error.path}: ${error.reason}`);
+  }
+}
+
+/** Converts the method's own error. One that it passes on from a callee can have any type. */
+function decodeError({ method }: Signature, error: CallError): CallError {
+  if (error.payload === undefined) return error;
+  try {
+    const decoder = new Decoder(method?.schema.$defs);
+    const payload = decoder.part("error", method?.schema.error ?? ANY, error.payload);
+    return decoder.undeclared === 0 ? amended(error, { payload }) : error;
+  } catch {
+    return error;
+  }
+}
+
+/** An error names no version of its class, so one with a value needs the present types. */
+export async function withPayload(
+  link: Link,
+  target: MethodTarget,
+  known: Signature,
+  error: CallError,
+  signal: AbortSignal,
+): Promise<CallError> {
+  if (error.payload === undefined) return error;
+  const signature = await describe(link, target, "fresh", signal).catch(() => known);
+  signal.throwIfAborted();
+  return decodeError(signature, error);
+}

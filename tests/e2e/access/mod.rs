@@ -1,7 +1,7 @@
 //! Who may do what: keys, tokens, TLS, web pages of other origins, and the isolation of teams.
 
 mod audit;
-mod authentication_on_all_routes;
+pub(crate) mod authentication_on_all_routes;
 pub(crate) mod authorization;
 mod caller_influence;
 mod caller_isolation;

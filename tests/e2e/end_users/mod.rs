@@ -8,3 +8,4 @@ mod live_benchmark;
 mod live_methods;
 mod reach;
 mod sign_in;
+mod stranger;

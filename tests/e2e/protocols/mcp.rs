@@ -16,7 +16,7 @@ const INVALID_PARAMS: i32 = -32_602;
 
 /// What a client speaks.
 #[derive(Clone, Copy, PartialEq)]
-enum Client {
+pub(crate) enum Client {
     /// Revision 2025-11-25.
     Older,
     /// Revision 2026-07-28.
@@ -27,7 +27,7 @@ enum Client {
 use Client::{Newer, Older, WithTasks};
 
 impl Client {
-    fn request(self, class: &Class, method: &str, mut params: Value) -> Call {
+    pub(crate) fn request(self, class: &Class, method: &str, mut params: Value) -> Call {
         let revision = if self == Older {
             "2025-11-25"
         } else {
@@ -62,7 +62,7 @@ impl Client {
         response["result"].take()
     }
 
-    async fn call(self, class: &Class, tool: &str, arguments: Value) -> Value {
+    pub(crate) async fn call(self, class: &Class, tool: &str, arguments: Value) -> Value {
         self.result(
             class,
             "tools/call",

@@ -2,7 +2,7 @@
 
 mod fuzz;
 mod http;
-mod mcp;
+pub(crate) mod mcp;
 mod openapi;
 mod openapi_classes;
 mod parity;

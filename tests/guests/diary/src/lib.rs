@@ -10,7 +10,7 @@ wit_bindgen::generate!({ path: "wit", world: "diary" });
 oprc_sdk::class! {
     struct Diary {
         fn recite(text: &str);
-        fn housekeeping() -> String;
+        fn housekeeping();
     }
 }
 
@@ -74,7 +74,9 @@ impl Guest for Component {
         (user.id, user.claims["email"].as_str().map(str::to_owned))
     }
 
-    fn housekeeping() -> String {
+    fn housekeeping() {}
+
+    fn peek() -> String {
         TEXT.get()
     }
 

@@ -6,6 +6,6 @@ mod events_clients;
 mod events_resume;
 pub(crate) mod idle_sockets;
 mod live_queries;
-mod object_sockets;
+pub(crate) mod object_sockets;
 pub(crate) mod web_sockets;
 mod web_sockets_slow;

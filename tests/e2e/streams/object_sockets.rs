@@ -1,5 +1,5 @@
-//! A class serves the WebSockets of its objects: each message is a call, and an object sends
-//! messages by emitting events.
+//! A class serves the WebSockets of its objects: each message is a call, and the object's
+//! messages leave with its commits.
 
 use futures::{SinkExt as _, StreamExt as _};
 use oprc_tests::{
@@ -19,6 +19,7 @@ use crate::streams::web_sockets::connect;
 both!(messages_are_calls_in_order);
 embedded!(
     object_closes_a_silent_connection,
+    event_cannot_address_connections,
     client_cannot_use_the_connection_of_another,
     failed_call_ends_the_connection
 );
@@ -28,7 +29,7 @@ both!(object_knows_when_its_gateway_stops);
 const METHODS: &str =
     "[class.socket]\non_connect = \"enter\"\non_message = \"receive\"\non_close = \"depart\"";
 
-struct Connection {
+pub(crate) struct Connection {
     socket: WebSocketStream<TcpStream>,
     id: String,
 }
@@ -38,26 +39,29 @@ fn path(object: &Object) -> String {
 }
 
 impl Connection {
-    /// Connects, and waits until the object has sent the id of the connection.
-    async fn open(object: &Object) -> Self {
+    /// Connects with the credentials of the object's client. Fails with the handshake's status.
+    pub(crate) async fn try_open(object: &Object) -> Result<Self, u16> {
         let http = &object.class.http;
         let headers = http.authorization().map(|value| ("authorization", value));
-        let socket = connect(http, &path(object), headers.as_slice())
-            .await
-            .unwrap();
-        let mut connection = Self {
+        let socket = connect(http, &path(object), headers.as_slice()).await?;
+        Ok(Self {
             socket,
             id: String::new(),
-        };
+        })
+    }
+
+    /// Connects, and waits until the object has sent the id of the connection.
+    async fn open(object: &Object) -> Self {
+        let mut connection = Self::try_open(object).await.unwrap();
         connection.id = connection.next().await.into_text().unwrap().to_string();
         connection
     }
 
-    async fn send(&mut self, message: Message) {
+    pub(crate) async fn send(&mut self, message: Message) {
         self.socket.send(message).await.unwrap();
     }
 
-    async fn next(&mut self) -> Message {
+    pub(crate) async fn next(&mut self) -> Message {
         loop {
             let message = timeout(PATIENCE, self.socket.next())
                 .await
@@ -70,7 +74,7 @@ impl Connection {
     }
 
     /// The code and the reason with which the gateway closes the connection.
-    async fn closed(&mut self) -> (u16, String) {
+    pub(crate) async fn closed(&mut self) -> (u16, String) {
         match self.next().await {
             Message::Close(Some(frame)) => (frame.code.into(), frame.reason.to_string()),
             message => panic!("{message:?}"),
@@ -262,8 +266,17 @@ fn sockets_of_a_key_get_all_messages_in_order() {
             for connection in &mut connections {
                 assert!(connection.next().await == Message::text(text));
             }
-            assert!(events.event().await["emitted"].to_string().contains(text));
         }
+
+        // A reader gets no event for the messages, and no message in the event of a commit.
+        let steps = json!([{ "broadcast": "secret" }, { "emit": ["news", "1"] }]);
+        object
+            .invoke("run", json!({ "steps": steps }))
+            .await
+            .expect(200);
+        let event = events.event().await;
+        assert_eq!(event["emitted"], json!([{ "topic": "news", "payload": 1 }]));
+        assert!(!event.to_string().contains("secret"), "{event}");
     });
 }
 
@@ -328,28 +341,34 @@ async fn object_closes_a_silent_connection(server: Server) {
     let room = class.object("private");
     let mut removed = Connection::open(&room).await;
     let mut member = Connection::open(&room).await;
-    let emit = async |events: &[[&str; 2]]| {
-        let steps: Vec<_> = events
-            .iter()
-            .map(|event| json!({ "emit": event }))
-            .collect();
-        room.invoke("run", json!({ "steps": steps }))
-            .await
-            .expect(200);
-    };
-    let close = format!("socket-close/{}", removed.id);
-    emit(&[
-        ["socket", "before"],
-        [&close, "banned"],
-        ["socket", "after"],
-    ])
-    .await;
+    let steps = json!([
+        { "broadcast": "before" },
+        { "close": ["no connection", "ignored"] },
+        { "close": [removed.id, "banned"] },
+        { "broadcast": "after" },
+    ]);
+    room.invoke("run", json!({ "steps": steps }))
+        .await
+        .expect(200);
     assert_eq!(removed.next().await, Message::text("before"));
     assert_eq!(removed.closed().await, (1008, "banned".into()));
     drop(removed);
     for text in ["before", "after", "left"] {
         assert_eq!(member.next().await, Message::text(text));
     }
-    emit(&[["socket-close", ""]]).await;
+    let steps = json!([{ "close": [null, ""] }]);
+    room.invoke("run", json!({ "steps": steps }))
+        .await
+        .expect(200);
     assert_eq!(member.closed().await, (1008, String::new()));
+}
+
+async fn event_cannot_address_connections(server: Server) {
+    let class = Class::deploy(&server, "Room", guests::prober(), METHODS).await;
+    for topic in ["socket", "socket/1", "socket-binary", "socket-close/1"] {
+        let steps = json!({ "steps": [{ "emit": [topic, "1"] }] });
+        let reply = class.object("lobby").invoke("run", steps).await;
+        let hint = reply.json()["hint"].to_string();
+        assert!(hint.contains("oprc:odgm/connections"), "{topic}: {hint}");
+    }
 }

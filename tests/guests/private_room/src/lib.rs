@@ -1,6 +1,7 @@
 //! Does what `wit/world.wit` says of each function.
 
 mod look;
+mod presence;
 mod rule;
 
 use oprc::odgm::types::ObjectRef;
@@ -42,6 +43,22 @@ impl Guest for Room {
 
     fn look(class: String, what: String) -> Result<String, String> {
         look::look(&class, &what)
+    }
+
+    fn enter(connection: String) {
+        presence::enter(connection);
+    }
+
+    fn say(connection: String, text: String) {
+        presence::say(connection, &text);
+    }
+
+    fn leave(_connection: String) {
+        presence::leave();
+    }
+
+    fn online() -> Vec<String> {
+        presence::online()
     }
 
     fn whoami() -> Option<(String, String)> {

@@ -209,7 +209,7 @@ export class Deriver {
       this.#derive(part, path + step, depth + 1),
     );
     this.#open.delete(type);
-    const symbol = this.#isPassed ? declaredName(type, schema) : undefined;
+    const symbol = this.#isPassed ? declaredName(this.#checker, type, schema) : undefined;
     const isDefined = this.#isPassed ? symbol : schema.properties;
     if (!this.#names.has(type) && !isDefined) return schema;
     this.definitions[this.#names.get(type) ?? this.#name(type)] = this.#described(schema, symbol);
@@ -482,12 +482,29 @@ function patternOf({ texts, types }: TS.TemplateLiteralType): string {
 const asName = (key: Schema): Schema =>
   key.type === "number" ? { type: "string", pattern: `^${NUMERAL}$` } : key;
 
-/** The symbol that names a type. One with type arguments, such as `Partial<Card>`, has none. */
-function declaredName(type: TS.Type, schema: Schema): TS.Symbol | undefined {
-  if (type.aliasSymbol) return type.aliasTypeArguments ? undefined : type.aliasSymbol;
+/**
+ * The symbol that names a type. One with type arguments, such as `Partial<Card>`, has none, unless
+ * all of them are the defaults.
+ */
+function declaredName(
+  checker: TS.TypeChecker,
+  type: TS.Type,
+  schema: Schema,
+): TS.Symbol | undefined {
+  const areDefaults = (parameters: readonly TS.Type[] = [], values: readonly TS.Type[] = []) =>
+    parameters.every((parameter, index) => parameter.getDefault() === values[index]);
+
+  if (type.aliasSymbol) {
+    const parameters = checker.getDeclaredTypeOfSymbol(type.aliasSymbol).aliasTypeArguments;
+    const isPlain = parameters
+      ? areDefaults(parameters, type.aliasTypeArguments)
+      : !type.aliasTypeArguments;
+    return isPlain ? type.aliasSymbol : undefined;
+  }
   const isNamed =
     type.symbol?.flags & (SymbolFlags.Class | SymbolFlags.Interface | SymbolFlags.Enum);
-  const isGeneric = isReference(type) && type.target.typeParameters?.length;
+  const isGeneric =
+    isReference(type) && !areDefaults(type.target.typeParameters, checker.getTypeArguments(type));
   return isNamed && !isGeneric && !schema.format ? type.symbol : undefined;
 }
 

@@ -214,6 +214,13 @@ test("a schema has the names and descriptions of the source", () => {
   });
 });
 
+test("a generic type keeps its name only with its default arguments", () => {
+  const types = "interface Box<T = string> { value: T }; type Pair<T = string> = { left: T };";
+  const members = "plain(a: Box, b: Pair) {} other(a: Box<number>, b: Pair<number>) {}";
+  const names = published(members, types).map(({ $defs }) => Object.keys($defs ?? {}).toSorted());
+  expect(names).toEqual([["Box", "Pair"], []]);
+});
+
 test("a schema spells out the JSON of each type", () => {
   const date = {
     $type: { ...string, const: "date-time" },

@@ -1,13 +1,14 @@
 # Start with `make demo` and `make test`. `make build` puts the binary at target/oprc.
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build guests demo demo-stop cluster cluster-stop test test-all fuzz simulate soak lint fmt dist bench bench-compare docs cli-reference deny openapi-check proto-check ci
+.PHONY: help setup build guests demo demo-stop board cluster cluster-stop test test-all fuzz simulate soak lint fmt dist bench bench-compare docs cli-reference deny openapi-check proto-check ci
 
 help:
 	@echo 'make demo           install missing tools, build, start a server, deploy and call a counter'
 	@echo 'make demo-stop      stop that server'
 	@echo 'make cluster        the same with three hosts, a router and a gateway (OPRC_HOSTS=4 adds one)'
 	@echo 'make cluster-stop   stop that cluster'
+	@echo 'make board          run the main example, a kanban board with sign-in, until Ctrl-C'
 	@echo 'make test           build, and run the quick suite: unit, crate, end-to-end and essential cluster tests'
 	@echo 'make test-all       also run the long suite: browsers, guest languages, S3, the guide, more clusters, fuzzing'
 	@echo 'make fuzz           give random input to every parser of outside bytes, for a minute each'
@@ -41,6 +42,9 @@ demo:
 
 demo-stop:
 	@scripts/demo stop
+
+board:
+	@scripts/board
 
 cluster:
 	@scripts/cluster

@@ -157,8 +157,8 @@ free_port() {
   die "no free port"
 }
 
-# Builds oprc and the counter class. OPRC_BINARY names an existing binary to use instead of a build.
-build_demo() {
+# Builds oprc. OPRC_BINARY names an existing binary to use instead of a build.
+build_oprc() {
   if [[ -n ${OPRC_BINARY:-} ]]; then
     mkdir -p "$out"
     ln -sfn "$OPRC_BINARY" "$out/oprc"
@@ -168,6 +168,11 @@ build_demo() {
       "(the first build compiles RocksDB and Cranelift: 20 to 25 minutes on two cores)"
     "$root/scripts/build"
   fi
+}
+
+# Builds oprc and the counter class.
+build_demo() {
+  build_oprc
   say "building guest-examples/counter"
   "$root/scripts/guests" counter
 }

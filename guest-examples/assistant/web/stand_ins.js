@@ -18,6 +18,8 @@ export class StandIns {
   payments = new Map();
   /** The number of answers whose connections are open. */
   streams = 0;
+  /** Returns the model's text for messages that ask for neither a payment nor a failure. */
+  write = (_messages) => STORY;
   /** Runs before the token with this index. */
   pause = (_index) => sleep(70);
   /**
@@ -55,7 +57,7 @@ export class StandIns {
       ? BROKEN
       : to
         ? "I have prepared the payment. It needs your approval."
-        : STORY;
+        : this.write(messages);
     const send = (delta, finish_reason) =>
       response.write(
         `data: ${JSON.stringify({ choices: [{ index: 0, delta, finish_reason }] })}\n\n`,

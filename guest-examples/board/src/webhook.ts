@@ -1,0 +1,20 @@
+// Other systems add cards by a webhook, signed as https://www.standardwebhooks.com specifies.
+import { config } from "oprc-sdk";
+import { Webhook } from "standardwebhooks";
+import * as z from "zod";
+
+import { TEXT_LENGTH_MAX } from "./card";
+
+const Payload = z.object({ board: z.uuid(), title: z.string().min(1).max(TEXT_LENGTH_MAX) });
+
+/** Returns nothing if the signature is wrong or old, or the payload has another shape. */
+export async function verifiedDelivery(request: Request) {
+  const webhook = new Webhook(config("WEBHOOK_SECRET")!);
+  const headers = Object.fromEntries(request.headers);
+  const body = await request.text();
+  try {
+    return { id: headers["webhook-id"], ...Payload.parse(webhook.verify(body, headers)) };
+  } catch {
+    return undefined;
+  }
+}

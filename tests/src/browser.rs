@@ -50,7 +50,7 @@ impl Browser {
             .arg(program())
             .arg("--remote-debugging-pipe");
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut browser = Self::start(command, url, "EXCLUDE 127.0.0.1");
+        let mut browser = Self::start(command, url, "EXCLUDE 127.0.0.1, EXCLUDE *.localhost");
         let commands = browser.child.stdin.take().expect("it is piped");
         let replies = browser.child.stdout.take().expect("it is piped");
         (browser, commands, replies)

@@ -21,6 +21,8 @@ pub struct Proxy {
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct State {
+    /// The port to which new connections go.
+    target: u16,
     /// Connections of earlier generations are closed.
     generation: u64,
     /// For each direction, whether bytes are delayed, also on new connections. Connections stay
@@ -51,17 +53,25 @@ impl Proxy {
         let listener = TcpListener::bind(("127.0.0.1", port))
             .await
             .expect("the port is free");
-        let state = watch::Sender::new(State::default());
+        let state = watch::Sender::new(State {
+            target,
+            ..State::default()
+        });
         let seen = state.subscribe();
         let task = tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
                 let seen = seen.clone();
                 if !seen.borrow().closed {
-                    tokio::spawn(forward(client, target, seen));
+                    tokio::spawn(forward(client, seen));
                 }
             }
         });
         Self { port, state, task }
+    }
+
+    /// Forwards new connections to another port, as a load balancer does after a failure.
+    pub fn switch_to(&self, target: u16) {
+        self.state.send_modify(|state| state.target = target);
     }
 
     /// Closes every connection. New ones are accepted.
@@ -100,6 +110,7 @@ impl Proxy {
     pub fn heal(&self) {
         self.state.send_modify(|state| {
             *state = State {
+                target: state.target,
                 generation: state.generation,
                 ..State::default()
             }
@@ -114,7 +125,8 @@ impl Drop for Proxy {
     }
 }
 
-async fn forward(client: TcpStream, target: u16, state: watch::Receiver<State>) {
+async fn forward(client: TcpStream, state: watch::Receiver<State>) {
+    let target = state.borrow().target;
     let Ok(server) = TcpStream::connect(("127.0.0.1", target)).await else {
         return;
     };
@@ -124,9 +136,11 @@ async fn forward(client: TcpStream, target: u16, state: watch::Receiver<State>) 
     let (from_server, to_server) = server.into_split();
     let mut cut = state.clone();
     tokio::select! {
+        // A cut drops the bytes that were held back, also if the proxy heals at once.
+        biased;
+        _ = cut.wait_for(|state| state.generation > generation) => {}
         () = pump(from_client, to_server, Flow::There, state.clone()) => {}
         () = pump(from_server, to_client, Flow::Back, state) => {}
-        _ = cut.wait_for(|state| state.generation > generation) => {}
     }
 }
 

@@ -33,6 +33,28 @@ pub enum Key {
     Escape,
 }
 
+/// The messages on all `WebSocket`s of a page, oldest first.
+#[derive(Debug, Default)]
+pub struct Frames {
+    /// From the page.
+    pub sent: Vec<String>,
+    /// To the page.
+    pub received: Vec<String>,
+}
+
+impl Frames {
+    /// Adds the message that an event of the browser reports, if any.
+    fn record(&mut self, event: &Value) {
+        let list = match event["method"].as_str() {
+            Some("Network.webSocketFrameSent") => &mut self.sent,
+            Some("Network.webSocketFrameReceived") => &mut self.received,
+            _ => return,
+        };
+        let text = event["params"]["response"]["payloadData"].as_str();
+        list.extend(text.map(str::to_owned));
+    }
+}
+
 /// See the module. Dropping it closes the browser.
 pub struct WebPage {
     _browser: Browser,
@@ -41,6 +63,7 @@ pub struct WebPage {
     last_id: u64,
     /// Commands for the page need it; null until the page is found.
     session: Value,
+    frames: Frames,
 }
 
 impl WebPage {
@@ -57,6 +80,7 @@ impl WebPage {
             replies,
             last_id: 0,
             session: Value::Null,
+            frames: Frames::default(),
         };
         let target = eventually("the browser opens the page", || {
             let targets = page.call("Target.getTargets", &json!({}));
@@ -201,6 +225,18 @@ impl WebPage {
         self.find(selector, "", &action).await;
     }
 
+    /// Begins to record [`Self::frames`].
+    pub fn record_frames(&mut self) {
+        self.call("Network.enable", &json!({}));
+    }
+
+    /// Returns the messages since [`Self::record_frames`], also those that the page has ignored.
+    pub fn frames(&mut self) -> &Frames {
+        // the browser's events are read on the way to a reply
+        self.evaluate("0");
+        &self.frames
+    }
+
     /// Takes a picture of the visible part of the page, as a PNG. The size is in CSS pixels; the
     /// picture has twice as many in each direction.
     pub fn screenshot(&mut self, width: u32, height: u32) -> Vec<u8> {
@@ -221,8 +257,8 @@ impl WebPage {
             .expect("the picture is in base64")
     }
 
-    /// Waits for an element, and runs `action` with it once.
-    async fn find(&mut self, selector: &str, text: &str, action: &str) {
+    /// Waits for an element, and runs `action` once: a script that has it as `found`.
+    pub async fn find(&mut self, selector: &str, text: &str, action: &str) {
         let script = format!(
             "(() => {{
                 const all = [...document.querySelectorAll({})];
@@ -273,6 +309,7 @@ impl WebPage {
             if message["id"] == self.last_id {
                 return message["result"].take();
             }
+            self.frames.record(&message);
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The pages that build components work as printed, and the SDKs for TypeScript and Python pass
 //! their unit tests. A guest in C runs.
 
+mod board;
 mod evolution;
 mod generated_types;
 mod jobs;

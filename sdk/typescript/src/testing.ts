@@ -66,7 +66,14 @@ type Answer = { isOk: boolean; text: string };
 type Send = (path: string, options?: RequestOptions) => Promise<string>;
 
 // What the test kit reads of the documents of the REST API.
-type Problem = { code: ErrorCode; detail: string; error?: Json; backtrace?: string };
+type Problem = {
+  code: ErrorCode;
+  detail: string;
+  error?: Json;
+  backtrace?: string;
+  invocation_id?: string;
+};
+type LogLine = { invocation: string; stream: string; line: string; backtrace?: string };
 type Invocation = {
   id: string;
   state: "pending" | "running" | "paused" | "done" | "failed";
@@ -135,6 +142,7 @@ function workflowHandle(
   call: Call,
   id: string,
   send: Send,
+  fail: (problem: Problem) => Promise<never>,
 ): WorkflowHandle<unknown> {
   const path = `invocations/${id}`;
   return {
@@ -145,7 +153,7 @@ function workflowHandle(
       const { state, result, problem } = parse(
         await send(`${path}?wait=${RESULT_WAIT}`),
       ) as Invocation;
-      if (problem) throw failure(callee, call, problem);
+      if (problem) return fail(problem);
       if (state !== "done") {
         throw new Error(
           `${callee} has not ended in ${RESULT_WAIT}: advance the clock, or send the signal that it waits for`,
@@ -222,8 +230,8 @@ export class TestServer {
 
   /**
    * The same server as a signed-in user sees it, with the rules of production: `@public` and
-   * `authorize` decide, and an exception shows only its id. `user` is an id, or the claims of a
-   * token. Without this, a test has the rights of an operator, and no `context.user`.
+   * `authorize` decide. `user` is an id, or the claims of a token. Without this, a test has the
+   * rights of an operator, and no `context.user`.
    */
   as(user: string | (Claims & { sub: string })): TestServer & { readonly token: string } {
     const token = tokenFor(typeof user === "string" ? { sub: user } : user);
@@ -353,13 +361,15 @@ export class TestServer {
       const { signature, workflow } = (await this.#describe(className, name)) ?? {};
       const call = new Call(this.#declaration, className, name, signature, args);
       const callee = `${target}.${call.method}`;
+      const fail = async (problem: Problem) => {
+        throw failure(callee, call, await this.#explained(className, problem));
+      };
       const send: Send = async (route, options) => {
         const { isOk, text } = await this.#send(callee, route, {
           ...options,
           headers: { ...this.#credentials(), ...options?.headers },
         });
-        if (!isOk) throw failure(callee, call, parse(text) as Problem);
-        return text;
+        return isOk ? text : fail(parse(text) as Problem);
       };
       const headers: Record<string, string> = workflow ? { Prefer: "respond-async" } : {};
       const text = await send(`classes/${path}/${call.method}`, {
@@ -368,9 +378,25 @@ export class TestServer {
         body: call.payload,
       });
       return workflow
-        ? workflowHandle(callee, call, (parse(text) as Invocation).id, send)
+        ? workflowHandle(callee, call, (parse(text) as Invocation).id, send, fail)
         : call.result(text);
     });
+  }
+
+  /** A user gets only the id of an exception. This adds its text and stack from the log. */
+  async #explained(className: string, problem: Problem): Promise<Problem> {
+    if (!this.token || !problem.invocation_id || problem.code === "function-error") return problem;
+
+    const { text } = await this.#send(className, `classes/${className}/logs`);
+    const { items = [] }: { items?: LogLine[] } = JSON.parse(text);
+    const logged = items.findLast(
+      ({ stream, invocation }) => stream === "host" && invocation === problem.invocation_id,
+    );
+    if (!logged) return problem;
+    return {
+      ...problem,
+      backtrace: `hidden from the user: ${logged.line}\n${logged.backtrace ?? ""}`,
+    };
   }
 
   /** The server's description of a method; undefined if the class has none of this name. */

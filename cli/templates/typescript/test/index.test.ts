@@ -26,3 +26,9 @@ test("the count is kept when the server restarts", async () => {
   await server.restart();
   expect(await object.value()).toBe(5);
 }, 60_000);
+
+test("a user reaches only her own counter", async () => {
+  const alice = server.as("alice");
+  expect(await alice.object<MyClass>("MyClass", "alice").increment(1)).toBe(1);
+  await expect(alice.object<MyClass>("MyClass", "bob").value()).rejects.toThrow("denied");
+}, 60_000);

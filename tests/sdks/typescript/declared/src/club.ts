@@ -81,6 +81,11 @@ export class Club {
   }
 
   /** @public users */
+  static crash() {
+    throw new RangeError("too far");
+  }
+
+  /** @public users */
   static me() {
     return { id: context.user.id, email: context.user.claims.email };
   }

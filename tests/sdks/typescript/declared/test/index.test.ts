@@ -388,6 +388,11 @@ test("the mark of a static function says whether users reach it", async () => {
   await expect(server.functions<typeof Club>("Club").me()).rejects.toThrow('server.as("ann")');
 });
 
+test("a test sees the exception that is hidden from its user", async () => {
+  const crashed = server.as("ann").functions<typeof Club>("Club").crash();
+  await expect(crashed).rejects.toThrow(/hidden from the user: .*too far[^]*src\/club\.ts:\d+/);
+});
+
 test.each(["change", "insert", "delete", "truthy", "throw"] as const)(
   "an inherited rule admits only with true, and changes nothing: %s",
   async (rule) => {

@@ -8,9 +8,10 @@ use std::str::FromStr;
 const CHARS_MAX: usize = 64;
 
 /// Names that Rust or Cargo reserve. A package with such a name does not build, or hides the
-/// original.
+/// original. Also those whose class would clash with an import of a template.
 const RESERVED: &[&str] = &[
     "abstract",
+    "access",
     "alloc",
     "as",
     "async",
@@ -43,6 +44,7 @@ const RESERVED: &[&str] = &[
     "loop",
     "macro",
     "match",
+    "method-error",
     "mod",
     "move",
     "mut",
@@ -88,7 +90,7 @@ pub(crate) enum NameError {
     Form,
     #[error("a name has at most {CHARS_MAX} characters")]
     Long,
-    #[error("Rust or Cargo reserves this name; choose another one, such as my-{0}")]
+    #[error("Rust, Cargo or an SDK reserves this name; choose another one, such as my-{0}")]
     Reserved(String),
 }
 

@@ -10,7 +10,7 @@ import {
   StepError,
   task,
 } from "oprc-sdk";
-import type { Flow, Outcome } from "oprc-sdk";
+import type { Access, Flow, Outcome } from "oprc-sdk";
 
 import { type Answer, complete, type Entry, type Payment, type PaymentStatus } from "./model";
 
@@ -20,37 +20,53 @@ const TEXT_LENGTH_MAX = 4000;
 const ENTRIES_MAX = 100;
 
 /** One conversation with an assistant that can pay bills. */
-export default class Assistant {
+export class Assistant {
   entries = new FieldList<Entry>();
-  /**
-   * The key of the task that is answering. Each answer has its own, so that a page can tell their
-   * tokens apart.
-   */
+  /** The user who has asked the first question. */
+  owner?: string;
+  /** The key of the question that is being answered. */
   answering?: string;
 
-  /** Adds a question, and returns at once. The answer arrives as events with the topic `token`. */
-  ask(text: string): void {
+  authorize({ user }: Access): boolean {
+    return this.owner === undefined || this.owner === user.id;
+  }
+
+  /**
+   * Adds a question, and returns at once. The answer is the output of the task that this starts.
+   * @param key - The idempotency key of this call, by which each page of the user finds the output.
+   * @public
+   */
+  ask(text: string, key: string): void {
     if (text === "" || text.length > TEXT_LENGTH_MAX) {
       throw new MethodError(`a question has 1 to ${TEXT_LENGTH_MAX} characters`);
     }
     if (this.answering) throw new MethodError("wait for the last answer, or stop it");
-    this.answering = `answer/${this.entries.push({ role: "user", text })}`;
-    task(Assistant.generate, { key: this.answering, reply: "answered" })(this.view().entries);
+
+    this.owner ??= context.user.id;
+    this.answering = key;
+    this.entries.push({ role: "user", text });
+    task(Assistant.generate, { key: "answer", reply: "answered" })(this.view().entries);
   }
 
-  /** Stops the answer, and closes the connection to the model. */
+  /**
+   * Stops the answer, and closes the connection to the model.
+   * @public
+   */
   stop(): void {
-    if (this.answering) cancelTask(this.answering);
+    if (this.answering) cancelTask("answer");
   }
 
-  /** Approves or declines the payment with this id. Only the first decision counts. */
+  /**
+   * Approves or declines the payment with this id. Only the first decision counts.
+   * @public
+   */
   decide(id: string, approved: boolean): void {
     signal("decision", approved, { workflow: id });
   }
 
   /**
-   * Returns the newest entries, and the key of the task that is answering.
-   * @readonly
+   * Returns the newest entries, and the key of the question that is being answered.
+   * @public @readonly
    */
   view(): { entries: Entry[]; answering?: string } {
     const length = Math.min(this.entries.length, ENTRIES_MAX);
@@ -69,10 +85,11 @@ export default class Assistant {
   answered(outcome: Outcome<Answer>): void {
     this.answering = undefined;
     if (!outcome.ok) {
+      // Not `outcome.detail`: the text of an exception is for operators, who find it in the log.
       const text =
         outcome.code === "cancelled"
           ? "You stopped the answer."
-          : `No answer: ${outcome.error ?? outcome.detail}`;
+          : `No answer: ${outcome.error ?? "the model has failed"}`;
       this.entries.push({ role: "notice", text });
       return;
     }

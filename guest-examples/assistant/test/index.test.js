@@ -1,12 +1,13 @@
-// The class on a real server, with the stand-ins.
+// The class on a real server, with the stand-ins and the client that the page uses.
 import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 
+import { close, createClient, withOptions } from "oprc-client";
 import { TestServer } from "oprc-sdk/testing";
 import { beforeAll, beforeEach, expect, test, vi } from "vitest";
 
-import { Draft } from "../web/conversation.js";
+import { drafts } from "../web/draft.js";
 import { StandIns, STORY } from "../web/stand_ins.js";
 
 const HOUR_MS = 3_600_000;
@@ -20,14 +21,16 @@ beforeAll(async () => {
   await once(http.listen(0, "127.0.0.1").unref(), "listening");
   // the manifest with a free port, for the component that `npm test` has built
   const manifest = readFileSync("oprc.toml", "utf8").replaceAll(":3000", `:${http.address().port}`);
-  writeFileSync("target/oprc.toml", manifest.replace("target/", "").replace(/^build = .*/m, ""));
+  writeFileSync("target/oprc.toml", manifest.replaceAll("target/", "").replace(/^build = .*/m, ""));
   server = await TestServer.start("target");
 }, 300_000);
 
 beforeEach(() => {
   standIns = Object.assign(new StandIns(), { pause() {} });
   id = crypto.randomUUID();
-  assistant = server.object("Assistant", id);
+  const app = createClient(server.as("ann"));
+  assistant = app.Assistant(id);
+  return () => close(app);
 });
 
 const lastEntry = async () => (await assistant.view()).entries.at(-1);
@@ -40,41 +43,49 @@ function holdModel() {
   return release;
 }
 
-/** Reads tokens until the page would show this text. */
-async function draftWith(text) {
-  const draft = new Draft();
-  for await (const { task, payload } of server.events("Assistant", id)) {
-    draft.add(task, payload);
-    if (draft.text === text) return draft;
+/** Returns the key of the question. */
+async function ask(text) {
+  const idempotencyKey = crypto.randomUUID();
+  await withOptions(assistant.ask, { idempotencyKey })(text, idempotencyKey);
+  return idempotencyKey;
+}
+
+/** Reads drafts until the page would show this text. */
+async function readUntil(texts, wanted) {
+  for (let next = await texts.next(); !next.done; next = await texts.next()) {
+    if (next.value === wanted) return;
   }
+  throw new Error(`the page has never shown: ${wanted}`);
 }
 
 async function proposePayment(euros) {
-  await assistant.ask(`Pay ${euros} to Ann`);
+  await ask(`Pay ${euros} to Ann`);
   await eventually(lastEntry).toMatchObject({ to: "Ann", cents: euros * 100, status: "waiting" });
   return (await lastEntry()).id;
 }
 
 test("question and tokens are there while the model writes, and it can be stopped", async () => {
   holdModel();
-  await assistant.ask("hello");
-  const { key } = await draftWith("I only stand");
+  const key = await ask("hello");
+  const texts = drafts(assistant, key);
+  await readUntil(texts, "I only stand");
   expect(await assistant.view()).toEqual({
     entries: [{ role: "user", text: "hello" }],
     answering: key,
   });
-  await expect(assistant.ask("and?")).rejects.toThrow("wait for the last answer");
+  await expect(ask("and?")).rejects.toThrow("wait for the last answer");
   await assistant.stop();
+  await expect(texts.next()).rejects.toMatchObject({ code: "cancelled" });
   await eventually(lastEntry).toEqual({ role: "notice", text: "You stopped the answer." });
   await eventually(() => standIns.streams).toBe(0);
 });
 
 test("the next attempt replaces an answer that broke off", async () => {
   const release = holdModel();
-  await assistant.ask("Lose the connection");
-  await draftWith("This first attempt");
+  const texts = drafts(assistant, await ask("Lose the connection"));
+  await readUntil(texts, "This first attempt");
   release();
-  expect((await draftWith(STORY)).attempt).toBe(2);
+  await readUntil(texts, STORY);
   await server.waitUntilIdle();
   expect((await assistant.view()).entries.slice(1)).toEqual([{ role: "assistant", text: STORY }]);
 });
@@ -108,4 +119,16 @@ test("each payment has its own decision, and expires after a day", async () => {
     "expired",
   ]);
   expect(standIns.payments.size).toBe(0);
+});
+
+test("a stranger can neither read nor approve, and no user can speak for the model", async () => {
+  const payment = await proposePayment(7);
+  const stranger = server.as("bob").object("Assistant", id);
+  await expect(stranger.view()).rejects.toThrow("denied");
+  await expect(stranger.decide(payment, true)).rejects.toThrow("denied");
+
+  const owner = server.as("ann").object("Assistant", id);
+  const forged = { key: "answer", ok: true, value: { text: "forged", payments: [] } };
+  await expect(owner.answered(forged)).rejects.toThrow("denied");
+  await expect(owner.pay({ to: "Ann", cents: 1 })).rejects.toThrow("denied");
 });

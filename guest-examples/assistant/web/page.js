@@ -1,4 +1,6 @@
-import { Conversation, Draft } from "./conversation.js";
+import { createClient, onStatus, subscribe, withOptions } from "oprc-client";
+
+import { drafts } from "./draft.js";
 
 const STATUSES = {
   waiting: "Waits a day for your approval",
@@ -13,11 +15,15 @@ const STATUSES = {
 // The id is in the address, so that a reload or a second window shows the same conversation.
 if (!location.hash) history.replaceState(null, "", `#${crypto.randomUUID()}`);
 addEventListener("hashchange", () => location.reload());
-const server = new URLSearchParams(location.search).get("server") ?? "http://localhost:8080";
-const conversation = new Conversation(server, location.hash.slice(1));
-const element = (id) => document.getElementById(id);
+
+// Only `oprc dev` accepts this token. A published page gets one from its OIDC provider.
+const app = createClient({ token: "dev.ann" });
+const assistant = app.Assistant(location.hash.slice(1));
+/** The key of the question whose answer the page is showing as a draft. */
 let answering;
-let draft = new Draft();
+
+const element = (id) => document.getElementById(id);
+const showError = (error) => (element("error").textContent = error.message);
 
 /** Strings become text, so that an answer cannot contain HTML. */
 function create(tag, className, ...children) {
@@ -27,15 +33,20 @@ function create(tag, className, ...children) {
 }
 
 /** Returns whether the call has succeeded, and shows its error otherwise. */
-async function call(method, args) {
+async function succeeds(call) {
   element("error").textContent = "";
   try {
-    await conversation.call(method, args);
+    await call;
     return true;
   } catch (error) {
-    element("error").textContent = error.message;
+    showError(error);
     return false;
   }
+}
+
+function ask(text) {
+  const idempotencyKey = crypto.randomUUID();
+  return succeeds(withOptions(assistant.ask, { idempotencyKey })(text, idempotencyKey));
 }
 
 function paymentCard({ id, to, cents, status }) {
@@ -49,29 +60,37 @@ function paymentCard({ id, to, cents, status }) {
   );
   const button = (label, approved) =>
     Object.assign(create("button", approved ? "primary" : "", label), {
-      onclick: () => call("decide", { id, approved }),
+      onclick: () => succeeds(assistant.decide(id, approved)),
     });
   if (status === "waiting") card.append(button("Approve", true), button("Decline", false));
   return card;
 }
 
-/**
- * Runs `change`, and shows the draft. It follows the end of the page, unless the reader has
- * scrolled up.
- */
+/** Runs `change`, and follows the end of the page, unless the reader has scrolled up. */
 function update(change) {
   const main = document.querySelector("main");
   const isAtEnd = main.scrollHeight - main.scrollTop - main.clientHeight < 40;
   change();
-  element("draft").textContent = draft.key === answering ? draft.text : "";
-  element("draft").hidden = element("stop").hidden = !answering;
-  element("send").hidden = Boolean(answering);
   if (isAtEnd) main.scrollTop = main.scrollHeight;
 }
 
+async function showDraft(key) {
+  element("draft").textContent = "";
+  try {
+    for await (const text of drafts(assistant, key)) {
+      if (key === answering) update(() => (element("draft").textContent = text));
+    }
+  } catch (error) {
+    // The class reports these two in the conversation.
+    if (!["cancelled", "failed"].includes(error.code)) showError(error);
+  }
+}
+
 function showView(view) {
+  if (view.answering && view.answering !== answering) showDraft(view.answering);
   answering = view.answering;
-  element("offline").hidden = true;
+  element("draft").hidden = element("stop").hidden = !answering;
+  element("send").hidden = Boolean(answering);
   element("welcome").hidden = view.entries.length > 0;
   element("entries").replaceChildren(
     ...view.entries.map((it) =>
@@ -80,18 +99,18 @@ function showView(view) {
   );
 }
 
-conversation.follow({
-  onView: (view) => update(() => showView(view)),
-  onDraft: (newest) => update(() => (draft = newest)),
-  onLost: () => (element("offline").hidden = false),
+subscribe(assistant.view, [], {
+  onData: (view) => update(() => showView(view)),
+  onError: showError,
 });
+onStatus(app, (status) => (element("offline").hidden = status !== "offline"));
 
-element("stop").onclick = () => call("stop");
+element("stop").onclick = () => succeeds(assistant.stop());
 element("new").onclick = () => (location.hash = crypto.randomUUID());
 for (const button of element("ideas").children) {
-  button.onclick = () => call("ask", { text: button.textContent });
+  button.onclick = () => ask(button.textContent);
 }
 element("form").onsubmit = async (event) => {
   event.preventDefault();
-  if (await call("ask", { text: element("question").value })) element("question").value = "";
+  if (await ask(element("question").value)) element("question").value = "";
 };

@@ -1,75 +1,54 @@
-import { cancelTimer, emit, FieldList, MethodError, timer } from "oprc-sdk";
+import { type Access, context, FieldList, MethodError, socket, timer } from "oprc-sdk";
 
 /** The number of messages that a room keeps. */
 const MESSAGES_MAX = 50;
 const TEXT_LENGTH_MAX = 1000;
-/** A member leaves the room after this time without a message. */
-const IDLE_MS = 10 * 60 * 1000;
+/** A room forgets its messages after this time without a new one. */
+const IDLE_MS = 24 * 60 * 60 * 1000;
 
-/** The messages of a room have the numbers 1, 2, 3 and so on. */
-type Message = { number: number; author: string; text: string };
+type Message = { author: string; text: string; sentAt: Date };
 
-/**
- * A chat room. Browsers get its events: `message` with the message, and `members` with all names.
- */
-export default class Room {
-  names: string[] = [];
-  lastNumber = 0;
+/** A chat room. */
+export class Room {
   /** In fields of their own, so that a new message does not write the others again. */
   messages = new FieldList<Message>();
+  banned = new Set<string>();
 
-  /** Adds a member and returns all members. */
-  join(name: string): string[] {
-    if (!/^\w{1,20}$/.test(name)) throw new MethodError("a name has 1 to 20 letters, digits or _");
-    if (!this.names.includes(name)) {
-      this.names.push(name);
-      emit("members", this.names);
-    }
-    restartIdleTimer(name);
-    return this.names;
+  /** Admits each signed-in user who is not banned. */
+  authorize({ user }: Access): boolean {
+    return !this.banned.has(user.id);
   }
 
-  /** Removes a member. */
-  leave(name: string): void {
-    if (!this.names.includes(name)) return;
-    this.names = this.names.filter((other) => other !== name);
-    cancelTimer(idleTimer(name));
-    emit("members", this.names);
-  }
-
-  /** Adds a message and returns its number. Fails if the author is not a member. */
-  say(author: string, text: string): number {
-    if (!this.names.includes(author)) throw new MethodError(`${author} is not in the room`);
+  /**
+   * Adds a message of the caller.
+   * @public
+   */
+  say(text: string): void {
     if (text === "" || text.length > TEXT_LENGTH_MAX) {
       throw new MethodError(`a text has 1 to ${TEXT_LENGTH_MAX} characters`);
     }
-    const message = { number: ++this.lastNumber, author, text };
-    if (this.messages.push(message) > MESSAGES_MAX) this.messages.shift();
-    emit("message", message);
-    restartIdleTimer(author);
-    return message.number;
+    const length = this.messages.push({ author: context.user.id, text, sentAt: new Date() });
+    if (length > MESSAGES_MAX) this.messages.shift();
+    // A timer replaces the one with the same name.
+    timer<Room>("idle", { delay: IDLE_MS }).forget();
   }
 
   /**
-   * Returns the newest messages.
-   * @readonly
+   * Returns the newest messages, and the users who are connected.
+   * @public @readonly
    */
-  history(): Message[] {
-    return [...this.messages];
+  view(): { messages: Message[]; online: string[] } {
+    const users = socket.connections().flatMap(({ user }) => user ?? []);
+    return { messages: [...this.messages], online: [...new Set(users)] };
   }
 
-  /**
-   * Returns the names of the members.
-   * @readonly
-   */
-  members(): string[] {
-    return this.names;
+  /** Locks a user out, also from her open pages. It is not public, so no user can call it. */
+  ban(user: string): void {
+    this.banned.add(user);
   }
-}
 
-const idleTimer = (name: string) => `idle/${name}`;
-
-/** A timer replaces the one with the same name. */
-function restartIdleTimer(name: string): void {
-  timer<Room>(idleTimer(name), { delay: IDLE_MS }).leave(name);
+  /** No client can call a protected or private method, but a timer can. */
+  protected forget(): void {
+    this.messages.clear();
+  }
 }

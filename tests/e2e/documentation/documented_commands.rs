@@ -201,14 +201,14 @@ impl Session {
     }
 }
 
-/// A line of bash that waits up to a minute until a command in the background has printed
-/// `expected`, as a reader does.
+/// A line of bash that waits up to five minutes until a command in the background has printed
+/// `expected`, as a reader does. `oprc dev` builds its project before that.
 fn wait_for_output(result: &str, expected: &str) -> String {
     let parts = expected.lines().flat_map(|line| line.split("..."));
     let longest = parts.max_by_key(|part| part.len()).unwrap_or_default();
     let quoted = longest.replace('\'', r"'\''");
     format!(
-        "for _ in {{1..600}}; do grep -qF -- '{quoted}' {result}.out {result}.err && break; sleep 0.1; done\n"
+        "for _ in {{1..3000}}; do grep -qF -- '{quoted}' {result}.out {result}.err && break; sleep 0.1; done\n"
     )
 }
 

@@ -169,6 +169,11 @@ impl ApiError {
         self.0.is_redacted || self.0.problem.is_public
     }
 
+    /// The id that an end user gets in place of the cause.
+    pub(crate) fn redacted_id(&self) -> Option<&str> {
+        self.invocation_id().filter(|_| self.0.is_redacted)
+    }
+
     /// Replaces all texts that can tell of the code, the data or the hosts of a class. The method's
     /// own error stays, and so does all that a client needs to decide about a retry.
     pub(crate) fn redacted(mut self, detail: String, hint: &str) -> Self {

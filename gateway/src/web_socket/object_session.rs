@@ -81,13 +81,16 @@ fn ending(client: &Client, end: End) -> Ending {
             Ending::credentials_revoked()
         }
         End::Interrupted(reason) => Ending::close(close_code::AWAY, reason),
-        End::Failed(error) => ending_of(client.failed(error).problem()),
+        End::Failed(error) => {
+            let error = client.failed(error);
+            ending_of(error.problem(), error.redacted_id())
+        }
     }
 }
 
 /// Why a failed call ends the connection: the error that the method returned, without the quotes of
-/// a JSON string, or the code of the problem.
-fn ending_of(problem: &Problem) -> Ending {
+/// a JSON string, or the code of the problem with the `id` of its cause in the logs.
+fn ending_of(problem: &Problem, id: Option<&str>) -> Ending {
     match problem.kind() {
         Code::FunctionError => {
             let text = serde_json::from_str::<String>(&problem.error);
@@ -95,7 +98,12 @@ fn ending_of(problem: &Problem) -> Ending {
         }
         Code::Unauthenticated => Ending::credentials_revoked(),
         Code::Denied => Ending::close(close_code::POLICY, Code::Denied.as_str()),
-        code => Ending::close(close_code::ERROR, public(code).as_str()),
+        code => {
+            let code = public(code).as_str();
+            let reason = id.map_or_else(|| code.to_owned(), |id| format!("{code} {id}"));
+            let end = reason.floor_char_boundary(REASON_BYTES_MAX);
+            Ending::close(close_code::ERROR, &reason[..end])
+        }
     }
 }
 
@@ -109,12 +117,19 @@ mod tests {
     use super::*;
 
     #[test]
+    fn id_follows_the_code() {
+        let ending = ending_of(&Problem::new(Code::Trap, "detail"), Some("7"));
+        assert!(matches!(ending, Ending::Close(frame) if frame.reason.as_str() == "trap 7"));
+    }
+
+    #[test]
     fn reason_of_the_end_is_the_methods_error_or_the_code() {
         let frame = |code, error: &str| {
-            let Ending::Close(frame) = ending_of(&Problem {
+            let problem = Problem {
                 error: error.into(),
                 ..Problem::new(code, "detail")
-            }) else {
+            };
+            let Ending::Close(frame) = ending_of(&problem, None) else {
                 panic!("the client gets no reason")
             };
             (frame.code, frame.reason.to_string())

@@ -12,7 +12,8 @@ use oprc_types::clock::now_ms;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ClassName, FieldKey, MethodName, ObjectId};
 use oprc_types::wire::{
-    Admission, ConnectionCall, Consistency, Invoke, PayloadForm, Tag, TurnAge, WriteObject,
+    Admission, ConnectionCall, ConnectionStep, Consistency, Invoke, PayloadForm, Tag, TurnAge,
+    WriteObject,
 };
 use oprc_wasm::Authorization;
 use oprc_wasm::value::is_json;
@@ -128,11 +129,10 @@ impl MethodCall<'_> {
             return None;
         }
 
-        let method = self.method.as_str();
-        let socket = settings.socket.as_ref();
-        let is_connect = socket.is_some_and(|it| it.connect.as_deref() == Some(method));
+        let connection = self.invoke.connection.as_ref();
+        let is_connect = connection.is_some_and(|call| call.step() == ConnectionStep::Open);
         Some(Authorization {
-            is_for_connection: is_connect || method == CONNECT_METHOD,
+            is_for_connection: is_connect || self.method.as_str() == CONNECT_METHOD,
             runs_method: !self.invoke.only_authorize,
         })
     }

@@ -72,7 +72,7 @@ impl ClassSettings {
         Ok(())
     }
 
-    /// Checks that the host asks the rule of a class whenever its author would expect that.
+    /// Checks that an open class has no method that only looks like the rule of its objects.
     pub(super) fn check_authorize(
         &self,
         class: &ClassName,
@@ -85,24 +85,6 @@ impl ClassSettings {
             let hint = "export it with the interface oprc:odgm/authorization, or rename it if it \
                         is not meant to admit callers";
             return Err(Problem::new(Code::InvalidComponent, detail).hint(hint));
-        }
-
-        // The name of a socket's method decides whether and how `authorize` is asked.
-        if let Some(socket) = self.socket.as_ref().filter(|_| self.has_authorize) {
-            let mut seen = Vec::new();
-            for name in [&socket.connect, &socket.message, &socket.close]
-                .into_iter()
-                .flatten()
-            {
-                if seen.contains(&name) {
-                    let detail = format!(
-                        "`{name}` serves two events of [class.socket], which `authorize` could not tell apart"
-                    );
-                    let hint = "give on_connect, on_message and on_close a method each";
-                    return Err(Problem::new(Code::InvalidComponent, detail).hint(hint));
-                }
-                seen.push(name);
-            }
         }
         Ok(())
     }
@@ -273,10 +255,5 @@ mod tests {
         assert!(check("").is_ok());
         assert!(check("methods = ['m']").is_err());
         assert!(check("[class.socket]").is_err());
-
-        let mut settings = class("[class.socket]\non_message = 'm'\non_close = 'm'").settings;
-        assert!(settings.check_authorize(&name, &[]).is_ok());
-        settings.has_authorize = true;
-        assert!(settings.check_authorize(&name, &[]).is_err());
     }
 }

@@ -9,7 +9,7 @@ use std::{env, fs, io};
 
 /// The files and folders that a new project gets, for each folder in `templates`. The SDKs are
 /// symbolic links there.
-const CONTENTS: [(&str, &[&str]); 5] = [
+const CONTENTS: [(&str, &[&str]); 6] = [
     (
         "python",
         &[
@@ -49,6 +49,10 @@ const CONTENTS: [(&str, &[&str]); 5] = [
             "test",
             "tsconfig.json",
         ],
+    ),
+    (
+        "typescript/vendor/oprc-client",
+        &["bootstrap", "package.json", "src"],
     ),
     (
         "typescript/vendor/oprc-sdk",

@@ -1,9 +1,10 @@
 //! Source code of clients for the callers of a class: one file with a typed function for each
 //! exported method.
 //!
-//! The files in `runtime` are clients of the class `MyClass` without types and methods. Each
-//! language inserts these, from the [`ClassInterface`] that the server describes. `named_types`
-//! turns the JSON Schemas of its methods into the `types` that all languages write.
+//! The files in `runtime` are clients of the class `MyClass` without types and methods. Python
+//! and Rust insert these, from the [`ClassInterface`] that the server describes. TypeScript gets
+//! only types, for the package in `sdk/client`. `named_types` turns the JSON Schemas of the methods
+//! into the `types` that all languages write.
 
 mod interface;
 mod json_rule;

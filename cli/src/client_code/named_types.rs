@@ -27,13 +27,19 @@ pub(super) struct NamedTypes {
 }
 
 impl NamedTypes {
-    /// Takes the names of the types in `scope`.
-    pub(super) fn new(interface: &ClassInterface, scope: &mut Scope) -> Self {
+    /// Takes the names of the types in `scope`. `undefined` is the type for that value of
+    /// JavaScript, if the language tells it from null.
+    pub(super) fn new(
+        interface: &ClassInterface,
+        scope: &mut Scope,
+        undefined: Option<Type>,
+    ) -> Self {
         let methods = interface.methods.iter().map(|method| &method.schema);
         let own_names = methods.clone().flat_map(|method| method.definitions.keys());
         let no_definitions = Definitions::new();
         let mut reader = Reader {
             scope,
+            undefined,
             own_names: own_names.map(|name| pascal_case(name)).collect(),
             source: &no_definitions,
             reads_results: false,
@@ -86,6 +92,7 @@ impl<'a> Declaration<'a> {
 /// In its methods, `place` has the names that lead to a schema.
 struct Reader<'a> {
     scope: &'a mut Scope,
+    undefined: Option<Type>,
     /// The names in the `$defs` of all methods, which other types leave free.
     own_names: BTreeSet<String>,
     /// The `$defs` of the method that is being read.
@@ -145,7 +152,9 @@ impl<'a> Reader<'a> {
     fn ty(&mut self, schema: &'a Schema, place: &[&str]) -> Type {
         let mut branches = distinct_branches(schema);
         let count = branches.len();
-        branches.retain(|branch| branch.ty != Some(JsonType::Null));
+        branches.retain(|branch| {
+            branch.ty != Some(JsonType::Null) || self.as_undefined(branch).is_some()
+        });
         if branches.is_empty() {
             return Type::NULL;
         }
@@ -192,12 +201,20 @@ impl<'a> Reader<'a> {
         if let Some(name) = schema.referenced_name() {
             return Shape::Alias(self.declared_type(name));
         }
+        if let Some(undefined) = self.as_undefined(schema) {
+            return Shape::Alias(undefined.clone());
+        }
         match (schema.constants(), schema.ty) {
             ([], Some(JsonType::Array)) => self.array(schema, place),
             ([], Some(JsonType::Object)) => self.object(schema, place),
             ([], _) => Shape::Alias(scalar_type(schema, whole)),
             (constants, _) => union(constants.iter().map(literal_type).collect()),
         }
+    }
+
+    fn as_undefined(&self, schema: &Schema) -> Option<&Type> {
+        let is_undefined = schema.format.as_deref() == Some("undefined");
+        self.undefined.as_ref().filter(|_| is_undefined)
     }
 
     fn array(&mut self, schema: &'a Schema, place: &[&str]) -> Shape {

@@ -4,14 +4,12 @@
 use serde_json::Value;
 
 use super::interface::{ClassInterface, Method};
-use super::json_rule::Rules;
+use super::json_rule;
 use super::named_types::NamedTypes;
 use super::names::{Scope, pascal_case, snake_case};
 use super::template::{Template, take_class_name};
 use super::text::{joined, quoted};
 use super::types::{Definition, Member, Presence, Shape, Signature, Type};
-
-const RULES: Rules = Rules::Python;
 
 const TEMPLATE: Template = Template {
     text: include_str!("runtime/client.py"),
@@ -59,7 +57,7 @@ const TYPES_IN_HINTS: &[&str] = &[
 pub(crate) fn python_client(interface: &ClassInterface) -> String {
     let mut globals = Scope::new(GLOBAL_NAMES);
     let class = take_class_name(interface, &mut globals);
-    let types = NamedTypes::new(interface, &mut globals);
+    let types = NamedTypes::new(interface, &mut globals, None);
     let mut definitions = Vec::new();
     for (position, it) in types.definitions.iter().enumerate() {
         definitions.push(definition(it, &types.definitions[position..]));
@@ -115,7 +113,7 @@ fn definition(Definition { name, doc, shape }: &Definition, undefined: &[Definit
         Shape::Alias(ty) => alias(hint(ty), is_early(ty)),
     };
     let doc = doc_comment("", doc);
-    let rule = RULES.of_shape(shape);
+    let rule = json_rule::of_shape(shape);
     format!("{doc}{declaration}\n_RULES[\"{name}\"] = {rule}\n\n\n")
 }
 
@@ -169,7 +167,7 @@ fn hint(ty: &Type) -> String {
         Type::Uuid => "uuid.UUID",
         Type::Named(name) => name,
         Type::Literal(Value::Null) => "None",
-        Type::Literal(value) => return format!("Literal[{}]", RULES.literal(value)),
+        Type::Literal(value) => return format!("Literal[{}]", json_rule::literal(value)),
         Type::Nullable(ty) => return format!("{} | None", hint(ty)),
         Type::Tuple(items) if items.is_empty() => "tuple[()]",
         Type::Tuple(items) => return format!("tuple[{}]", joined(items.iter().map(hint), ", ")),
@@ -211,11 +209,11 @@ fn method_text(method: &Method, signature: &Signature, name: &str, failure: &str
         arguments.push("readonly=True".to_owned());
     }
     if let Some(ty) = &signature.result {
-        arguments.push(format!("result={}", RULES.of_type(ty)));
+        arguments.push(format!("result={}", json_rule::of_type(ty)));
         value = hint(ty);
     }
     if let Some(ty) = &signature.error {
-        arguments.push(format!("error=({}, {failure})", RULES.of_type(ty)));
+        arguments.push(format!("error=({}, {failure})", json_rule::of_type(ty)));
         doc.push(format!("Raises `{failure}` for its own error."));
     }
     if method.workflow {

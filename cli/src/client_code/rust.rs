@@ -86,7 +86,7 @@ const KEYWORDS: &[&str] = &[
 pub(crate) fn rust_client(interface: &ClassInterface) -> String {
     let mut globals = Scope::new(GLOBAL_NAMES);
     let class = take_class_name(interface, &mut globals);
-    let types = NamedTypes::new(interface, &mut globals);
+    let types = NamedTypes::new(interface, &mut globals, None);
     let mut writer = Writer {
         globals,
         definitions: &types.definitions,

@@ -102,7 +102,7 @@ fn types_with_the_same_name_get_longer_names() {
         method("call-error", record("order", &record("c", &number))),
     ]));
     for expected in [
-        "export class Order {",
+        "export interface Order {",
         "export interface PlaceOrder {\n  a: number;",
         "export interface CancelOrder {\n  b: number;",
         "repeat(order: PlaceOrder)",
@@ -114,16 +114,34 @@ fn types_with_the_same_name_get_longer_names() {
 }
 
 #[test]
-fn class_does_not_hide_a_global_object() {
-    for name in ["Math", "Date", "Object", "JSON"] {
+fn class_does_not_hide_a_type_that_the_module_uses() {
+    for name in ["Array", "Date", "Promise", "Classes"] {
         let class = json!({ "class": name, "version": 1, "methods": [] });
         let code = typescript_client(&interface(&class.to_string()));
-        assert!(!code.contains(&format!("export class {name} ")), "{code}");
         assert!(
-            code.to_lowercase()
-                .contains(&format!("export class {name}client ").to_lowercase()),
+            code.contains(&format!("{name}: {{ methods: {name}_ }}")),
             "{code}"
         );
+    }
+}
+
+#[test]
+fn only_typescript_has_undefined_and_rest_parameters() {
+    let texts = json!({ "type": "array", "format": "rest", "items": { "type": "string" } });
+    let class = class_with(&[json!({
+        "name": "first",
+        "params": [{ "name": "texts", "required": true, "schema": texts }],
+        "result": { "anyOf": [{ "type": "string" }, { "type": "null", "format": "undefined" }] },
+    })]);
+    for (code, expected) in [
+        (typescript_client(&class), "first(...texts: Array<string>)"),
+        (
+            typescript_client(&class),
+            "FirstResult = string | undefined;",
+        ),
+        (rust_client(&class), "Result<Option<String>"),
+    ] {
+        assert!(code.contains(expected), "{expected:?} in {code}");
     }
 }
 
@@ -184,7 +202,7 @@ fn rust_types_have_the_json_forms_of_the_gateway() {
     assert_json_form::<PaintError>(&json!({ "code": -1, "note": 0.5 }));
 }
 
-/// The clients in the other languages get these cards in `tests/clients`.
+/// The clients in the other languages get these cards in `tests/clients` and `sdk/client/test`.
 #[test]
 fn rust_types_lose_nothing_of_declared_values() {
     for text in include_str!("expected/cards.jsonl").lines() {

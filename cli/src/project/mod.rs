@@ -14,4 +14,4 @@ pub(crate) use assets::add_assets;
 pub(crate) use build::{build_for_dev, build_if_changed, is_development_build};
 pub(crate) use name::ProjectName;
 pub(crate) use source_files::SourceFiles;
-pub(crate) use template::{PYTHON, ProjectFile, RUST, TYPESCRIPT, Template};
+pub(crate) use template::{PYTHON, ProjectFile, RUST, TYPESCRIPT, Template, client_package};

@@ -24,19 +24,38 @@ pub(crate) struct Template {
 impl Template {
     /// The files of a project with this name, in the order of their paths.
     pub(crate) fn files(&self, name: &ProjectName) -> Vec<ProjectFile> {
-        let mut files = Vec::new();
-        let mut folders = vec![&self.folder];
-        while let Some(folder) = folders.pop() {
-            folders.extend(folder.dirs());
-            files.extend(folder.files().map(|file| ProjectFile {
-                path: file.path().display().to_string(),
-                // `build.rs` has checked that each file is UTF-8.
-                text: name.fill(&String::from_utf8_lossy(file.contents())),
-            }));
+        let mut files = files_in(&self.folder);
+        for file in &mut files {
+            file.text = name.fill(&file.text);
         }
-        files.sort_by(|a, b| a.path.cmp(&b.path));
         files
     }
+}
+
+/// The files of the npm package `oprc-client`, whose paths begin with this name.
+pub(crate) fn client_package() -> Vec<ProjectFile> {
+    let vendored = files_in(&TYPESCRIPT.folder).into_iter().filter_map(|file| {
+        let path = file.path.strip_prefix("vendor/")?.to_owned();
+        Some(ProjectFile { path, ..file })
+    });
+    vendored
+        .filter(|file| file.path.starts_with("oprc-client/"))
+        .collect()
+}
+
+fn files_in(root: &Dir<'static>) -> Vec<ProjectFile> {
+    let mut files = Vec::new();
+    let mut folders = vec![root];
+    while let Some(folder) = folders.pop() {
+        folders.extend(folder.dirs());
+        files.extend(folder.files().map(|file| ProjectFile {
+            path: file.path().display().to_string(),
+            // `build.rs` has checked that each file is UTF-8.
+            text: String::from_utf8_lossy(file.contents()).into_owned(),
+        }));
+    }
+    files.sort_by(|a, b| a.path.cmp(&b.path));
+    files
 }
 
 pub(crate) const RUST: Template = Template {
@@ -146,6 +165,10 @@ mod tests {
             ".ruff_cache",
         ];
         let other_in_sdk = [
+            "oprc-client/test",
+            "oprc-client/tsconfig.json",
+            "oprc-client/typedoc.json",
+            "oprc-client/README.md",
             "oprc-sdk/test",
             "oprc-sdk/tsconfig.json",
             "oprc-sdk/typedoc.json",

@@ -47,6 +47,7 @@ pub(super) fn rules(origins: &CorsOrigins) -> Option<CorsLayer> {
             RETRY_AFTER,
             WWW_AUTHENTICATE,
             HeaderName::from_static("oprc-version"),
+            HeaderName::from_static("oprc-class-version"),
             HeaderName::from_static("oprc-invocation-id"),
             HeaderName::from_static("oprc-stale-ms"),
             HeaderName::from_static("oprc-leader"),

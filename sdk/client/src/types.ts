@@ -59,7 +59,7 @@ type Constructor<T = unknown> = abstract new (...args: never) => T;
 /** A class: call it with an id for the methods of that object. Its members are its functions. */
 export type ClassClient<C> =
   C extends Constructor<infer T>
-    ? ((id: string) => Methods<T>) & Methods<C, "fetch">
+    ? ((id: string) => Methods<T>) & Methods<C, "fetch" | "upgradeState">
     : C extends { methods: infer Generated }
       ? ((id: string) => Generated) & Generated
       : never;

@@ -52,7 +52,7 @@ export function publishedSchema(
     params: params.map((param) => ({
       name: param.name,
       required: !param.isOptional,
-      schema: param.outcome ? REPLY : publisher.schema(param.schema),
+      schema: publisher.parameter(param),
     })),
     result: result && publisher.schema(result),
     error: publisher.schema(error ?? ANY),
@@ -69,6 +69,14 @@ class Publisher {
     this.#source = source;
   }
 
+  /** A client must know that the array of a rest parameter stands for all further arguments. */
+  parameter({ outcome, isRest, schema }: MethodTypes["params"][number]): JsonSchema {
+    if (outcome) return REPLY;
+    if (!isRest) return this.schema(schema);
+    const array = this.schema(resolved(schema, this.#source));
+    return array.type ? { ...array, format: "rest" } : array;
+  }
+
   schema(schema: Schema): JsonSchema {
     return {
       ...this.#constraints(schema),
@@ -83,8 +91,6 @@ class Publisher {
 
     const { type, format } = schema;
     switch (format ?? type) {
-      case "undefined":
-        return { type };
       case "bytes":
         return { type, contentEncoding: "base64" };
       // A set has no `uniqueItems`, because two of its objects can have the same JSON.

@@ -4,9 +4,9 @@
 //! reaches another route, except for the exact [`CLIENT_PATHS`].
 
 use axum::extract::Request;
-use axum::http::header::HOST;
+use axum::http::header::{AUTHORIZATION, HOST};
 use axum::http::uri::PathAndQuery;
-use axum::http::{StatusCode, Uri};
+use axum::http::{HeaderMap, StatusCode, Uri};
 use oprc_types::error::{Code, Execution};
 use oprc_types::id::ClassName;
 
@@ -62,6 +62,7 @@ pub(super) fn direct_to(
     request: &mut Request,
 ) -> Result<()> {
     if CLIENT_PATHS.contains(&request.uri().path()) {
+        use_token_of_page(request.headers_mut());
         return check_client_access(config);
     }
 
@@ -81,6 +82,16 @@ pub(super) fn direct_to(
     *request.uri_mut() = Uri::from_parts(parts).map_err(|_| not_a_path())?;
     request.extensions_mut().insert(OnSite);
     Ok(())
+}
+
+/// Accepts only credentials that the page has itself: those in `Oprc-Authorization`, or in the
+/// subprotocol. `Authorization` can come from a proxy, or through a redirect of the handler, and
+/// the class would then act with the rights of whoever visits it.
+fn use_token_of_page(headers: &mut HeaderMap) {
+    headers.remove(AUTHORIZATION);
+    if let Some(credentials) = headers.remove("oprc-authorization") {
+        headers.insert(AUTHORIZATION, credentials);
+    }
 }
 
 /// Without `--auth` each caller of the API has all rights, which the visitors of a site must not

@@ -9,7 +9,11 @@ export interface Endpoint {
   token: string;
 }
 
-const credentials = (token: string) => token && { Authorization: `Bearer ${token}` };
+/** The origin of the API reads the first header, and a site only the second. */
+function credentials(token: string): Record<string, string> {
+  const bearer = `Bearer ${token}`;
+  return token ? { Authorization: bearer, "Oprc-Authorization": bearer } : {};
+}
 
 /**
  * Finds out whether a gateway has refused a handshake, whose response browsers hide. The same
@@ -20,7 +24,7 @@ export async function findRefusal(
   signal: AbortSignal,
 ): Promise<CallError | undefined> {
   try {
-    const response = await fetch(`${url}/api/v1/ws`, { headers: { ...credentials(token) }, signal });
+    const response = await fetch(`${url}/api/v1/ws`, { headers: credentials(token), signal });
     const problem = (await response.json()) as Problem;
     const isRefused = [401, 403, 421].includes(response.status) && problem.code;
     return isRefused ? problemError(problem) : undefined;

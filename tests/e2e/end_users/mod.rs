@@ -1,6 +1,7 @@
 //! The people who use an application: what they reach with their own tokens, and what not.
 
 mod authorize;
+mod client;
 mod connections;
 mod errors;
 mod fixture;

@@ -10,7 +10,7 @@ import type { Call } from "./call.js";
 import { methodTarget } from "./client.js";
 import { keyOf, type Core } from "./core.js";
 import { CallError } from "./errors.js";
-import { stringify } from "./json.js";
+import { randomKey, stringify } from "./json.js";
 import { outputOf, startTasks, type Output } from "./output.js";
 import type { Method } from "./types.js";
 import { onAbort } from "./waits.js";
@@ -19,6 +19,8 @@ const TOPIC = "ui";
 
 interface Answer {
   call: Call;
+  /** The same for all attempts, because a resumed chat replaces only the message with this id. */
+  messageId?: string;
   /** The newest attempt that was seen of each task. */
   attempts: Map<string, number>;
 }
@@ -48,7 +50,10 @@ export function chatTransport<M extends UIMessage = UIMessage>(
       const key = chatKey(chatId);
       answers.delete(key);
       const call = await startTasks(method, [messages], { signal: abortSignal });
-      const answer = { call, attempts: new Map() };
+      // After the result of a tool, the chat continues its last answer.
+      const last = messages.at(-1);
+      const messageId = last?.role === "assistant" ? last.id : undefined;
+      const answer = { call, messageId, attempts: new Map() };
       answers.set(key, answer);
       return chunkStream(answer, abortSignal, () => answers.delete(key));
     },
@@ -64,7 +69,7 @@ export function chatTransport<M extends UIMessage = UIMessage>(
 function chunkStream(answer: Answer, outer: AbortSignal | undefined, onFinish: () => void) {
   const controller = new AbortController();
   onAbort(outer, () => controller.abort());
-  const chunks = chunksOf(outputOf(answer.call, controller.signal), answer.attempts);
+  const chunks = chunksOf(outputOf(answer.call, controller.signal), answer);
 
   return new ReadableStream<UIMessageChunk>({
     async pull(stream) {
@@ -82,8 +87,9 @@ function chunkStream(answer: Answer, outer: AbortSignal | undefined, onFinish: (
 
 async function* chunksOf(
   outputs: AsyncIterable<Output>,
-  attempts: Map<string, number>,
+  answer: Answer,
 ): AsyncGenerator<UIMessageChunk, void> {
+  const { attempts } = answer;
   const transcripts = new Map<string, Transcript>();
   for await (const { task, attempt, topic, payload } of outputs) {
     const newest = attempts.get(task) ?? attempt;
@@ -94,7 +100,12 @@ async function* chunksOf(
     transcripts.set(task, transcript);
     if (attempt > newest) transcript.rewind();
     const chunk = transcript.add(payload as UIMessageChunk);
-    if (chunk) yield chunk;
+    if (chunk?.type === "start") {
+      answer.messageId ??= chunk.messageId ?? randomKey();
+      yield { ...chunk, messageId: answer.messageId };
+    } else if (chunk) {
+      yield chunk;
+    }
   }
 
   if (transcripts.size === 0) {

@@ -5,7 +5,14 @@ import { post } from "./http.js";
 import { randomKey, stringify } from "./json.js";
 import type { Message, Returned } from "./protocol.js";
 import type { Link, Session } from "./session.js";
-import { decodeResult, describe, otherVersion, prepare, withPayload, type Prepared } from "./signature.js";
+import {
+  decodeResult,
+  describe,
+  otherVersion,
+  prepare,
+  withPayload,
+  type Prepared,
+} from "./signature.js";
 import { fitsSocket } from "./socket.js";
 import type { Workflow } from "./types.js";
 import { snapshot } from "./values.js";

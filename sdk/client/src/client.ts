@@ -1,7 +1,13 @@
 // The proxies that stand for classes, objects and methods. All their members belong to the
 // application, so what else one can do with them are functions.
 import { Call } from "./call.js";
-import { Core, type CallOptions, type ClientOptions, type MethodTarget, type ObjectTarget } from "./core.js";
+import {
+  Core,
+  type CallOptions,
+  type ClientOptions,
+  type MethodTarget,
+  type ObjectTarget,
+} from "./core.js";
 import type { Status } from "./session.js";
 import type { Client, Method } from "./types.js";
 
@@ -41,7 +47,9 @@ function classProxy(core: Core, name: string): object {
     objects.set(object, target);
     return object;
   };
-  return withMembers(objectProxy, (method) => methodProxy({ core, address: { class: name }, method }));
+  return withMembers(objectProxy, (method) =>
+    methodProxy({ core, address: { class: name }, method }),
+  );
 }
 
 function lookUp<T>(known: WeakMap<object, T>, proxy: object, expected: string): T {
@@ -76,7 +84,10 @@ export function createClient<T>(options: ClientOptions = {}): Client<T> {
 }
 
 /** The same method with options: `withOptions(app.Order(id).pay, { idempotencyKey })(amount)`. */
-export function withOptions<A extends unknown[], R>(method: Method<A, R>, options: CallOptions): Method<A, R> {
+export function withOptions<A extends unknown[], R>(
+  method: Method<A, R>,
+  options: CallOptions,
+): Method<A, R> {
   const target = methodTarget(method);
   return methodProxy({ ...target, options: { ...target.options, ...options } }) as Method<A, R>;
 }

@@ -58,7 +58,9 @@ export function connect(object: object, handlers: ConnectionHandlers = {}): Conn
 
   const follower = new Follower(target, {
     read: ({ socket }, signal, onOpen) =>
-      socket.stream({ connect: target.address }, signal, (it) => receive(it, onOpen).finally(onLoss)),
+      socket.stream({ connect: target.address }, signal, (it) =>
+        receive(it, onOpen).finally(onLoss),
+      ),
     onError(error) {
       // The next connection can be that of another user.
       unsent.length = 0;

@@ -186,5 +186,7 @@ function noToken(cause: unknown): never {
 /** A browser would reject other characters with a message that shows the token. */
 function checked(answer: Token): string {
   const token = String(answer ?? "").trim();
-  return /^[\w!#$%&'*+.^`|~-]*$/.test(token) ? token : noToken('expected a JWT or API key, without "Bearer"');
+  return /^[\w!#$%&'*+.^`|~-]*$/.test(token)
+    ? token
+    : noToken('expected a JWT or API key, without "Bearer"');
 }

@@ -84,7 +84,9 @@ export class Follower {
     this.#hasChanged = false;
     const outer = this.#controller.signal;
     const session = await until(this.#target.core.session(), outer);
-    return session.run(outer, (signal) => session.retry(signal, (link) => this.#attempt(link, signal)));
+    return session.run(outer, (signal) =>
+      session.retry(signal, (link) => this.#attempt(link, signal)),
+    );
   }
 
   async #attempt(link: Link, signal: AbortSignal): Promise<never> {

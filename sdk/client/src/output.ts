@@ -51,7 +51,11 @@ export async function* resumeOutput(
   yield* outputOf({ target, key: idempotencyKey, session: target.core.session() }, options.signal);
 }
 
-export async function startTasks(method: object, args: unknown[], options: CallOptions): Promise<Call> {
+export async function startTasks(
+  method: object,
+  args: unknown[],
+  options: CallOptions,
+): Promise<Call> {
   const target = methodTarget(method);
   if (target.address.object === undefined) {
     throw new TypeError(`${target.method} is a function, and only methods of objects start tasks`);
@@ -62,7 +66,10 @@ export async function startTasks(method: object, args: unknown[], options: CallO
 }
 
 /** Yields the output for a finished call from its beginning, each piece once. */
-export async function* outputOf(call: FinishedCall, outer?: AbortSignal): AsyncGenerator<Output, void> {
+export async function* outputOf(
+  call: FinishedCall,
+  outer?: AbortSignal,
+): AsyncGenerator<Output, void> {
   const { readable, writable } = new TransformStream<Output, Output>();
   const reader = readable.getReader();
   const writer = writable.getWriter();
@@ -71,7 +78,12 @@ export async function* outputOf(call: FinishedCall, outer?: AbortSignal): AsyncG
 
   const reading = abortable(controller.signal, ({ signal }) => read(call, writer, signal));
   // Both fail if the loop was left.
-  reading.then(() => writer.close(), (error) => writer.abort(error)).catch(() => {});
+  reading
+    .then(
+      () => writer.close(),
+      (error) => writer.abort(error),
+    )
+    .catch(() => {});
   try {
     for (;;) {
       const { done, value } = await reader.read().catch(afterStart);
@@ -85,7 +97,11 @@ export async function* outputOf(call: FinishedCall, outer?: AbortSignal): AsyncG
   }
 }
 
-async function read(call: FinishedCall, writer: WritableStreamDefaultWriter<Output>, outer: AbortSignal) {
+async function read(
+  call: FinishedCall,
+  writer: WritableStreamDefaultWriter<Output>,
+  outer: AbortSignal,
+) {
   const output = { ...call.target.address, idempotency_key: call.key };
   let since: string | undefined;
   const forward = async (exchange: Exchange) => {
@@ -101,6 +117,8 @@ async function read(call: FinishedCall, writer: WritableStreamDefaultWriter<Outp
 
   const session = await call.session;
   await session.run(outer, (signal) =>
-    session.retry(signal, ({ socket }) => socket.stream({ output: { ...output, since } }, signal, forward)),
+    session.retry(signal, ({ socket }) =>
+      socket.stream({ output: { ...output, since } }, signal, forward),
+    ),
   );
 }

@@ -38,7 +38,11 @@ const SKIPPED: Live<never> = { ...LOADING, isLoading: false };
  * The state that `start` reports while the component is mounted. For other `keys` it begins again,
  * in the same render, so that the state of one object never shows as that of another.
  */
-function useSource<S>(initial: S, start: (set: (state: S) => void) => (() => void) | undefined, keys: unknown[]): S {
+function useSource<S>(
+  initial: S,
+  start: (set: (state: S) => void) => (() => void) | undefined,
+  keys: unknown[],
+): S {
   const store = useMemo(() => {
     let state = initial;
     const listen = (onChange: () => void) => {
@@ -60,7 +64,10 @@ function useSource<S>(initial: S, start: (set: (state: S) => void) => (() => voi
  * Watches a read-only method: `useLive(app.Board(id).search, text)`. The method and the arguments
  * are compared by value. The data stays while the client is offline, and goes with each error.
  */
-export function useLive<A extends unknown[], R>(method: Method<A, R> | Skip, ...args: NoInfer<A>): Live<R> {
+export function useLive<A extends unknown[], R>(
+  method: Method<A, R> | Skip,
+  ...args: NoInfer<A>
+): Live<R> {
   const target = method ? methodTarget(method) : undefined;
   const start = (set: (state: Live<R>) => void) => {
     if (!method) return undefined;
@@ -76,7 +83,10 @@ export function useLive<A extends unknown[], R>(method: Method<A, R> | Skip, ...
 }
 
 /** Stays connected to an object while the component is mounted, so that it knows who is there. */
-export function useConnection(object: object | Skip, handlers: ConnectionHandlers = {}): ConnectionState {
+export function useConnection(
+  object: object | Skip,
+  handlers: ConnectionHandlers = {},
+): ConnectionState {
   const target = object ? objectTarget(object) : undefined;
   const keys = [target?.core, target && keyOf(target.address)];
   const newest = useRef(handlers);
@@ -122,5 +132,9 @@ class Sender {
 /** The state of a client's connection. */
 export function useStatus(client: object): Status {
   const listen = useCallback((onChange: () => void) => onStatus(client, onChange), [client]);
-  return useSyncExternalStore(listen, () => status(client), () => "idle");
+  return useSyncExternalStore(
+    listen,
+    () => status(client),
+    () => "idle",
+  );
 }

@@ -13,7 +13,16 @@ import { findRefusal, type Endpoint } from "./http.js";
 import type { ClassDescription } from "./protocol.js";
 import { handshake, Socket, type Ending } from "./socket.js";
 import { renewalInMs } from "./token.js";
-import { backOffMs, keepAlive, onAbort, Semaphore, sleep, startTimer, until, type Timer } from "./waits.js";
+import {
+  backOffMs,
+  keepAlive,
+  onAbort,
+  Semaphore,
+  sleep,
+  startTimer,
+  until,
+  type Timer,
+} from "./waits.js";
 
 const HANDSHAKE_MS = 10_000;
 /** The time for a ping. It doubles after a timeout, because a link can be slow. */
@@ -61,7 +70,10 @@ export class Session {
   }
 
   /** Runs an operation. Its signal is aborted with `outer`, and at the end of the session. */
-  async run<T>(outer: AbortSignal | undefined, body: (signal: AbortSignal) => Promise<T>): Promise<T> {
+  async run<T>(
+    outer: AbortSignal | undefined,
+    body: (signal: AbortSignal) => Promise<T>,
+  ): Promise<T> {
     if (this.#end) throw this.#end;
     const controller = new AbortController();
     const stopListening = onAbort(outer, () => controller.abort(outer?.reason));
@@ -151,7 +163,8 @@ export class Session {
         signal.throwIfAborted();
         this.#failures += 1;
         this.#urlIndex += 1;
-        if (toCallError(error).code !== "unreachable" && endpoint.token === this.#token) throw error;
+        if (toCallError(error).code !== "unreachable" && endpoint.token === this.#token)
+          throw error;
       }
     }
   }

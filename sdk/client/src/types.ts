@@ -69,5 +69,7 @@ export type ClassClient<C> =
  * `oprc class client` writes.
  */
 export type Client<T> = {
-  readonly [K in keyof T as T[K] extends Constructor | { methods: object } ? Exclude<K, "default"> : never]: ClassClient<T[K]>;
+  readonly [
+    K in keyof T as T[K] extends Constructor | { methods: object } ? Exclude<K, "default"> : never
+  ]: ClassClient<T[K]>;
 };

@@ -29,7 +29,11 @@ export interface Received {
   disconnect(): void;
 }
 
-export function described(name: string, param: Schema = {}, result: Schema = {}): MethodDescription {
+export function described(
+  name: string,
+  param: Schema = {},
+  result: Schema = {},
+): MethodDescription {
   const params = [{ name: "value", required: false, schema: param }];
   return { name, readonly: name === "view", schema: { name, params, result } };
 }

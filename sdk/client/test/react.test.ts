@@ -15,7 +15,8 @@ Object.assign(globalThis, { window: new Window() });
 function mount<P extends object>(context: TestContext, Page: FunctionComponent<P>, first: P) {
   const element = window.document.createElement("div");
   const root = createRoot(element);
-  const render = (props: P) => root.render(createElement(StrictMode, {}, createElement(Page, props)));
+  const render = (props: P) =>
+    root.render(createElement(StrictMode, {}, createElement(Page, props)));
   context.after(() => root.unmount());
   render(first);
   return { render, shows: (text: string) => eventually(() => element.textContent === text) };
@@ -70,7 +71,8 @@ test("a server renders without a URL or a token", (t) => {
   const token = t.mock.fn(() => "ann");
   const app = createClient<{ Room: typeof Room }>({ token });
   const room = app.Room("a");
-  const Page = () => `${useLive(room.view).isLoading} ${useConnection(room).isOpen} ${useStatus(app)}`;
+  const Page = () =>
+    `${useLive(room.view).isLoading} ${useConnection(room).isOpen} ${useStatus(app)}`;
   assert.equal(renderToString(createElement(Page)), "true false idle");
   assert.equal(token.mock.callCount(), 0);
 });

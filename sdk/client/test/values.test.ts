@@ -82,7 +82,8 @@ test("a result of another type is an error", async (t) => {
 
 test("only an error of the declared type is converted", async (t) => {
   const { putCard, answer } = await everyType(t);
-  const failWith = (error: unknown) => answer(putCard({ dueAt }), { error: { code: "function-error", error } });
+  const failWith = (error: unknown) =>
+    answer(putCard({ dueAt }), { error: { code: "function-error", error } });
   await assert.rejects(failWith({ lockedUntil: TIME }), { payload: { lockedUntil: dueAt } });
   await assert.rejects(failWith("sold out"), { payload: "sold out", message: "sold out" });
 });

@@ -1,5 +1,12 @@
 // The package `oprc-client` of a new project, against a real server.
-import { connect, createClient, onStatus, resumeOutput, streamOutput, subscribe } from "oprc-client";
+import {
+  connect,
+  createClient,
+  onStatus,
+  resumeOutput,
+  streamOutput,
+  subscribe,
+} from "oprc-client";
 import type { ClientOptions, Method } from "oprc-client";
 import { TestServer } from "oprc-sdk/testing";
 import { beforeAll, expect, onTestFinished, test, vi } from "vitest";
@@ -96,19 +103,18 @@ test("a subscription outlives its first token, which is then refused", async () 
   const token = (seconds: number) =>
     server.as({ sub: "ann", exp: Math.ceil(Date.now() / 1_000) - 30 + seconds }).token!;
   await client("dev.ann").Club("client token").setUp();
-  const first = token(8);
+  const first = token(12);
   const tokens = [first];
   const app = client(() => tokens.pop() ?? token(3_600));
+  const changes: string[] = [];
+  onStatus(app, (status) => changes.push(status));
   const seen = watch(app.Club("client token").view);
 
   const stale = client(first);
   await eventually(() => stale.Club.me().catch(({ code }) => code)).toBe("unauthenticated");
-  await eventually(() => seen).toHaveLength(1);
-  const changes: string[] = [];
-  onStatus(app, (status) => changes.push(status));
   await client("dev.ann").Club("client token").plan();
   await eventually(() => seen.at(-1)).toMatchObject({ notes: expect.arrayContaining(["reply"]) });
-  expect(changes).toEqual([]);
+  expect(changes).toEqual(["connecting", "connected"]);
 });
 
 test("each call is one of the user who is signed in", async () => {

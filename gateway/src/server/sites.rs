@@ -86,7 +86,7 @@ pub(super) fn direct_to(
 
 /// Accepts only credentials that the page has itself: those in `Oprc-Authorization`, or in the
 /// subprotocol. `Authorization` can come from a proxy, or through a redirect of the handler, and
-/// the class would then act with the rights of whoever visits it.
+/// the class would then act with the rights of its visitor.
 fn use_token_of_page(headers: &mut HeaderMap) {
     headers.remove(AUTHORIZATION);
     if let Some(credentials) = headers.remove("oprc-authorization") {

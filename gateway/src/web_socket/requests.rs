@@ -99,7 +99,7 @@ impl Client {
         result.map_err(|error| self.failed(error.on("invoke", address)))
     }
 
-    /// Replaces the credentials of the socket and all its streams. If that fails, the old ones stay.
+    /// Replaces the credentials of the socket and all its streams. A failure keeps the old ones.
     pub(super) async fn renew(&self, id: &str, authorization: HeaderValue) -> Result<String> {
         let headers = HeaderMap::from_iter([(AUTHORIZATION, authorization)]);
         let address = self.context.addresses.map(|addresses| addresses.client);

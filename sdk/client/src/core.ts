@@ -89,7 +89,7 @@ export class Core implements Owner {
     try {
       await this.#ask();
     } catch (error) {
-      // Some libraries throw when nobody is signed in.
+      // Some libraries throw when no user is signed in.
       this.#sessionOf(null);
       throw error;
     } finally {

@@ -163,8 +163,9 @@ export class Session {
         signal.throwIfAborted();
         this.#failures += 1;
         this.#urlIndex += 1;
-        if (toCallError(error).code !== "unreachable" && endpoint.token === this.#token)
+        if (toCallError(error).code !== "unreachable" && endpoint.token === this.#token) {
           throw error;
+        }
       }
     }
   }

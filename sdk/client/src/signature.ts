@@ -64,8 +64,9 @@ export async function prepare(
   try {
     const payload = method ? byName(encoder, method, args) : encoder.part("arguments", ANY, args);
     const call = { ...target.address, function: method?.name ?? target.method, payload };
-    if (wanted === "fresh" || (method && encoder.undeclared === 0))
+    if (wanted === "fresh" || (method && encoder.undeclared === 0)) {
       return { version, method, call };
+    }
   } catch (error) {
     if (!(error instanceof Misfit)) throw error;
     if (wanted === "fresh") {

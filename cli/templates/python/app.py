@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from oprc_sdk import MethodError, readonly
+from oprc_sdk import Access, MethodError, context, public, readonly
 
 COUNT_MAX = 2**63 - 1
 
@@ -13,6 +13,11 @@ class MyClass:
 
     count: int = 0
 
+    def authorize(self, access: Access) -> bool:
+        """A signed-in user can call the `@public` methods of the object that has her id."""
+        return access.user.id == context().id
+
+    @public
     def increment(self, by: int) -> int:
         """Adds to the count and returns the new count.
 
@@ -23,6 +28,7 @@ class MyClass:
         self.count += by
         return self.count
 
+    @public
     @readonly
     def value(self) -> int:
         """Returns the count; 0 for a new object."""

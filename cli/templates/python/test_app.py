@@ -1,7 +1,7 @@
 import pytest
 
 from app import COUNT_MAX, MyClass
-from oprc_sdk import MethodError
+from oprc_sdk import CallError, MethodError
 from oprc_sdk.testing import TestServer
 
 
@@ -23,3 +23,10 @@ def test_count_is_kept_when_the_server_restarts(oprc: TestServer) -> None:
     assert object.increment(5) == 5
     oprc.restart()
     assert object.value() == 5
+
+
+def test_user_reaches_only_her_own_counter(oprc: TestServer) -> None:
+    alice = oprc.as_user("alice")
+    assert alice.object(MyClass, "alice").increment(1) == 1
+    with pytest.raises(CallError, match="denied"):
+        alice.object(MyClass, "bob").value()

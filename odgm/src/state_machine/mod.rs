@@ -21,6 +21,8 @@ mod cross_partition_tests;
 mod entry_numbers;
 mod entry_state;
 #[cfg(test)]
+mod erasure_tests;
+#[cfg(test)]
 pub(crate) mod model_checker;
 mod object_size;
 pub(crate) mod state_write;

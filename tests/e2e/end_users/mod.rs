@@ -3,11 +3,15 @@
 mod authorize;
 mod client;
 mod connections;
+mod deletion;
+mod erasure;
 mod errors;
 mod fixture;
 mod identity;
 mod live_benchmark;
 mod live_methods;
 mod reach;
+mod scripted_rooms;
 mod sign_in;
 mod stranger;
+mod task_output;

@@ -109,9 +109,15 @@ async fn objects(server: Server) {
         .unwrap();
     assert_eq!(gone.state, None);
     assert_eq!(
-        objects.delete(delete).await.unwrap_err().code(),
+        objects.delete(delete.clone()).await.unwrap_err().code(),
         Code::NotFound
     );
+    // An erasure needs no object.
+    let erase = pb::DeleteRequest {
+        erase: true,
+        ..delete
+    };
+    objects.delete(erase).await.unwrap();
 }
 
 async fn found_etag(

@@ -4,7 +4,7 @@
 
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, PartitionId};
-use oprc_types::wire::{Outcome, OutcomeKind};
+use oprc_types::wire::{GroupEndReason, Outcome, OutcomeKind};
 use prost::Message as _;
 
 use super::test_partition::{TestPartition, at, outgoing, settlement};
@@ -243,4 +243,34 @@ fn inputs_do_not_shorten_the_pause_after_a_failure_and_a_good_turn_resets_the_at
     assert_eq!(first(&partition).at_ms, 500);
     suspend(&mut partition, 2);
     assert_eq!(partition.ready(u64::MAX)[0].2, 0);
+}
+
+#[test]
+fn group_ends_with_its_last_task_and_reports_a_failure_of_any() {
+    let mut partition = TestPartition::new(PARTITION);
+    // The second task replaces the first.
+    let sends = ["a", "a", "b"].map(|key| {
+        let mut task = own(MessageKind::Task, key);
+        task.message.group = Some(7);
+        task
+    });
+    partition.entry(1, |messages| {
+        send_all(messages, ClassId(1), None, &sends, None).unwrap();
+        assert_eq!(messages.events, []);
+    });
+
+    let failure = failed(first(&partition), SettleAction::Dead);
+    partition.entry(2, |messages| {
+        settle(messages, &failure).unwrap();
+        assert_eq!(messages.events, []);
+    });
+    assert_eq!(partition.dead_letters("S")[0].1.message.group, None);
+
+    let result = returned(first(&partition));
+    let event = partition.entry(3, |messages| {
+        settle(messages, &result).unwrap();
+        messages.events.remove(0)
+    });
+    assert_eq!((event.object.as_str(), event.group), ("o", Some(7)));
+    assert_eq!(event.group_end.unwrap().reason(), GroupEndReason::Failed);
 }

@@ -399,3 +399,26 @@ fn sparse_journal_is_read_with_its_positions_and_a_pause_is_no_backlog() {
     let depths = QueueDepths::count(stored, 9, 1).unwrap();
     assert_eq!((depths.paused, depths.inbox, depths.dead), (1, 0, 0));
 }
+
+#[test]
+fn deletion_hides_the_timelines_that_are_too_large_for_its_entry() {
+    let mut partition = TestPartition::new(PARTITION);
+    let mut signal = own(MessageKind::Signal, "large");
+    signal.message.payload = vec![0; 600 * 1024].into();
+    for _ in 0..2 {
+        partition.send(1, &own(MessageKind::Workflow, ""));
+        partition.send(1, &signal);
+        end(&mut partition, 1, &[], &[]);
+    }
+
+    partition.entry(6, |messages| cancel_all(messages, CLASS, "o").unwrap());
+    assert_eq!(records::<JobRecord>(&partition, keys::ENDED_WORKFLOW), []);
+
+    let prefix = keys::WORKFLOW_EXPIRY.0;
+    let expiries = partition.scan(prefix, prefix, usize::MAX).unwrap();
+    let expiry = keys::parse_at(&expiries[0].0).unwrap();
+    assert_eq!(expiry.at_ms, 6);
+    let list = KeyList { keys: vec![expiry] };
+    partition.command(7, MessageOperation::ForgetWorkflows(list));
+    assert_eq!(partition.record_count(), 0);
+}

@@ -3,6 +3,7 @@
 mod look;
 mod presence;
 mod rule;
+mod scripts;
 
 use oprc::odgm::types::ObjectRef;
 use oprc::odgm::{context, fields, messages, objects, workflows};
@@ -59,6 +60,19 @@ impl Guest for Room {
 
     fn online() -> Vec<String> {
         presence::online()
+    }
+
+    fn act(script: String) -> String {
+        script.split(' ').for_each(scripts::act);
+        script
+    }
+
+    fn speak(words: String) -> Result<(), String> {
+        words.split(',').try_for_each(scripts::speak)
+    }
+
+    fn heard(outcome: Outcome) {
+        Self::post(outcome.key);
     }
 
     fn whoami() -> Option<(String, String)> {

@@ -1,0 +1,66 @@
+//! The words of `act` and `speak`.
+
+use std::thread::sleep;
+use std::time::Duration;
+
+use crate::oprc::odgm::connections::{self, Receiver};
+use crate::oprc::odgm::messages::{self, Due, Options};
+use crate::oprc::odgm::types::ObjectRef;
+use crate::oprc::odgm::{context, fields, objects, tasks};
+use crate::{Guest as _, Room, call, own};
+
+const TASK_KEY: &str = "speech";
+
+pub fn act(word: &str) {
+    let send = |due| messages::send(&own(), "post", br#"["sent"]"#, &Options { due, key: None });
+    match word.split_once(':').unwrap_or((word, "")) {
+        ("start", words) => {
+            let arguments = format!("[{words:?}]");
+            tasks::start("speak", arguments.as_bytes(), Some(TASK_KEY), Some("heard"));
+        }
+        ("cancel", _) => tasks::cancel(TASK_KEY),
+        ("send", _) => send(Due::Now),
+        ("remind", _) => send(Due::Delay(3_600_000)),
+        ("request", room) => {
+            let other = ObjectRef {
+                id: room.into(),
+                ..own()
+            };
+            messages::request(&other, "post", br#"["asked"]"#, "heard", "answer");
+        }
+        ("clear", _) => fields::clear(),
+        ("erase", "") => fields::erase(),
+        ("erase", room) => {
+            call(room, "act", r#"["erase"]"#).expect("the script");
+        }
+        ("post", _) => {
+            Room::post("posted".into());
+        }
+        _ => context::abort("a secret accident"),
+    }
+}
+
+pub fn speak(word: &str) -> Result<(), String> {
+    let owner = tasks::current().expect("a task").owner;
+    match word {
+        "wait" => {
+            let gate = ObjectRef {
+                id: "gate".into(),
+                ..owner
+            };
+            let ask = || objects::invoke(&gate, "has-member", br#"["open"]"#);
+            while !ask().is_ok_and(|answer| answer == b"true") {
+                sleep(Duration::from_millis(100));
+            }
+        }
+        "post" => {
+            objects::invoke(&owner, "post", br#"["spoken"]"#).map_err(|_| "refused")?;
+        }
+        "whisper" => connections::send_text(&Receiver::All, "psst"),
+        "flood" => (0..1_200).for_each(|_| tasks::publish("noise", &[b'x'; 8 * 1024])),
+        "fail" => return Err("hoarse".into()),
+        "trap" => context::abort("a secret accident"),
+        _ => tasks::publish("word", format!("{word:?}").as_bytes()),
+    }
+    Ok(())
+}

@@ -94,3 +94,24 @@ pub(super) fn cannot_recreate() -> Problem {
     let hint = "write nothing after `clear`, or delete single fields instead";
     Problem::new(Code::Conflict, detail).hint(hint)
 }
+
+/// Checks that a turn which deletes its object starts no workflow on it. That would never run.
+///
+/// # Errors
+/// `conflict`
+pub(super) fn check_no_own_workflow(messages: &MessageEffects) -> Result<(), Problem> {
+    let starts_one = messages
+        .sends
+        .iter()
+        .any(|OutgoingMessage { message, .. }| {
+            message.kind() == MessageKind::Workflow
+                && message.class == message.from_class
+                && message.object == message.from_object
+        });
+    if !starts_one {
+        return Ok(());
+    }
+    let detail = "the turn starts a workflow of its object, and deletes that object";
+    let hint = "let the last step of the workflow delete it";
+    Err(Problem::new(Code::Conflict, detail).hint(hint))
+}

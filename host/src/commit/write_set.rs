@@ -182,6 +182,15 @@ impl<'a> WriteSetBuilder<'a> {
         set.messages.cancels = cancelled;
         set.messages.settle = consume(self.source);
         self.send(&mut set, messages, false)?;
+        // The last step of a workflow may share its turn with the start of a successor, which the
+        // deletion cancels.
+        let is_workflow = matches!(
+            self.source.kind(),
+            Some(MessageKind::Workflow | MessageKind::ResumedWorkflow)
+        );
+        if set.change.change == Change::Delete && !is_workflow {
+            deletion::check_no_own_workflow(&set.messages)?;
+        }
         if is_cleared && deletion::must_wait(self.snapshot)? {
             if set.change.writes.is_empty() {
                 set.change = ObjectChange::none();

@@ -3,7 +3,7 @@
 use oprc_tests::{Class, Events, Server, embedded, eventually};
 use serde_json::json;
 
-use super::scripted_rooms::{act, deploy, idle, open_gate, output_of};
+use super::scripted_rooms::{act, deploy, idle, open_gate, output_of, script};
 
 embedded!(
     work_of_the_deleting_turn_does_not_come_back,
@@ -38,6 +38,7 @@ async fn work_of_the_deleting_turn_does_not_come_back(server: Server) {
     let rooms = deploy(&server, "").await;
     let room = rooms.object("r");
     act(&room, "begin", "post start:wait").await;
+    script(&room, "flow", "flow clear").send().await.expect(409);
     let ending = "cancel send remind request:other start:post clear";
     act(&room, "end", ending).await;
 

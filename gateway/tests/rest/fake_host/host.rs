@@ -411,6 +411,7 @@ impl FakeHost {
                 ));
             }
             Op::ReadInvocation(_) => Answer::Invocation(Invocation::default()),
+            Op::FindOutput(_) => return Err(Problem::new(Code::NotFound, "no such call")),
             Op::ReadChunk(_) => {
                 return Err(Problem::new(Code::NotFound, "this host has no components"));
             }

@@ -8,7 +8,9 @@ use super::transaction::MessageTransaction;
 use crate::error::OdgmError;
 use crate::messaging::keys;
 use crate::messaging::keys::KeyParts as _;
-use crate::records::{JobAddress, JobRecord, JobReference, Message, MessageKind};
+use crate::records::{
+    DELETED_INCARNATION, JobAddress, JobRecord, JobReference, Message, MessageKind,
+};
 
 /// Adds the job of a message, unless it is known.
 pub(super) fn add(
@@ -25,6 +27,8 @@ pub(super) fn add(
         name: job.name.to_owned(),
         method: message.method.clone(),
         sent_ms: message.sent_ms,
+        outlives_object: job.kind == JobKind::Task
+            && message.incarnation == Some(DELETED_INCARNATION),
         ..messages.get(&key)?.unwrap_or_default()
     };
     if let (JobKind::Task, Some(reply)) = (job.kind, &message.reply_to) {

@@ -274,3 +274,20 @@ fn group_ends_with_its_last_task_and_reports_a_failure_of_any() {
     assert_eq!((event.object.as_str(), event.group), ("o", Some(7)));
     assert_eq!(event.group_end.unwrap().reason(), GroupEndReason::Failed);
 }
+
+#[test]
+fn task_of_the_turn_that_requests_a_deletion_outlives_the_object_and_does_not_reply() {
+    let mut partition = TestPartition::new(PARTITION);
+    let sends = [
+        task("clean"),
+        OutgoingMessage::deletion("S", "o", PARTITION),
+    ];
+    partition.entry(1, |messages| {
+        send_all(messages, ClassId(1), Some(5), &sends, None).unwrap();
+    });
+    partition.entry(2, |messages| cancel_all(messages, ClassId(1), "o").unwrap());
+
+    // The second message is that of the deletion.
+    assert_eq!(partition.run_all(3), ["clean", ""]);
+    assert_eq!(partition.record_count(), 0);
+}

@@ -92,7 +92,7 @@ pub(super) fn drop_tasks(
     for key in messages.keys(&task_key(class, object, ""))? {
         if messages
             .get(&key)?
-            .is_some_and(|task: JobRecord| task.step.is_empty())
+            .is_some_and(|task: JobRecord| task.step.is_empty() && !task.outlives_object)
         {
             cancel_record(messages, &key, |task| {
                 task.incarnation = Some(DELETED_INCARNATION);

@@ -28,7 +28,16 @@ pub(crate) fn send_all(
 ) -> Result<(), OdgmError> {
     task_groups::add(messages, sends)?;
     let mut handover = Handover::of(messages, settle)?;
+    let defers_deletion = sends.iter().any(|sent| sent.message.is_deletion());
     for outgoing in sends {
+        // A task of the deleting turn is treated alike whether or not the deletion has to wait.
+        let message = &outgoing.message;
+        let is_plain_task = message.kind() == MessageKind::Task && message.sending_step().is_none();
+        let incarnation = if defers_deletion && is_plain_task {
+            Some(DELETED_INCARNATION)
+        } else {
+            incarnation
+        };
         send_one(messages, class, incarnation, outgoing, handover.as_mut())?;
     }
     Ok(())

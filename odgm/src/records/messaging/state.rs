@@ -207,6 +207,9 @@ pub struct JobRecord {
     /// By step, the runs of a workflow's failed tasks that have had more runs than attempts.
     #[prost(btree_map = "uint64, uint32", tag = "18")]
     pub task_runs: BTreeMap<u64, u32>,
+    /// The turn that has started the task has deleted its object, so no deletion stops it.
+    #[prost(bool, tag = "19")]
+    pub outlives_object: bool,
 }
 
 impl JobRecord {

@@ -28,6 +28,7 @@ pub fn act(word: &str) {
             };
             messages::request(&other, "post", br#"["asked"]"#, "heard", "answer");
         }
+        ("flow", _) => messages::request(&own(), "whoami-later", b"", "heard", "flow"),
         ("clear", _) => fields::clear(),
         ("erase", "") => fields::erase(),
         ("erase", room) => {

@@ -19,8 +19,8 @@ use tokio::time::sleep;
 
 use super::caller::{Caller, Principal};
 use super::errors::{
-    invalid_made_up_user, jwt_rejected, keys_not_loaded, malformed, no_made_up_users, not_public,
-    unauthenticated, unconfirmed,
+    closed_to_users, invalid_made_up_user, jwt_rejected, keys_not_loaded, malformed,
+    no_made_up_users, not_public, unauthenticated, unconfirmed,
 };
 use super::jwt::{IssuerKeysError, JwtRejection, JwtVerifier, is_made_up, made_up_user};
 use super::permission::Permission;
@@ -107,6 +107,7 @@ impl Authenticator {
             return Ok(Caller {
                 principal: None,
                 scopes: self.all_scopes.clone(),
+                user_path: None,
             });
         }
         let text = text.ok_or_else(|| unauthenticated("the request has no credentials"))?;
@@ -236,6 +237,7 @@ impl Authenticator {
             return Some(Caller {
                 principal,
                 scopes: self.all_scopes.clone(),
+                user_path: None,
             });
         }
         let index = self.key_index(view);
@@ -246,6 +248,7 @@ impl Authenticator {
         Some(Caller {
             principal: principal(&entry.name, entry.rate_limits),
             scopes: entry.scopes.clone(),
+            user_path: None,
         })
     }
 
@@ -289,6 +292,11 @@ impl Authenticator {
     /// # Errors
     /// `unauthenticated`.
     pub(crate) fn revalidate(&self, caller: &Caller, view: &CatalogView) -> Result<Caller> {
+        if let Some(path) = &caller.user_path
+            && !path.is_valid(view)
+        {
+            return Err(closed_to_users(&path.class));
+        }
         match (&caller.principal, &self.jwt) {
             (None, _) => Ok(caller.clone()),
             (Some(Principal::Key { token, .. }), _) => self

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use oprc_types::access::{Action, KEY_CALLER_PREFIX, ROOT_KEY, Scopes, Token};
-use oprc_types::catalog::Class;
+use oprc_types::catalog::{CatalogView, Class};
 use oprc_types::error::{Code, Execution};
 use oprc_types::id::{ClassName, MethodName};
 use oprc_types::rate_limits::RateLimits;
 use oprc_types::wire::Admission;
 
+use super::errors::closed_to_users;
 use super::jwt::VerifiedToken;
 use super::permission::Permission;
 use super::visitor::Visitor;
@@ -21,6 +22,8 @@ pub(crate) struct Caller {
     /// `None` if the gateway requires no credentials.
     pub(super) principal: Option<Principal>,
     pub(super) scopes: Arc<Scopes>,
+    /// The path of an HTTP handler that an end user has requested. It must stay public.
+    pub(super) user_path: Option<Arc<Visitor>>,
 }
 
 /// The credentials that identify a caller.
@@ -42,6 +45,7 @@ impl Caller {
         Self {
             scopes: token.scopes().clone(),
             principal: Some(Principal::Jwt(token)),
+            user_path: None,
         }
     }
 
@@ -51,7 +55,27 @@ impl Caller {
         Self {
             principal: Some(Principal::Visitor(visitor)),
             scopes: Arc::new(Scopes::from_words([scope.as_str()])),
+            user_path: None,
         }
+    }
+
+    /// Lets an end user send a request for `path` to the HTTP handler of a class. A handler has no
+    /// object whose `authorize` could decide, so users reach only what visitors reach, and only
+    /// for as long.
+    ///
+    /// # Errors
+    /// `denied`, also if the class is not deployed.
+    pub(crate) fn admit_to_path(
+        &mut self,
+        view: &CatalogView,
+        class: &ClassName,
+        path: &str,
+    ) -> Result<()> {
+        let Some(right) = Visitor::admit(view, class.clone(), path, self.rate_limits()) else {
+            return Err(closed_to_users(class));
+        };
+        self.user_path = Some(Arc::new(right));
+        Ok(())
     }
 
     /// Returns `None` if the caller has sent a token, or the gateway requires none.

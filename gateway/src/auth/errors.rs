@@ -1,6 +1,7 @@
 //! Responses to rejected credentials.
 
 use oprc_types::error::{Code, Execution};
+use oprc_types::id::ClassName;
 
 use super::jwt::JwtRejection;
 use crate::error::ApiError;
@@ -19,6 +20,17 @@ pub(super) fn not_public() -> ApiError {
         "send an API key as `Authorization: Bearer oprc_...`, or list the path in `public` of \
          [class.http] in the manifest",
     )
+}
+
+/// An end user has requested a path of an HTTP handler that is not public.
+pub(super) fn closed_to_users(class: &ClassName) -> ApiError {
+    let hint = format!(
+        "list the path in `public` of [class.http] and let the handler check its user, or use a \
+         token with the scope call:{class}"
+    );
+    ApiError::new(Code::Denied, "the path is not public")
+        .hint(hint)
+        .execution(Execution::NotRun)
 }
 
 /// The caller has a key that was created without authentication.

@@ -28,4 +28,4 @@ pub(crate) use permission::Permission;
 pub(crate) use rejection_log::RejectionLog;
 pub use required_credentials::Access;
 pub(crate) use unconfirmed_keys::report_unconfirmed_keys;
-pub(crate) use visitor::{Visitor, check_user_path, has_api_key};
+pub(crate) use visitor::{Visitor, has_api_key};

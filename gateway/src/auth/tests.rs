@@ -115,6 +115,21 @@ async fn jwt_for_another_service_makes_a_visitor_while_the_path_is_public() {
 }
 
 #[tokio::test]
+async fn request_of_a_user_is_valid_while_its_path_is_public() {
+    let issuer = TestIssuer::new("a", Algorithm::EdDSA);
+    let (authenticator, _folder) = with_issuer(&issuer);
+    let token = issuer.sign(&valid_claims(&[("scope", json!("openid"))]));
+    let mut user = visit(&authenticator, &format!("Bearer {token}"))
+        .await
+        .unwrap();
+    let class = "Web".parse().unwrap();
+    assert!(user.admit_to_path(&view(), &class, "/").is_err());
+    user.admit_to_path(&public_view(), &class, "/").unwrap();
+    assert!(authenticator.revalidate(&user, &public_view()).is_ok());
+    assert!(authenticator.revalidate(&user, &view()).is_err());
+}
+
+#[tokio::test]
 async fn jwt_for_the_gateway_never_makes_a_visitor() {
     let issuer = TestIssuer::new("a", Algorithm::EdDSA);
     let (authenticator, _folder) = with_issuer(&issuer);

@@ -3,11 +3,8 @@
 use axum::http::HeaderValue;
 use oprc_types::access::Token;
 use oprc_types::catalog::{CatalogView, Class};
-use oprc_types::error::{Code, Execution};
 use oprc_types::id::ClassName;
 use oprc_types::rate_limits::RateLimits;
-
-use crate::error::{ApiError, Result};
 
 /// The right to request one public path.
 #[derive(Debug)]
@@ -39,27 +36,6 @@ impl Visitor {
         let class = view.class(self.class.as_str());
         class.is_some_and(|class| is_public(class, &self.path))
     }
-}
-
-/// Checks that an end user may send a request for `path` to the HTTP handler of a class. A handler
-/// has no object whose `authorize` could decide, so users reach only what visitors reach.
-///
-/// # Errors
-/// `denied`, also if the class is not deployed.
-pub(crate) fn check_user_path(view: &CatalogView, class: &ClassName, path: &str) -> Result<()> {
-    if view
-        .class(class.as_str())
-        .is_some_and(|class| is_public(class, path))
-    {
-        return Ok(());
-    }
-    let hint = format!(
-        "list the path in `public` of [class.http] and let the handler check its user, or use a \
-         token with the scope call:{class}"
-    );
-    Err(ApiError::new(Code::Denied, "the path is not public")
-        .hint(hint)
-        .execution(Execution::NotRun))
 }
 
 /// Whether a value of `Authorization` contains an API key, under whatever scheme.

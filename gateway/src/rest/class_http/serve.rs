@@ -27,7 +27,7 @@ use super::confinement::{confine, request_headers};
 use super::guard::HandlerGuard;
 use super::response::{StreamedResponse, read_asset, read_rest};
 use super::upload::{read_payload, upload, upload_bytes_max};
-use crate::auth::{Permission, check_user_path, has_api_key};
+use crate::auth::{Permission, has_api_key};
 use crate::context::Context;
 use crate::deadline::TIMEOUT_HEADER;
 use crate::error::{ApiError, INVOCATION_ID, Result};
@@ -54,14 +54,19 @@ const DEFAULT_AUTHORITY: &str = "localhost";
     responses((status = 200, description = "The response of the handler.", content(("application/json"), ("application/octet-stream")),
         headers(("Oprc-Invocation-Id"), ("Content-Security-Policy")))))]
 pub(crate) async fn serve(
-    context: Context,
+    mut context: Context,
     Path(class): Path<ClassName>,
     Extension(slot): Extension<CallerSlot>,
     parts: Parts,
     body: Body,
 ) -> Result<Response> {
     let path = path_and_query(&parts)?;
-    check_user(&context, &class, &parts).await?;
+    if context.caller.is_user(&class) {
+        let catalog = context.load_catalog().await?;
+        let requested = handler_path(parts.uri.path());
+        context.caller.admit_to_path(&catalog, &class, requested)?;
+    }
+
     let class_id = context.find_class(&class).await?.1.id;
     let headers = request_headers(&parts, &class, class_id);
     let id = IdempotencyKey::generate();
@@ -97,7 +102,6 @@ pub(crate) async fn serve(
         let _memory;
         (request.body, _memory) = read_payload(&context, &class, &request, body).await?;
         context.check(Permission::InClass(Action::Call, &class))?;
-        check_user(&context, &class, &parts).await?;
         let _permit = context.state.limits.calls.take_for(&context.caller, 1)?;
         forward_whole(handler, request).await
     };
@@ -114,15 +118,6 @@ pub(crate) async fn serve(
         class_id,
         id.add_headers(response, false)?,
     )
-}
-
-/// Checks that the path is public, if the caller is an end user.
-async fn check_user(context: &Context, class: &ClassName, parts: &Parts) -> Result<()> {
-    if !context.caller.is_user(class) {
-        return Ok(());
-    }
-    let catalog = context.load_catalog().await?;
-    check_user_path(&catalog, class, handler_path(parts.uri.path()))
 }
 
 /// Sends a request with its whole body to any host.

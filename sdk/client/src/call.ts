@@ -5,14 +5,7 @@ import { post } from "./http.js";
 import { randomKey, stringify } from "./json.js";
 import type { Message, Returned } from "./protocol.js";
 import type { Link, Session } from "./session.js";
-import {
-  decodeResult,
-  describe,
-  otherVersion,
-  prepare,
-  withPayload,
-  type Prepared,
-} from "./signature.js";
+import { decodeResult, describe, prepare, withPayload, type Prepared } from "./signature.js";
 import { fitsSocket } from "./socket.js";
 import type { Workflow } from "./types.js";
 import { snapshot } from "./values.js";
@@ -101,11 +94,9 @@ export class Call {
       core.announce({ kind: "write", object: keyOf(address), exists: returned.version !== 0 });
     }
 
-    const version = otherVersion(prepared, returned);
-    const signature = version
-      ? await session.retry(signal, (link) => describe(link, this.target, version, signal))
-      : prepared;
-    return decodeResult(signature, returned.result);
+    return decodeResult(prepared, returned, (wanted) =>
+      session.retry(signal, (link) => describe(link, this.target, wanted, signal)),
+    );
   }
 
   #workflow(session: Session, id: string): Workflow<unknown> {

@@ -18,7 +18,10 @@ export class CallError extends Error {
   readonly payload?: unknown;
   /** The id under which the server has logged the cause. */
   readonly invocationId?: string;
-  /** If this is false, the call has committed nothing. */
+  /**
+   * If this is false, the method has committed nothing, and never will. The calls of other objects
+   * that a method has finished before its failure stand, unless it is atomic.
+   */
   readonly mayHaveTakenEffect: boolean = false;
   /** @internal The least pause before the next attempt. Absent if one is useless. */
   readonly retryAfterMs?: number;

@@ -6,6 +6,8 @@
 //   `deleted`                     it opens when this client has created the object again; opening a
 //                                 connection earlier could itself create the object
 //   `closed`                      it has ended
+//   a suspended or missing class  it opens after a pause
+//   a failed message              a connection opens after a pause
 //   any other, such as `denied`   it opens after this client's next write, which may grant access
 //
 // New credentials end each of these waits, except that for a deleted object.
@@ -17,6 +19,8 @@ import { backOffMs, startTimer, until } from "./waits.js";
 
 /** After this many temporary errors of the server in a row, the application hears of them. */
 const QUIET_FAILURES_MAX = 3;
+/** Errors that pass without an action of this client. */
+const PASSING = ["internal", "not-found", "suspended"];
 
 export interface Followed {
   /** Reads the stream until it ends, and calls `onOpen` when the server has accepted it. */
@@ -45,6 +49,7 @@ export class Follower {
   /** The errors since the stream was last open. */
   #failures = 0;
   #reportedCode?: string;
+  #wasOpen = false;
   // The reply to a write can overtake the end of the stream, so changes are noted all the time.
   #hasChanged = false;
   #life: "first" | "deleted" | "recreated" = "first";
@@ -82,6 +87,7 @@ export class Follower {
 
   async #read(): Promise<never> {
     this.#hasChanged = false;
+    this.#wasOpen = false;
     const outer = this.#controller.signal;
     const session = await until(this.#target.core.session(), outer);
     return session.run(outer, (signal) =>
@@ -94,6 +100,7 @@ export class Follower {
     this.#life = "first";
     try {
       return await this.#followed.read(link, signal, () => {
+        this.#wasOpen = true;
         this.#failures = 0;
         this.#reportedCode = undefined;
       });
@@ -116,12 +123,17 @@ export class Follower {
     const isDue = () => (code === "deleted" ? this.#life === "recreated" : this.#hasChanged);
     if (isDue()) return;
 
-    const hasTokens = typeof this.#target.core.options.token === "function";
-    const isTimed = code === "unauthenticated" && hasTokens;
+    const isTimed = this.#mayPass(code);
     const timer = isTimed ? startTimer(backOffMs(this.#failures), () => this.retry()) : undefined;
     const due = new Promise<void>((resolve) => (this.#wake = () => isDue() && resolve()));
     await until(due, this.#controller.signal).catch(() => {});
     clearTimeout(timer);
+  }
+
+  #mayPass(code: string): boolean {
+    if (code === "unauthenticated") return typeof this.#target.core.options.token === "function";
+    if (["deleted", "denied", "unexpected-response"].includes(code)) return false;
+    return this.#wasOpen || PASSING.includes(code);
   }
 
   #note(change: Change): void {

@@ -6,7 +6,7 @@ import { endError, Follower, report } from "./follow.js";
 import { stringify } from "./json.js";
 import type { Problem, Returned } from "./protocol.js";
 import type { Link } from "./session.js";
-import { decodeResult, describe, otherVersion, prepare, withPayload } from "./signature.js";
+import { decodeResult, describe, prepare, withPayload } from "./signature.js";
 import type { Method } from "./types.js";
 import { fingerprint, snapshot } from "./values.js";
 import { backOffMs, sleep } from "./waits.js";
@@ -112,11 +112,12 @@ class Subscription {
     const prepared = await prepare(link, target, this.#args, signal);
 
     const onResult = async (returned: Returned) => {
-      const version = otherVersion(prepared, returned);
-      const signature = version ? await describe(link, target, version, signal) : prepared;
-      const text = stringify([signature.version, returned.result]);
+      const text = stringify([returned.class_version, returned.result]);
       if (text === this.#state?.text) return;
-      this.#publish({ data: decodeResult(signature, returned.result), text, signal });
+      const data = await decodeResult(prepared, returned, (it) =>
+        describe(link, target, it, signal),
+      );
+      this.#publish({ data, text, signal });
     };
     const onFailure = async (problem: Problem) => {
       const error = await withPayload(link, target, prepared, problemError(problem), signal);

@@ -5,8 +5,6 @@
  * @module oprc-client/react
  */
 
-"use client";
-
 import { useCallback, useEffect, useMemo, useRef, useSyncExternalStore } from "react";
 
 import { methodTarget, objectTarget, onStatus, status } from "./client.js";

@@ -87,34 +87,34 @@ function byName(encoder: Encoder, method: MethodDescription, args: unknown[]): o
   return Object.fromEntries(members);
 }
 
-/** The version whose types a result needs, unless it has those of `signature`. */
-export function otherVersion(signature: Signature, returned: Returned): number | undefined {
-  return returned.class_version === signature.version ? undefined : returned.class_version;
+/** Converts a result by the types of the version that has run, which `learn` gets if necessary. */
+export async function decodeResult(
+  known: Signature,
+  { result = null, class_version = known.version }: Returned,
+  learn: (wanted: Wanted) => Promise<Signature>,
+): Promise<unknown> {
+  const signature = class_version === known.version ? known : await learn(class_version);
+  let decoded = decode(signature, result);
+  // A class that is deleted and deployed again counts its versions anew.
+  if (!decoded.isExact) decoded = decode(await learn("fresh"), result);
+
+  if (!decoded.misfit) return decoded.value;
+  throw new CallError("unexpected-response", `${decoded.misfit.path}: ${decoded.misfit.reason}`);
 }
 
-export function decodeResult({ method }: Signature, json: unknown = null): unknown {
-  const schema = method ? method.schema.result : ANY;
+function decode({ method }: Signature, json: unknown, part: "result" | "error" = "result") {
+  const schema = method ? method.schema[part] : ANY;
+  if (!schema) return { value: undefined, isExact: json === null };
+  const decoder = new Decoder(method?.schema.$defs);
   try {
-    return schema && new Decoder(method?.schema.$defs).part("result", schema, json);
-  } catch (error) {
-    if (!(error instanceof Misfit)) throw error;
-    throw new CallError("unexpected-response", `${error.path}: ${error.reason}`);
+    return { value: decoder.part(part, schema, json), isExact: decoder.undeclared === 0 };
+  } catch (misfit) {
+    if (misfit instanceof Misfit) return { misfit, isExact: false };
+    throw misfit;
   }
 }
 
-/** Converts the method's own error. One that it passes on from a callee can have any type. */
-function decodeError({ method }: Signature, error: CallError): CallError {
-  if (error.payload === undefined) return error;
-  try {
-    const decoder = new Decoder(method?.schema.$defs);
-    const payload = decoder.part("error", method?.schema.error ?? ANY, error.payload);
-    return decoder.undeclared === 0 ? amended(error, { payload }) : error;
-  } catch {
-    return error;
-  }
-}
-
-/** An error names no version of its class, so one with a value needs the present types. */
+/** Converts the method's own error by the present types, because an error names no version. */
 export async function withPayload(
   link: Link,
   target: MethodTarget,
@@ -125,5 +125,7 @@ export async function withPayload(
   if (error.payload === undefined) return error;
   const signature = await describe(link, target, "fresh", signal).catch(() => known);
   signal.throwIfAborted();
-  return decodeError(signature, error);
+  // An error that the method passes on from a callee can have any type, and then stays JSON.
+  const { value, isExact } = decode(signature, error.payload, "error");
+  return isExact ? amended(error, { payload: value }) : error;
 }

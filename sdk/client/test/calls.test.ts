@@ -128,6 +128,17 @@ test("results and arguments have the types of a new deployment", async (t) => {
   await call;
 });
 
+test("a result that contradicts the kept types is read by fresh ones", async (t) => {
+  const { gateway, app, answer } = await setUp(t);
+  for (const [type, result] of [
+    ["string", "a"],
+    ["boolean", true],
+  ] as const) {
+    gateway.description.methods = [described("post", {}, { type })];
+    assert.equal(await answer(app.Room("a").post("x"), { result, class_version: 1 }), result);
+  }
+});
+
 test("a workflow is awaited through a disconnect, and again after a pause", async (t) => {
   type Flows = { Room: new () => { post(flow: { continueAsNew(): never }): number } };
   const { gateway, app, answer } = await setUp<Flows>(t);

@@ -91,3 +91,14 @@ test("a waiting message is not sent for the next user", async (t) => {
   (await gateway.next("connect")).event("open", { connection: "1" });
   assert.deepEqual((await gateway.next("send")).message.send, { text: "bob" });
 });
+
+test("a connection opens again after a message has failed", async (t) => {
+  const { gateway, app } = await setUp(t);
+  const codes: string[] = [];
+  connect(app.Room("a"), { onError: ({ code }) => codes.push(code) });
+  const stream = await gateway.next("connect");
+  stream.event("open", { connection: "1" });
+  stream.fail("function-error");
+  await gateway.next("connect");
+  assert.deepEqual(codes, ["function-error"]);
+});

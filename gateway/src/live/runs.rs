@@ -20,7 +20,7 @@ use oprc_types::dependencies::Dependencies;
 use oprc_types::error::Code;
 use oprc_types::id::{ClassId, ClassName, MethodName, ObjectId};
 use oprc_types::read_set::{Dependency, ReadSet};
-use oprc_types::wire::{Header, Invoked, PayloadForm, Tag};
+use oprc_types::wire::{Admission, Header, Invoked, PayloadForm, Tag};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::auth::Permission;
@@ -59,6 +59,17 @@ impl LiveCall {
             &self.class,
             self.object.as_ref()?.as_str(),
         ))
+    }
+
+    /// Whether a run of a method has read more than the snapshot of its object.
+    fn has_left_its_object(&self, reads: &ReadSet) -> bool {
+        self.object.as_ref().is_some_and(|object| {
+            let own = [
+                Dependency::on_object(&self.class, object.as_str()),
+                Dependency::on_connections(&self.class, object.as_str()),
+            ];
+            reads.dependencies.iter().any(|read| !own.contains(read))
+        })
     }
 
     fn address(&self) -> MethodAddress<'_> {
@@ -221,9 +232,17 @@ impl Runs {
             headers: self.call.headers.clone(),
             protocol: Protocol::Rest,
         };
-        request
-            .run_live(self.class_id, self.call.payload.is_none())
-            .await
+        let only_authorize = self.call.payload.is_none();
+        let result = request.run_live(self.class_id, only_authorize).await;
+
+        // Other objects are read after `authorize`, and so perhaps after the caller's removal.
+        if !only_authorize
+            && context.caller.admission(&self.call.class) != Admission::Trusted
+            && reads_of(&result).is_some_and(|reads| self.call.has_left_its_object(reads))
+        {
+            Box::pin(request.run_live(self.class_id, true)).await?;
+        }
+        result
     }
 
     /// The caller as it is now, with a new deadline.
@@ -248,12 +267,8 @@ impl Runs {
     }
 
     fn conclude(&mut self, result: Result<Invoked>) -> Outcome {
-        let reads = match &result {
-            Ok(invoked) => &invoked.reads,
-            Err(error) => &error.problem().reads,
-        };
         self.due = Due::AfterChange;
-        match reads {
+        match reads_of(&result) {
             Some(reads) if ![0, reads.incarnation].contains(&self.seen.incarnation) => {
                 return Outcome::Deleted;
             }
@@ -284,6 +299,13 @@ impl Runs {
             self.dependencies.extend(read.iter().cloned());
             self.due = Due::Now;
         }
+    }
+}
+
+fn reads_of(result: &Result<Invoked>) -> Option<&ReadSet> {
+    match result {
+        Ok(invoked) => invoked.reads.as_deref(),
+        Err(error) => error.problem().reads.as_deref(),
     }
 }
 

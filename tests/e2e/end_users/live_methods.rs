@@ -16,6 +16,7 @@ both!(
 embedded!(
     only_what_was_read_causes_a_run,
     removed_member_gets_no_later_result,
+    removal_during_a_run_withholds_its_result,
     subscription_ends_with_its_object,
     live_method_has_no_effects,
     deployment_can_close_a_subscription,
@@ -24,6 +25,7 @@ embedded!(
 
 const MANIFEST: &str = "readonly = ['has-member', 'notes', 'look']
 allow.methods = ['create', 'invite', 'kick', 'post', 'notes', 'look']
+limits.wall_ms = 30000
 allow.user_functions = ['look']
 allow.http = ['http://127.0.0.1:9']
 ";
@@ -192,7 +194,14 @@ fn subscription_outlasts_the_crash_of_its_host() {
         })
         .await;
         post(&room).await;
-        live.grows_to(1).await;
+        let mut message = live.0.next().await;
+        // a restart that takes long is reported
+        while message["event"] == "failure" {
+            message = live.0.next().await;
+        }
+        if message["data"]["result"] != json!(["a"]) {
+            live.grows_to(1).await;
+        }
     });
 }
 
@@ -218,6 +227,22 @@ async fn removed_member_gets_no_later_result(kind: Kind) {
     bob.grows_to(1).await;
     team.invoke("kick", json!(["bob"])).await.ok();
     bob.error("denied").await;
+}
+
+async fn removal_during_a_run_withholds_its_result(kind: Kind) {
+    let (app, rooms, room) = start(kind).await;
+    let mut call = look(&rooms, "await other");
+    call["object"] = "r".into();
+    let mut live = Live::open(&app, "ann", call).await;
+    eventually("the method runs", || async {
+        let logs = app.root.get(format!("{}/logs", rooms.path())).send().await;
+        logs.json().to_string().contains("waiting").then_some(())
+    })
+    .await;
+
+    room.invoke("kick", json!(["ann"])).await.ok();
+    post(&rooms.object("other")).await;
+    live.error("denied").await;
 }
 
 async fn subscription_ends_with_its_object(kind: Kind) {

@@ -4,6 +4,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use oprc_mesh::cluster_client::{ClusterRequest, Idempotency, Target};
+use oprc_types::access::CONNECT_METHOD;
 use oprc_types::catalog::{CallTarget, CatalogView, MethodKind};
 use oprc_types::error::{Code, Execution};
 use oprc_types::id::{ClassId, ClassName, MethodName, ObjectId};
@@ -238,13 +239,13 @@ impl InvocationRequest<'_> {
     }
 
     /// As [`Self::run`], for a live method of the class with this number. With `only_authorize`,
-    /// the method can be [`oprc_types::access::CONNECT_METHOD`].
+    /// the method can be [`CONNECT_METHOD`].
     pub(crate) async fn run_live(
         &self,
         class_id: ClassId,
         only_authorize: bool,
     ) -> Result<Invoked> {
-        let method = if only_authorize {
+        let method = if only_authorize && self.address.method.as_str() == CONNECT_METHOD {
             self.address.method.clone()
         } else {
             self.address.resolve(self.context).await?

@@ -22,6 +22,13 @@ pub(crate) fn look(class: &str, what: &str) -> Result<String, String> {
         "get" => objects::get(&room(subject), "count")
             .map(text)
             .ok_or("no count".into()),
+        "await" => loop {
+            if let Some(count) = objects::get(&room(subject), "count") {
+                return Ok(text(count));
+            }
+            println!("waiting");
+            std::thread::sleep(std::time::Duration::from_millis(100));
+        },
         "via" => {
             let arguments = format!("[{class:?}, {subject:?}]");
             let result = objects::invoke(&room("middle"), "look", arguments.as_bytes());

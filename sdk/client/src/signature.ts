@@ -21,7 +21,11 @@ export interface Prepared extends Signature {
 /** Whether the kept types will do, or the version whose types are needed. */
 type Wanted = "kept" | "fresh" | number;
 
-const letters = (name: string) => name.toLowerCase().replace(/[^\p{L}\d]/gu, "");
+/** What all spellings of a name share. The SDKs export a letter beyond ASCII as its code. */
+function letters(name: string): string {
+  const ascii = name.replace(/[^ -~]/g, (letter) => `u${letter.charCodeAt(0).toString(16)}`);
+  return ascii.toLowerCase().replace(/[^a-z\d]/g, "");
+}
 
 export async function describe(
   { socket, descriptions }: Link,

@@ -1,5 +1,5 @@
 // A gateway whose replies a test writes, for orders of events that a real one rarely shows.
-// tests/sdks/typescript/declared/test/client.test.ts uses a real one.
+// tests/sdks/typescript/declared/test/client.ts uses a real one.
 import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";

@@ -13,6 +13,8 @@ import {
   type Stock,
   type User,
 } from "../src/index";
+// oxlint-disable-next-line import/no-unassigned-import -- its tests share the server of this file
+import "./client";
 
 vi.setConfig({ testTimeout: 60_000 });
 

@@ -1,4 +1,5 @@
-// The package `oprc-client` of a new project, against a real server.
+// The package `oprc-client` of a new project, against a real server. These tests run before
+// those of index.test.ts, which move the clock by which tokens expire.
 import {
   connect,
   createClient,

@@ -10,6 +10,7 @@ mod fixture;
 mod identity;
 mod live_benchmark;
 mod live_methods;
+mod plain_components;
 mod reach;
 mod scripted_rooms;
 mod sign_in;

@@ -50,7 +50,9 @@ async fn each_protocol_admits_members_and_refuses_strangers(kind: Kind) {
             assert_eq!(answer, expected, "{protocol}");
         }
 
-        let mut socket = Socket::open(&app.user(user)).await;
+        let http = app.user(user);
+        let credentials = [("authorization", http.authorization().unwrap())];
+        let mut socket = Socket::try_open(&http, &credentials).await.unwrap();
         let notes = json!({ "class": rooms.name, "object": "ann", "function": "notes" });
         socket.send(&json!({ "id": "1", "call": notes })).await;
         let message = socket.next().await;
@@ -59,7 +61,7 @@ async fn each_protocol_admits_members_and_refuses_strangers(kind: Kind) {
 
         // A tool runs on the object that has the id of its user.
         let tool = json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": { "name": "notes" } });
-        let request = app.user(user).post(format!("{}/mcp", rooms.path()));
+        let request = http.post(format!("{}/mcp", rooms.path()));
         let request = request.header("accept", "application/json, text/event-stream");
         let answer = request.json(&tool).send().await.expect(200).json();
         assert_eq!(answer["result"]["isError"], expected.is_err(), "{answer}");

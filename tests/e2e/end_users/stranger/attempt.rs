@@ -71,7 +71,10 @@ impl Row {
         let Request::Rest(call) = self.request else {
             panic!("{} is no plain HTTP request", self.operation);
         };
-        Self { request: Request::Rest(change(call)), ..self }
+        Self {
+            request: Request::Rest(change(call)),
+            ..self
+        }
     }
 }
 
@@ -83,13 +86,19 @@ pub(super) struct Attempt<'a> {
 
 impl<'a> Attempt<'a> {
     pub(super) fn new(scene: &'a Scene, client: &'a Http, object: &'static str) -> Self {
-        Self { scene, client, object }
+        Self {
+            scene,
+            client,
+            object,
+        }
     }
 
     /// `line` is such as `GET OBJECT/fields/{key=text}?consistency=stale`. `API`, `CLASS` and
     /// `OBJECT` abbreviate the beginnings of routes.
     pub(super) fn rest(&self, line: &str) -> Row {
-        self.route(line, |verb, path| Request::Rest(self.client.call(verb, path)))
+        self.route(line, |verb, path| {
+            Request::Rest(self.client.call(verb, path))
+        })
     }
 
     /// Like [`Self::rest`], for a response without an end.
@@ -105,18 +114,26 @@ impl<'a> Attempt<'a> {
         let (verb, target) = line.split_once(' ').unwrap();
         let (template, query) = target.split_at(target.find('?').unwrap_or(target.len()));
 
-        let segments = template.split('/').map(|segment| match segment.split_once('=') {
-            Some((name, value)) => (format!("{name}}}"), value.trim_end_matches('}')),
-            None => (segment.to_owned(), segment),
-        });
+        let segments = template
+            .split('/')
+            .map(|segment| match segment.split_once('=') {
+                Some((name, value)) => (format!("{name}}}"), value.trim_end_matches('}')),
+                None => (segment.to_owned(), segment),
+            });
         let (route, path): (Vec<_>, Vec<_>) = segments.unzip();
-        Row::new(format!("{verb} {}", route.join("/")), request(verb, path.join("/") + query))
+        Row::new(
+            format!("{verb} {}", route.join("/")),
+            request(verb, path.join("/") + query),
+        )
     }
 
     /// `method` is such as `oprc.v1.ObjectService/Get`.
     pub(super) fn grpc(&self, method: &str, message: impl prost::Message + 'static) -> Row {
         let path = format!("/{method}");
-        Row::new(format!("POST {path}"), Request::grpc(self.client, &path, message))
+        Row::new(
+            format!("POST {path}"),
+            Request::grpc(self.client, &path, message),
+        )
     }
 
     /// `handler` is the function of the gateway that serves the `method` of MCP.

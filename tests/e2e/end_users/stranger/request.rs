@@ -46,12 +46,18 @@ impl Answer {
     }
 
     fn refusal(code: &str, text: String) -> Self {
-        Self { code: Some(code.to_owned()), text }
+        Self {
+            code: Some(code.to_owned()),
+            text,
+        }
     }
 
     /// `text` contains the document `problem`.
     fn of_problem(problem: &Value, text: String) -> Self {
-        Self::refusal(problem["code"].as_str().unwrap_or("no problem document"), text)
+        Self::refusal(
+            problem["code"].as_str().unwrap_or("no problem document"),
+            text,
+        )
     }
 
     /// The words of the answer, without the id of its object, and without generated ids and times.
@@ -59,7 +65,10 @@ impl Answer {
         let is_generated = |word: &str| word.len() > 12 && word.contains(char::is_numeric);
         let text = self.text.replace(object, "");
         let words = text.split(|letter: char| !letter.is_alphanumeric() && letter != '-');
-        words.filter(|word| !is_generated(word)).map(str::to_owned).collect()
+        words
+            .filter(|word| !is_generated(word))
+            .map(str::to_owned)
+            .collect()
     }
 }
 
@@ -80,7 +89,10 @@ impl Request {
                 let response = grpc.server_streaming(request, path, codec).await?;
                 response.into_inner().message().await
             };
-            match timeout(PATIENCE, first).await.expect("an answer comes in time") {
+            match timeout(PATIENCE, first)
+                .await
+                .expect("an answer comes in time")
+            {
                 Ok(_) => Answer::success(String::new()),
                 Err(status) => {
                     let problem = problem_of(&status);
@@ -122,7 +134,10 @@ async fn mcp(call: Call) -> Answer {
     } else if result.is_null() {
         Answer::of_problem(&response, text)
     } else if result["isError"] == true {
-        Answer::of_problem(&parsed(result["content"][0]["text"].as_str().unwrap()), text)
+        Answer::of_problem(
+            &parsed(result["content"][0]["text"].as_str().unwrap()),
+            text,
+        )
     } else {
         Answer::success(text)
     }
@@ -151,7 +166,10 @@ async fn messages(client: &Http, steps: Vec<(Value, &str)>) -> Answer {
     let mut answer = Answer::success(String::new());
     for (mut message, success) in steps {
         message["id"] = "1".into();
-        connection.send(Message::text(message.to_string())).await.unwrap();
+        connection
+            .send(Message::text(message.to_string()))
+            .await
+            .unwrap();
         loop {
             let reply = next_text(&mut connection).await;
             let reply = reply.unwrap_or_else(|why| panic!("{message}: {why} after {answer:?}"));
@@ -167,7 +185,12 @@ async fn messages(client: &Http, steps: Vec<(Value, &str)>) -> Answer {
 
 /// Opens a WebSocket with the client's token. The error is the status of the handshake.
 pub(super) async fn open(client: &Http, path: &str) -> Result<Connection, u16> {
-    connect(client, path, &[("authorization", client.authorization().unwrap())]).await
+    connect(
+        client,
+        path,
+        &[("authorization", client.authorization().unwrap())],
+    )
+    .await
 }
 
 /// Returns the next text message, or why there is none.
@@ -181,7 +204,9 @@ pub(super) async fn next_text(connection: &mut Connection) -> Result<String, Str
             }
         }
     };
-    timeout(PATIENCE, next).await.map_err(|error| error.to_string())?
+    timeout(PATIENCE, next)
+        .await
+        .map_err(|error| error.to_string())?
 }
 
 fn parsed(text: &str) -> Value {

@@ -16,7 +16,9 @@ pub(super) async fn operations(server: &Http) -> BTreeSet<String> {
     // the gateway makes this document of its table of routes
     let document = server.get("/openapi.json").send().await.json();
     let rest = authentication_on_all_routes::operations(&document).into_iter();
-    let mut all: BTreeSet<_> = rest.map(|(_, verb, route, _)| format!("{verb} {route}")).collect();
+    let mut all: BTreeSet<_> = rest
+        .map(|(_, verb, route, _)| format!("{verb} {route}"))
+        .collect();
 
     let snapshot = source(OPEN_ROUTES);
     let (_, open_routes) = snapshot.rsplit_once("---\n").unwrap();
@@ -31,8 +33,14 @@ pub(super) async fn operations(server: &Http) -> BTreeSet<String> {
 fn kinds_of_messages() -> Vec<String> {
     let mut kinds = Vec::new();
     for item in items("web_socket/client_message.rs") {
-        if let Item::Enum(item) = item && item.ident == "ClientRequest" {
-            kinds.extend(item.variants.iter().map(|it| format!("WebSocket {}", it.ident)));
+        if let Item::Enum(item) = item
+            && item.ident == "ClientRequest"
+        {
+            kinds.extend(
+                item.variants
+                    .iter()
+                    .map(|it| format!("WebSocket {}", it.ident)),
+            );
         }
     }
     kinds

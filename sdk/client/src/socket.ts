@@ -63,7 +63,7 @@ export async function handshake(endpoint: Endpoint, signal: AbortSignal): Promis
 export interface Exchange {
   /** Waits for the next message. Throws if it is an error, or if the socket has closed. */
   next(): Promise<Message>;
-  /** Sends another message with the same id. */
+  /** Sends another message with the same id, unless the gateway has ended the exchange. */
   send(message: object): void;
 }
 
@@ -121,7 +121,10 @@ export class Socket {
     const id = String(++this.#lastId);
     const inbox: (Message | CallError)[] = [];
     let wake: (() => void) | undefined;
-    const send = (message: object) => this.#send({ id, ...message });
+    let hasEnded = false;
+    const send = (message: object) => {
+      if (!hasEnded) this.#send({ id, ...message });
+    };
     const next = async () => {
       if (inbox.length === 0) {
         await until(new Promise<void>((resolve) => (wake = resolve)), signal).catch(() => {});
@@ -133,6 +136,7 @@ export class Socket {
     };
 
     this.#receivers.set(id, (item) => {
+      hasEnded = item instanceof CallError || !item.event || item.event === "end";
       inbox.push(item);
       wake?.();
     });

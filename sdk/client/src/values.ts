@@ -171,7 +171,10 @@ abstract class Conversion {
 
   #candidates(anyOf: Schema[], value: unknown): Schema[] {
     const branches = anyOf.map((branch) => this.resolve(branch));
-    const name = isObject(value) && (value.$type ?? value.constructor?.name);
+    // Python also accepts a tagged branch without its tag, but may then read it as another one.
+    const name = isObject(value)
+      ? (value.$type ?? value.constructor?.name)
+      : typeof value === "object" && nativeType(value);
     const named = branches.filter((branch) => name && tagOf(branch) === name);
     if (named.length > 0) return named;
 

@@ -106,3 +106,10 @@ test("different arguments have different fingerprints", () => {
   const values = [1, 1n, "1", null, undefined, dueAt, TIME, [1], new Set([1]), new Uint8Array([1])];
   assert.equal(new Set(values.map((value) => fingerprint([{ value }]))).size, values.length);
 });
+
+test("a date keeps its tag where a schema also accepts it without", () => {
+  const $value: Schema = { type: "string", format: "date-time" };
+  const tagged = { properties: { $type: { const: "date-time" }, $value } };
+  const json = new Encoder().part("at", { anyOf: [{ type: "string" }, $value, tagged] }, dueAt);
+  assert.deepEqual(json, { $type: "date-time", $value: TIME });
+});

@@ -1,6 +1,7 @@
 //! What every handler needs, whatever the protocol: the gateway, the caller and the deadline.
 
 use std::borrow::Cow;
+use std::future::pending;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use oprc_types::catalog::{CatalogView, Class};
 use oprc_types::error::Code;
 use oprc_types::id::ClassName;
 use oprc_types::wire::Operation;
-use parking_lot::RwLock;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::auth::{Caller, Permission};
@@ -43,7 +44,7 @@ pub(crate) struct Context {
     /// `None` for a Zenoh query.
     pub(crate) addresses: Option<Addresses>,
     /// The newest credentials of a WebSocket, which all its requests and streams share.
-    pub(crate) renewed: Option<Arc<RwLock<Caller>>>,
+    pub(crate) renewed: Option<watch::Sender<Caller>>,
 }
 
 impl<S: Sync> FromRequestParts<S> for Context {
@@ -79,7 +80,7 @@ impl Context {
     /// The same request, with credentials that [`Self::renew`] replaces in all its clones.
     pub(crate) fn renewable(&self) -> Self {
         Self {
-            renewed: Some(Arc::new(RwLock::new(self.caller.clone()))),
+            renewed: Some(watch::Sender::new(self.caller.clone())),
             ..self.clone()
         }
     }
@@ -91,13 +92,31 @@ impl Context {
     pub(crate) fn renew(&self, caller: Caller) -> Result<()> {
         match &self.renewed {
             Some(renewed) if caller.name() == self.caller.name() => {
-                *renewed.write() = caller;
+                renewed.send_replace(caller);
                 Ok(())
             }
             _ => Err(
                 ApiError::new(Code::Conflict, "the token is that of another caller")
                     .hint("open another WebSocket with it"),
             ),
+        }
+    }
+
+    /// Waits until [`Self::renew`] has brought credentials that differ in `part` from those of this
+    /// request.
+    pub(crate) fn renewal<T: PartialEq>(
+        &self,
+        part: fn(&Caller) -> T,
+    ) -> impl Future<Output = ()> + use<T> {
+        let known = part(&self.caller);
+        let renewed = self.renewed.clone();
+        async move {
+            let Some(renewed) = renewed else {
+                return pending().await;
+            };
+            let mut callers = renewed.subscribe();
+            // never closed, because this future has a sender
+            drop(callers.wait_for(|caller| part(caller) != known).await);
         }
     }
 
@@ -114,7 +133,7 @@ impl Context {
 
     fn newest_caller(&self) -> Cow<'_, Caller> {
         match &self.renewed {
-            Some(renewed) => Cow::Owned(renewed.read().clone()),
+            Some(renewed) => Cow::Owned(renewed.borrow().clone()),
             None => Cow::Borrowed(&self.caller),
         }
     }
@@ -130,7 +149,7 @@ impl Context {
     /// Returns as much of `error` as the caller may know; see [`crate::redaction`]. `class` is that
     /// of the request, if it is known. An error can pass more than once.
     pub(crate) fn disclose(&self, class: Option<&ClassName>, error: ApiError) -> ApiError {
-        if self.caller.is_end_user(class) {
+        if self.newest_caller().is_end_user(class) {
             redact(error, self.caller.name(), class)
         } else {
             error

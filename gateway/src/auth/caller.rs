@@ -117,6 +117,11 @@ impl Caller {
         }
     }
 
+    /// The scopes of the caller's key or JWT.
+    pub(crate) fn scopes(&self) -> Arc<Scopes> {
+        self.scopes.clone()
+    }
+
     /// The public part of the caller's token, if the catalog has its key.
     pub(crate) fn token_id(&self) -> Option<u64> {
         match &self.principal {

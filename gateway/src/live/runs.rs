@@ -4,7 +4,7 @@
 //! 2. Call the method, like any client. The read is linearizable, so it sees each commit that the
 //!    watch will not report, and nothing older than the last run saw.
 //! 3. If the run has read something that was not watched, a commit may have been missed: the next
-//!    run is due at once. Otherwise it is due after a commit or a deployment.
+//!    run is due at once. Otherwise it is due after a commit, a deployment or a new token.
 //!
 //! The watched set only grows until it covers a run, and is bounded. So step 3 also ends for a
 //! method that reads something else each time.
@@ -23,7 +23,7 @@ use oprc_types::read_set::{Dependency, ReadSet};
 use oprc_types::wire::{Admission, Header, Invoked, PayloadForm, Tag};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::auth::Permission;
+use crate::auth::{Caller, Permission};
 use crate::context::Context;
 use crate::deadline::Deadline;
 use crate::error::{ApiError, Result, public};
@@ -158,6 +158,7 @@ impl Runs {
             Due::AfterChange => tokio::select! {
                 () = self.watch.changed() => {}
                 () = self.deployment() => {}
+                () = self.context.renewal(Caller::claims) => {}
             },
         }
     }
@@ -204,7 +205,8 @@ impl Runs {
     }
 
     async fn renew_watch(&mut self) -> Result<()> {
-        let context = self.present_context()?;
+        self.context = self.present_context()?;
+        let context = &self.context;
         let view = context.state.catalog();
         let wanted = self.dependencies.as_set();
         let classes = wanted.iter().map(|dependency| dependency.class.as_str());
@@ -212,7 +214,7 @@ impl Runs {
             .chain([self.call.class.as_str()])
             .map(|class| (class.to_owned(), revision(&view, class)))
             .collect();
-        self.watch.reset(&context, &self.hubs, &view, wanted).await
+        self.watch.reset(context, &self.hubs, &view, wanted).await
     }
 
     /// Calls the method within the limits of its caller and its class.

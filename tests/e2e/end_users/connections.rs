@@ -18,6 +18,7 @@ both!(only_members_are_connected, deletion_ends_the_connections);
 embedded!(
     presence_is_live_and_needs_no_methods,
     web_socket_carries_connections,
+    access_ends_with_the_token_that_has_granted_it,
     connections_of_a_killed_server_are_closed,
     connections_in_a_backup_are_closed,
 );
@@ -105,6 +106,28 @@ async fn only_members_are_connected(kind: Kind) {
     drop(ann);
     until(&room, "online", &[]).await;
     assert_eq!(read(&room, "notes").await, notes);
+}
+
+async fn access_ends_with_the_token_that_has_granted_it(kind: Kind) {
+    let app = App::start(kind).await;
+    let _logs_on_panic = app.server.show_logs_on_panic();
+    let rooms = deploy(&app.root, "").await;
+    app.create(&rooms, "r", "ann").await;
+
+    for (scope, member, expected) in [
+        ("janitor", "/error/code", "denied"),
+        ("oprc:invoke", "/data/reason", "lost"),
+    ] {
+        let http = app.root.with_key(&app.issuer.token("eve", scope));
+        let mut eve = multiplexed(&rooms.through(&http).object("r")).await;
+        assert_eq!(eve.next().await["event"], "open");
+
+        let renewal = json!({ "id": "t", "token": app.token("eve") });
+        eve.send(&renewal).await;
+        let messages = [eve.next().await, eve.next().await];
+        let end = messages.iter().find(|it| it["id"] == "c").unwrap();
+        assert_eq!(end.pointer(member), Some(&json!(expected)), "{end}");
+    }
 }
 
 async fn deletion_ends_the_connections(kind: Kind) {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::StreamExt as _;
 use oprc_types::access::{Action, admits_no_users};
 use oprc_types::catalog::{CallTarget, Class};
 use oprc_types::error::Code;
@@ -10,7 +11,7 @@ use oprc_types::id::{ClassName, ObjectId};
 use super::calls::{Calls, Inbox};
 use super::delivery::{Delivery, Outputs, ended};
 use super::notices::End;
-use crate::auth::Permission;
+use crate::auth::{Caller, Permission};
 use crate::context::Context;
 use crate::error::{ApiError, Result};
 use crate::events::{Hubs, SubscriptionRequest, subscribe};
@@ -46,6 +47,8 @@ pub(crate) async fn open(
     // Before the admission, so that the client gets the messages of `on_connect`.
     let request = SubscriptionRequest::for_socket();
     let events = subscribe(context, hubs, class, Some(object), request).await?;
+    // The checks above depend on the scopes, so a client with other ones has to connect again.
+    let events = events.take_until(context.renewal(Caller::scopes)).boxed();
 
     let calls = Calls::new(client, class.clone(), deployed.id, object.clone());
     match calls.start(inbox).await {

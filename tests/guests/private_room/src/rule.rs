@@ -24,7 +24,7 @@ impl authorization::Guest for Room {
 
         match method.as_str() {
             "create" => context::version() == 0,
-            _ => Self::has_member(user.id),
+            _ => Self::has_member(user.id) || user.claims.contains("janitor"),
         }
     }
 }

@@ -62,7 +62,13 @@ enum Basis {
 impl Agreement {
     /// Whether it holds for the commit of `event`, which has happened before `arrived`.
     fn holds_for(&self, event: &Event, arrived: Instant) -> bool {
-        if self.basis == Basis::Nothing || self.begun > arrived {
+        if self.basis == Basis::Nothing {
+            return true;
+        }
+        if ![0, self.seen.incarnation].contains(&event.tag.incarnation) {
+            return false;
+        }
+        if self.begun > arrived {
             return true;
         }
         let is_own = self.basis == Basis::OwnObject;
@@ -134,8 +140,14 @@ impl AccessWatch {
                 if let Some(end) = &state.end {
                     return Err(end.error());
                 }
-                // A change of the object causes a run by itself.
-                if event.action() == ObjectAction::None {
+                // The object of the event has come and gone between two runs.
+                if state.last.begun > arrived {
+                    return Err(End::Deleted.error());
+                }
+                // A change of the object that has agreed causes a run by itself.
+                let seen = state.last.seen;
+                let has_agreed = seen.version > 0 && seen.incarnation == event.tag.incarnation;
+                if event.action() == ObjectAction::None || !has_agreed {
                     checks.demand.notify_one();
                 }
             }
@@ -200,7 +212,27 @@ async fn ask(runs: &mut Runs) -> Result<Agreement, End> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
+
+    #[test]
+    fn later_agreement_does_not_hold_for_another_life_of_the_object() {
+        let arrived = Instant::now();
+        let mut event = Event::default();
+        event.tag.incarnation = 1;
+        for (incarnation, version, expected) in [(0, 0, false), (1, 1, true), (2, 1, false)] {
+            let agreement = Agreement {
+                begun: arrived + Duration::from_millis(1),
+                seen: Tag {
+                    incarnation,
+                    version,
+                },
+                basis: Basis::OwnObject,
+            };
+            assert_eq!(agreement.holds_for(&event, arrived), expected);
+        }
+    }
 
     #[test]
     fn agreement_holds_only_for_commits_that_it_has_seen() {

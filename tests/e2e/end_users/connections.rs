@@ -155,10 +155,14 @@ async fn deletion_ends_the_connections(kind: Kind) {
 
     // An object without fields can have connections too.
     let mut admin = enter(&rooms.object("empty"), "key:root").await;
+    let http = app.root.with_key(&app.issuer.token("joe", "janitor"));
+    let mut joe = enter(&rooms.through(&http).object("empty"), "key:root joe").await;
     admin.send(Message::text("shut")).await;
     assert_eq!(admin.next().await, Message::text("shut"));
     assert_eq!(admin.closed().await, deleted);
-    drop(admin);
+    assert_eq!(joe.next().await, Message::text("shut"));
+    assert_eq!(joe.closed().await, deleted);
+    drop((admin, joe));
 
     // The gateway ends all calls of its connections before it stops.
     app.server.stop().await;

@@ -17,7 +17,7 @@ use oprc_types::id::ObjectId;
 use oprc_types::limits::KIB;
 use oprc_types::text::SharedText;
 use oprc_types::wire::{Invoke, Invoked, PayloadForm, WaitingCaller};
-use oprc_wasm::{CallContext, CallOutcome, Callee, call_deadline};
+use oprc_wasm::{CallContext, CallOutcome, Callee, call_deadline, leaves_undecided};
 use tokio::time::{Instant, sleep};
 
 use super::live_reads::LiveReads;
@@ -281,21 +281,28 @@ pub(super) async fn send(
     let live = outgoing.live.clone();
     let call = async move { send_until_accepted(&client, outgoing, until).await };
     let mut outcome = receive_until(call, until).await;
-    if let Some(live) = live {
+    if let Some(live) = &live {
         live.add_call(&mut outcome);
     }
 
-    match outcome {
-        Ok(Invoked { payload, .. }) => Ok(CallOutcome::Returned(payload.unwrap_or_default())),
+    let outcome = match outcome {
+        Ok(Invoked { payload, .. }) => CallOutcome::Returned(payload.unwrap_or_default()),
         // It changes nothing, so this is certain without a cancellation.
         Err(problem) if reads_only && problem.kind() == Code::Deadline => {
             if is_shortened {
                 let detail = format!("{subject} did not respond within the caller's deadline");
                 return Err(Problem::new(Code::Deadline, detail));
             }
-            Ok(CallOutcome::Failed(cancelled(&subject)))
+            CallOutcome::Failed(cancelled(&subject))
         }
-        Err(problem) => failure(&subject, problem),
+        Err(problem) => failure(&subject, problem)?,
+    };
+    match outcome {
+        // This ends the run, so that its gateway repeats it.
+        CallOutcome::Failed(problem) if live.is_some() && leaves_undecided(&problem) => {
+            Err(problem)
+        }
+        outcome => Ok(outcome),
     }
 }
 

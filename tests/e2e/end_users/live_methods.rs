@@ -18,6 +18,7 @@ embedded!(
     removed_member_gets_no_later_result,
     removal_during_a_run_withholds_its_result,
     subscription_ends_with_its_object,
+    run_is_repeated_after_the_timeout_of_a_callee,
     live_method_has_no_effects,
     deployment_can_close_a_subscription,
     limited_caller_gets_the_last_result
@@ -260,6 +261,28 @@ async fn subscription_ends_with_its_object(kind: Kind) {
         .send(&json!({ "id": "s", "live": notes(&rooms) }))
         .await;
     live.grows_to(1).await;
+}
+
+/// The callee never reports what it has read, so no commit would cause the next run.
+async fn run_is_repeated_after_the_timeout_of_a_callee(kind: Kind) {
+    let app = App::start(kind).await;
+    let manifest = "readonly = ['look']\nallow.user_functions = ['look']\nlimits.wall_ms = 1000";
+    let rooms = Class::deploy(&app.root, "Room", guests::private_room(), manifest).await;
+    let mut live = Live::open(&app, "ann", look(&rooms, "via await late")).await;
+    eventually("two runs have ended", || async {
+        let metrics = Metrics::of(&app.root).await;
+        (metrics.sum("oprc_gateway_calls_total", &[("method", "look")]) >= 2).then_some(())
+    })
+    .await;
+
+    set(rooms.object("late"), json!({ "count": 1 })).await;
+    let mut message = live.0.next().await;
+    // timeouts that last long are reported
+    while message["event"] == "failure" {
+        assert_ne!(message["data"]["code"], "function-error");
+        message = live.0.next().await;
+    }
+    assert_eq!(message["data"]["result"], "\"1\"", "{message}");
 }
 
 async fn live_method_has_no_effects(kind: Kind) {

@@ -20,9 +20,9 @@ pub(crate) fn refusal() -> Problem {
     .public()
 }
 
-/// Whether a failure says nothing about the caller's rights, because its cause can pass. It must
-/// not become a refusal, which clients do not retry, and which ends their subscriptions.
-pub(crate) fn leaves_undecided(problem: &Problem) -> bool {
+/// Whether the cause of a failure can pass without a commit. It must become neither a refusal,
+/// which clients do not retry, nor the outcome of a live method, which nothing would replace.
+pub fn leaves_undecided(problem: &Problem) -> bool {
     matches!(
         problem.kind(),
         Code::NotLeader

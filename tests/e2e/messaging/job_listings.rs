@@ -248,20 +248,18 @@ async fn other_protocols_start_workflows_only_asynchronously(server: &Server, cl
     };
     let protocols = Protocols::of(server, None).await;
     let mut socket = Socket::open(&class.http).await;
-    let message =
-        json!({ "class": class.name, "object": "p", "function": "relay", "payload": arguments });
+    let message = json!({ "class": class.name, "object": "over-socket", "function": "relay", "payload": arguments });
     socket.send(&json!({ "id": "a", "call": message })).await;
-    let mut refusals = vec![socket.next().await];
+    let started = socket.next().await;
+    assert!(started["invocation"]["id"].is_string(), "{started}");
+    workflow_at(&class.object("over-socket"), "waiting", "s1").await;
+
     for protocol in [Protocol::Grpc, Protocol::Mesh] {
-        refusals.push(
-            protocols
-                .ask(protocol, &synchronous)
-                .await
-                .answer
-                .unwrap_err(),
-        );
-    }
-    for refusal in refusals {
+        let refusal = protocols
+            .ask(protocol, &synchronous)
+            .await
+            .answer
+            .unwrap_err();
         assert!(
             refusal.to_string().contains("`relay` is a workflow"),
             "{refusal}"

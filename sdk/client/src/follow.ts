@@ -106,10 +106,25 @@ export class Follower {
       });
     } catch (thrown) {
       const error = toCallError(thrown);
+      if (await this.#wasRefusedTooEarly(error, signal)) {
+        this.#failures += 1;
+        return this.#attempt(link, signal);
+      }
+
       const isOfServer = error.retryAfterMs !== undefined && error.code !== "unreachable";
       if (isOfServer && ++this.#failures > QUIET_FAILURES_MAX) this.#report(error);
       throw error;
     }
+  }
+
+  /**
+   * A stream can overtake the call that grants access, such as `create`. So its first refusal waits
+   * for this client's unfinished calls of the object, and does not count if there was a change.
+   */
+  async #wasRefusedTooEarly({ code }: CallError, signal: AbortSignal): Promise<boolean> {
+    if (code !== "denied" || this.#wasOpen || this.#failures > 0) return false;
+    const { core, address } = this.#target;
+    return core.inOrder(address, signal, async () => this.#hasChanged);
   }
 
   #report(error: CallError): void {

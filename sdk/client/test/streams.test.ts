@@ -61,6 +61,28 @@ test("a refusal that arrives after the user's write is not the last word", async
   await answer(app.Room("a").post("create"));
   refused.fail("denied");
   (await gateway.next("live")).event("result", { result: 1 });
+  await view.sees(1);
+});
+
+test("a subscription that overtakes the call that grants access reports no refusal", async (t) => {
+  const { gateway, app, answer } = await setUp(t);
+  const creation = app.Room("a").post("create");
+  const view = watch(app.Room("a").view);
+  (await gateway.next("live")).fail("denied");
+  await answer(creation);
+  (await gateway.next("live")).event("result", { result: 1 });
+  await view.sees(1);
+});
+
+test("further writes do not hide a refusal", async (t) => {
+  const { gateway, app, answer } = await setUp(t);
+  const view = watch(app.Room("a").view);
+  for (const text of ["first", "second"]) {
+    const refused = await gateway.next("live");
+    await answer(app.Room("a").post(text));
+    refused.fail("denied");
+  }
+  (await gateway.next("live")).event("result", { result: 1 });
   await view.sees("denied", 1);
 });
 

@@ -18,6 +18,8 @@ export class CallError extends Error {
   readonly payload?: unknown;
   /** The id under which the server has logged the cause. */
   readonly invocationId?: string;
+  /** Where the method has thrown an exception. End users do not get it. */
+  readonly backtrace?: string;
   /**
    * If this is false, the method has committed nothing, and never will. The calls of other objects
    * that a method has finished before its failure stand, unless it is atomic.
@@ -57,6 +59,7 @@ export function problemError(problem: Problem, message: Message = {}): CallError
     hint: code === "function-error" ? undefined : problem.hint,
     payload: problem.error,
     invocationId: problem.invocation_id,
+    backtrace: problem.backtrace,
     mayHaveTakenEffect: outcome === "unknown" || tookEffect,
     retryAfterMs: TEMPORARY.includes(code) && !replayed ? retry_after_ms : undefined,
   });

@@ -48,6 +48,7 @@ export interface Problem {
   outcome?: "not-run" | "unknown";
   error?: unknown;
   invocation_id?: string;
+  backtrace?: string;
 }
 
 export interface Invocation {

@@ -103,7 +103,8 @@ abstract class Conversion {
   }
 
   protected misfit(expected: string, value: unknown): Misfit {
-    const found = typeof value === "number" ? value : kindOf(value);
+    const isShown = typeof value === "number" || value === undefined || value === null;
+    const found = isShown ? value : kindOf(value);
     return new Misfit(this.path.join("."), `expected ${expected}, found ${found}`);
   }
 

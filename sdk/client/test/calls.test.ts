@@ -170,3 +170,9 @@ test("Node.js runs while something is pending, and ends with an open socket", as
   (await gateway.next("live")).event("result", { result: "seen" });
   assert.equal((await ended).stdout, "seen\nconnected\n");
 });
+
+test("the error of a trap has its backtrace", async (t) => {
+  const { app, answer } = await setUp(t);
+  const error = { code: "trap", detail: "Error: full", backtrace: "at post (src/index.ts:3)" };
+  await assert.rejects(answer(app.Room("a").post("x"), { error }), error);
+});

@@ -45,6 +45,8 @@ pub(crate) struct Context {
     pub(crate) addresses: Option<Addresses>,
     /// The newest credentials of a WebSocket, which all its requests and streams share.
     pub(crate) renewed: Option<watch::Sender<Caller>>,
+    /// The request is from a page that has no token, although it could make up a user.
+    pub(crate) is_unchecked_page: bool,
 }
 
 impl<S: Sync> FromRequestParts<S> for Context {

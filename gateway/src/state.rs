@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::auth::{Authenticator, Caller, RejectionLog};
+use crate::auth::{Authenticator, Caller, RejectionLog, UncheckedPages};
 use crate::config::GatewayConfig;
 use crate::error::Result;
 use crate::held_connections::HeldConnections;
@@ -30,6 +30,7 @@ pub(crate) struct GatewayState {
     pub(crate) limits: Arc<Limits>,
     pub(crate) authenticator: Authenticator,
     pub(crate) rejections: RejectionLog,
+    pub(crate) unchecked_pages: UncheckedPages,
     pub(crate) metrics: Arc<Metrics>,
     /// Metrics page of the whole process.
     pub(crate) metrics_page: MetricsPage,
@@ -57,6 +58,7 @@ impl GatewayState {
             limits,
             metrics,
             rejections: RejectionLog::default(),
+            unchecked_pages: UncheckedPages::default(),
             shutdown: CancellationToken::new(),
             tasks: TaskTracker::new(),
             abort: CancellationToken::new(),

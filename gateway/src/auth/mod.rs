@@ -14,6 +14,7 @@ mod rejection_log;
 mod required_credentials;
 #[cfg(test)]
 mod tests;
+mod unchecked_pages;
 mod unconfirmed_keys;
 mod visitor;
 
@@ -27,5 +28,6 @@ pub use new_token::new_token;
 pub(crate) use permission::Permission;
 pub(crate) use rejection_log::RejectionLog;
 pub use required_credentials::Access;
+pub(crate) use unchecked_pages::UncheckedPages;
 pub(crate) use unconfirmed_keys::report_unconfirmed_keys;
 pub(crate) use visitor::{Visitor, has_api_key};

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use axum::http::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL};
+use axum::http::header::{AUTHORIZATION, ORIGIN, SEC_WEBSOCKET_PROTOCOL};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue};
 use axum::response::Response;
@@ -71,12 +71,16 @@ pub(super) async fn identify(
     } else {
         Deadline::from_headers(headers)?
     };
+    let is_unchecked_page = state.config.made_up_users.is_some()
+        && !caller.is_authenticated()
+        && (operation.is_web_socket || headers.contains_key(ORIGIN));
     Ok(Context {
         state: state.clone(),
         caller,
         deadline,
         addresses,
         renewed: None,
+        is_unchecked_page,
     })
 }
 

@@ -115,6 +115,7 @@ async fn admit(
         deadline: Deadline::from_headers(&options.headers)?,
         addresses: None,
         renewed: None,
+        is_unchecked_page: false,
     };
     let (name, permission) = resource.operation();
     context.caller.check(permission).inspect_err(|error| {

@@ -170,6 +170,34 @@ fn changes_are_deployed_and_the_state_is_kept() {
 }
 
 #[test]
+fn page_without_a_token_is_reported_once() {
+    const WARNING: &str = "a page calls Room without a token";
+    run(async {
+        let port = free_port();
+        let manifest =
+            "[class]\nname = 'Room'\ncomponent = 'room.bin'\nallow.methods = ['notes']\n";
+        let project = Project::new(format!("http://127.0.0.1:{port}"), manifest);
+        project.write("room.bin", guests::private_room());
+        let folder = project.path("project").to_str().unwrap().to_owned();
+        let args = ["dev", &folder, "--server", &project.server].map(str::to_owned);
+        let _dev = Process::spawn("dev", &args, &project.path("log"));
+        project.prints("version 1").await;
+
+        let operator = Http::to(port);
+        let call = |http: &Http| http.post("/api/v1/classes/Room/objects/a/invoke/notes");
+        let from_page = |http: &Http| call(http).header("origin", &project.server).send();
+        call(&operator).send().await.expect(200);
+        from_page(&operator.with_key("dev.ann")).await.expect(403);
+        assert!(!project.log().contains(WARNING));
+
+        from_page(&operator).await.expect(200);
+        from_page(&operator).await.expect(200);
+        project.prints("give it the token dev.NAME").await;
+        assert_eq!(project.log().matches(WARNING).count(), 1);
+    });
+}
+
+#[test]
 fn running_server_and_prebuilt_component_are_used() {
     run(async {
         let server = Server::shared(Kind::Embedded).await;

@@ -162,6 +162,13 @@ impl InvocationRequest<'_> {
         consistency: Consistency,
         revision: u64,
     ) -> Invoke {
+        if self.context.is_unchecked_page {
+            let state = &self.context.state;
+            state
+                .unchecked_pages
+                .note_call(&state.catalog(), self.address.class);
+        }
+
         let admission = self.context.caller.admission(self.address.class);
         Invoke {
             class: self.address.class.shared(),

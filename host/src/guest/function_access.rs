@@ -86,9 +86,8 @@ impl FunctionAccess {
             Problem::new(Code::Invalid, detail)
         };
         if self.is_readonly {
-            return Err(
-                rejected("it is read-only").hint("remove it from `readonly` in the manifest")
-            );
+            return Err(rejected("it is read-only")
+                .hint("remove its mark @readonly, or its entry in `readonly` in the manifest"));
         }
         // The write could wait for the method's object. It would also be repeated or remain if the
         // method's turn is not committed.

@@ -87,21 +87,25 @@ impl MethodAccess {
 
     /// Checks that the run may change `subject`, which is a key, a topic or a method.
     fn check_writable(&mut self, operation: &str, subject: &str) -> Result<(), Problem> {
+        let change = || format!("{operation}({subject})");
         if self.external.authorization == AuthorizationState::Asking {
-            let detail =
-                format!("{operation} in `authorize`, which may only read; do it in the method");
+            let detail = format!(
+                "{} in `authorize`, which may only read; do it in the method",
+                change()
+            );
             return Err(Problem::new(Code::Invalid, detail));
         }
         if let Some(workflow) = self.workflow.as_mut().filter(|_| !self.is_upgrading) {
-            workflow.note_change(&|| format!("{operation}({subject})"));
+            workflow.note_change(&change);
         }
         if self.is_upgrading || !self.external.reads_only {
             return Ok(());
         }
-        Err(
-            Problem::new(Code::Invalid, format!("{operation} in a read-only method"))
-                .hint("remove the method from `readonly` in the manifest, or do not write in it"),
-        )
+        let detail = format!("{} in a read-only method", change());
+        Err(Problem::new(Code::Invalid, detail).hint(
+            "do not write in the method, or remove its mark @readonly or its entry in `readonly` \
+             in the manifest",
+        ))
     }
 }
 

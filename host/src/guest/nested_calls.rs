@@ -422,7 +422,7 @@ fn not_readonly(callee: &Callee) -> Problem {
         Code::Invalid,
         format!("a read-only method called {callee}, which {what}"),
     )
-    .hint("remove the method from `readonly` in the manifest, or add the called one")
+    .hint("make both read-only or neither, with @readonly or with `readonly` in the manifest")
 }
 
 fn different_call(subject: &str) -> Problem {

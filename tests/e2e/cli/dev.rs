@@ -198,6 +198,25 @@ fn page_without_a_token_is_reported_once() {
 }
 
 #[test]
+fn write_in_a_read_only_method_is_logged_with_its_field_and_remedy() {
+    run(async {
+        let server = Server::shared(Kind::Embedded).await;
+        let class = unique("Dev");
+        let manifest =
+            format!("[class]\nname = '{class}'\ncomponent = 'prober.bin'\nreadonly = ['add']\n");
+        let project = Project::new(server.url(), &manifest);
+        let input = project.path("input");
+        fs::write(&input, "a.add [1]\n:quit\n").unwrap();
+        let session = project.cli(&["dev", "project"], Some(&input)).await;
+
+        for text in [session.err, server.cli(&["logs", &class]).await.out] {
+            assert!(text.contains("set(n) in a read-only method"), "{text}");
+            assert!(text.contains("@readonly"), "{text}");
+        }
+    });
+}
+
+#[test]
 fn running_server_and_prebuilt_component_are_used() {
     run(async {
         let server = Server::shared(Kind::Embedded).await;

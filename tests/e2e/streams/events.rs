@@ -403,7 +403,10 @@ async fn invalid_watches_and_emits_are_rejected(server: Server) {
         .invoke("emit-many", json!({ "count": 1, "bytes": 1 }))
         .await;
     let detail = refused.problem(Code::Invalid)["detail"].to_string();
-    assert!(detail.contains("emit in a read-only method"), "{detail}");
+    assert!(
+        detail.contains("emit(") && detail.contains(") in a read-only method"),
+        "{detail}"
+    );
     let unbound = class
         .function("run")
         .json(&json!([[{ "emit": ["t", "1"] }]]))

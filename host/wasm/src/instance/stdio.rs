@@ -75,16 +75,22 @@ pub fn log_failure(problem: &Problem, call: &CallContext, access: &dyn ObjectAcc
         _ => return,
     };
     let logger = guest_logger(call, access);
+    // An end user gets no hint, so the developer must find the remedy for a misuse here.
+    let text = if problem.kind() == Code::Invalid && !problem.hint.is_empty() {
+        &format!("{text}; {}", problem.hint)
+    } else {
+        text
+    };
     logger.store(LogStream::Host, text, &problem.backtrace);
 
     // A method's own error and a refused request are answers, and no faults of the class.
     if problem.kind() != Code::FunctionError && !problem.is_public {
-        log_fault(problem, &logger);
+        log_fault(problem, text, &logger);
     }
 }
 
 /// Writes a fault of a class to the log of the process, within the quota of the class.
-fn log_fault(problem: &Problem, logger: &GuestLogger) {
+fn log_fault(problem: &Problem, detail: &str, logger: &GuestLogger) {
     let LogSource {
         class,
         object,
@@ -92,7 +98,7 @@ fn log_fault(problem: &Problem, logger: &GuestLogger) {
         invocation,
         ..
     } = &*logger.source;
-    let bytes = problem.detail.len() + problem.backtrace.len() + object.len() + invocation.len();
+    let bytes = detail.len() + problem.backtrace.len() + object.len() + invocation.len();
     if tracing::event_enabled!(target: "guest", tracing::Level::WARN)
         && logger.context.admit_to_process_log(class, bytes)
     {
@@ -104,7 +110,7 @@ fn log_fault(problem: &Problem, logger: &GuestLogger) {
             invocation,
             trace_id = logger.context.span.trace_id(),
             code = problem.kind().as_str(),
-            detail = problem.detail,
+            detail,
             stack = Some(problem.backtrace.as_str()).filter(|stack| !stack.is_empty()),
             "a call failed"
         );

@@ -32,8 +32,9 @@ const ADMIN_REQUESTS_MAX: usize = 256;
 /// Callers, and classes, whose use of their limits is remembered. Beyond that, those that were not
 /// used lately restart.
 const LIMITERS_MAX: usize = 10_000;
-/// Anyone may be able to get a JWT, so one subject can have only this fraction of the open streams.
-const SUBJECT_STREAMS_DIVISOR: usize = 10;
+/// Anyone may be able to get a JWT, so one subject can have only this fraction of the open streams,
+/// and of the memory for bodies.
+const SUBJECT_SHARE_DIVISOR: usize = 10;
 /// Runs of the live methods of one class that begin together.
 const LIVE_RUNS_MAX: usize = 16;
 const VISITOR_LIMITS_HINT: &str = "retry after the time in Retry-After; requests without a token are limited by \
@@ -65,6 +66,7 @@ pub(crate) struct Pool {
     name: &'static str,
     /// Requests that got no units.
     pub(crate) rejected: Counter,
+    subjects: Arc<SubjectUnits>,
 }
 
 impl Pool {
@@ -74,6 +76,7 @@ impl Pool {
             units_max,
             name,
             rejected: Counter::default(),
+            subjects: Arc::default(),
         }
     }
 
@@ -100,14 +103,39 @@ impl Pool {
     /// As [`Self::take`]. Visitors get nothing of the second half, which is for callers with a
     /// token.
     pub(crate) fn take_for(&self, caller: &Caller, units: usize) -> Result<Permit> {
-        if caller.visitor().is_some() && self.in_use() + units > self.units_max.div_ceil(2) {
+        if caller.visitor().is_some() {
+            self.check_within(units, self.units_max.div_ceil(2), "without a token")?;
+        }
+        self.take(units)
+    }
+
+    /// Checks that at most `used_max` units are in use if a request of this `kind` takes `units`.
+    fn check_within(&self, units: usize, used_max: usize, kind: &str) -> Result<()> {
+        if self.in_use() + units > used_max {
             self.rejected.increment();
             return Err(ApiError::overloaded(format!(
-                "the gateway has too many {} to admit a request without a token",
+                "the gateway has too many {} to admit a request {kind}",
                 self.name
             )));
         }
-        self.take(units)
+        Ok(())
+    }
+
+    /// Counts `permit` in the share of `subject`. Beyond that share, it fails with `hint`.
+    fn charge(&self, permit: Permit, subject: Option<&str>, hint: &str) -> Result<Share> {
+        if let Some(subject) = subject {
+            let share_max = self.units_max.div_ceil(SUBJECT_SHARE_DIVISOR);
+            let mut counts = self.subjects.lock();
+            let held = counts.get(subject).copied().unwrap_or(0);
+            if held + permit.num_permits() > share_max {
+                self.rejected.increment();
+                let detail = format!("the subject of this JWT has {held} {}", self.name);
+                return Err(ApiError::overloaded(detail).hint(hint));
+            }
+            counts.insert(subject.to_owned(), held + permit.num_permits());
+        }
+        let subject = subject.map(|name| (name.to_owned(), self.subjects.clone()));
+        Ok(Share { permit, subject })
     }
 
     pub(crate) fn in_use(&self) -> usize {
@@ -128,7 +156,6 @@ pub(crate) struct Limits {
     callers: Cache<String, Arc<Limiter>>,
     classes: Cache<String, Arc<Limiter>>,
     live_runs: Cache<ClassName, Arc<Semaphore>>,
-    subject_streams: Arc<SubjectStreams>,
 }
 
 /// One of the concurrent calls of a caller; empty if the caller has no limits. A handler that
@@ -138,24 +165,27 @@ pub(crate) struct CallerSlot {
     _permit: Option<Arc<Permit>>,
 }
 
-/// The number of open streams of each JWT subject that has some. Streams last for hours, so a cache
-/// like that of the limiters would forget them.
-type SubjectStreams = Mutex<HashMap<String, usize>>;
+/// The units of each JWT subject that has some. Streams last for hours, so a cache like that of the
+/// limiters would forget them.
+type SubjectUnits = Mutex<HashMap<String, usize>>;
 
-/// Counts an open stream for the gateway and for its caller, until it is dropped.
-pub(crate) struct StreamPermit {
-    _permit: Permit,
-    subject: Option<(String, Arc<SubjectStreams>)>,
+/// Counts units for the gateway and for their caller, until it is dropped.
+pub(crate) struct Share {
+    permit: Permit,
+    subject: Option<(String, Arc<SubjectUnits>)>,
 }
 
-impl Drop for StreamPermit {
+/// Counts an open stream.
+pub(crate) type StreamPermit = Share;
+
+impl Drop for Share {
     fn drop(&mut self) {
-        let Some((subject, streams)) = self.subject.take() else {
+        let Some((subject, units)) = self.subject.take() else {
             return;
         };
-        let mut counts = streams.lock();
+        let mut counts = units.lock();
         if let Entry::Occupied(mut count) = counts.entry(subject) {
-            *count.get_mut() -= 1;
+            *count.get_mut() -= self.permit.num_permits();
             if *count.get() == 0 {
                 count.remove();
             }
@@ -182,7 +212,6 @@ impl Limits {
             callers: Cache::new(LIMITERS_MAX),
             classes: Cache::new(LIMITERS_MAX),
             live_runs: Cache::new(LIMITERS_MAX),
-            subject_streams: Arc::default(),
         }
     }
 
@@ -228,27 +257,25 @@ impl Limits {
     /// # Errors
     /// `overloaded`.
     pub(crate) fn admit_stream(&self, caller: &Caller) -> Result<StreamPermit> {
-        let mut permit = StreamPermit {
-            _permit: self.streams.take(1)?,
-            subject: None,
-        };
-        let name = caller.name();
-        if !name.starts_with(JWT_CALLER_PREFIX) {
-            return Ok(permit);
-        }
+        let hint = "end some; a subject can have a tenth of the gateway's setting max-streams";
+        self.streams
+            .charge(self.streams.take(1)?, subject_of(caller), hint)
+    }
 
-        let count_max = self.streams.units_max.div_ceil(SUBJECT_STREAMS_DIVISOR);
-        let mut counts = self.subject_streams.lock();
-        let count = counts.entry(name.to_owned()).or_default();
-        if *count >= count_max {
-            self.streams.rejected.increment();
-            let detail = format!("the subject of this JWT has {count_max} open streams");
-            let hint = "end some; a subject can have a tenth of the gateway's setting max-streams";
-            return Err(ApiError::overloaded(detail).hint(hint));
+    /// Reserves memory for a request body. End users get nothing of the last quarter, which is for
+    /// keys and services.
+    ///
+    /// # Errors
+    /// `overloaded`.
+    pub(crate) fn admit_body(&self, caller: &Caller, bytes: usize) -> Result<Share> {
+        let pool = &self.body_memory;
+        let units = bytes / KIB;
+        let user = subject_of(caller).filter(|_| caller.is_end_user(None));
+        if user.is_some() {
+            pool.check_within(units, pool.units_max / 4 * 3, "of an end user")?;
         }
-        *count += 1;
-        permit.subject = Some((name.to_owned(), self.subject_streams.clone()));
-        Ok(permit)
+        let hint = "send fewer or smaller bodies at the same time";
+        pool.charge(pool.take_for(caller, units)?, user, hint)
     }
 
     /// Admits a call of `class`, which has the limits `rates`.
@@ -294,6 +321,11 @@ impl Limits {
         (rates.calls_per_s > 0 || rates.concurrency > 0)
             .then(|| limiter(&self.callers, caller.name(), rates, owner))
     }
+}
+
+/// The name of a caller that has a JWT.
+fn subject_of(caller: &Caller) -> Option<&str> {
+    Some(caller.name()).filter(|name| name.starts_with(JWT_CALLER_PREFIX))
 }
 
 /// The rate and the concurrent calls of one caller or class.
@@ -370,7 +402,11 @@ impl Limiter {
 
 #[cfg(test)]
 mod tests {
+    use oprc_types::catalog::CatalogView;
+
     use super::*;
+    use crate::auth::{Access, Authenticator};
+    use crate::testing::headers;
 
     fn limits(concurrency_max: usize) -> Limits {
         Limits::new(&GatewayConfig {
@@ -397,6 +433,34 @@ mod tests {
         );
         busy.pop();
         assert!(call("Busy").is_ok());
+    }
+
+    async fn user(number: usize) -> Caller {
+        let open = Authenticator::new(Access::Open).unwrap();
+        let open = open.with_made_up_users(Some(RateLimits::default()));
+        let headers = headers(&[("authorization", &format!("Bearer dev.user{number}"))]);
+        let view = CatalogView::default();
+        open.authenticate(&headers, &view).await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn bodies_of_users_leave_memory_for_other_users_and_for_operators() {
+        let limits = Limits::new(&GatewayConfig {
+            request_buffer_bytes_max: 100 * KIB,
+            ..GatewayConfig::default()
+        });
+        let mut held = Vec::new();
+        for number in 0..7 {
+            let user = user(number).await;
+            held.push(limits.admit_body(&user, 10 * KIB).unwrap());
+            assert!(limits.admit_body(&user, KIB).is_err());
+        }
+        assert!(limits.admit_body(&user(7).await, 10 * KIB).is_err());
+        assert!(limits.admit_body(&Caller::default(), 30 * KIB).is_ok());
+
+        held.clear();
+        assert!(limits.body_memory.subjects.lock().is_empty());
+        assert!(limits.admit_body(&user(0).await, 10 * KIB).is_ok());
     }
 
     #[test]

@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::context::Context;
 use crate::error::{ApiError, Result};
-use crate::limits::Permit;
+use crate::limits::Share;
 
 /// The first bytes of a body do not count in the memory for bodies. The limits on requests bound
 /// them.
@@ -42,7 +42,7 @@ pub(crate) async fn read_to_end(
     context: &Context,
     mut body: Body,
     bytes_max: usize,
-) -> Result<(Bytes, Vec<Permit>)> {
+) -> Result<(Bytes, Vec<Share>)> {
     let bytes_max = context.caller.body_bytes_max(bytes_max);
     if body.size_hint().lower() > bytes_max as u64 {
         return Err(too_large(bytes_max));
@@ -61,8 +61,7 @@ pub(crate) async fn read_to_end(
         }
         while length > reserved {
             // doubles like the capacity of the buffer
-            let pool = &context.state.limits.body_memory;
-            memory.push(pool.take_for(&context.caller, reserved / KIB)?);
+            memory.push(context.state.limits.admit_body(&context.caller, reserved)?);
             reserved *= 2;
         }
         bytes.extend_from_slice(&chunk);

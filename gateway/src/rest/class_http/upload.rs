@@ -33,7 +33,7 @@ use crate::auth::Permission;
 use crate::context::Context;
 use crate::error::{ApiError, Result};
 use crate::http::{next_chunk, read_to_end, too_large};
-use crate::limits::Permit;
+use crate::limits::Share;
 
 /// Memory of an upload in the gateway: pieces of the request and of the response.
 const MEMORY_BYTES: usize = 6 * UPLOAD_PIECE_BYTES_MAX;
@@ -70,7 +70,7 @@ pub(super) async fn read_payload(
     class: &ClassName,
     request: &HandleHttp,
     body: Body,
-) -> Result<(Bytes, Vec<Permit>)> {
+) -> Result<(Bytes, Vec<Share>)> {
     let hint = "send a smaller body, or set upload_mib in the manifest's [class.limits]";
     let read = read_to_end(context, body, REQUEST_BYTES_MAX).await;
     let (payload, memory) = read.map_err(|error| match error.problem().kind() {
@@ -120,8 +120,8 @@ pub(super) async fn upload(
             value: declared.to_string().into(),
         });
     }
-    let pool = &context.state.limits.body_memory;
-    let memory = pool.take_for(&context.caller, MEMORY_BYTES / KIB)?;
+    let limits = &context.state.limits;
+    let memory = limits.admit_body(&context.caller, MEMORY_BYTES)?;
     let timeout = Duration::from_millis(context.state.config.body_ms);
     let source = PieceReader {
         body,

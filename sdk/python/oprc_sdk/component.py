@@ -223,7 +223,7 @@ class Component:
             except PropagatedError as error:
                 context.propagate(error.args[0])
             except InvalidArgument as error:
-                runtime.refuse(str(error))
+                context.reject(str(error).encode(errors="backslashreplace").decode())
             except BaseException as error:
                 runtime.fail(error)
 

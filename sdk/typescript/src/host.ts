@@ -19,7 +19,7 @@ let imports: ProvidedImports = {
     callingClass: () => undefined,
     deadline: () => 10_000n,
     headers: () => [],
-    reject(message) {
+    misuse(message) {
       throw new TypeError(message);
     },
   },

@@ -59,6 +59,7 @@ export interface Context {
   headers(): [string, string][];
   fail(message: string, stack: string): never;
   reject(message: string): never;
+  misuse(message: string): never;
   propagate(error: string): never;
 }
 

@@ -40,7 +40,7 @@ beforeEach(() => {
   setHost({
     context: {
       self: () => ({ class: "DeployedBoard", id: "a" }),
-      reject(message) {
+      misuse(message) {
         throw new Error(message);
       },
     },

@@ -53,6 +53,11 @@ impl context::Host for StoreData {
         Err(Problem::new(Code::Invalid, message).public().into())
     }
 
+    fn misuse(&mut self, message: String) -> wasmtime::Result<()> {
+        let message: String = message.chars().take(ABORT_CHARS_MAX).collect();
+        Err(Problem::new(Code::Invalid, message).into())
+    }
+
     fn propagate(&mut self, error: String) -> wasmtime::Result<()> {
         Err(handler_error(error, payload_bytes_max(&self.call)).into())
     }

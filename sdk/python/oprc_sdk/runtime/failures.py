@@ -25,8 +25,8 @@ def fail(error: BaseException, during: str = "") -> None:
 
 
 def refuse(detail: str) -> NoReturn:
-    """Ends the turn with the problem `invalid`. Unlike an exception, no code can catch that."""
-    imports().context.reject(detail.encode(errors="backslashreplace").decode())
+    """Ends the turn with `invalid`, for a mistake in the class. No code can catch that."""
+    imports().context.misuse(detail.encode(errors="backslashreplace").decode())
     raise AssertionError("the host has ended the turn")
 
 

@@ -4,6 +4,7 @@ import {
   type Access,
   type Change,
   context,
+  count,
   deleteObject,
   FieldMap,
   type Flow,
@@ -83,6 +84,11 @@ export class Club {
   /** @public users */
   static crash() {
     throw new RangeError("too far");
+  }
+
+  /** @public users */
+  static miscount() {
+    return count("Club", { where: { secret: {} } });
   }
 
   /** @public users */

@@ -395,6 +395,13 @@ test("a test sees the exception that is hidden from its user", async () => {
   await expect(crashed).rejects.toThrow(/hidden from the user: .*too far[^]*src\/club\.ts:\d+/);
 });
 
+test("a mistake in a query is hidden from the user", async () => {
+  await expect(server.as("ann").functions<typeof Club>("Club").miscount()).rejects.toMatchObject({
+    code: "invalid",
+    message: expect.stringMatching(/\(id [^]*hidden from the user: the query is invalid: .*secret/),
+  });
+});
+
 test.each(["change", "insert", "delete", "truthy", "throw"] as const)(
   "an inherited rule admits only with true, and changes nothing: %s",
   async (rule) => {

@@ -5,11 +5,12 @@ import { useConnection, useLive } from "oprc-client/react";
 import type { Board } from "./app";
 import { CardTile, COLUMNS } from "./card";
 import { Avatar, TextForm } from "./controls";
+import { explain } from "./failure";
 
 export function BoardPage({ board, me }: { board: Board; me: string }) {
   const { data, error } = useLive(board.view);
   useConnection(board);
-  if (!data) return <main className="notice">{error?.message}</main>;
+  if (!data) return <main className="notice">{explain(error)}</main>;
 
   const isOwner = data.owner === me;
   return (
@@ -80,7 +81,7 @@ function Summary({ board }: { board: Board }) {
       >
         Summarize
       </button>
-      <output>{error?.message ?? text ?? "Ask a language model where things stand."}</output>
+      <output>{explain(error) ?? text ?? "Ask a language model where things stand."}</output>
     </div>
   );
 }

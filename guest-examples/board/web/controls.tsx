@@ -1,5 +1,7 @@
 import { type SubmitEvent, useEffect, useState } from "react";
 
+import { explain } from "./failure";
+
 export function Avatar({ user }: { user: string }) {
   const letters = [...user];
   const hue = letters.reduce((sum, letter) => sum + 47 * letter.charCodeAt(0), 0) % 360;
@@ -43,7 +45,7 @@ export function Failures() {
 
   return (
     <p role="alert">
-      {failure.message}
+      {explain(failure)}
       <button onClick={() => setFailure(undefined)}>Dismiss</button>
     </p>
   );

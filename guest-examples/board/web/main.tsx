@@ -6,6 +6,7 @@ import { AuthProvider, useAuth } from "react-oidc-context";
 import { app, users } from "./app";
 import { BoardPage } from "./board";
 import { Avatar, Failures, TextForm } from "./controls";
+import { explain } from "./failure";
 
 function Page() {
   const auth = useAuth();
@@ -57,7 +58,7 @@ function Workspace({ me }: { me: string }) {
       {boards?.some(({ id }) => id === openId) ? (
         <BoardPage key={openId} board={app.Board(openId)} me={me} />
       ) : (
-        <main className="notice">{boards ? "Choose a board, or create one." : error?.message}</main>
+        <main className="notice">{boards ? "Choose a board, or create one." : explain(error)}</main>
       )}
       <Failures />
     </div>

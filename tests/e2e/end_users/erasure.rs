@@ -1,4 +1,4 @@
-//! An erasure makes the history of an object unreadable, whoever requests it.
+//! An erasure makes the history of an object unreadable for each caller.
 
 use oprc_tests::{Call, Events, Kind, Object, Server, embedded, eventually, run, saga};
 use serde_json::{Value, json};

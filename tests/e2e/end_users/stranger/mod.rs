@@ -85,7 +85,7 @@ async fn walk_as_stranger(scene: &Scene, client: &Http, has_call: bool) -> Vec<S
     faults
 }
 
-/// Checks that each row works for somebody. Otherwise its refusal would prove nothing.
+/// Checks that each row works for some caller. Otherwise its refusal would prove nothing.
 async fn walk_as_entitled(scene: &Scene, app: &App, rows: &[Row]) {
     let owner = app.user(OWNER);
     for (index, row) in rows.iter().enumerate() {

@@ -6,6 +6,7 @@ mod connections;
 mod deletion;
 mod erasure;
 mod errors;
+mod exposure;
 mod fixture;
 mod identity;
 mod live_benchmark;

@@ -19,6 +19,7 @@ embedded!(
     presence_is_live_and_needs_no_methods,
     web_socket_carries_connections,
     access_ends_with_the_token_that_has_granted_it,
+    access_ends_with_the_rule_that_has_granted_it,
     connections_of_a_killed_server_are_closed,
     connections_in_a_backup_are_closed,
 );
@@ -128,6 +129,25 @@ async fn access_ends_with_the_token_that_has_granted_it(kind: Kind) {
         let end = messages.iter().find(|it| it["id"] == "c").unwrap();
         assert_eq!(end.pointer(member), Some(&json!(expected)), "{end}");
     }
+}
+
+async fn access_ends_with_the_rule_that_has_granted_it(kind: Kind) {
+    let app = App::start(kind).await;
+    let rooms = deploy(&app.root, "").await;
+    app.create(&rooms, "r", "ann").await;
+    let http = app.root.with_key(&app.issuer.token("ann", "oprc:call"));
+    let room = rooms.through(&http).object("r");
+    let mut ann = multiplexed(&room).await;
+    assert_eq!(ann.next().await["event"], "open");
+
+    // Without `authorize`, a connection needs the scope `read`.
+    rooms
+        .redeploy(guests::counter(), "[class.socket]")
+        .await
+        .ok();
+    assert_eq!(ann.next().await["data"]["reason"], "lost");
+    let refusal = multiplexed(&room).await.next().await;
+    assert_eq!(refusal["error"]["code"], "denied");
 }
 
 async fn deletion_ends_the_connections(kind: Kind) {

@@ -48,7 +48,13 @@ pub(crate) async fn open(
     let request = SubscriptionRequest::for_socket();
     let events = subscribe(context, hubs, class, Some(object), request).await?;
     // The checks above depend on the scopes, so a client with other ones has to connect again.
-    let events = events.take_until(context.renewal(Caller::scopes)).boxed();
+    let mut events = events.take_until(context.renewal(Caller::scopes)).boxed();
+    // For the scope `call`, they also depend on whether the class has `authorize`.
+    if !may_read && !context.caller.is_user(class) {
+        events = events
+            .take_until(authorize_added_or_removed(context, serving, object))
+            .boxed();
+    }
 
     let calls = Calls::new(client, class.clone(), deployed.id, object.clone());
     match calls.start(inbox).await {
@@ -59,6 +65,27 @@ pub(crate) async fn open(
         Ok(admitted) => Ok(Delivery::start(admitted, events, access, gets_output)),
         Err(error) if error.problem().kind() == Code::Denied => Err(error),
         Err(error) => Ok(ended(End::Failed(error))),
+    }
+}
+
+/// Waits until the version that serves `object` differs from `known` in having `authorize`.
+fn authorize_added_or_removed(
+    context: &Context,
+    known: &Class,
+    object: &ObjectId,
+) -> impl Future<Output = ()> + use<> {
+    let mut views = context.state.mesh.directory().watch_catalog();
+    let name = known.name.clone();
+    let had_authorize = known.settings.has_authorize;
+    let object = object.clone();
+    async move {
+        let changed = views.wait_for(|view| {
+            view.class(&name).is_some_and(|class| {
+                let serving = class.serving(CallTarget::Object(&object));
+                serving.settings.has_authorize != had_authorize
+            })
+        });
+        drop(changed.await); // never closed, because the directory lives as long as the gateway
     }
 }
 

@@ -46,7 +46,7 @@ fn calls(room: &Object) -> [Call; 5] {
     ]
 }
 
-/// What a refused call is told, without the names that it has sent itself.
+/// The problem of a refused call, without the names that it has sent itself.
 async fn refusal(call: Call) -> [Value; 3] {
     let reply = call.send().await;
     assert_eq!(reply.header("oprc-version"), None);

@@ -50,7 +50,7 @@ impl App {
         }
     }
 
-    /// The token of a user who has signed in. It has no scope of oprc.
+    /// The token of a signed-in user. It has no scope of oprc.
     pub(crate) fn token(&self, name: &str) -> String {
         self.issuer.token(name, "openid email")
     }

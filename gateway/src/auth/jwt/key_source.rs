@@ -60,7 +60,7 @@ impl FromStr for KeySource {
     }
 }
 
-/// Parses a URL without credentials whose traffic nobody else can read or modify.
+/// Parses a URL without credentials that uses TLS or loopback.
 pub(super) fn secure_url(text: &str) -> Option<Url> {
     let url = Url::parse(text).ok()?;
     let host = url.host_str()?;

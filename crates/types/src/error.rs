@@ -265,6 +265,26 @@ impl Problem {
         self
     }
 
+    /// Whether the cause can pass without a commit. It must become neither a refusal, which clients
+    /// do not retry, nor the outcome of a live method, which nothing would replace.
+    pub fn leaves_undecided(&self) -> bool {
+        matches!(
+            self.kind(),
+            Code::NotLeader
+                | Code::NoQuorum
+                | Code::Unavailable
+                | Code::StaleClass
+                | Code::Overloaded
+                | Code::DiskFull
+                | Code::Deadline
+                | Code::CallTimeout
+                | Code::WallLimit
+                | Code::Yield
+                | Code::Suspended
+                | Code::Internal
+        )
+    }
+
     /// The code. An unknown number of a newer version becomes [`Code::Internal`].
     pub fn kind(&self) -> Code {
         Code::try_from(self.code).unwrap_or(Code::Internal)

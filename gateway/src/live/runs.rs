@@ -26,7 +26,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::auth::{Caller, Permission};
 use crate::context::Context;
 use crate::deadline::Deadline;
-use crate::error::{ApiError, Result, public};
+use crate::error::{ApiError, Result};
 use crate::events::{Hubs, Watch};
 use crate::http::IdempotencyKey;
 use crate::limits::Load;
@@ -180,7 +180,7 @@ impl Runs {
             let result = Box::pin(self.attempt()).await;
             let result = result.map_err(|error| error.on("subscribe to", self.call.address()));
             match result {
-                Err(error) if is_transient(&error) => {
+                Err(error) if error.problem().leaves_undecided() => {
                     if self.back_off() >= OUTAGE_MIN {
                         return Outcome::Failed(error);
                     }
@@ -313,22 +313,6 @@ fn reads_of(result: &Result<Invoked>) -> Option<&ReadSet> {
 
 fn revision(view: &CatalogView, class: &str) -> Option<u64> {
     view.class(class).map(|class| class.revision)
-}
-
-/// Whether another run may succeed although nothing that it reads has changed.
-fn is_transient(error: &ApiError) -> bool {
-    matches!(
-        public(error.problem().kind()),
-        Code::Overloaded
-            | Code::Unavailable
-            | Code::NoQuorum
-            | Code::Deadline
-            | Code::CallTimeout
-            | Code::WallLimit
-            | Code::Suspended
-            | Code::DiskFull
-            | Code::Internal
-    )
 }
 
 fn is_refusal(error: &ApiError) -> bool {

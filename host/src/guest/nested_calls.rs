@@ -17,7 +17,7 @@ use oprc_types::id::ObjectId;
 use oprc_types::limits::KIB;
 use oprc_types::text::SharedText;
 use oprc_types::wire::{Invoke, Invoked, PayloadForm, WaitingCaller};
-use oprc_wasm::{CallContext, CallOutcome, Callee, call_deadline, leaves_undecided};
+use oprc_wasm::{CallContext, CallOutcome, Callee, call_deadline};
 use tokio::time::{Instant, sleep};
 
 use super::live_reads::LiveReads;
@@ -299,7 +299,7 @@ pub(super) async fn send(
     };
     match outcome {
         // This ends the run, so that its gateway repeats it.
-        CallOutcome::Failed(problem) if live.is_some() && leaves_undecided(&problem) => {
+        CallOutcome::Failed(problem) if live.is_some() && problem.leaves_undecided() => {
             Err(problem)
         }
         outcome => Ok(outcome),

@@ -13,7 +13,7 @@ use super::arguments::{callee, check_range, field_key, page_limit};
 use super::bindings::oprc::odgm::objects::{self, FoundPage, ObjectRef, Operator, Query};
 use crate::call::{CallOutcome, Callee, KeyRange, ObjectRead, call_deadline};
 use crate::error::misuse;
-use crate::instance::{StoreData, leaves_undecided};
+use crate::instance::StoreData;
 use crate::journal::Answer;
 
 /// The result of a nested call. The guest gets the inner error; the outer one ends the turn.
@@ -128,7 +128,7 @@ impl StoreData {
         Ok(match outcome? {
             CallOutcome::Returned(payload) => Ok(payload.into()),
             // `authorize` could only answer this with a refusal.
-            CallOutcome::Failed(problem) if self.is_authorizing && leaves_undecided(&problem) => {
+            CallOutcome::Failed(problem) if self.is_authorizing && problem.leaves_undecided() => {
                 return Err(problem.into());
             }
             CallOutcome::Failed(problem) => Err(guest_error(problem)),

@@ -14,7 +14,6 @@ pub(crate) use event_loop::EventLoop;
 #[cfg(test)]
 pub(crate) use idle::{IDLE_INSTANCES_MAX, IDLE_TIME_MAX};
 pub(crate) use idle::{IdleInstance, IdleInstances, InstanceKey};
-pub use refusal::leaves_undecided;
 pub(crate) use refusal::refusal;
 pub(crate) use run::{
     InstanceRun, RunResources, RunResult, check_request, check_result_size, payload_bytes_max,

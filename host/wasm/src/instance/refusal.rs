@@ -20,33 +20,13 @@ pub(crate) fn refusal() -> Problem {
     .public()
 }
 
-/// Whether the cause of a failure can pass without a commit. It must become neither a refusal,
-/// which clients do not retry, nor the outcome of a live method, which nothing would replace.
-pub fn leaves_undecided(problem: &Problem) -> bool {
-    matches!(
-        problem.kind(),
-        Code::NotLeader
-            | Code::NoQuorum
-            | Code::Unavailable
-            | Code::StaleClass
-            | Code::Overloaded
-            | Code::DiskFull
-            | Code::Deadline
-            | Code::CallTimeout
-            | Code::WallLimit
-            | Code::Yield
-            | Code::Suspended
-            | Code::Internal
-    )
-}
-
 /// Logs the failure of `authorize`, and returns the problem of its call.
 pub(super) fn report_failure(
     problem: Problem,
     call: &CallContext,
     access: &dyn ObjectAccess,
 ) -> Problem {
-    if leaves_undecided(&problem) {
+    if problem.leaves_undecided() {
         log_failure(&problem, call, access);
         return problem.with_execution(Execution::NotRun);
     }

@@ -45,6 +45,8 @@ pub struct Directory {
     nodes: watch::Sender<BTreeSet<NodeId>>,
     /// The live hosts that can commit nothing.
     unavailable: RwLock<BTreeSet<NodeId>>,
+    /// The hosts whose answer to a ping is overdue.
+    silent: RwLock<BTreeSet<NodeId>>,
     /// For members to which this process has no link, the host that forwards its calls.
     detours: watch::Sender<BTreeMap<NodeId, NodeId>>,
 }
@@ -58,6 +60,7 @@ impl Default for Directory {
             stalled: RwLock::default(),
             nodes: watch::Sender::new(BTreeSet::new()),
             unavailable: RwLock::default(),
+            silent: RwLock::default(),
             detours: watch::Sender::default(),
         }
     }
@@ -320,6 +323,24 @@ impl Directory {
         } else {
             self.unavailable.write().insert(node);
         }
+    }
+
+    /// Records whether the answer of a host to a ping is overdue.
+    pub(crate) fn set_silent(&self, node: NodeId, is_silent: bool) {
+        if is_silent {
+            self.silent.write().insert(node);
+        } else {
+            self.silent.write().remove(&node);
+        }
+    }
+
+    /// See [`crate::PeerNetwork::is_healthy`]. Pings take no detours, so a host behind one counts
+    /// as healthy for as long as the detour works.
+    pub(crate) fn is_healthy(&self, node: NodeId) -> bool {
+        if !self.is_alive(node) {
+            return self.detour(node).is_some();
+        }
+        !self.unavailable.read().contains(&node) && !self.silent.read().contains(&node)
     }
 
     /// See [`crate::Mesh::is_cut_off`].

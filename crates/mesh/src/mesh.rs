@@ -367,4 +367,13 @@ impl PeerNetwork for Mesh {
     fn watch_live_nodes(&self) -> watch::Receiver<BTreeSet<NodeId>> {
         self.node.directory.watch_live_nodes()
     }
+
+    fn is_healthy(&self, host: NodeId) -> bool {
+        if Some(host) != self.node.id {
+            return self.directory().is_healthy(host);
+        }
+        // A process does not ping its own host.
+        let handler = self.node.handler.read();
+        handler.as_ref().is_some_and(|own| own.is_available())
+    }
 }

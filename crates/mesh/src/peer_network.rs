@@ -54,6 +54,12 @@ pub trait PeerNetwork: Send + Sync + 'static {
 
     /// Reports the hosts that seem to be alive, including this one. It may be wrong at any time.
     fn watch_live_nodes(&self) -> watch::Receiver<BTreeSet<NodeId>>;
+
+    /// Whether `host` is reachable, and not known to be sick: to commit nothing, or to be late with
+    /// its answer to a ping. It may be wrong at any time.
+    fn is_healthy(&self, host: NodeId) -> bool {
+        self.watch_live_nodes().borrow().contains(&host)
+    }
 }
 
 impl dyn PeerNetwork {

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::{self, BoxFuture};
 use oprc_mesh::PeerNetwork;
+use oprc_mesh::cluster_client::Attempts;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{Digest, NodeId};
 use oprc_types::wire::{ChunkRead, PutChunk, ReadChunk};
@@ -26,6 +27,8 @@ const CONCURRENT_FETCHES: usize = 4;
 const CONCURRENT_READS: usize = 8;
 /// The timeout for one chunk.
 const CHUNK_TIMEOUT_MS: u64 = 10_000;
+/// The timeout for a component, from all hosts together. Those of the chunks usually end earlier.
+const FETCH_TIMEOUT: Duration = Duration::from_hours(1);
 
 /// Fetches components that this host does not store. Clones share the fetches in progress.
 #[derive(Clone)]
@@ -69,8 +72,8 @@ impl ComponentFetcher {
         }))
     }
 
-    /// Fetches the component if this host does not store it. Tries `from` first, then the other
-    /// live hosts.
+    /// Fetches the component if this host does not store it. Prefers `from` to the other live
+    /// hosts.
     ///
     /// # Errors
     /// `unavailable` if no live host provides the component.
@@ -137,28 +140,29 @@ impl Shared {
         let others = live_nodes
             .into_iter()
             .filter(|node| Some(*node) != from && *node != self.own_id);
-        let mut last_error = "no other host is alive".to_owned();
-        for node in from.into_iter().chain(others) {
-            match self.fetch_from(node, digest).await {
-                Ok(()) => {
-                    tracing::info!(%digest, %node, "fetched a component");
-                    return Ok(());
-                }
-                Err(problem) => last_error = format!("host {node}: {problem}"),
-            }
-        }
-        Err(unavailable(&format!(
-            "cannot fetch component {digest} from any host; {last_error}"
-        )))
+        let hosts = from.into_iter().chain(others).collect();
+        let deadline = Instant::now() + FETCH_TIMEOUT;
+        let ask = |node, until| self.fetch_from(node, digest, until);
+        let fetched = Attempts::new(&*self.peers).first_success(hosts, deadline, ask);
+        fetched.await.map_err(|problem| {
+            unavailable(&format!(
+                "cannot fetch component {digest} from any host; {problem}"
+            ))
+        })
     }
 
     /// Uploads the chunks of another host to this host's store, which verifies the digest after the
     /// last one.
-    async fn fetch_from(&self, node: NodeId, digest: Digest) -> Result<(), Problem> {
+    async fn fetch_from(
+        &self,
+        node: NodeId,
+        digest: Digest,
+        until: Instant,
+    ) -> Result<(), Problem> {
         let bytes = Bytes::copy_from_slice(digest.as_bytes());
         let mut offset = 0;
         loop {
-            let deadline = Instant::now() + Duration::from_millis(CHUNK_TIMEOUT_MS);
+            let deadline = until.min(Instant::now() + Duration::from_millis(CHUNK_TIMEOUT_MS));
             let read = ReadChunk {
                 digest: bytes.clone(),
                 offset,
@@ -173,6 +177,7 @@ impl Shared {
                 upload: "fetch".to_owned(),
             };
             if self.components.put_fetched(chunk).await?.complete {
+                tracing::info!(%digest, %node, "fetched a component");
                 return Ok(());
             }
             offset += length;

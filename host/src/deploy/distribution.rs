@@ -54,7 +54,7 @@ pub(crate) async fn receive(
     Ok(Empty {})
 }
 
-/// Makes the components of the `planned` versions durable, and waits until the live hosts have
+/// Makes the components of the `planned` versions durable, and waits until the healthy hosts have
 /// compiled them: that can take longer than a call may wait.
 ///
 /// # Errors
@@ -77,7 +77,7 @@ pub(super) async fn distribute(
         let live = host.peers.watch_live_nodes().borrow().clone();
         for node in live
             .into_iter()
-            .filter(|node| has_changes && *node != own_id)
+            .filter(|node| has_changes && *node != own_id && host.peers.is_healthy(*node))
         {
             let fetch = FetchComponent {
                 digest: digest.clone(),

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use oprc_mesh::cluster_client::{Candidates, Idempotency};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::NodeId;
 use oprc_types::wire::{Propose, Proposed};
@@ -11,9 +12,8 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use super::client::Catalog;
-use super::leader_search::LeaderSearch;
 use crate::catalog::{CatalogChange, CatalogCommand, CatalogReply};
-use crate::partition::problems::{no_quorum, proposal_failed, stopped_while_pending};
+use crate::partition::problems::{no_quorum, not_leader, proposal_failed, stopped_while_pending};
 use crate::raft::{Command, Reply};
 
 /// Time for a command, including retries.
@@ -32,56 +32,87 @@ impl Catalog {
         let start = Instant::now();
         let deadline = start + Duration::from_millis(COMMAND_MS);
         let is_repeatable = change.command.as_ref().is_some_and(is_repeatable);
+        let idempotency = if is_repeatable {
+            Idempotency::Idempotent
+        } else {
+            Idempotency::None
+        };
 
-        // `None` is this host's own replica.
-        let mut target: Option<NodeId> = None;
-        let mut search = LeaderSearch::new(self.peers.me());
+        let me = self.peers.me();
+        let mut host = me;
+        let mut attempts = self.peers.attempts();
         let mut last_unknown = None;
         for attempt in 0.. {
-            let result = match target {
-                None => self.propose(change.clone(), deadline).await,
-                Some(host) => self.forward(host, &change, deadline).await,
-            };
+            let leader_before = self.group.leader();
+            let candidates = || self.candidates(host, leader_before);
+            let response = Box::pin(self.run_on(host, &change, deadline));
+            let result = attempts.wait(host, idempotency, candidates, response).await;
             let problem = match result {
-                Ok(reply) => return Ok(reply),
-                Err(problem) => problem,
+                Ok(Ok(reply)) => {
+                    // The caller may read the local copy next. If that copy is late, the command
+                    // has succeeded nevertheless.
+                    if host != me {
+                        self.wait_for_revision(reply.revision, deadline).await;
+                    }
+                    return Ok(reply);
+                }
+                Ok(Err(problem)) | Err(problem) => problem,
             };
             let reported = reported_problem(&problem, &mut last_unknown);
-            if self.check_running().is_err()
-                || !may_repeat(&problem, is_repeatable, target.is_some())
-            {
+            if self.check_running().is_err() || !may_repeat(&problem, is_repeatable, host != me) {
                 return Err(reported);
             }
             if is_without_leader(&problem) && start.elapsed() >= Duration::from_millis(SEARCH_MS) {
                 return Err(no_leader(reported.execution));
             }
-            target = search.next(target, problem.leader, &self.peers.others());
+            let named = Some(NodeId(problem.leader)).filter(|it| it.0 != 0 && *it != host);
             // During an election, hosts may name each other as the leader for a while.
-            if target.is_none() || problem.leader == 0 || attempt > 2 {
+            if named.is_none() || attempt > 2 {
                 let next = Instant::now() + Duration::from_millis(RETRY_MS);
                 if next >= deadline {
                     return Err(reported);
                 }
                 tokio::time::sleep_until(next).await;
             }
+            host = named
+                .or_else(|| attempts.choose(&self.hosts(), idempotency))
+                .unwrap_or(me);
         }
         Err(stopped_while_pending(&self.poison))
     }
 
-    async fn forward(
+    /// The other live hosts, and this one.
+    fn hosts(&self) -> Vec<NodeId> {
+        let mut hosts = self.peers.others();
+        hosts.push(self.peers.me());
+        hosts
+    }
+
+    /// Who can run a command that was sent to `asked` while the own replica followed
+    /// `leader_before`. That replica may be out of date, so only a later leader counts against
+    /// `asked`.
+    fn candidates(&self, asked: NodeId, leader_before: Option<u64>) -> Candidates {
+        match self.group.leader() {
+            Some(leader) if leader == asked.0 || Some(leader) != leader_before => {
+                Candidates::Leader(NodeId(leader))
+            }
+            _ => Candidates::AnyOf(self.hosts()),
+        }
+    }
+
+    async fn run_on(
         &self,
         host: NodeId,
         change: &CatalogChange,
         deadline: Instant,
     ) -> Result<CatalogReply, Problem> {
+        if host == self.peers.me() {
+            return self.propose(change.clone(), deadline).await;
+        }
         let propose = Propose {
             change: change.encode_to_vec().into(),
         };
-        let proposed = self.peers.request(host, propose, deadline).await?;
-        // The caller may read the local copy next. If that copy is late, the command has succeeded
-        // nevertheless.
-        self.wait_for_revision(proposed.revision, deadline).await;
-        Ok(proposed)
+        self.peers.request(host, propose, deadline).await
     }
 
     /// Runs a command that another host has forwarded. Fails if this host does not lead the
@@ -109,6 +140,13 @@ impl Catalog {
             .map_err(|error| Problem::from(error).with_execution(Execution::NotRun))?;
         if self.group.has_lost_quorum() {
             return Err(no_quorum());
+        }
+        // openraft would refuse too, but not while it waits for a disk that hangs. The sender needs
+        // the refusal, because it may not repeat every command that gets no answer.
+        let leader = self.group.leader();
+        if leader != Some(self.peers.me().0) {
+            self.group.wake();
+            return Err(not_leader(leader));
         }
         change.set_time(self.group.now_ms());
         let change = Arc::new(change);

@@ -3,7 +3,6 @@
 
 mod client;
 mod command_router;
-mod leader_search;
 mod voter_changes;
 
 pub use self::client::Catalog;

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use oprc_mesh::cluster_client::{Attempts, Candidates, Idempotency};
 use oprc_telemetry::failpoint::failpoint;
-use oprc_types::catalog::PartitionInfo;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{NodeId, PartitionId};
 use oprc_types::wire::{Deliver, Delivered};
@@ -63,16 +63,14 @@ pub(crate) async fn relay_messages(context: &RelayContext, partition: &Partition
             .into_iter()
             .filter(|partition_id| active.insert(*partition_id))
         {
-            // A request to a dead host could take all of `DELIVER_MS`.
-            let is_alive = |host: &NodeId| context.peers.others().contains(host);
-            let leader = leaders.remove(&to_partition).filter(is_alive);
+            let leader = leaders.remove(&to_partition);
             let relay = OutboxRelay {
                 context,
                 partition,
                 to_partition,
                 leader,
                 has_reply: leader.is_some(),
-                guesses: 0,
+                attempts: context.peers.attempts(),
             };
             relays.push(relay.run());
         }
@@ -95,8 +93,8 @@ struct OutboxRelay<'p> {
     leader: Option<NodeId>,
     /// Whether the last request to `leader` has succeeded.
     has_reply: bool,
-    /// How often a holder was asked because no leader was known.
-    guesses: usize,
+    /// The attempts since the last delivered batch.
+    attempts: Attempts<'p>,
 }
 
 impl OutboxRelay<'_> {
@@ -157,6 +155,7 @@ impl OutboxRelay<'_> {
             accepted = high_water_mark?.max(trimmed);
             if accepted > before {
                 *pause = PAUSE_MIN;
+                self.attempts = self.context.peers.attempts();
             }
             failpoint("before-trim");
         }
@@ -175,7 +174,12 @@ impl OutboxRelay<'_> {
         let Some(info) = view.partition(self.to_partition) else {
             return self.take_back(&deliver).await;
         };
-        let Some(host) = self.leader.or_else(|| self.next_holder(info)) else {
+        // Each holder of the partition should know its leader.
+        let me = self.context.peers.me();
+        let holders: Vec<NodeId> = info.replica_hosts().collect();
+        let others: Vec<NodeId> = info.replica_hosts().filter(|host| *host != me).collect();
+        let choose = || self.attempts.choose(&others, Idempotency::Idempotent);
+        let Some(host) = self.leader.or_else(choose) else {
             return Err(Problem::new(
                 Code::Unavailable,
                 "no other host holds the partition",
@@ -183,20 +187,31 @@ impl OutboxRelay<'_> {
         };
         // The host may not lead, or may have the batch from an attempt that has timed out.
         if !self.has_reply && !deliver.is_small() {
-            let mark = self.request(host, deliver.probe()).await?;
+            let mark = self.request(host, &holders, deliver.probe()).await?;
             if mark >= deliver.first_number {
                 return Ok(mark);
             }
         }
-        self.request(host, deliver).await
+        self.request(host, &holders, deliver).await
     }
 
     /// Sends a delivery to another host, and notes what the reply says about the leader. Returns
     /// the high-water mark.
-    async fn request(&mut self, host: NodeId, deliver: Deliver) -> Result<u64, Problem> {
+    async fn request(
+        &mut self,
+        host: NodeId,
+        holders: &[NodeId],
+        deliver: Deliver,
+    ) -> Result<u64, Problem> {
         self.has_reply = false;
         let deadline = Instant::now() + Duration::from_millis(DELIVER_MS);
-        match self.context.peers.request(host, deliver, deadline).await {
+        let response = Box::pin(self.context.peers.request(host, deliver, deadline));
+        let candidates = || Candidates::AnyOf(holders.to_vec());
+        let result = self
+            .attempts
+            .wait(host, Idempotency::Idempotent, candidates, response)
+            .await;
+        match result.flatten() {
             Ok(Delivered { high_water_mark }) => {
                 self.leader = Some(host);
                 self.has_reply = true;
@@ -208,14 +223,6 @@ impl OutboxRelay<'_> {
                 Err(problem)
             }
         }
-    }
-
-    /// Another host that holds the partition, and so should know its leader. Another one each time.
-    fn next_holder(&mut self, info: &PartitionInfo) -> Option<NodeId> {
-        let peers = &self.context.peers;
-        let holders = info.replica_hosts().filter(|host| *host != peers.me());
-        self.guesses += 1;
-        in_turn(holders.collect(), &peers.others(), self.guesses - 1)
     }
 
     /// Moves the messages to this partition's own delivery queues, because the receiving partition
@@ -242,13 +249,6 @@ impl OutboxRelay<'_> {
     }
 }
 
-/// The host to ask in a turn, counted from 0. Those with a direct link come first, but the mesh may
-/// have a detour to the others.
-fn in_turn(mut hosts: Vec<NodeId>, linked: &[NodeId], turn: usize) -> Option<NodeId> {
-    hosts.sort_by_key(|host| !linked.contains(host));
-    hosts.get(turn % hosts.len().max(1)).copied()
-}
-
 /// Deletes the messages up to number `through` from an outbox. `trimmed` is the number of the last
 /// deleted one.
 async fn trim(
@@ -273,15 +273,4 @@ async fn trim(
         *trimmed = step;
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_holder_is_asked_also_without_a_direct_link() {
-        let asked = |turn| in_turn(vec![NodeId(1), NodeId(2)], &[NodeId(2)], turn);
-        assert_eq!([0, 1, 2].map(asked), [2, 1, 2].map(|id| Some(NodeId(id))));
-    }
 }

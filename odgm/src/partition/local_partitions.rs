@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use oprc_types::catalog::{CATALOG_GROUP, CatalogView, PartitionInfo};
-use oprc_types::error::Code;
 use oprc_types::id::{GroupId, NodeId, PartitionId};
 use oprc_types::wire::LeaveGroup;
 use parking_lot::RwLock;
@@ -27,7 +26,7 @@ use crate::peers::PeerClient;
 use crate::raft::{Group, GroupContext, GroupKind, delete_tombstone, destroy_replica, is_stored};
 
 /// Time for the hosts of a group to reply whether this host may delete its replica.
-const LEAVE_MS: u64 = 2_000;
+const LEAVE_MS: u64 = 4_000;
 /// Pause before the next attempt to delete data that other hosts may still need.
 const LEFTOVERS_RETRY: Duration = Duration::from_secs(2);
 
@@ -420,22 +419,10 @@ impl LocalPartitions {
         }
         let deadline = Instant::now() + Duration::from_millis(LEAVE_MS);
         let mut hosts: Vec<NodeId> = info.current_nodes.iter().copied().map(NodeId).collect();
-        let mut asked = BTreeSet::new();
-        while let Some(host) = hosts.pop() {
-            if !asked.insert(host) || host == self.context.node {
-                continue;
-            }
-            let leave = LeaveGroup { group };
-            match peers.request(host, leave, deadline).await {
-                Ok(leave) => return leave.group == group,
-                // Ask the leader that the host has named next.
-                Err(problem) if problem.kind() == Code::NotLeader && problem.leader != 0 => {
-                    hosts.push(NodeId(problem.leader));
-                }
-                Err(_) => {}
-            }
-        }
-        false
+        hosts.retain(|host| *host != self.context.node);
+        let ask = |host, until| peers.request(host, LeaveGroup { group }, until);
+        let permit = peers.attempts().first_success(hosts, deadline, ask).await;
+        permit.is_ok_and(|leave| leave.group == group)
     }
 
     /// Stops all partitions. None is started afterwards.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use oprc_mesh::PeerNetwork;
+use oprc_mesh::cluster_client::Attempts;
 use oprc_types::error::Problem;
 use oprc_types::id::NodeId;
 use oprc_types::wire::{FetchComponent, Operation, PeerOperation, PeerRequest};
@@ -37,6 +38,11 @@ impl PeerClient {
             .copied()
             .filter(|node| *node != self.identity.node())
             .collect()
+    }
+
+    /// Begins a request that more than one host could serve.
+    pub(crate) fn attempts(&self) -> Attempts<'_> {
+        Attempts::new(&*self.peers)
     }
 
     /// Sends a request to a host.

@@ -7,12 +7,12 @@ use oprc_types::id::NodeId;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout_at};
 
+use super::attempts::Attempts;
+use super::retry::no_host;
 use crate::mesh::Mesh;
 
 /// How long one host may take to return its catalog.
 const RESPONSE_MS_MAX: u64 = 2_000;
-/// Hosts that one refresh tries.
-const HOSTS_MAX: usize = 3;
 
 /// Concurrent callers share one refresh, so a flood of unknown class names costs the hosts one read
 /// at a time.
@@ -43,18 +43,18 @@ impl CatalogRefresher {
             return true; // another caller refreshed meanwhile
         }
         let start = Instant::now();
-        let first = self.round_robin.fetch_add(1, Ordering::Relaxed);
-        let alive = self.mesh.directory().live_nodes();
-        for offset in 0..alive.len().min(HOSTS_MAX) {
-            let Some(&node) = alive.iter().nth((first + offset) % alive.len()) else {
-                continue;
-            };
-            if self.read_from(node, deadline).await {
-                *last_start = Some(start);
-                return true;
-            }
+        let offset = self.round_robin.fetch_add(1, Ordering::Relaxed);
+        let hosts = Vec::from_iter(self.mesh.directory().live_nodes());
+        let read = |node, until| async move {
+            let is_current = self.read_from(node, until).await;
+            is_current.then_some(()).ok_or_else(no_host)
+        };
+        let attempts = Attempts::with_offset(&self.mesh, offset);
+        let is_current = attempts.first_success(hosts, deadline, read).await.is_ok();
+        if is_current {
+            *last_start = Some(start);
         }
-        false
+        is_current
     }
 
     /// Reads the catalog from `node`, which has `revision`, unless an earlier caller's read returns

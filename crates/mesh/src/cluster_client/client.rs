@@ -1,12 +1,12 @@
 //! The client loop: route, send, learn from the response, retry.
 
 use std::collections::BTreeSet;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use oprc_types::catalog::{CatalogView, Class};
+use oprc_types::catalog::{CATALOG_PARTITION, CatalogView, Class};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, NodeId, PartitionId};
 use oprc_types::limits::DEADLINE_MS_DEFAULT;
@@ -14,15 +14,12 @@ use oprc_types::wire::{Answer, Op};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::attempts::{Attempts, Candidates};
 use super::catalog_refresh::CatalogRefresher;
-use super::host_selection::{Route, Target, route};
+use super::host_selection::{Route, Target, candidates, route};
 use super::retry::{AttemptError, Idempotency, RetryDecision, RetryState, no_host};
 use crate::cluster_directory::Directory;
 use crate::mesh::Mesh;
-
-/// How often the client checks whether a host that does not respond has been replaced as the
-/// leader.
-const LEADER_CHECK_MS: u64 = 100;
 
 /// An operation and whether it may run twice.
 #[derive(Debug)]
@@ -67,11 +64,12 @@ impl ClusterClient {
         deadline: Instant,
         request: impl Fn(&CatalogView) -> ClusterRequest,
     ) -> Result<Answer, Problem> {
-        let first_host = if target.has_many_hosts() {
+        let offset = if target.has_many_hosts() {
             self.next_round_robin()
         } else {
             0
         };
+        let mut attempts = Attempts::with_offset(&self.mesh, offset);
         let mut retries = RetryState::new(deadline).single_host(matches!(target, Target::Node(_)));
         let mut refreshed = false;
         let mut redirect = None;
@@ -81,13 +79,14 @@ impl ClusterClient {
             let catalog = self.directory().catalog();
             let request = request(&catalog);
             let idempotency = request.idempotency;
-            let attempt = first_host.wrapping_add(retries.failures() as usize);
             let route = match redirect.take() {
                 Some(node) => Route::Host {
                     node,
-                    partition: self.partition(target),
+                    partition: self.partition(target, node),
                 },
-                None => self.route(target, &catalog, attempt),
+                None => self.route(target, &catalog, || {
+                    attempts.choose(&self.candidates(target), idempotency)
+                }),
             };
             drop(catalog); // a call that waits must not keep an old catalog in memory
             let sent = Instant::now();
@@ -107,7 +106,9 @@ impl ClusterClient {
                     return Err(retries.final_problem(deadline_passed()));
                 }
                 Route::Host { node, partition } => {
-                    match self.attempt(node, partition, request, deadline).await {
+                    let attempt =
+                        self.attempt(&mut attempts, target, node, partition, request, deadline);
+                    match attempt.await {
                         Ok(answer) => return Ok(answer),
                         Err(problem) => {
                             retries.record_duration(node, sent.elapsed());
@@ -169,26 +170,13 @@ impl ClusterClient {
         Ok(self.directory().catalog())
     }
 
-    /// A host for a task whose steps must all go to the same one: the catalog's leader if it is
-    /// known, otherwise any host that is not in `excluded`. Waits for a host to appear, but no
-    /// longer than the default deadline of a call: the deadline of an upload allows for slow
-    /// connections.
+    /// The reachable hosts, the catalog's leader first, for a task whose steps must all go to the
+    /// same one. Waits for a host to appear, but no longer than the default deadline of a call: the
+    /// deadline of an upload allows for slow connections.
     ///
     /// # Errors
     /// `unavailable` if there is none.
-    pub async fn choose_host(
-        &self,
-        excluded: &BTreeSet<NodeId>,
-        deadline: Instant,
-    ) -> Result<NodeId, Problem> {
-        let index = self.next_round_robin();
-        if !excluded.is_empty() {
-            let others: Vec<NodeId> = self.alive.borrow().difference(excluded).copied().collect();
-            return others
-                .get(index % others.len().max(1))
-                .copied()
-                .ok_or_else(no_host);
-        }
+    pub async fn catalog_hosts(&self, deadline: Instant) -> Result<Vec<NodeId>, Problem> {
         let mut alive = self.alive.clone();
         let wait_until = deadline.min(Instant::now() + Duration::from_millis(DEADLINE_MS_DEFAULT));
         if timeout_at(wait_until, alive.wait_for(|alive| !alive.is_empty()))
@@ -197,10 +185,10 @@ impl ClusterClient {
         {
             return Err(no_host());
         }
-        match self.route(Target::Catalog, &self.directory().catalog(), index) {
-            Route::Host { node, .. } => Ok(node),
-            Route::NoHost | Route::UnknownClass => Err(no_host()),
-        }
+        let leader = self.directory().leader(CATALOG_PARTITION);
+        let mut hosts = Vec::from_iter(self.directory().reachable_nodes());
+        hosts.sort_by_key(|host| Some(*host) != leader);
+        Ok(hosts)
     }
 
     /// Waits until this process knows catalog revision `revision`, so that the next call of the
@@ -237,54 +225,29 @@ impl ClusterClient {
     /// `partition`.
     async fn attempt(
         &self,
+        attempts: &mut Attempts<'_>,
+        target: Target<'_>,
         node: NodeId,
         partition: Option<PartitionId>,
         request: ClusterRequest,
         deadline: Instant,
     ) -> Result<Answer, Problem> {
-        let response = pin!(self.mesh.call(node, request.op, deadline));
-        let Some(partition) = partition else {
-            return response.await;
+        let response = self.mesh.call(node, request.op, deadline);
+        let current = || match partition.and_then(|id| self.directory().leader(id)) {
+            Some(leader) => Candidates::Leader(leader),
+            None => Candidates::AnyOf(self.candidates(target)),
         };
-        let result = if request.idempotency == Idempotency::None {
-            response.await
-        } else {
-            self.while_leading(node, partition, response).await
+        let result = attempts
+            .wait(node, request.idempotency, current, response)
+            .await?;
+        let Some(partition) = partition else {
+            return result;
         };
         match &result {
             Ok(_) => self.directory().record_success(partition, node),
             Err(problem) => self.directory().record_failure(partition, node, problem),
         }
         result
-    }
-
-    /// Waits for the response of `node` until another host is known to lead `partition`. The old
-    /// leader may hang, and the new one can serve the operation.
-    async fn while_leading(
-        &self,
-        node: NodeId,
-        partition: PartitionId,
-        mut response: Pin<&mut impl Future<Output = Result<Answer, Problem>>>,
-    ) -> Result<Answer, Problem> {
-        loop {
-            tokio::select! {
-                biased;
-                result = &mut response => return result,
-                () = sleep(Duration::from_millis(LEADER_CHECK_MS)) => {}
-            }
-            if self
-                .directory()
-                .leader(partition)
-                .is_some_and(|leader| leader != node)
-            {
-                let detail = format!(
-                    "host {node} did not respond, and another host leads the partition now"
-                );
-                return Err(
-                    Problem::new(Code::Unavailable, detail).with_execution(Execution::Unknown)
-                );
-            }
-        }
     }
 
     fn directory(&self) -> &Directory {
@@ -295,14 +258,23 @@ impl ClusterClient {
         self.round_robin.fetch_add(1, Ordering::Relaxed)
     }
 
-    fn route(&self, target: Target<'_>, catalog: &CatalogView, attempt: usize) -> Route {
+    fn route(
+        &self,
+        target: Target<'_>,
+        catalog: &CatalogView,
+        choose: impl FnOnce() -> Option<NodeId>,
+    ) -> Route {
         let leader = |partition| self.directory().leader(partition);
-        route(target, catalog, &self.alive.borrow(), leader, attempt)
+        route(target, catalog, leader, choose)
     }
 
-    /// The partition whose leader serves `target`.
-    fn partition(&self, target: Target<'_>) -> Option<PartitionId> {
-        match self.route(target, &self.directory().catalog(), 0) {
+    fn candidates(&self, target: Target<'_>) -> Vec<NodeId> {
+        candidates(target, &self.directory().catalog(), &self.alive.borrow())
+    }
+
+    /// The partition that `node` must lead to serve `target`.
+    fn partition(&self, target: Target<'_>, node: NodeId) -> Option<PartitionId> {
+        match self.route(target, &self.directory().catalog(), || Some(node)) {
             Route::Host { partition, .. } => partition,
             Route::NoHost | Route::UnknownClass => None,
         }

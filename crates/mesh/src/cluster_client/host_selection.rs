@@ -105,14 +105,13 @@ pub(super) enum Route {
     UnknownClass,
 }
 
-/// Chooses the host for `target`. `leader` returns the known leader of a partition. `attempt`
-/// counts the attempts: if several hosts come into question, each attempt uses another one.
+/// Chooses the host for `target`. `leader` returns the known leader of a partition. `choose`
+/// returns one of the [`candidates`], if the target needs no leader or that is not known.
 pub(super) fn route(
     target: Target<'_>,
     catalog: &CatalogView,
-    alive: &BTreeSet<NodeId>,
     leader: impl Fn(PartitionId) -> Option<NodeId>,
-    attempt: usize,
+    choose: impl FnOnce() -> Option<NodeId>,
 ) -> Route {
     if target
         .class()
@@ -126,26 +125,38 @@ pub(super) fn route(
             partition: Some(partition_id),
         })
     };
+    let to_any = |partition| choose().map_or(Route::NoHost, |node| Route::Host { node, partition });
     match (target, find_partition(target, catalog)) {
         (Target::Node(node), _) => Route::Host {
             node,
             partition: None,
         },
-        (Target::Function(_), _) => nth_host(&alive.iter().copied(), attempt, None),
-        (Target::Catalog, _) => to_leader(CATALOG_PARTITION)
-            .unwrap_or_else(|| nth_host(&alive.iter().copied(), attempt, None)),
-        (_, None) => Route::NoHost,
-        (Target::ObjectReplica(..) | Target::PartitionReplica(..), Some(partition)) => {
-            nth_host(&live_replicas(partition, alive), attempt, None)
+        (Target::Function(_) | Target::ObjectReplica(..) | Target::PartitionReplica(..), _) => {
+            to_any(None)
         }
+        (Target::Catalog, _) => to_leader(CATALOG_PARTITION).unwrap_or_else(|| to_any(None)),
+        (_, None) => Route::NoHost,
         // without a known leader any replica will do: one that does not lead names the leader
-        (_, Some(partition)) => to_leader(partition.id).unwrap_or_else(|| {
-            nth_host(
-                &live_replicas(partition, alive),
-                attempt,
-                Some(partition.id),
-            )
-        }),
+        (_, Some(partition)) => {
+            to_leader(partition.id).unwrap_or_else(|| to_any(Some(partition.id)))
+        }
+    }
+}
+
+/// The hosts that can serve `target`, or name its leader.
+pub(super) fn candidates(
+    target: Target<'_>,
+    catalog: &CatalogView,
+    alive: &BTreeSet<NodeId>,
+) -> Vec<NodeId> {
+    match target {
+        Target::Node(node) => vec![node],
+        Target::Function(_) | Target::Catalog => alive.iter().copied().collect(),
+        _ => find_partition(target, catalog)
+            .into_iter()
+            .flat_map(PartitionInfo::replica_hosts)
+            .filter(|node| alive.contains(node))
+            .collect(),
     }
 }
 
@@ -170,27 +181,6 @@ fn find_partition<'a>(target: Target<'_>, catalog: &'a CatalogView) -> Option<&'
     }
 }
 
-fn live_replicas(
-    partition: &PartitionInfo,
-    alive: &BTreeSet<NodeId>,
-) -> impl Iterator<Item = NodeId> + Clone {
-    partition
-        .replica_hosts()
-        .filter(|node| alive.contains(node))
-}
-
-fn nth_host(
-    hosts: &(impl Iterator<Item = NodeId> + Clone),
-    attempt: usize,
-    partition: Option<PartitionId>,
-) -> Route {
-    let count = hosts.clone().count().max(1);
-    hosts
-        .clone()
-        .nth(attempt % count)
-        .map_or(Route::NoHost, |node| Route::Host { node, partition })
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
@@ -202,6 +192,20 @@ mod tests {
             node: NodeId(node),
             partition,
         }
+    }
+
+    /// The route of a request that asks the candidates in turn.
+    fn nth_route(
+        target: Target<'_>,
+        catalog: &CatalogView,
+        alive: &BTreeSet<NodeId>,
+        leader: impl Fn(PartitionId) -> Option<NodeId>,
+        attempt: usize,
+    ) -> Route {
+        let hosts = candidates(target, catalog, alive);
+        route(target, catalog, leader, || {
+            hosts.into_iter().cycle().nth(attempt)
+        })
     }
 
     fn catalog() -> CatalogView {
@@ -240,7 +244,7 @@ mod tests {
         let alive = BTreeSet::from([NodeId(1), NodeId(2), NodeId(3)]);
         let target = Target::Object(&class, &object);
         let routed = |leader: Option<u64>, alive: &BTreeSet<NodeId>, attempt| {
-            route(
+            nth_route(
                 target,
                 &catalog(),
                 alive,
@@ -265,7 +269,7 @@ mod tests {
         let object = ObjectId::parse("alice").unwrap(); // slot 2906: partition 2, replicas on 2 and 3
         let alive = BTreeSet::from([NodeId(1), NodeId(2), NodeId(3)]);
         let routed = |target, alive: &BTreeSet<NodeId>, attempt| {
-            route(target, &catalog(), alive, |_| Some(NodeId(3)), attempt)
+            nth_route(target, &catalog(), alive, |_| Some(NodeId(3)), attempt)
         };
         for target in [
             Target::object_read(&class, &object, Consistency::Stale),
@@ -294,7 +298,7 @@ mod tests {
         let object = ObjectId::parse("alice").unwrap();
         let alive = BTreeSet::from([NodeId(1), NodeId(2)]);
         let routed = |target, attempt| {
-            route(
+            nth_route(
                 target,
                 &catalog(),
                 &alive,
@@ -327,7 +331,7 @@ mod tests {
             assert_eq!(routed(target, 0), Route::UnknownClass);
         }
         assert_eq!(
-            route(Target::Catalog, &catalog(), &BTreeSet::new(), |_| None, 0),
+            nth_route(Target::Catalog, &catalog(), &BTreeSet::new(), |_| None, 0),
             Route::NoHost
         );
     }

@@ -100,10 +100,6 @@ impl RetryState {
         }
     }
 
-    pub(super) fn failures(&self) -> u32 {
-        self.failures
-    }
-
     /// Whether an attempt with an unknown outcome may have taken effect.
     pub(super) fn may_have_run(&self) -> bool {
         self.may_have_run
@@ -228,7 +224,7 @@ fn decide(attempt: FailedAttempt, error: AttemptError) -> RetryDecision {
 }
 
 /// No host that can serve the operation is alive.
-pub(super) fn no_host() -> Problem {
+pub fn no_host() -> Problem {
     Problem::new(Code::Unavailable, "no live host can serve the request")
         .with_execution(Execution::NotRun)
         .hint("start a host, or see GET /api/v1/cluster for the hosts' state")

@@ -292,7 +292,7 @@ fn search_time_starts_at_the_first_failure() {
     else {
         panic!("it is retried")
     };
-    assert_eq!((problem.kind(), retries.failures()), (Code::NoQuorum, 2));
+    assert_eq!((problem.kind(), retries.failures), (Code::NoQuorum, 2));
 }
 
 /// A follower redirects the call, the leader works on it and is lost, and the election takes a

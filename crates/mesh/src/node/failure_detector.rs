@@ -4,6 +4,7 @@
 //! its host count as alive: Zenoh may report a process before it has a route to it, and drops
 //! messages until then. It may also fail to report that a process has gone.
 
+use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -23,6 +24,9 @@ const PING_MS_MIN: u64 = 250;
 /// such pings, which is 4.5 s. That leaves time for a detour within the 5 s after which writes must
 /// go on.
 const PING_MS_MAX: u64 = 1_750;
+/// A host counts as sick from this age of a ping until it answers one. This is well above the
+/// longest round trip that a cluster supports.
+const PING_OVERDUE: Duration = Duration::from_millis(750);
 /// The pause between pings of a process that answers.
 const PING_INTERVAL_MS: u64 = 1_000;
 /// The same while this process waits for its first catalog, without which it cannot serve.
@@ -158,7 +162,7 @@ impl FailureDetector {
         };
         for route in routes {
             result.deadline = Instant::now() + ping_time;
-            if own.ping(route, self.node, result.deadline).await {
+            if self.ping_by(own, route, result.deadline).await {
                 let processes = self.processes.lock(); // locked, so that the route cannot disappear meanwhile
                 if processes.routes(self.node, &self.inbox).contains(&route)
                     && own.peer_routes.set(self.node, route)
@@ -171,6 +175,21 @@ impl FailureDetector {
             result.direct_failed |= route == PeerRoute::Direct;
         }
         result
+    }
+
+    /// Pings the process by one route, and tells the directory while the answer is overdue.
+    async fn ping_by(&self, own: &MeshNode, route: PeerRoute, deadline: Instant) -> bool {
+        let mut ping = pin!(own.ping(route, self.node, deadline));
+        let has_answered = if let Ok(has_answered) = timeout(PING_OVERDUE, &mut ping).await {
+            has_answered
+        } else {
+            own.directory.set_silent(self.node, true);
+            ping.await
+        };
+        if has_answered {
+            own.directory.set_silent(self.node, false);
+        }
+        has_answered
     }
 
     /// Updates the live hosts after a ping. Returns false if the token has disappeared since this

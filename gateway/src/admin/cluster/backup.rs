@@ -9,22 +9,19 @@ use axum::response::Response;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
-use futures::future::ready;
-use futures::stream::{FuturesUnordered, StreamExt as _};
 use oprc_mesh::Directory;
-use oprc_mesh::cluster_client::Target;
+use oprc_mesh::cluster_client::Attempts;
 use oprc_types::catalog::CATALOG_PARTITION;
-use oprc_types::error::{Code, Problem};
+use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{Digest, GroupId, NodeId};
 use oprc_types::wire::{
-    ChunkRead, InBackup, KeepStates, KeptState, KeptStates, Operation, PauseCommits, ReadChunk,
-    ReadPiece,
+    InBackup, KeepStates, KeptState, KeptStates, Operation, PauseCommits, ReadChunk, ReadPiece,
 };
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use utoipa::{IntoParams, ToSchema};
 
-use crate::admin::requests::{ask_hosts, send};
+use crate::admin::requests::ask_hosts;
 use crate::admin::text::hex;
 use crate::audit::record;
 use crate::context::Context;
@@ -265,27 +262,24 @@ async fn read_component(context: &Context, digest: Digest, offset: u64) -> Resul
         digest: Bytes::copy_from_slice(digest.as_bytes()),
         offset,
     };
-    let mut answer = send(context, Target::Catalog, op.clone()).await;
-    // The leader may not have fetched the component yet, or its file may be damaged or unreadable.
-    if matches!(&answer, Err(error) if matches!(error.problem().kind(), Code::NotFound | Code::Internal))
-    {
-        answer = first_answer(context, &op).await.ok_or_else(|| {
-            let detail = format!("no live host provides component {digest}");
-            ApiError::new(Code::NotFound, detail)
-                .hint("start the stopped hosts, deploy the component again with --dry-run, or purge the class that has used it")
-        });
-    }
-    let chunk = answer?;
+    // A host may not have fetched the component yet, or its file may be damaged or unreadable.
+    let mesh = &context.state.mesh;
+    let deadline = context.deadline.at;
+    let hosts = context.state.cluster.catalog_hosts(deadline).await?;
+    let ask = |host, until| mesh.request(host, op.clone(), until);
+    let answer = Attempts::new(mesh)
+        .first_success(hosts, deadline, ask)
+        .await;
+    let chunk = answer.map_err(|problem| {
+        if !matches!(problem.kind(), Code::NotFound | Code::Internal) {
+            return ApiError::from(problem).execution(Execution::NotRun);
+        }
+        let detail = format!("no live host provides component {digest}");
+        ApiError::new(Code::NotFound, detail)
+            .hint("start the stopped hosts, deploy the component again with --dry-run, or purge the class that has used it")
+    })?;
     let end = (!chunk.data.is_empty()).then(|| (offset + chunk.data.len() as u64).to_string());
     piece_response(chunk.data, end.unwrap_or_default())
-}
-
-/// Asks all hosts at once, so that a stalled one does not hide the others.
-async fn first_answer(context: &Context, op: &ReadChunk) -> Option<ChunkRead> {
-    let state = &context.state;
-    let ask = |host| state.mesh.request(host, op.clone(), context.deadline.at);
-    let answers: FuturesUnordered<_> = state.live_hosts().into_iter().map(ask).collect();
-    answers.filter_map(|answer| ready(answer.ok())).next().await
 }
 
 #[cfg(test)]

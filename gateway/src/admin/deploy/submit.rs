@@ -5,12 +5,11 @@
 //! revision of the catalog, so that the client's next call runs the new code. With
 //! `Prefer: respond-async`, it responds with the state of the deployment instead.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use axum::extract::Request;
 use axum::response::Response;
-use oprc_mesh::cluster_client::{Idempotency, Target};
+use oprc_mesh::cluster_client::{Attempts, Candidates, Idempotency, Target, no_host};
 use oprc_types::access::Action;
 use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Execution, Problem};
@@ -35,8 +34,8 @@ use crate::context::Context;
 use crate::error::{ApiError, Result};
 use crate::http::{accepted, prefers_async, timed_out};
 
-/// Number of further hosts that the gateway tries.
-const OTHER_HOSTS_MAX: usize = 2;
+/// Number of hosts that the gateway tries.
+const HOSTS_MAX: usize = 3;
 
 /// How long the gateway keeps a component that the host has received, to send it to another one if
 /// that host fails. A long compilation must not occupy the memory for request bodies.
@@ -176,11 +175,21 @@ async fn deploy_on_any_host<O: Operation>(
     op: &O,
 ) -> Result<(NodeId, O::Answer)> {
     let cluster = &context.state.cluster;
-    let upload_deadline = upload.deadline.at;
-    let mut failed_hosts = BTreeSet::new();
-    loop {
-        let host = cluster.choose_host(&failed_hosts, upload_deadline).await?;
-        let result = match send_all(&components, upload, host).await {
+    let mut hosts = cluster.catalog_hosts(upload.deadline.at).await?;
+    let mut attempts = Attempts::new(&context.state.mesh);
+    let mut last_error = ApiError::from(no_host());
+    for _ in 0..HOSTS_MAX {
+        let Some(host) = attempts.choose(&hosts, Idempotency::None) else {
+            break;
+        };
+        hosts.retain(|other| *other != host);
+
+        let others = || Candidates::AnyOf(hosts.clone());
+        let sending = Box::pin(send_all(&components, upload, host));
+        let sent = attempts
+            .wait(host, Idempotency::Safe, others, sending)
+            .await;
+        let result = match sent.map_err(ApiError::from).flatten() {
             Ok(()) => {
                 // the time for the compilation starts after the upload
                 let compilation = with_time(context, DEPLOY_MS_MAX);
@@ -195,14 +204,12 @@ async fn deploy_on_any_host<O: Operation>(
             // an upload alone deploys nothing
             Err(error) => Err(error.execution(Execution::NotRun)),
         };
-        failed_hosts.insert(host);
-        let has_other_host = failed_hosts.len() <= OTHER_HOSTS_MAX
-            && !context.state.live_hosts().is_subset(&failed_hosts);
         match result {
-            Err(error) if has_other_host && can_retry_elsewhere(error.problem()) => {}
+            Err(error) if can_retry_elsewhere(error.problem()) => last_error = error,
             result => return Ok((host, result?)),
         }
     }
+    Err(last_error)
 }
 
 async fn send_all(components: &[Component], upload: &Context, host: NodeId) -> Result<()> {

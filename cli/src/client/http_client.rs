@@ -11,9 +11,11 @@ use oprc_types::path_segment;
 use reqwest::header::{AUTHORIZATION, HeaderMap};
 use reqwest::{Method, RequestBuilder, StatusCode, Url};
 use serde::de::Deserialize;
+use tokio::sync::OnceCell;
 
 use super::credentials::{credentials, with_certificates};
 use super::flags::ClientArgs;
+use super::server_health::ServerHealth;
 use super::server_wait;
 use crate::failure::{Failure, Result, during};
 use crate::problem::Problem;
@@ -51,14 +53,16 @@ impl Response {
     }
 }
 
-/// A client of one cluster. It stays with a server until that fails or says that another host
-/// leads, and then takes the next one.
+/// A client of one cluster. It stays with a server until that fails, falls sick or says that
+/// another host leads, and then takes the next one.
 #[derive(Clone)]
 pub(crate) struct Client {
     http: reqwest::Client,
     args: Arc<ClientArgs>,
     /// The index of the server that gets the next request.
     current: Arc<AtomicUsize>,
+    /// Set once the server for the first request is chosen.
+    has_chosen: Arc<OnceCell<()>>,
     /// Whether results and errors are printed as JSON.
     pub(crate) prints_json: bool,
 }
@@ -78,6 +82,7 @@ impl Client {
             http: Self::http(args, reqwest::Client::builder())?,
             args: Arc::new(args.clone()),
             current: Arc::default(),
+            has_chosen: Arc::default(),
             prints_json: args.output == Format::Json,
         })
     }
@@ -166,8 +171,16 @@ impl Client {
         &self,
         build: impl Fn() -> Result<RequestBuilder>,
     ) -> Result<reqwest::Response> {
-        let retry = server_wait::Retry::new(self.server());
         let servers = self.args.server.all();
+        let probes = servers.iter().map(|server| url_below(server, &["readyz"]));
+        let health = ServerHealth::new(&self.http, probes.collect());
+        let choose = || async {
+            let first = health.first_ready().await;
+            self.current.store(first, Ordering::Relaxed);
+        };
+        Box::pin(self.has_chosen.get_or_init(choose)).await;
+
+        let retry = server_wait::Retry::new(self.server());
         let mut failures = 0;
         // The error of an attempt that may have taken effect. Later refusals must not hide it.
         let mut uncertain = None;
@@ -185,7 +198,12 @@ impl Client {
             url.set_query(request.url().query());
             *request.url_mut() = url;
             let is_repeatable = is_repeatable(&request);
-            let error = match self.http.execute(request).await {
+            let can_move = is_repeatable && failures + 1 < servers.len();
+            let result = tokio::select! {
+                result = self.http.execute(request) => result,
+                error = Box::pin(health.wait_until_sick(index)), if can_move => Err(error),
+            };
+            let error = match result {
                 Ok(response) => {
                     if response.headers().contains_key(LEADER) {
                         pass_over();
@@ -264,6 +282,36 @@ fn url_below(server: &Url, path: &[&str]) -> Url {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+
+    /// A server that is ready, or one that hangs after its first answer.
+    async fn server(hangs: bool) -> String {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let requests = Arc::new(AtomicUsize::new(0));
+        let app = axum::Router::new().fallback(move || async move {
+            if requests.fetch_add(1, Ordering::Relaxed) > 0 && hangs {
+                std::future::pending::<()>().await;
+            }
+        });
+        tokio::spawn(axum::serve(listener, app).into_future());
+        url
+    }
+
+    #[tokio::test]
+    async fn read_leaves_a_server_that_hangs_and_a_change_avoids_it() {
+        use clap::{Args as _, FromArgMatches as _};
+
+        let servers = [server(true).await, server(false).await].join(",");
+        let command = ClientArgs::augment_args(clap::Command::new("oprc"));
+        let matches = command.get_matches_from(["oprc", "--server", &servers]);
+        let args = ClientArgs::from_arg_matches(&matches).unwrap();
+        for method in [Method::GET, Method::POST] {
+            let client = Client::new(&args).unwrap();
+            let response = client.open(|| Ok(client.builder(method.clone(), &["classes"])));
+            let result = tokio::time::timeout(Duration::from_mins(1), response).await;
+            assert!(result.unwrap().is_ok(), "{method}");
+        }
+    }
 
     #[test]
     fn path_segments_are_percent_encoded() {

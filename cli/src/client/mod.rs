@@ -8,6 +8,7 @@ mod flags;
 mod http_client;
 mod remote;
 mod request;
+mod server_health;
 mod server_wait;
 mod sse;
 mod upload;

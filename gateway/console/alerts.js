@@ -8,11 +8,13 @@ const LAG_MAX = 10_000;
 /** A list of the alerts, most urgent first. */
 export function alerts(cluster) {
   const found = [...ofHosts(cluster.nodes), ...ofLogs(cluster)];
-  found.push(
-    ...[...cluster.warnings, ...cluster.suspended, ...(cluster.exceeded_quotas ?? [])].map(
-      (text) => ["warning", text],
-    ),
-  );
+  const warnings = [
+    ...cluster.warnings,
+    ...cluster.suspended,
+    ...(cluster.exceeded_quotas ?? []),
+    ...cluster.join_faults,
+  ];
+  found.push(...warnings.map((text) => ["warning", text]));
   if (!found.length) {
     return h(
       "p",

@@ -8,6 +8,7 @@ use oprc_mesh::Mesh;
 use oprc_mesh::cluster_client::{ClusterClient, ClusterRequest, Idempotency, Target};
 use oprc_telemetry::metrics::{MetricSource, MetricsPage};
 use oprc_types::catalog::CatalogView;
+use oprc_types::error::{Code, Execution};
 use oprc_types::id::NodeId;
 use oprc_types::wire::{Consistency, Operation};
 use tokio::time::Instant;
@@ -16,7 +17,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::auth::{Authenticator, Caller, RejectionLog, UncheckedPages};
 use crate::config::GatewayConfig;
-use crate::error::Result;
+use crate::error::{ApiError, Result};
 use crate::held_connections::HeldConnections;
 use crate::limits::Limits;
 use crate::metrics::Metrics;
@@ -88,6 +89,24 @@ impl GatewayState {
     /// The hosts that this gateway reaches, directly or through another host.
     pub(crate) fn live_hosts(&self) -> BTreeSet<NodeId> {
         self.mesh.directory().reachable_nodes()
+    }
+
+    /// As [`Self::live_hosts`], for a response that combines the answers of all hosts.
+    ///
+    /// # Errors
+    /// `unavailable` if there is none: an empty response would look like that of an idle cluster.
+    pub(crate) fn require_live_hosts(&self) -> Result<BTreeSet<NodeId>> {
+        let hosts = self.live_hosts();
+        if hosts.is_empty() {
+            return Err(
+                ApiError::new(Code::Unavailable, "the gateway reaches no host")
+                    .execution(Execution::NotRun)
+                    .hint(
+                        "start the hosts, or correct the gateway's --join; its log names the cause",
+                    ),
+            );
+        }
+        Ok(hosts)
     }
 
     /// The consistency of a request that has asked for this one, or for none.

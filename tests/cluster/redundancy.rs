@@ -57,13 +57,12 @@ fn each_lost_host_leaves_a_line_in_the_logs() {
     run(async {
         let cluster = Plan::of(3).start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
-        let healthy = eventually("the status names the spare host", || async {
+        eventually("the status names the spare host only", || async {
             let status = cluster.cli(&["status"]).await;
             let has_spare = status.out.contains("1 more host can be lost");
-            has_spare.then_some(status)
+            (has_spare && status.err.is_empty()).then_some(())
         })
         .await;
-        assert_eq!(healthy.err, "");
         for host in 0..3 {
             let log = cluster.log(Party::Host(host));
             assert!(

@@ -27,6 +27,7 @@ pub(super) fn for_problem(problem: &Problem) -> String {
         "overloaded" if server_hint.contains("raise `") => server_hint, // names a limit of the manifest
         "overloaded" => "try again in a moment, with fewer concurrent calls",
         "deadline" => "allow more time with --timeout; read the state before you try again",
+        "unavailable" if server_hint.contains(" --") => server_hint, // names a flag of a server
         "unavailable" | "no-quorum" if !server_hint.contains("`oprc cluster recover`") => {
             "`oprc status` shows the state of the hosts"
         }

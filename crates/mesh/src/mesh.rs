@@ -16,7 +16,7 @@ use crate::error::MeshError;
 use crate::node::mesh_node::{CatalogSource, MeshNode};
 use crate::node::reachability_logging;
 use crate::node::request_server::RequestServer;
-use crate::node::{detours, directory_updates, reconnection};
+use crate::node::{detours, directory_updates, join_check, reconnection};
 use crate::operation_handler::OperationHandler;
 use crate::peer_network::{DatagramReceiver, PeerNetwork, Priority};
 use crate::transport::connection::{Connection, SimulatedSession};
@@ -27,7 +27,9 @@ use crate::transport::traffic_class::TrafficClass;
 use oprc_types::catalog::CatalogView;
 use oprc_types::error::Problem;
 use oprc_types::id::{ClassName, NodeId, ObjectId};
-use oprc_types::wire::{Answer, LeaderAnnouncement, Leadership, Op, Operation, Revision};
+use oprc_types::wire::{
+    Answer, JoinFault, LeaderAnnouncement, Leadership, Op, Operation, Revision,
+};
 
 /// How long [`Mesh::close`] waits for running requests.
 const CLOSE_MS_MAX: u64 = 5_000;
@@ -93,10 +95,11 @@ impl Mesh {
             node.receive_replies(session).await?;
             directory_updates::start(&node, session).await?;
             reconnection::start(&node, &config).await?;
+            join_check::start(&node, &config).await?;
             let detours = detours::run(Arc::downgrade(&node));
             node.tasks
                 .spawn(node.shutdown.clone().run_until_cancelled_owned(detours));
-            let log = reachability_logging::run(Arc::downgrade(&node), config.connect);
+            let log = reachability_logging::run(Arc::downgrade(&node));
             node.tasks
                 .spawn(node.shutdown.clone().run_until_cancelled_owned(log));
         }
@@ -233,6 +236,17 @@ impl Mesh {
             Some(self.directory().leader(partition.id)? != me)
         };
         self.node.id.and_then(is_other) == Some(true)
+    }
+
+    /// The endpoints in [`MeshConfig::connect`] that fail, for this process and for all processes
+    /// to which it has a link.
+    pub fn join_faults(&self) -> Vec<JoinFault> {
+        self.node.join_faults.lock().iter().cloned().collect()
+    }
+
+    /// Whether another host of the cluster listens at `endpoint`, or did when it was last seen.
+    pub fn is_address_of_member(&self, endpoint: &str) -> bool {
+        self.node.addresses.lock().has_endpoint(endpoint)
     }
 
     /// What this process knows of the cluster.

@@ -67,9 +67,9 @@ async fn lost_host_makes_the_gateway_unready() {
         200
     );
     server.mesh.directory().remove_live_node(NODE);
-    let cluster = json(server.get("/cluster"), 200).await;
-    assert_eq!(cluster["nodes"][0]["state"], "lost");
-    assert_eq!(cluster["partitions"][0]["applied"], value!(null));
+    for request in [server.get("/cluster"), server.post("/cluster/verify", "")] {
+        check_problem(request.send().await.unwrap(), 503, "unavailable").await;
+    }
     let response = server
         .client
         .get(url(&server, "/readyz"))

@@ -127,6 +127,7 @@ impl Host {
             turns: turns.clone(),
         };
         let server = Arc::new(Server {
+            mesh: mesh.clone(),
             odgm: odgm.clone(),
             deployer: DeployContext {
                 odgm: odgm.clone(),

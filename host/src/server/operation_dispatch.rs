@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, TryFutureExt as _};
-use oprc_mesh::OperationHandler;
+use oprc_mesh::{Mesh, OperationHandler};
 use oprc_odgm::Odgm;
 use oprc_types::access::{ChangeKey, KeyChange};
 use oprc_types::audit::describe;
@@ -40,6 +40,7 @@ use crate::requests::write_object::write_object;
 
 /// Serves the operations that other nodes, and this one, send to the host.
 pub(crate) struct Server {
+    pub(crate) mesh: Mesh,
     pub(crate) odgm: Arc<Odgm>,
     pub(crate) deployer: DeployContext,
     pub(crate) turns: Arc<TurnExecutor>,
@@ -262,6 +263,7 @@ impl Server {
             stalled: self.odgm.stalled_replicas().borrow().clone(),
             rolled_back_hosts: self.odgm.rolled_back_hosts(),
             unheard: self.odgm.unheard_hosts(),
+            join_faults: self.mesh.join_faults(),
             reached_limits: self.odgm.reached_limits(),
             processor_percent: self.odgm.processor_percent(),
             version: env!("CARGO_PKG_VERSION").to_owned(),

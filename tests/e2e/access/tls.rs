@@ -291,13 +291,17 @@ fn mesh_logs_explain_a_refused_secret() {
         let other = secret("b");
         let refused = "probably refused the mesh secret";
         let cases = [
+            (format!("{tcp} {other}"), "it refuses this process"),
             (format!("{tcp} {other}"), refused),
             (tcp, refused),
-            (format!("{quic} {other}"), "but no connection succeeds"),
+            (format!("{quic} {other}"), "a certificate is refused"),
         ];
+        let mut gateways = Vec::new();
         for (number, (join, text)) in cases.into_iter().enumerate() {
             let line = format!("gateway --listen 127.0.0.1:0 --join {join}");
-            let gateway = spawn(format!("gateway{number}"), line);
+            gateways.push((spawn(format!("gateway{number}"), line), text));
+        }
+        for (gateway, text) in gateways {
             eventually(text, || async {
                 gateway.log().contains(text).then_some(())
             })
@@ -305,22 +309,6 @@ fn mesh_logs_explain_a_refused_secret() {
             let log = gateway.log();
             assert!(!log.contains("Scouting delay"), "{log}");
         }
-    });
-}
-
-#[test]
-fn mesh_logs_name_an_endpoint_that_does_not_answer() {
-    run(async {
-        let temp = tempfile::tempdir().unwrap();
-        let endpoint = format!("tcp/127.0.0.1:{}", free_port());
-        let args = ["gateway", "--listen", "127.0.0.1:0", "--join", &endpoint].map(str::to_owned);
-        let gateway = Process::spawn("gateway", &args, &temp.path().join("gateway"));
-        eventually("the log names the endpoint", || async {
-            let is_warning =
-                |line: &str| line.contains("does not answer") && line.contains(&endpoint);
-            gateway.log().lines().any(is_warning).then_some(())
-        })
-        .await;
     });
 }
 

@@ -5,6 +5,7 @@ mod crash_durability;
 mod data_dir_lock;
 mod disk_full;
 mod disk_write_failure;
+mod join;
 mod network_faults;
 mod restart;
 pub(crate) mod separate_processes;

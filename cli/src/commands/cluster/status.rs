@@ -24,7 +24,13 @@ pub(super) struct RaftGroup<'c> {
 pub(crate) async fn run(client: &Client) -> Result<()> {
     let cluster = read_cluster(client).await?;
     client.print(&cluster, &text(&cluster))?;
-    for warning in [cluster.warnings, cluster.suspended, cluster.exceeded_quotas].concat() {
+    let warnings = [
+        cluster.warnings,
+        cluster.suspended,
+        cluster.exceeded_quotas,
+        cluster.join_faults,
+    ];
+    for warning in warnings.concat() {
         client.note(&format!("warning: {warning}"));
     }
     Ok(())

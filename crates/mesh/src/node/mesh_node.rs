@@ -1,10 +1,11 @@
 //! The state of this process on the mesh, and the calling side of a mesh call.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use prost::Message as _;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -17,6 +18,7 @@ use crate::node::pending_calls::{PendingCalls, decode_reply};
 use crate::operation_handler::OperationHandler;
 use crate::peer_network::{DatagramReceiver, Priority};
 use crate::routing::peer_routes::{PeerRoute, PeerRoutes};
+use crate::transport::address_book::AddressBook;
 use crate::transport::connection::Connection;
 use crate::transport::frame::FrameSender;
 use crate::transport::key_expressions::Route;
@@ -25,7 +27,9 @@ use crate::transport::traffic_class::TrafficClass;
 use oprc_telemetry::trace::{KeyValue, Span, SpanKind};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::NodeId;
-use oprc_types::wire::{Answer, Op, Operation as _, ReadCatalog, Reply, Request, VERSION};
+use oprc_types::wire::{
+    Answer, JoinFault, Op, Operation as _, ReadCatalog, Reply, Request, VERSION,
+};
 
 /// The state that all parts of [`crate::Mesh`] share.
 pub(crate) struct MeshNode {
@@ -42,6 +46,9 @@ pub(crate) struct MeshNode {
     /// The random name under which this process receives replies.
     pub(crate) inbox: String,
     pub(crate) peer_routes: PeerRoutes,
+    pub(crate) addresses: Arc<Mutex<AddressBook>>,
+    /// The failing endpoints of this process, and of those to which it has a link.
+    pub(crate) join_faults: Arc<Mutex<BTreeSet<JoinFault>>>,
     /// The route by which a token of another process with [`Self::id`] arrived last.
     pub(crate) route_to_same_id: RwLock<Option<PeerRoute>>,
     /// Runs the operations of this host.
@@ -73,6 +80,8 @@ impl MeshNode {
             lost_replies: LostReplies::default(),
             inbox: uuid::Uuid::new_v4().simple().to_string(),
             peer_routes: PeerRoutes::default(),
+            addresses: Arc::default(),
+            join_faults: Arc::default(),
             route_to_same_id: RwLock::new(None),
             handler: RwLock::new(None),
             datagram_receiver: RwLock::new(None),

@@ -4,6 +4,7 @@
 pub(crate) mod detours;
 pub(crate) mod directory_updates;
 mod failure_detector;
+pub(crate) mod join_check;
 mod lost_replies;
 pub(crate) mod mesh_node;
 mod peer_processes;

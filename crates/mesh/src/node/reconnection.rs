@@ -62,7 +62,8 @@ pub(crate) async fn start(own: &Arc<MeshNode>, config: &MeshConfig) -> Result<()
         Some(path) => tokio::fs::read_to_string(path).await.unwrap_or_default(),
         None => String::new(),
     };
-    let book = Arc::new(Mutex::new(AddressBook::from_text(&stored)));
+    let book = own.addresses.clone();
+    *book.lock() = AddressBook::from_text(&stored);
     let own_id = own.id;
     let shared = book.clone();
     let changed = move |key: &str, is_present| {

@@ -79,6 +79,11 @@ impl AddressBook {
         linked.map(|(address, _)| address.node).collect()
     }
 
+    pub(crate) fn is_linked(&self, endpoint: &str) -> bool {
+        let mut entries = self.0.iter();
+        entries.any(|(address, lost)| address.endpoint == endpoint && lost.is_none())
+    }
+
     pub(crate) fn has_endpoint(&self, endpoint: &str) -> bool {
         self.0.keys().any(|address| address.endpoint == endpoint)
     }

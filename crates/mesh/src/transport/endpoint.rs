@@ -10,6 +10,11 @@ pub(crate) fn address(endpoint: &str) -> &str {
     rest.split(['?', '#']).next().unwrap_or_default()
 }
 
+/// The endpoint without its settings, which can contain a private key.
+pub(crate) fn without_settings(endpoint: &str) -> &str {
+    endpoint.split('#').next().unwrap_or_default()
+}
+
 /// The host name or IP address. An IPv6 address keeps its brackets.
 pub(super) fn host(endpoint: &str) -> &str {
     let address = address(endpoint);
@@ -20,7 +25,7 @@ pub(super) fn host(endpoint: &str) -> &str {
 /// a private key. A wildcard stands for the IPv4 addresses of the machine, without loopback if
 /// there are others. The result is empty if the system chooses the port.
 pub(super) fn public_forms(listener: &str) -> Vec<String> {
-    let listener = listener.split('#').next().unwrap_or_default();
+    let listener = without_settings(listener);
     if address(listener).ends_with(":0") {
         return Vec::new();
     }
@@ -56,8 +61,7 @@ pub(super) fn check(endpoint: &str) -> Result<(), MeshError> {
         return Ok(());
     };
     Err(MeshError::Endpoint {
-        // without its settings, which can contain a private key
-        endpoint: endpoint.split('#').next().unwrap_or_default().to_owned(),
+        endpoint: without_settings(endpoint).to_owned(),
         reason,
     })
 }

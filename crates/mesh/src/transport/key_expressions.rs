@@ -11,6 +11,7 @@
 //! | `oprc/v/<router>/...` | the same through a router |
 //! | `oprc/s/<Zenoh id>` | liveliness token of a session |
 //! | `oprc/a/<node>/<endpoint>` | liveliness token with an address of a host |
+//! | `oprc/j/<process>/<endpoint>/<cause>` | liveliness token of a failing endpoint of `--join` |
 //! | `oprc/events/<class>/<id>` | events of an object, for Zenoh clients ([`crate::EventPublisher`]) |
 //! | `oprc/api/<class>/...` | queries of Zenoh clients ([`crate::QueryHandler`]) |
 //!

@@ -4,6 +4,7 @@ pub(crate) mod address_book;
 pub(crate) mod connection;
 mod derived_certificates;
 pub(crate) mod endpoint;
+pub(crate) mod endpoint_probe;
 pub(crate) mod frame;
 pub(crate) mod half_open_links;
 pub(crate) mod key_expressions;

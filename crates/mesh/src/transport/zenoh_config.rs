@@ -13,7 +13,7 @@ use crate::config::MeshConfig;
 use crate::error::MeshError;
 
 use crate::mesh_secret::{CredentialsPipe, MeshSecret, USER_NAME};
-use crate::transport::{derived_certificates, endpoint};
+use crate::transport::{derived_certificates, endpoint, endpoint_probe};
 
 // Zenoh reads this variable when it is compiled, and has no setting for it. `.cargo/config.toml`
 // sets it and says why, but some builds do not read that file, such as `cargo install --git`.
@@ -33,6 +33,8 @@ const HANDSHAKE_MS_MAX: u64 = 5_000;
 /// restarted process about as soon as over TCP. It also frees the listener of the other side if
 /// only one direction works, because a QUIC listener completes one handshake at a time.
 const CONNECT_MS_MAX: u64 = 3_500;
+/// How long a process that does not listen waits for its first link, before it dials all endpoints.
+const FIRST_LINK_MS_MAX: u64 = 2_000;
 /// User names and passwords in Zenoh's configuration.
 const CREDENTIALS: &str = "transport/auth/usrpwd";
 /// Certificates and other settings for TLS in Zenoh's configuration.
@@ -58,7 +60,38 @@ pub(super) async fn open_dialing(
         endpoints.extend(texts(&value(&settings, "connect/endpoints")));
         set(&mut settings, "connect/endpoints", &json_list(&endpoints))?;
     }
-    open_with(config, settings).await
+    match open_with_first_link(config, settings.clone()).await {
+        Some(session) => Ok(session),
+        None => open_with(config, settings).await,
+    }
+}
+
+/// Opens a session that completes one link before it dials its other QUIC endpoints. Returns `None`
+/// if that is not needed, or fails.
+///
+/// A QUIC listener is slow to accept new links after a peer has died in its handshake. A process
+/// that dialed all hosts at once could therefore shut out its own successor. In this order, a crash
+/// spares either the first host or all others, and one link is enough to serve by
+/// detours. A process that listens needs no order, because the others dial
+/// its successor.
+async fn open_with_first_link(config: &MeshConfig, mut settings: zenoh::Config) -> Option<Session> {
+    let mut endpoints = texts(&value(&settings, "connect/endpoints"));
+    let quic = endpoints.iter().filter(|one| one.starts_with("quic/"));
+    let is_needed = quic.count() > 1 && texts(&value(&settings, "listen/endpoints")).is_empty();
+    if !is_needed {
+        return None;
+    }
+
+    // Zenoh goes through the endpoints in order, and waits for those with `exit_on_failure`. The
+    // setting and the timeout apply only while the session opens.
+    let index = endpoint_probe::first_to_answer(&endpoints).await?;
+    let first = endpoints.remove(index);
+    let separator = if first.contains('#') { ';' } else { '#' };
+    endpoints.insert(0, format!("{first}{separator}exit_on_failure=true"));
+    set(&mut settings, "connect/endpoints", &json_list(&endpoints)).ok()?;
+    let timeout = FIRST_LINK_MS_MAX.to_string();
+    set(&mut settings, "connect/timeout_ms", &timeout).ok()?;
+    open_with(config, settings).await.ok()
 }
 
 /// Opens a further session with the credentials of this process, which has links only to
@@ -67,6 +100,28 @@ pub(crate) async fn open_temporary(
     config: &MeshConfig,
     endpoints: &[String],
 ) -> Result<Session, MeshError> {
+    open_with(config, temporary_settings(config, endpoints)?).await
+}
+
+/// Connects to `endpoint` once with the credentials of this process, and closes the link.
+///
+/// # Errors
+/// Zenoh's reason why there was no link.
+pub(crate) async fn try_handshake(config: &MeshConfig, endpoint: &str) -> zenoh::Result<()> {
+    let mut settings = temporary_settings(config, &[endpoint.to_owned()])?;
+    set(&mut settings, "connect/exit_on_failure", "true")?;
+    set(&mut settings, "connect/timeout_ms", "0")?;
+    match open_with(config, settings).await {
+        Ok(session) => session.close().await,
+        Err(MeshError::Open { source, .. }) => Err(source),
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn temporary_settings(
+    config: &MeshConfig,
+    endpoints: &[String],
+) -> Result<zenoh::Config, MeshError> {
     let mut settings = build(config, false)?;
     for (key, value) in [
         ("id", "null"),
@@ -78,7 +133,7 @@ pub(crate) async fn open_temporary(
     ] {
         set(&mut settings, key, value)?;
     }
-    open_with(config, settings).await
+    Ok(settings)
 }
 
 /// The endpoints by which others can connect to this process. `None` if its configuration file

@@ -4,6 +4,7 @@
 use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use crate::common::{
     eventually, exclusive_zenoh, free_endpoint, host, name_of, until_alive, until_received,
@@ -14,6 +15,8 @@ use oprc_mesh::{Mesh, MeshConfig, MeshSecret, PeerNetwork as _, Priority, Router
 use oprc_types::id::NodeId;
 use oprc_types::limits::MIB;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+use tokio::net::UdpSocket;
+use tokio::time::timeout;
 
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);
@@ -149,6 +152,51 @@ async fn tls_endpoint_is_rejected_with_advice() {
     let opened = Mesh::open(member(&[], &["tls/127.0.0.1:1"])).await;
     let error = opened.err().unwrap().to_string();
     assert!(error.contains("use quic/"), "{error}");
+}
+
+/// Whether a datagram belongs to a handshake: it has QUIC's version 1, unlike a probe.
+fn is_handshake(datagram: &[u8]) -> bool {
+    datagram[1..5] == [0, 0, 0, 1]
+}
+
+/// Otherwise a crash of the gateway could leave an unfinished handshake at every host.
+#[tokio::test(flavor = "multi_thread")]
+async fn gateway_dials_other_endpoints_only_after_its_first_attempt() {
+    let _zenoh = exclusive_zenoh().await;
+    let silent = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let stalled = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let endpoint = |socket: &UdpSocket| format!("quic/{}", socket.local_addr().unwrap());
+    let config = member(&[], &[&endpoint(&silent), &endpoint(&stalled)]);
+    let gateway = tokio::spawn(Mesh::open(config));
+
+    let mut unanswered = 0;
+    let answer_only_probes = async {
+        let mut datagram = [0; 8];
+        loop {
+            let (_, sender) = stalled.recv_from(&mut datagram).await.unwrap();
+            if is_handshake(&datagram) {
+                unanswered += 1;
+            } else {
+                stalled.send_to(&datagram, sender).await.unwrap();
+            }
+        }
+    };
+    let other_is_dialed = async {
+        let mut datagram = [0; 8];
+        while !is_handshake(&datagram) {
+            silent.recv(&mut datagram).await.unwrap();
+        }
+    };
+    tokio::select! {
+        biased;
+        () = answer_only_probes => {}
+        dialed = timeout(Duration::from_mins(1), other_is_dialed) => dialed.unwrap(),
+    }
+    assert!(
+        unanswered > 1,
+        "the first attempt repeats its packet, and is closed"
+    );
+    gateway.await.unwrap().unwrap().close().await;
 }
 
 /// A certificate authority, whose certificate is in `folder`.

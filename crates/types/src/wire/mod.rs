@@ -80,7 +80,7 @@ pub use http::{
 pub use invocations::{FINGERPRINT_BYTES, Invocation, InvocationState, ReadInvocation, Submit};
 pub use jobs::{Failure, JobKind, Outcome, OutcomeKind, StepKind, TaskRun};
 pub use nodes::{
-    CatalogRead, LeaderAnnouncement, Leadership, NodeStatus, ReadCatalog, ReadStatus,
+    CatalogRead, JoinFault, LeaderAnnouncement, Leadership, NodeStatus, ReadCatalog, ReadStatus,
     ReplicaStatus, SetHost, SplitGroup, StalledReplica,
 };
 pub use objects::{

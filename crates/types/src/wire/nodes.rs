@@ -206,6 +206,23 @@ pub struct NodeStatus {
     /// link to it may be.
     #[prost(uint64, repeated, tag = "43")]
     pub unheard: Vec<u64>,
+    /// The failing endpoints in its `--join`, and in that of each process to which it has a link.
+    #[prost(message, repeated, tag = "47")]
+    pub join_faults: Vec<JoinFault>,
+}
+
+/// An endpoint in the `--join` of a process, to which that process cannot connect.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
+pub struct JoinFault {
+    /// The host or gateway, in words.
+    #[prost(string, tag = "1")]
+    pub process: String,
+    /// The endpoint, without its settings.
+    #[prost(string, tag = "2")]
+    pub endpoint: String,
+    /// Why it fails, in words.
+    #[prost(string, tag = "3")]
+    pub cause: String,
 }
 
 /// A replica that does not catch up with its leader.

@@ -173,9 +173,10 @@ pub(crate) async fn read(
     context.find_class(&class).await?;
     let class = class.to_string();
     let op = ReadStatistics { class };
+    let alive = context.state.require_live_hosts()?;
     let mut hosts = Vec::new();
     let mut missing = Vec::new();
-    for (host, answer) in ask_hosts(&context, context.state.live_hosts(), &op, TIMEOUT).await {
+    for (host, answer) in ask_hosts(&context, alive, &op, TIMEOUT).await {
         match answer {
             Ok(statistics) => hosts.push(statistics),
             Err(_) => missing.push(host.to_string()),

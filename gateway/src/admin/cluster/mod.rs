@@ -4,6 +4,7 @@ pub(crate) mod archive;
 pub(crate) mod backup;
 mod broken_links;
 pub(crate) mod hosts;
+mod join_faults;
 pub(crate) mod resize;
 pub(crate) mod status;
 pub(crate) mod verify;

@@ -42,7 +42,7 @@ pub(crate) async fn split(
     context: Context,
     Query(params): Query<SplitParams>,
 ) -> Result<(StatusCode, Json<BegunSplitDocument>)> {
-    let view = context.state.catalog();
+    let view = context.load_catalog().await?;
     let group = find_partition(&view, &params.partition)?.group;
     let partitions = view.partitions().filter(|info| info.group == group).count() as u64;
     let op = SplitGroup { group, partitions };

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use oprc_types::catalog::{
     CATALOG_GROUP, CATALOG_PARTITION, CatalogView, Grid, Node, NodeState, Redundancy,
 };
+use oprc_types::error::{Code, Execution};
 use oprc_types::id::{GroupId, NodeId, PartitionId};
 use oprc_types::wire::{
     ConditionKind, HealthCondition, NodeStatus, ReplicaStatus, Severity, StalledReplica,
@@ -16,9 +17,11 @@ use utoipa::ToSchema;
 
 use super::broken_links::BrokenLinks;
 use super::hosts::{Reports, group_sizes, read_statuses};
+use super::join_faults;
 use super::verify::VerificationDocument;
 use crate::admin::text::non_empty;
 use crate::context::Context;
+use crate::error::{ApiError, Result};
 use crate::http::Json;
 
 /// The reason of a host that others refuse.
@@ -52,6 +55,9 @@ pub struct ClusterDocument {
     /// Classes that have reached their storage quota, or their limit of waiting messages or of
     /// outcomes, for each host.
     pub exceeded_quotas: Vec<String>,
+    /// Endpoints in the `--join` of hosts and gateways to which these cannot connect, with the
+    /// cause. The addresses of the hosts in `nodes` are left out.
+    pub join_faults: Vec<String>,
 }
 
 /// A host.
@@ -218,22 +224,38 @@ pub struct ReplicaDocument {
 }
 
 /// Read the state of hosts, grids and partitions
+///
+/// Fails with `unavailable` if the gateway reaches no host, or the hosts have formed no cluster.
 #[utoipa::path(get, path = "/api/v1/cluster", operation_id = "readCluster",
     responses((status = 200, description = "The state of the cluster.", body = ClusterDocument)))]
-pub(crate) async fn read(context: Context) -> Json<ClusterDocument> {
-    let alive = context.state.live_hosts();
+pub(crate) async fn read(context: Context) -> Result<Json<ClusterDocument>> {
+    let mesh = &context.state.mesh;
+    let alive = context.state.require_live_hosts()?;
     let reported = read_statuses(&context, alive.clone()).await;
-    let view = context.state.mesh.directory().last_known_catalog();
-    let known_leader = |partition| context.state.mesh.directory().leader(partition);
+    let view = mesh.directory().last_known_catalog();
+    if view.revision == 0 {
+        let detail = "the gateway reaches hosts, but none has reported a cluster yet";
+        return Err(ApiError::new(Code::Unavailable, detail)
+            .execution(Execution::NotRun)
+            .hint("a new cluster forms when as many hosts run as --bootstrap-expect names"));
+    }
+
+    let known_leader = |partition| mesh.directory().leader(partition);
     let is_alive = |node| alive.contains(&node);
     let mut cluster = cluster_document(&view, is_alive, &reported, known_leader);
-    for forwarded in &alive - &context.state.mesh.directory().live_nodes() {
+    for forwarded in &alive - &mesh.directory().live_nodes() {
         let id = forwarded.to_string();
         if let Some(node) = cluster.nodes.iter_mut().find(|node| node.id == id) {
             node.add_reason(NO_LINK);
         }
     }
-    Json(cluster)
+
+    // The address of a member that is down is still right, and `nodes` shows the fault.
+    let mut faults = mesh.join_faults();
+    faults.extend(reported.into_values().flat_map(|status| status.join_faults));
+    faults.retain(|fault| !mesh.is_address_of_member(&fault.endpoint));
+    cluster.join_faults = join_faults::describe(faults);
+    Ok(Json(cluster))
 }
 
 /// Combines the catalog with the status that hosts `reported`.
@@ -295,6 +317,7 @@ fn cluster_document(
         warnings: redundancy.warnings(),
         suspended: view.suspension_warnings(),
         exceeded_quotas: exceeded_quotas(reported),
+        join_faults: Vec::new(),
     }
 }
 

@@ -96,7 +96,7 @@ pub(crate) async fn begin(
     context: Context,
     Query(params): Query<VerifyParams>,
 ) -> Result<(StatusCode, Json<BegunVerificationsDocument>)> {
-    let hosts = context.state.live_hosts();
+    let hosts = context.state.require_live_hosts()?;
     let host = params.trusted.as_deref().map(NodeId::from_text);
     let trusted = match (params.group, host.transpose()?) {
         (None, None) => None,

@@ -12,6 +12,7 @@ use crate::failure::{Failure, Result};
 const SERVER: &str = "server";
 const HOSTS: &str = "hosts";
 pub(super) const PARTITIONS: &str = "partitions";
+const MESH: &str = "mesh";
 const CLASSES: &str = "classes";
 const STOPPED_WORK: &str = "stopped work";
 
@@ -73,6 +74,10 @@ fn cluster_findings(cluster: &ClusterDocument) -> Vec<Finding> {
     }
     for suspended in &cluster.suspended {
         findings.push(Finding::warning(CLASSES, suspended));
+    }
+    for fault in &cluster.join_faults {
+        let remedy = "name current hosts in --join: a process may need them at its next start";
+        findings.push(Finding::warning(MESH, fault).remedy(remedy));
     }
     let hosts = host_findings(cluster, Severity::Warning);
     hosts.into_iter().chain(findings).collect()

@@ -72,8 +72,8 @@ pub(super) async fn open_dialing(
 /// A QUIC listener is slow to accept new links after a peer has died in its handshake. A process
 /// that dialed all hosts at once could therefore shut out its own successor. In this order, a crash
 /// spares either the first host or all others, and one link is enough to serve by
-/// detours. A process that listens needs no order, because the others dial
-/// its successor.
+/// detours. A process that listens relies on the others to dial its successor instead: its first
+/// attempt would fail whenever the other side connects first.
 async fn open_with_first_link(config: &MeshConfig, mut settings: zenoh::Config) -> Option<Session> {
     let mut endpoints = texts(&value(&settings, "connect/endpoints"));
     let quic = endpoints.iter().filter(|one| one.starts_with("quic/"));

@@ -13,7 +13,7 @@ help:
 	@echo 'make test-all       also run the long suite: browsers, guest languages, S3, the guide, more clusters, fuzzing'
 	@echo 'make fuzz           give random input to every parser of outside bytes, for a minute each'
 	@echo 'make simulate       run 10,000 simulated clusters with random faults'
-	@echo 'make soak           test clusters for 5 minutes with random faults, and for 5 with a mixed load (OPRC_SOAK_SECONDS=3600)'
+	@echo 'make soak           run all kinds of work in one cluster for an hour, among random faults (OPRC_SOAK_SECONDS=300)'
 	@echo 'make build          build target/oprc'
 	@echo 'make dist           build a release in target/dist: archive, npm packages, wheels, crate, content of the container image'
 	@echo 'make guests         build the guest examples into target/guests/'

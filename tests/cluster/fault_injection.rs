@@ -14,6 +14,10 @@ pub(crate) enum Fault {
     Kill(Vec<usize>, Duration),
     /// SIGSTOP, and SIGCONT after the duration.
     Pause(Vec<usize>, Duration),
+    /// Like [`Self::Kill`], for the gateway with this index.
+    KillGateway(usize, Duration),
+    /// Like [`Self::Pause`], for the gateway with this index.
+    PauseGateway(usize, Duration),
     /// One host is partitioned from all other processes.
     Alone(usize),
     /// One host is partitioned from the other hosts. Gateways reach all hosts.
@@ -109,9 +113,27 @@ impl Fault {
         }
     }
 
+    /// Like [`Self::strike`], but the fault then stays until `work` has finished.
+    pub(crate) async fn strike_until<T>(
+        &self,
+        cluster: &Cluster,
+        hold: Duration,
+        work: impl Future<Output = T>,
+    ) -> T {
+        self.begin(cluster);
+        tokio::time::sleep(self.length(hold)).await;
+        let result = work.await;
+        cluster.heal();
+        self.end(cluster).await;
+        result
+    }
+
     fn length(&self, hold: Duration) -> Duration {
         match self {
-            Self::Kill(_, length) | Self::Pause(_, length) => *length,
+            Self::Kill(_, length)
+            | Self::Pause(_, length)
+            | Self::KillGateway(_, length)
+            | Self::PauseGateway(_, length) => *length,
             _ => hold,
         }
     }
@@ -127,6 +149,8 @@ impl Fault {
                 let there = hosts.iter().filter(|host| running.contains(host));
                 there.for_each(|&host| cluster.signal(Party::Host(host), "STOP"));
             }
+            Self::KillGateway(gateway, _) => cluster.kill(Party::Gateway(*gateway)),
+            Self::PauseGateway(gateway, _) => cluster.signal(Party::Gateway(*gateway), "STOP"),
             _ => self.cut(cluster),
         }
     }
@@ -143,6 +167,8 @@ impl Fault {
                 let there = hosts.iter().filter(|host| running.contains(host));
                 there.for_each(|&host| cluster.signal(Party::Host(host), "CONT"));
             }
+            Self::KillGateway(gateway, _) => cluster.start_gateway(*gateway).await,
+            Self::PauseGateway(gateway, _) => cluster.signal(Party::Gateway(*gateway), "CONT"),
             _ => {}
         }
     }
@@ -151,7 +177,7 @@ impl Fault {
         let hosts: Vec<Party> = cluster.hosts().into_iter().map(Party::Host).collect();
         let all = cluster.parties();
         match *self {
-            Self::Kill(..) | Self::Pause(..) => {}
+            Self::Kill(..) | Self::Pause(..) | Self::KillGateway(..) | Self::PauseGateway(..) => {}
             Self::Alone(host) => cluster.part(&[Party::Host(host)], &all),
             Self::AloneAmongHosts(host) => cluster.part(&[Party::Host(host)], &hosts),
             Self::Split(host, ref gateways) => {

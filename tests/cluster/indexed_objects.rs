@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 
 const OBJECTS: usize = 200;
 const CLIENTS: usize = 4;
-/// The pause of a client between two writes.
+/// The default pause of a client between two writes.
 const PAUSE: Duration = Duration::from_millis(10);
 /// Acknowledged writes between two deployments.
 const WRITES_PER_DEPLOYMENT: usize = 200;
@@ -36,6 +36,7 @@ type Objects = BTreeMap<String, Value>;
 #[derive(Clone)]
 pub(crate) struct IndexedObjects {
     class: Class,
+    pause: Duration,
     writes: Arc<AtomicUsize>,
     deployments: Arc<AtomicUsize>,
     latencies_us: Arc<Mutex<Vec<u64>>>,
@@ -47,10 +48,16 @@ impl IndexedObjects {
         class.known().await;
         Self {
             class,
+            pause: PAUSE,
             writes: Arc::default(),
             deployments: Arc::default(),
             latencies_us: Arc::default(),
         }
+    }
+
+    /// The same with this pause of a client between two writes.
+    pub(crate) fn pause(self, pause: Duration) -> Self {
+        Self { pause, ..self }
     }
 
     /// Starts clients that write and delete, and one that deploys, until the load is stopped.
@@ -75,7 +82,7 @@ impl IndexedObjects {
                     .push(begin.elapsed().as_micros() as u64);
                 self.writes.fetch_add(1, Relaxed);
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(self.pause).await;
         }
     }
 
@@ -110,10 +117,10 @@ impl IndexedObjects {
                     .class
                     .redeploy(guests::prober(), &manifest(number))
                     .await;
-                assert!(reply.status < 300 || is_transient(&reply), "{reply:?}");
+                assert!(reply.status < 300 || reply.is_transient(), "{reply:?}");
                 goal = self.writes.load(Relaxed) + WRITES_PER_DEPLOYMENT;
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(self.pause).await;
         }
     }
 
@@ -128,11 +135,9 @@ impl IndexedObjects {
         .await;
     }
 
-    /// The durations of the writes that were acknowledged since the last call, in ascending order.
+    /// The durations of the writes that were acknowledged since the last call.
     pub(crate) fn take_latencies_us(&self) -> Vec<u64> {
-        let mut latencies_us = std::mem::take(&mut *self.latencies_us.lock().unwrap());
-        latencies_us.sort_unstable();
-        latencies_us
+        std::mem::take(&mut *self.latencies_us.lock().unwrap())
     }
 
     /// Compares each index with the objects, after the load was stopped.
@@ -225,7 +230,7 @@ impl IndexedObjects {
             .ok()?;
         let is_replaced =
             reply.status == 400 && reply.json()["detail"].to_string().contains("no index");
-        (!is_transient(&reply) && !is_replaced).then(|| reply.expect(200).json())
+        (!reply.is_transient() && !is_replaced).then(|| reply.expect(200).json())
     }
 }
 
@@ -243,11 +248,6 @@ fn manifest(deployment: usize) -> String {
         .concat()
 }
 
-/// Whether a fault of the cluster explains this error.
-fn is_transient(reply: &Reply) -> bool {
-    [429, 503, 504, 507].contains(&reply.status)
-}
-
 /// Sends a request once. Returns a success or a 404, and `None` for an error that a fault explains.
 pub(crate) async fn attempt(call: Call) -> Option<Reply> {
     let reply = call
@@ -255,7 +255,7 @@ pub(crate) async fn attempt(call: Call) -> Option<Reply> {
         .try_send()
         .await
         .ok()?;
-    (!is_transient(&reply)).then(|| {
+    (!reply.is_transient()).then(|| {
         if reply.status == 404 {
             reply
         } else {

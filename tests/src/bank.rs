@@ -6,7 +6,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -14,7 +14,7 @@ use oprc_types::error::Code;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use serde_json::{Value, json};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::{
     BackgroundLoad, Call, Class, Http, Ingress, LoadStopped, Object, Reply, eventually, guests,
@@ -69,6 +69,8 @@ impl TransferKind {
 pub struct Bank {
     class: Class,
     kind: TransferKind,
+    opened: Instant,
+    period: Option<Duration>,
     answers: Arc<Mutex<Vec<(Transfer, Answer)>>>,
     deployments: Arc<AtomicUsize>,
 }
@@ -99,8 +101,8 @@ impl Answer {
             422 => Some(Self::Refused(
                 reply.problem(Code::FunctionError)["error"].take(),
             )),
-            status => {
-                assert!([429, 503, 504].contains(&status), "{reply:?}");
+            _ => {
+                assert!(reply.is_transient(), "{reply:?}");
                 // The stored failure of a transfer that took too long.
                 reply
                     .header("idempotency-replayed")
@@ -125,6 +127,8 @@ impl Bank {
         let bank = Self {
             class,
             kind,
+            opened: Instant::now(),
+            period: None,
             answers: Arc::default(),
             deployments: Arc::default(),
         };
@@ -141,6 +145,21 @@ impl Bank {
             assert_eq!(answer, Answer::Made(json!(BALANCE)));
         }
         bank
+    }
+
+    /// The same with one transfer of each client in this period. All clients begin theirs at the
+    /// same moment, so that they still wait for each other.
+    #[must_use]
+    pub fn period(mut self, period: Duration) -> Self {
+        self.period = Some(period);
+        self
+    }
+
+    async fn next_period(&self) {
+        if let Some(period) = self.period {
+            let passed = self.opened.elapsed().div_duration_f64(period).fract();
+            sleep(period.mul_f64(1.0 - passed)).await;
+        }
     }
 
     fn account(&self, number: usize) -> Object {
@@ -175,6 +194,7 @@ impl Bank {
 
     async fn transfer_until(self, over: LoadStopped, mut rng: StdRng) {
         while !over.is_over() {
+            self.next_period().await;
             let from = rng.random_range(0..ACCOUNTS);
             let to = (from + rng.random_range(1..ACCOUNTS)) % ACCOUNTS;
             let amount = rng.random_range(1..=BALANCE);
@@ -223,7 +243,7 @@ impl Bank {
                 .await;
             // Without a leader of the catalog the outcome is unknown. The next deployment is
             // another one.
-            assert!([201, 429, 503, 504].contains(&reply.status), "{reply:?}");
+            assert!(reply.status == 201 || reply.is_transient(), "{reply:?}");
             self.deployments
                 .fetch_add(usize::from(reply.status == 201), Ordering::Relaxed);
         }
@@ -245,6 +265,7 @@ impl Bank {
         )
         .await;
         for key in 1.. {
+            self.next_period().await;
             if over.is_over() {
                 return;
             }
@@ -273,16 +294,28 @@ impl Bank {
         self.deployments.load(Ordering::Relaxed)
     }
 
+    /// Waits until this number of further transfers were answered.
+    ///
+    /// # Panics
+    /// If they are not.
+    pub async fn transfers(&self, more: usize) {
+        let goal = self.answer_count() + more;
+        within(PATIENCE, "transfers go on", || async {
+            (self.answer_count() >= goal).then_some(())
+        })
+        .await;
+    }
+
     /// Waits until this number of further transfers were answered, and the class was deployed
     /// again.
     ///
     /// # Panics
     /// If that does not happen.
     pub async fn progress(&self, more: usize) {
-        let answered = self.answer_count() + more;
         let deployments = self.deployments() + 1;
-        within(PATIENCE, "transfers and deployments go on", || async {
-            (self.answer_count() >= answered && self.deployments() >= deployments).then_some(())
+        self.transfers(more).await;
+        within(PATIENCE, "deployments go on", || async {
+            (self.deployments() >= deployments).then_some(())
         })
         .await;
     }

@@ -25,9 +25,6 @@ impl Plan {
             cluster.start_router().await;
         }
         for number in 0..cluster.0.plan.hosts {
-            if cluster.0.plan.shares_compiled_code {
-                link_compiled_code(&cluster.data_dir(number));
-            }
             cluster.start_host(number).await;
         }
         for number in 0..cluster.0.plan.gateways {
@@ -42,13 +39,17 @@ impl Plan {
     }
 }
 
-/// Creates a data directory whose compiled code is in the user's cache.
+/// Lets a data directory without compiled code use that in the user's cache.
 fn link_compiled_code(data_dir: &Path) {
+    let link = data_dir.join("aot");
+    if link.exists() {
+        return;
+    }
     let cache = tool_dir("compiled").expect("the user has a home directory");
     let create = |dir: &Path| DirBuilder::new().recursive(true).mode(0o700).create(dir);
     create(&cache)
         .and_then(|()| create(data_dir))
-        .and_then(|()| symlink(&cache, data_dir.join("aot")))
+        .and_then(|()| symlink(&cache, link))
         .expect("the directories are writable");
 }
 
@@ -148,6 +149,9 @@ impl Cluster {
     pub async fn start_host_with(&self, number: usize, env: &[(&str, &str)]) {
         let party = Party::Host(number);
         let Inner { plan, links, .. } = &*self.0;
+        if plan.shares_compiled_code {
+            link_compiled_code(&self.data_dir(number));
+        }
         let data = self
             .data_dir(number)
             .to_str()
@@ -421,10 +425,12 @@ impl Cluster {
             .collect()
     }
 
-    /// Runs a client command against the first gateway, in an empty environment.
+    /// Runs a client command against the first gateway, with the token of the plan.
     pub async fn cli(&self, args: &[&str]) -> Cli {
         let url = format!("http://{}", self.0.links.http(Party::Gateway(0)));
-        Cli::run(args, self.0.dir.path(), &[("OPRC_SERVER", &url)], None).await
+        let mut env = vec![("OPRC_SERVER", url.as_str())];
+        env.extend(self.0.plan.token.as_deref().map(|key| ("OPRC_KEY", key)));
+        Cli::run(args, self.0.dir.path(), &env, None).await
     }
 
     /// Where a host keeps its data.

@@ -28,7 +28,8 @@ pub enum Party {
 }
 
 impl Party {
-    pub(crate) fn name(self) -> String {
+    /// Its name in the names of files, such as `host0`.
+    pub fn name(self) -> String {
         match self {
             Self::Router => "router".to_owned(),
             Self::Host(number) => format!("host{number}"),

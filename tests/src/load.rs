@@ -1,9 +1,9 @@
 //! Background load from running clients.
 
 use std::future::Future;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 /// Clients that run until the load is stopped.
@@ -16,12 +16,18 @@ pub struct BackgroundLoad {
 
 /// The signal for a client to stop.
 #[derive(Clone, Default)]
-pub struct LoadStopped(Arc<AtomicBool>);
+pub struct LoadStopped(watch::Sender<bool>);
 
 impl LoadStopped {
     /// Whether the load was stopped.
     pub fn is_over(&self) -> bool {
-        self.0.load(Ordering::SeqCst)
+        *self.0.borrow()
+    }
+
+    /// Sleeps for this time, or until the load is stopped.
+    pub async fn sleep(&self, time: Duration) {
+        let mut stopped = self.0.subscribe();
+        drop(tokio::time::timeout(time, stopped.wait_for(|is_over| *is_over)).await);
     }
 }
 
@@ -36,7 +42,7 @@ impl BackgroundLoad {
 
     /// Stops the load after each client has finished its current call.
     pub async fn stop(self) {
-        self.over.0.store(true, Ordering::SeqCst);
+        self.over.0.send_replace(true);
         self.clients.join_all().await;
     }
 }

@@ -43,6 +43,7 @@ pub struct Ledger {
     /// The class whose objects are written.
     pub class: Class,
     deadline_ms: u64,
+    pause: Duration,
     book: Arc<[Mutex<Known>; OBJECTS]>,
     rounds: Arc<AtomicUsize>,
 }
@@ -56,6 +57,7 @@ impl Ledger {
             cluster,
             class,
             deadline_ms: DEADLINE_MS,
+            pause: Duration::from_millis(1),
             book: Arc::default(),
             rounds: Arc::default(),
         }
@@ -66,6 +68,12 @@ impl Ledger {
     pub fn deadline_ms(mut self, ms: u64) -> Self {
         self.deadline_ms = ms;
         self
+    }
+
+    /// The same with this pause of a client after each append.
+    #[must_use]
+    pub fn pause(self, pause: Duration) -> Self {
+        Self { pause, ..self }
     }
 
     /// Starts clients that append until the load is stopped, also after failed calls.
@@ -115,7 +123,7 @@ impl Ledger {
             .try_send()
             .await;
         self.book[number].lock().unwrap().note(token, answer);
-        tokio::time::sleep(Duration::from_millis(1)).await;
+        tokio::time::sleep(self.pause).await;
     }
 
     /// How many appends were acknowledged so far.
@@ -184,7 +192,7 @@ impl Known {
         match answer {
             Ok(reply) if reply.status == 200 => drop(self.acknowledged.insert(token)),
             Ok(reply) => {
-                assert!([429, 503, 504].contains(&reply.status), "{reply:?}");
+                assert!(reply.is_transient(), "{reply:?}");
                 if reply.json()["outcome"] == "not-run" {
                     self.not_run.insert(token);
                 }

@@ -331,7 +331,7 @@ fn failure(answer: Result<Reply, ConnectionLost>) -> Outcome {
         Err(ConnectionLost(_)) => Outcome::Unknown,
         Ok(reply) if reply.status == 412 => Outcome::Mismatch,
         Ok(reply) => {
-            assert!([429, 503, 504].contains(&reply.status), "{reply:?}");
+            assert!(reply.is_transient(), "{reply:?}");
             let certain = reply.status == 429 || reply.json()["outcome"] == "not-run";
             if certain {
                 Outcome::Failed
@@ -381,7 +381,7 @@ impl Client {
                 0..=if seen.is_some() {
                     self.registers.pause_ms_max
                 } else {
-                    20
+                    self.registers.pause_ms_max.max(20)
                 },
             );
             tokio::time::sleep(Duration::from_millis(pause_ms)).await;

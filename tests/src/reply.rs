@@ -57,6 +57,11 @@ impl Reply {
         self
     }
 
+    /// Whether it is an error that a fault of the cluster explains, so that a retry can succeed.
+    pub fn is_transient(&self) -> bool {
+        [429, 503, 504, 507].contains(&self.status)
+    }
+
     /// The body as JSON.
     ///
     /// # Panics

@@ -11,6 +11,8 @@ pub struct Resources {
     pub threads: usize,
     /// Memory that is resident, in KiB.
     pub resident_kib: usize,
+    /// The part of it that no file backs: heaps and stacks.
+    pub anonymous_kib: usize,
 }
 
 impl Resources {
@@ -26,6 +28,7 @@ impl Resources {
             files,
             threads: number("Threads:")?,
             resident_kib: number("VmRSS:")?,
+            anonymous_kib: number("RssAnon:")?,
         })
     }
 }

@@ -25,6 +25,7 @@ pub type Line<'a> = (&'a str, &'a str, Vec<(f64, f64)>);
 const WIDTH: f64 = 360.0;
 const HEIGHT: f64 = 220.0;
 const MARGIN: f64 = 56.0;
+const LETTER_WIDTH: f64 = 7.0;
 /// Values that fit below a chart.
 const TICKS_MAX: u32 = 8;
 
@@ -84,17 +85,19 @@ impl Chart<'_> {
                 HEIGHT + 18.0
             );
         }
-        for (at, (name, colour, points)) in self.lines.iter().enumerate() {
+        let mut legend_x = 0.0;
+        for (name, colour, points) in &self.lines {
             let path: Vec<_> = points
                 .iter()
                 .map(|&(px, py)| format!("{:.1},{:.1}", x(px), y(py)))
                 .collect();
             let _ = writeln!(
                 text,
-                "<polyline points=\"{}\" fill=\"none\" stroke=\"{colour}\" stroke-width=\"2\"/><text x=\"8\" y=\"{}\" fill=\"{colour}\">{name}</text>",
+                "<polyline points=\"{}\" fill=\"none\" stroke=\"{colour}\" stroke-width=\"1.2\"/><text x=\"{legend_x}\" y=\"{}\" fill=\"{colour}\">{name}</text>",
                 path.join(" "),
-                14 + 16 * at
+                HEIGHT + 36.0
             );
+            legend_x += (name.len() + 2) as f64 * LETTER_WIDTH;
         }
         text
     }

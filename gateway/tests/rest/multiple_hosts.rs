@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::TcpListener;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use oprc_gateway::GatewayConfig;
@@ -251,5 +252,43 @@ async fn deployment_moves_to_another_host_if_one_is_unavailable() {
         .unwrap();
     assert_eq!(rejected.status(), 422);
     assert_eq!(cluster.count(is_deployment).iter().sum::<usize>(), 2);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_leave_a_host_that_falls_sick_and_later_ones_avoid_it() {
+    let cluster = Cluster::start().await;
+    let gateway = &cluster.gateway;
+    let sick = &cluster.hosts[0].fake;
+    sick.is_stuck.store(true, Ordering::Relaxed);
+    gateway.mesh.directory().update_leader(Leadership {
+        partition: PartitionId(0),
+        term: 9,
+        node: NODES[0].0,
+    });
+
+    let mut requests = vec![tokio::spawn(text(
+        gateway.put("/classes/New", "component"),
+        201,
+    ))];
+    let has_read = || cluster.count(|op| matches!(op, Op::ReadObject(_)))[0] > 0;
+    let has_upload = || cluster.count(|op| matches!(op, Op::PutChunk(_)))[0] > 0;
+    within(async {
+        while !has_read() || !has_upload() {
+            let read = gateway.get("/classes/Counter/objects/alice?consistency=stale");
+            requests.push(tokio::spawn(text(read, 200)));
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    })
+    .await;
+
+    sick.reports_sick.store(true, Ordering::Relaxed);
+    for request in requests {
+        within(request).await.unwrap();
+    }
+    for _ in NODES {
+        text(gateway.post("/classes/Counter/functions/echo", "1"), 200).await;
+    }
+    assert_eq!(cluster.count(is_call)[0], 0);
     cluster.stop().await;
 }

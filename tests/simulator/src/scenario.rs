@@ -1,6 +1,7 @@
 //! One run. Its seed decides the cluster, the calls and the faults.
 //!
 //! 1. One host of a healthy cluster gets one fault. Writes must go on within [`FAILOVER_MAX`].
+//!    If its disk hangs, another host restarts, and must join within [`REJOIN_MAX`].
 //! 2. Any hosts get any faults, also all at once, while hosts are replaced, groups are split and
 //!    new code is deployed. Only safety is required.
 //! 3. All hosts but one are healed. All calls must end within [`RECOVERY_MAX`], and have the right
@@ -21,12 +22,15 @@ use rand::{random_bool, random_range};
 
 use crate::clock;
 use crate::cluster::Cluster;
+use crate::disk::Disk;
 use crate::faults::{self, Fault, pick, random_time};
 use crate::network::MachineId;
 use crate::workload::{Kind, Workload};
 use crate::world::World;
 
 const FAILOVER_MAX: Duration = Duration::from_secs(5);
+/// Shorter than the deadline of a catalog command, which no sick host may use up.
+const REJOIN_MAX: Duration = Duration::from_secs(9);
 /// Longer, because locks of interrupted turns must expire, and retries have backed off.
 const RECOVERY_MAX: Duration = Duration::from_mins(1);
 /// The time in which leaderships must settle after the last fault, and for which they are watched
@@ -187,11 +191,32 @@ impl Scenario {
             self.workload.begin(&mut self.cluster, Kind::Read);
             self.cluster.run_for(random_time(20, 2_000));
         }
+        if fault == Fault::Disk(Disk::Stuck) {
+            self.restart_healthy_host();
+        }
         // The fault lasts into the next phase, in which the other hosts get faults too.
         self.workload
             .may_refuse
             .store(fault.fills_disk(), Ordering::Relaxed);
         longest
+    }
+
+    /// Restarts a host other than the sick one, and requires that it joins the cluster again.
+    fn restart_healthy_host(&mut self) {
+        let cluster = &mut self.cluster;
+        let mut healthy = faults::hosts(cluster);
+        healthy.retain(|host| *host != self.unlucky);
+        let host = pick(&healthy);
+        Fault::Kill.inject(cluster, host);
+        cluster.run_for(random_time(500, 4_000));
+        cluster.boot(host);
+
+        let limit = REJOIN_MAX + 40 * cluster.world.network.lock().latency;
+        let has_joined = cluster.run_until(limit, |cluster| cluster.hosts[&host].odgm().is_some());
+        assert!(
+            has_joined,
+            "no progress: machine {host} does not join beside a sick host"
+        );
     }
 
     fn random_event(&mut self) {

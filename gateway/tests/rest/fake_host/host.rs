@@ -48,6 +48,10 @@ pub(crate) struct FakeHost {
     pub(crate) errors: Mutex<VecDeque<Option<Problem>>>,
     /// Each call of the method `hang` waits for a permit.
     pub(crate) hang_permits: Semaphore,
+    /// All operations but reads of the catalog hang.
+    pub(crate) is_stuck: AtomicBool,
+    /// Answers to pings say that the host can commit nothing.
+    pub(crate) reports_sick: AtomicBool,
     /// Maximum number of items in a page of a listing or of events.
     pub(crate) page_items_max: AtomicU64,
     /// Do not announce new catalogs, so that the gateway has to request them.
@@ -105,6 +109,8 @@ impl FakeHost {
             received: Mutex::default(),
             errors: Mutex::default(),
             hang_permits: Semaphore::new(0),
+            is_stuck: false.into(),
+            reports_sick: false.into(),
             page_items_max: AtomicU64::new(u64::MAX),
             hides_catalog: false.into(),
             events: watch::Sender::default(),
@@ -459,6 +465,8 @@ impl OperationHandler for FakeHost {
         }
         let error = if matches!(op, Op::ReadCatalog(_)) {
             None
+        } else if self.is_stuck.load(Ordering::Relaxed) {
+            return std::future::pending().boxed();
         } else {
             self.errors.lock().unwrap().pop_front().flatten()
         };
@@ -476,6 +484,10 @@ impl OperationHandler for FakeHost {
             }
         }
         .boxed()
+    }
+
+    fn is_available(&self) -> bool {
+        !self.reports_sick.load(Ordering::Relaxed)
     }
 }
 

@@ -1,11 +1,11 @@
 //! The settings of both databases, and the reasons for them.
 
-use oprc_types::limits::MIB;
+use oprc_types::limits::{MIB, MIB_U64};
 use rocksdb::properties::CUR_SIZE_ALL_MEM_TABLES;
 use rocksdb::statistics::{StatsLevel, Ticker};
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, Cache, DB, DBCompressionType, DBRecoveryMode, LogLevel,
-    Options, SliceTransform, WriteBufferManager,
+    BlockBasedIndexType, BlockBasedOptions, Cache, DB, DBCompressionType, DBRecoveryMode, Env,
+    LogLevel, Options, SliceTransform, WriteBufferManager,
 };
 
 use super::key_layout::STATE_PREFIX_BYTES;
@@ -34,6 +34,13 @@ const RANGE_TOMBSTONES_MAX: usize = 256;
 const BLOB_BYTES_MIN: u64 = 16 * 1024;
 const BLOB_FILE_BYTES: u64 = 32 * 1024 * 1024;
 
+/// Flushes and compactions write their files back to the disk in pieces of this size, one at a
+/// time. Otherwise a whole file reaches the disk at once, and the fsync of the log waits behind it.
+const WRITE_BACK_BYTES: u64 = MIB_U64;
+/// One for each database; the threads belong to the process. A database whose flush waits for that
+/// of the other one runs out of write buffers, and stops all writes.
+const FLUSH_THREADS: i32 = 2;
+
 /// The block cache and the write buffer budget that both databases share.
 pub(crate) struct SharedOptions {
     cache: Cache,
@@ -60,12 +67,17 @@ impl SharedOptions {
         self.cache.get_usage() as u64
     }
 
-    fn base(&self) -> Options {
+    fn base(&self) -> Result<Options, OdgmError> {
+        let mut env = Env::new().map_err(OdgmError::database("start the threads of a database"))?;
+        env.set_high_priority_background_threads(FLUSH_THREADS);
+
         let mut options = Options::default();
+        options.set_env(&env);
         options.create_if_missing(self.create);
         options.set_write_buffer_manager(&self.buffers);
         options.set_max_open_files(self.open_files_max);
         options.set_max_background_jobs(2);
+        options.set_bytes_per_sync(WRITE_BACK_BYTES);
         // They would run beside the thread of a simulation, at different moments in each run.
         options.set_disable_auto_compactions(oprc_system::is_simulated());
         options.set_keep_log_file_num(2);
@@ -76,13 +88,13 @@ impl SharedOptions {
         // which reads no clock. It is the lowest level that the binding offers.
         options.enable_statistics();
         options.set_statistics_level(StatsLevel::ExceptHistogramOrTimers);
-        options
+        Ok(options)
     }
 
     /// For log entries, which are short-lived: written once with a synced WAL, read from memory,
     /// and purged soon.
     pub(crate) fn log(&self) -> Result<Options, OdgmError> {
-        let mut options = self.base();
+        let mut options = self.base()?;
         options.set_write_buffer_size(LOG_WRITE_BUFFER_BYTES);
         options.set_compression_type(DBCompressionType::None);
         // Acknowledged entries are in the WAL, so damage in it must be an error. Only an incomplete
@@ -103,7 +115,7 @@ impl SharedOptions {
 
     /// For many small keys with long common prefixes, read by point and by range.
     pub(crate) fn state(&self) -> Result<Options, OdgmError> {
-        let mut options = self.base();
+        let mut options = self.base()?;
         options.set_write_buffer_size(STATE_WRITE_BUFFER_BYTES);
         options.create_missing_column_families(true);
         // There is no WAL, so only this keeps the column families at the same entry after a crash.
@@ -146,7 +158,9 @@ impl SharedOptions {
 /// Adds the options that the binding has no methods for: those of both databases, and `more`.
 fn finish(mut options: Options, more: &[&str]) -> Result<Options, OdgmError> {
     let more = more.join(";");
-    let text = format!("memtable_max_range_deletions={RANGE_TOMBSTONES_MAX};{more}");
+    let text = format!(
+        "memtable_max_range_deletions={RANGE_TOMBSTONES_MAX};strict_bytes_per_sync=true;{more}"
+    );
     options
         .get_options_from_string(text)
         .map_err(OdgmError::database("set the options of a database"))

@@ -23,6 +23,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, SemaphorePermit, mpsc
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
+use super::bytes_in_flight::BytesPermit;
 use super::entry_builder::EntryBuilder;
 use super::pending_entry::{Answer, CHECK_INTERVAL, answer_callers};
 use super::problems::{no_quorum, not_leader, proposal_failed};
@@ -54,7 +55,7 @@ pub(super) struct Submission {
     /// Counted towards the size of its entry.
     pub(super) bytes: usize,
     /// Its part of the bytes that its class may have in flight.
-    pub(super) permit: Option<OwnedSemaphorePermit>,
+    pub(super) permit: Option<BytesPermit>,
     pub(super) caller: oneshot::Sender<Answer>,
 }
 

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ClassId;
 use oprc_types::limits::MIB;
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::batch_proposer::Submission;
-use super::bytes_in_flight::SMALL_COMMIT_BYTES_MAX;
+use super::bytes_in_flight::{BytesPermit, SMALL_COMMIT_BYTES_MAX};
 use super::commit_work::{index_bytes, work_bytes};
 use super::handle::Partition;
 use super::pending_entry::{Answer, CHECK_INTERVAL};
@@ -263,7 +263,8 @@ impl Partition {
         &self,
         class: ClassId,
         bytes: usize,
-    ) -> Result<Option<OwnedSemaphorePermit>, Problem> {
+    ) -> Result<Option<BytesPermit>, Problem> {
+        self.log.in_flight.record_writer(class);
         if bytes <= SMALL_COMMIT_BYTES_MAX {
             return Ok(None);
         }

@@ -61,6 +61,7 @@ pub use idempotency::ListedOutcome;
 pub use index::query::QueryReader;
 pub use index::rows::ObjectWrite;
 pub use index::state_versions::OutdatedObject;
+pub use load_statistics::GuestWork;
 pub use locks::LockedObject;
 pub use messaging::{Messages, NEVER_MS, NamedTimer, ReadyEntry, ReadyMessage};
 #[doc(hidden)]

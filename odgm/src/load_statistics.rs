@@ -67,11 +67,13 @@ impl CommitRate {
     }
 }
 
-/// The guest code that has run for the objects of one partition.
+/// The guest code that has run successfully for the objects of one partition.
 #[derive(Debug, Default, Clone, Copy)]
-pub(crate) struct GuestWork {
-    pub(crate) runs: u32,
-    pub(crate) processor_time: Duration,
+pub struct GuestWork {
+    /// The number of runs.
+    pub runs: u32,
+    /// What they have used together.
+    pub processor_time: Duration,
 }
 
 /// Measures the processor time of this machine.

@@ -328,6 +328,11 @@ async fn run(
     let context = call_context(class, &call);
     let (result, ended) = turns.guests.call(class, context, access).await;
     locked.snapshot = ended.snapshot;
+    // Like any nested call, this one counts whatever becomes of its caller.
+    if result.is_ok() {
+        locked.snapshot.count_as_load();
+    }
+    locked.snapshot.processor_time = None;
 
     if !reads_only {
         locked.events.extend(event_of(&class.class, &call, &result));

@@ -50,6 +50,9 @@ pub(crate) async fn run_read_only(
         drop(run);
         Box::pin(run_as_turn(turns, class, object, call)).await
     } else {
+        if result.is_ok() {
+            run.snapshot.count_as_load();
+        }
         result.map(|output| Invoked {
             version: Some(tag.version),
             stale_ms: permission.stale_ms,

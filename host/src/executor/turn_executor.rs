@@ -570,6 +570,7 @@ impl TurnExecutor {
         };
 
         let reply = run.reply?;
+        snapshot.count_as_load();
         if let Some(lease) = run.lease {
             lease.release();
         }

@@ -73,10 +73,16 @@ pub(super) async fn run_workflow(
     let is_logged = result.is_err();
     let changes = std::mem::take(&mut run.changes);
     let builder = WriteSetBuilder::new(&class.class, &run.snapshot, call.source);
-    let (mut write_set, result) = replay
+    let plan = replay
         .finish(result.map_err(as_committed))
-        .and_then(|end| plan_commit(builder, call, changes, end))
-        .unwrap_or_else(|problem| plan_failure(builder, call, problem));
+        .and_then(|end| plan_commit(builder, call, changes, end));
+    let has_failed = plan.is_err();
+    let (mut write_set, result) =
+        plan.unwrap_or_else(|problem| plan_failure(builder, call, problem));
+    if has_failed {
+        // A failed first turn can commit as if it were suspended, but it is no load.
+        run.snapshot.processor_time = None;
+    }
     if let Err(problem) = &result
         && !is_logged
     {

@@ -371,8 +371,8 @@ impl ObjectAccess for MethodAccess {
         }
     }
 
-    fn record_processor_time(&self, time: Duration) {
-        self.snapshot.location.partition.count_guest_run(time);
+    fn record_processor_time(&mut self, time: Duration) {
+        *self.snapshot.processor_time.get_or_insert_default() += time;
     }
 
     fn record_memory(&self, class: &ClassName, bytes: usize) {

@@ -12,6 +12,7 @@ mod object_lock_recovery;
 mod object_locks;
 mod old_values;
 mod output_gate;
+mod partition_load;
 mod purged_classes;
 mod reads;
 mod refused_calls;

@@ -1,5 +1,7 @@
 //! What an attempt of a turn starts from: the object, and everything that its commit is fenced by.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use oprc_odgm::{AwakeGuard, Connection, FieldRange, Head, Reader, Rejection, TimerTotals};
 use oprc_types::catalog::{Class, STATE_VERSION_FIELD, stored_state_version};
@@ -30,6 +32,8 @@ pub(crate) struct TurnSnapshot {
     /// Fields whose time is over at this time are absent, in milliseconds since the Unix epoch. It
     /// is the same for the whole turn.
     pub(crate) start_ms: u64,
+    /// What guests have used in the attempt. `None` if none has run.
+    pub(crate) processor_time: Option<Duration>,
     /// Keeps the leader ready to commit, however long the attempt takes.
     _awake: AwakeGuard,
 }
@@ -82,7 +86,16 @@ impl TurnSnapshot {
             reader,
             head,
             speculative,
+            processor_time: None,
         })
+    }
+
+    /// Counts the attempt as load of its partition. To be called once it has succeeded, with its
+    /// commit if it has one: load splits groups for good, which a bug in a class must not do.
+    pub(crate) fn count_as_load(&self) {
+        if let Some(time) = self.processor_time {
+            self.location.partition.count_guest_run(time);
+        }
     }
 
     /// The rejection of a turn that the host itself finds to be out of date.

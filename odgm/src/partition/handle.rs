@@ -88,8 +88,8 @@ impl Partition {
         &self.state
     }
 
-    /// Counts a run of guest code for an object of this partition. Groups with much of that are
-    /// split.
+    /// Counts a successful run of guest code for an object of this partition. Groups with much of
+    /// that are split.
     pub fn count_guest_run(&self, processor_time: Duration) {
         let mut work = self.guest_work.lock();
         work.runs = work.runs.saturating_add(1);
@@ -97,7 +97,7 @@ impl Partition {
     }
 
     /// The runs that were counted since the last call.
-    pub(crate) fn take_guest_work(&self) -> GuestWork {
+    pub fn take_guest_work(&self) -> GuestWork {
         std::mem::take(&mut self.guest_work.lock())
     }
 

@@ -32,7 +32,7 @@ pub trait ObjectAccess: Any + Send {
         None
     }
     /// Reports the processor time of the run, when it has ended.
-    fn record_processor_time(&self, _time: Duration) {}
+    fn record_processor_time(&mut self, _time: Duration) {}
     /// The version that the turn started from. 0 if the object does not exist.
     fn version(&self) -> u64 {
         0

@@ -119,7 +119,9 @@ impl<'p> InstanceRun<'p> {
         let result = result.map_err(|problem| name_refusal(problem, data.socket_refusal()));
         let memory_bytes = data.memory.bytes();
         let is_deciding = data.is_authorizing && !data.call.is_replay;
-        let StoreData { access, call, .. } = self.store.into_data();
+        let StoreData {
+            mut access, call, ..
+        } = self.store.into_data();
         let result = result.map_err(|problem| {
             if is_deciding {
                 return report_failure(problem, &call, &*access);
@@ -138,7 +140,9 @@ impl<'p> InstanceRun<'p> {
     /// Ends a successful run, and keeps its instance. [`StoreData::is_reusable`] must be true.
     pub(crate) fn suspend(mut self, instance: Instance) -> (IdleInstance, Box<dyn ObjectAccess>) {
         let idle = self.store.data().without_turn();
-        let StoreData { access, call, .. } = self.store.data_mut().replace_turn(idle);
+        let StoreData {
+            mut access, call, ..
+        } = self.store.data_mut().replace_turn(idle);
         self.store.data_mut().memory.end_call();
         access.record_memory(&call.class, self.store.data().memory.bytes());
         access.record_processor_time(self.execution_time.used());

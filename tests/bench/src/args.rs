@@ -1,6 +1,6 @@
 //! The command line.
 
-use clap::{ArgGroup, Parser, ValueEnum};
+use clap::{ArgGroup, Args, Parser, ValueEnum};
 use reqwest::Url;
 use serde_json::Value;
 
@@ -73,6 +73,32 @@ pub(crate) struct BenchArgs {
     /// Output format
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     pub(crate) output: Format,
+    #[command(flatten)]
+    pub(crate) overload: OverloadArgs,
+}
+
+#[derive(Args, Clone, Copy)]
+#[command(next_help_heading = "Overload")]
+pub(crate) struct OverloadArgs {
+    /// Take the best rate of --clients as the capacity, offer this multiple of it at a fixed rate,
+    /// and then half of it; report the goodput and the time to normal latency
+    #[arg(long = "overload", value_name = "FACTOR", value_parser = clap::value_parser!(u8).range(1..))]
+    pub(crate) factor: Option<u8>,
+    /// Duration of the overload
+    #[arg(long, value_name = "N", default_value = "60", requires = "factor", value_parser = seconds)]
+    pub(crate) overload_seconds: f64,
+    /// Duration of the load after it
+    #[arg(long, value_name = "N", default_value = "15", requires = "factor", value_parser = seconds)]
+    pub(crate) recovery_seconds: f64,
+    /// Time after which a client closes its connection
+    #[arg(long, value_name = "SECONDS", default_value = "1", requires = "factor", value_parser = seconds)]
+    pub(crate) timeout: f64,
+    /// Attempts of each call
+    #[arg(long, value_name = "N", default_value_t = 3, requires = "factor", value_parser = clap::value_parser!(u8).range(1..))]
+    pub(crate) attempts: u8,
+    /// Pause after a failed attempt
+    #[arg(long, value_name = "SECONDS", default_value = "1", requires = "factor", value_parser = seconds)]
+    pub(crate) retry_pause: f64,
 }
 
 #[derive(Clone, Copy, ValueEnum)]

@@ -242,7 +242,7 @@ pub(super) async fn send_once(target: &Target, clients: &[u32]) -> Result<(), St
     Ok(())
 }
 
-fn is_success(status: u16) -> bool {
+pub(super) fn is_success(status: u16) -> bool {
     (200..300).contains(&status)
 }
 

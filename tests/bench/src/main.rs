@@ -7,6 +7,8 @@ mod connection;
 mod endpoint;
 mod load;
 mod measure;
+mod open_loop;
+mod overload;
 mod processor_time;
 mod random_requests;
 mod report;
@@ -46,6 +48,19 @@ async fn run(args: BenchArgs) -> Result<(), String> {
     for &clients in &args.clients {
         results.push(measure(&args, &target, clients).await?);
     }
+
+    if let Some(factor) = args.overload.factor {
+        report::check(&results)?;
+        let rates = results.iter().map(|result| result.total.rate());
+        let capacity = rates.fold(0.0, f64::max);
+        let result = overload::measure(&args, &target, capacity, factor).await?;
+        match args.output {
+            Format::Json => println!("{}", result.document()),
+            Format::Table => println!("{result}"),
+        }
+        return Ok(());
+    }
+
     match args.output {
         Format::Json => println!("{}", report::document(&results)),
         Format::Table => println!("{}", report::table(&results)),

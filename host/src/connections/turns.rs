@@ -86,6 +86,7 @@ pub(crate) async fn close(turns: &TurnExecutor, request: &CloseConnection) -> Re
     let call = MethodCall {
         method: &method,
         invoke: &invoke,
+        client: None,
         source: TurnSource::Caller,
         deadline: attempt_deadline(&settings.limits),
     };

@@ -201,6 +201,7 @@ impl LockRecord {
         MethodCall {
             method,
             invoke: &self.invoke,
+            client: None,
             source: self.source(),
             deadline,
         }

@@ -87,7 +87,7 @@ async fn upgrade_changed(
     }
     for event in std::mem::take(&mut page.items) {
         let object = ObjectId::parse(&event.object)?;
-        match upgrade_object(turns, class, &object, deadline).await {
+        match upgrade_object(turns, class, &object, None, deadline).await {
             Ok(()) => page.items.push(event),
             Err(problem) if is_unfinished(&problem) => return Err(problem),
             Err(_) => {}

@@ -18,6 +18,7 @@ use oprc_types::catalog::{CallTarget, Class};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::wire::{Consistency, Leadership};
+use oprc_wasm::ClientCall;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::state_upgrade::upgrade_state;
@@ -47,11 +48,12 @@ pub(crate) async fn upgrade_object(
     turns: &TurnExecutor,
     name: &ClassName,
     object: &ObjectId,
+    client: Option<&Arc<ClientCall>>,
     deadline: Instant,
 ) -> Result<(), Problem> {
     loop {
         check_deadline(deadline)?;
-        if try_upgrade(turns, name, object).await? {
+        if try_upgrade(turns, name, object, client).await? {
             return Ok(());
         }
         sleep(UPGRADE_PAUSE).await;
@@ -64,6 +66,7 @@ async fn try_upgrade(
     turns: &TurnExecutor,
     name: &ClassName,
     object: &ObjectId,
+    client: Option<&Arc<ClientCall>>,
 ) -> Result<bool, Problem> {
     let class = turns
         .classes
@@ -97,7 +100,15 @@ async fn try_upgrade(
         return Ok(false); // the commit that has changed this may still be in flight
     }
     let tasks = &turns.durable.tasks;
-    let rejection = upgrade_state(&turns.guests, tasks, class, snapshot, &mut ticket).await?;
+    let rejection = upgrade_state(
+        &turns.guests,
+        tasks,
+        class,
+        snapshot,
+        &mut ticket,
+        client.cloned(),
+    )
+    .await?;
     Ok(rejection.is_none())
 }
 
@@ -134,7 +145,9 @@ pub(crate) async fn upgrade_objects(
     let mut upgrades = Vec::new();
     for OutdatedObject { id, .. } in objects {
         let upgrade = async move {
-            let problem = upgrade_object(turns, name, &id, deadline).await.err()?;
+            let problem = upgrade_object(turns, name, &id, None, deadline)
+                .await
+                .err()?;
             Some((id, problem))
         };
         upgrades.push(upgrade.boxed());

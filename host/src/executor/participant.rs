@@ -107,6 +107,7 @@ pub(crate) async fn call(
     let call = MethodCall {
         method: &method,
         invoke,
+        client: None,
         source: TurnSource::Caller,
         deadline,
     };
@@ -283,7 +284,7 @@ async fn lock(
         }
 
         if snapshot.is_outdated(&class.class)? {
-            Box::pin(turns.upgrade(&class, snapshot, &mut ticket, call.deadline)).await?;
+            Box::pin(turns.upgrade(&class, snapshot, &mut ticket, request)).await?;
             continue;
         }
 

@@ -113,7 +113,15 @@ async fn upgrade_if_writable(
     {
         return Ok(());
     }
-    match upgrade_object(turns, &snapshot.class, &snapshot.object, call.deadline).await {
+    match upgrade_object(
+        turns,
+        &snapshot.class,
+        &snapshot.object,
+        call.client,
+        call.deadline,
+    )
+    .await
+    {
         Err(problem) if matches!(problem.kind(), Code::Suspended | Code::DiskFull) => Ok(()),
         upgraded => upgraded,
     }

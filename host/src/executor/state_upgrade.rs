@@ -5,6 +5,7 @@
 //! runs the upgrade hook, commits all its changes or none, and gives the turn back. Calls keep
 //! their order meanwhile, and the task goes on if its caller gives up.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::MethodName;
 use oprc_types::limits::MEMORY_MIB;
 use oprc_types::wire::Invoke;
+use oprc_wasm::ClientCall;
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
@@ -36,7 +38,8 @@ const UPGRADE_WRITE_KEYS_MAX: u64 = 500_000;
 const UPGRADE_WRITE_KIB_MAX: u64 = 128 * 1024;
 
 /// Upgrades the object whose turn `ticket` has. Returns the rejection if the commit had no effect.
-/// Either way the ticket still has the turn, and needs a new snapshot.
+/// Either way the ticket still has the turn, and needs a new snapshot. For a `client`, the hook
+/// waits for its permit.
 ///
 /// # Errors
 /// `suspended`, and the failure of the hook or of its commit. The waiting call has not run.
@@ -46,6 +49,7 @@ pub(super) async fn upgrade_state(
     class: LoadedClass,
     snapshot: TurnSnapshot,
     ticket: &mut MailboxTicket,
+    client: Option<Arc<ClientCall>>,
 ) -> Result<Option<Rejection>, Problem> {
     snapshot.location.catalog().check_writable(&class.name)?;
 
@@ -54,7 +58,10 @@ pub(super) async fn upgrade_state(
     let own_tasks = tasks.clone();
     let task = tasks.spawn(Box::pin(async move {
         let committed = async {
-            let (snapshot, set) = run_hook(&guests, &class, snapshot).await?;
+            let (snapshot, set) = {
+                let hook = pin!(run_hook(&guests, &class, snapshot, client.as_ref()));
+                lent.run_for(client.as_ref(), hook).await?
+            };
             let alone = Participants::default();
             commit_together(&own_tasks, &mut lent, &snapshot, set, None, alone).await
         };
@@ -78,6 +85,7 @@ async fn run_hook(
     guests: &GuestRunner,
     class: &LoadedClass,
     mut snapshot: TurnSnapshot,
+    client: Option<&Arc<ClientCall>>,
 ) -> Result<(TurnSnapshot, WriteSet), Problem> {
     let limits = upgrade_limits(&snapshot.location.limits);
     snapshot.location.limits = limits;
@@ -92,6 +100,7 @@ async fn run_hook(
     let call = MethodCall {
         method: &method,
         invoke: &invoke,
+        client,
         source: TurnSource::Caller,
         // later than the limit, so that the error of a slow hook names that
         deadline: Instant::now() + 2 * Duration::from_millis(limits.wall_ms),

@@ -253,16 +253,18 @@ impl TurnExecutor {
             if let ResolvedBody::Method(class, _) = &body
                 && snapshot.is_outdated(&class.class)?
             {
-                Box::pin(self.upgrade(class, snapshot, ticket, request.deadline)).await?;
+                Box::pin(self.upgrade(class, snapshot, ticket, request)).await?;
                 continue;
             }
 
             // Permit and run. The runtime takes the permit when it starts the guest. An operator
             // can interrupt the run.
             let calling_turn = &ticket.pipeline().calling_turn;
-            let outcome = calling_turn
-                .run(pin!(self.run_body(request, body, snapshot)))
-                .await;
+            let outcome = {
+                let run = pin!(self.run_body(request, body, snapshot));
+                let run = pin!(ticket.run_for(request.client(), run));
+                calling_turn.run(run).await
+            };
             if outcome.as_ref().is_none_or(RunOutcome::has_effects) {
                 turn.has_effects = true;
                 ticket.never_yield();
@@ -428,12 +430,14 @@ impl TurnExecutor {
         class: &LoadedClass,
         snapshot: TurnSnapshot,
         ticket: &mut MailboxTicket,
-        deadline: Instant,
+        request: &TurnRequest<'_>,
     ) -> Result<(), Problem> {
+        let deadline = request.deadline;
+        let client = request.client().cloned();
         let location = snapshot.location.clone();
         let term = snapshot.term;
         let tasks = &self.durable.tasks;
-        match upgrade_state(&self.guests, tasks, class.clone(), snapshot, ticket).await? {
+        match upgrade_state(&self.guests, tasks, class.clone(), snapshot, ticket, client).await? {
             Some(rejection) => self.wait_after(rejection, &location, term, deadline).await,
             None => Ok(()),
         }

@@ -192,6 +192,7 @@ pub(crate) fn call_context(class: &LoadedClass, call: &MethodCall<'_>) -> CallCo
         headers: invoke.headers.clone(),
         limits: class.class.settings.limits,
         deadline: call.deadline,
+        client: call.client.cloned(),
         keyed: invoke.keyed || attempt.is_some(),
         attempts: attempt.unwrap_or_default(),
         is_replay: false,

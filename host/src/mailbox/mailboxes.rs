@@ -9,6 +9,7 @@ use std::collections::hash_map::RandomState;
 use std::collections::{BTreeMap, HashMap};
 use std::hash::BuildHasher as _;
 use std::ops::Bound;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -18,6 +19,7 @@ use oprc_types::id::{ClassId, MethodName, ObjectId};
 use oprc_types::limits::MAILBOX_CALLS_MAX;
 use oprc_types::text::SharedText;
 use oprc_types::wire::{Invoke, TurnAge, WaitingCaller, Work, WorkKind, WorkState};
+use oprc_wasm::ClientCall;
 use parking_lot::Mutex;
 
 use super::commit_pipeline::CommitPipeline;
@@ -326,6 +328,23 @@ impl MailboxTicket {
     /// Keeps the turn until a call comes that is at least as old as this one.
     pub(crate) async fn older_call(&self) {
         self.mailbox.queue.older_call(self.call.age).await;
+    }
+
+    /// Drives a `run` of this turn. While that waits for its permit, a guest that has a permit may
+    /// call the object, and the two would wait for each other. So `client` becomes urgent then.
+    pub(crate) async fn run_for<F: Future>(
+        &self,
+        client: Option<&Arc<ClientCall>>,
+        mut run: Pin<&mut F>,
+    ) -> F::Output {
+        if let Some(client) = client {
+            tokio::select! {
+                biased;
+                output = &mut run => return output,
+                () = self.mailbox.queue.call_of_guest() => client.make_urgent(),
+            }
+        }
+        run.await
     }
 
     /// Lets the next turn begin although this one's result is not known yet.

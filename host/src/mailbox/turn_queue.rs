@@ -17,6 +17,8 @@ pub(crate) enum QueuePosition {
     /// Behind all others, because it has just arrived.
     #[default]
     Last,
+    /// The same, for a call for which certainly no guest waits.
+    Outermost,
     /// Ahead of younger ones.
     ByAge,
 }
@@ -40,6 +42,7 @@ struct Inner {
 struct WaitingCall {
     number: u64,
     age: TurnAge,
+    position: QueuePosition,
     granted: oneshot::Sender<TurnPermit>,
 }
 
@@ -79,10 +82,20 @@ impl TurnQueue {
 
     /// Waits until a call waits that is at least as old as `age`.
     pub(super) async fn older_call(&self, age: TurnAge) {
+        self.call_with(|call| call.age <= age).await;
+    }
+
+    /// Waits until a call waits for which a guest may be waiting.
+    pub(super) async fn call_of_guest(&self) {
+        self.call_with(|call| call.position != QueuePosition::Outermost)
+            .await;
+    }
+
+    async fn call_with(&self, is_wanted: impl Fn(&WaitingCall) -> bool) {
         loop {
             let mut arrived = pin!(self.arrived.notified());
             arrived.as_mut().enable(); // before the look, so that no call after it is missed
-            if self.inner.lock().waiting.iter().any(|call| call.age <= age) {
+            if self.inner.lock().waiting.iter().any(&is_wanted) {
                 return;
             }
             arrived.await;
@@ -127,7 +140,7 @@ impl Inner {
         let number = self.next_number;
         self.next_number += 1;
         let ahead = match position {
-            QueuePosition::Last => self.waiting.len(),
+            QueuePosition::Last | QueuePosition::Outermost => self.waiting.len(),
             QueuePosition::ByAge => {
                 let older = self.waiting.iter().rposition(|call| call.age <= age);
                 older.map_or(0, |index| index + 1)
@@ -140,6 +153,7 @@ impl Inner {
             WaitingCall {
                 number,
                 age,
+                position,
                 granted,
             },
         );

@@ -167,6 +167,7 @@ async fn run_message(
     let call = MethodCall {
         method: &method,
         invoke: &invoke,
+        client: None,
         source: TurnSource::of_message(ready),
         deadline,
     };
@@ -420,6 +421,7 @@ async fn run_invocation(
     let call = MethodCall {
         method: &method,
         invoke: &invoke,
+        client: None,
         source,
         deadline,
     };

@@ -126,13 +126,19 @@ async fn authorize(
         only_authorize: true,
         ..invoke.clone()
     };
+    let client = class
+        .component
+        .register_client(&class.name, method, deadline)?;
     let call = MethodCall {
         method,
         invoke: &question,
+        client: Some(client.call()),
         source: TurnSource::Caller,
         deadline,
     };
-    run_read_only(turns, class, object, &call).await.map(drop)
+    let result = run_read_only(turns, class, object, &call).await;
+    client.finish(&result);
+    result.map(drop)
 }
 
 /// Rejects an invocation that could only fail later.

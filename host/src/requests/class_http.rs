@@ -120,12 +120,19 @@ async fn run_handler(
         let target = CallTarget::Function(&request.invocation);
         let class = turns.classes.resolve(&name, target).await?;
         check_class(request.class_id, class.class.id)?;
-        let context = context(&class, &request, deadline)?;
+        let mut context = context(&class, &request, deadline)?;
         let mut request = HttpRequest::from_wire(request, response)?;
         if let Some(body) = body {
             request.set_upload(body);
         }
-        run_http_handler(&turns.guests, &class, context, request).await
+
+        let client = class
+            .component
+            .register_client(&name, &context.method, deadline)?;
+        context.client = Some(client.call().clone());
+        let result = run_http_handler(&turns.guests, &class, context, request).await;
+        client.finish(&result);
+        result
     };
     let result = run.await;
     let class = name.as_str();
@@ -151,6 +158,7 @@ fn context(
     let call = MethodCall {
         method: &MethodName::parse(HTTP_HANDLER_METHOD)?,
         invoke: &invoke,
+        client: None,
         source: TurnSource::Caller,
         deadline,
     };

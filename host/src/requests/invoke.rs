@@ -6,8 +6,10 @@ use oprc_types::catalog::CallTarget;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, MethodName, ObjectId};
 use oprc_types::wire::{Consistency, Invoke, Invoked};
+use oprc_wasm::ClientGuard;
 use tokio::time::Instant;
 
+use crate::components::class_registry::LoadedClass;
 use crate::connections;
 use crate::executor::{TurnExecutor, run_read_only};
 use crate::guest::live_reads::cannot_be_live;
@@ -67,6 +69,7 @@ async fn serve(
     let call = MethodCall {
         method: &method,
         invoke,
+        client: None,
         source: TurnSource::Caller,
         deadline,
     };
@@ -104,6 +107,26 @@ async fn run(
     if invoke.is_live && !invoke.only_authorize && !class.is_readonly(method) {
         return Err(cannot_be_live(method));
     }
+
+    let register = || class.component.register_client(name, method, call.deadline);
+    let guard = invoke.chain.is_empty().then(register).transpose()?;
+    let client = guard.as_ref().map(ClientGuard::call);
+    let result = dispatch(turns, name, class, object, MethodCall { client, ..call }).await;
+    if let Some(guard) = guard {
+        guard.finish(&result);
+    }
+    result
+}
+
+async fn dispatch(
+    turns: &TurnExecutor,
+    name: &ClassName,
+    class: LoadedClass,
+    object: Option<&ObjectId>,
+    call: MethodCall<'_>,
+) -> Result<Invoked, Problem> {
+    let method = call.method;
+    let invoke = call.invoke;
     let Some(object) = object else {
         if invoke.only_authorize {
             return Ok(Invoked::default()); // a function has no object that could refuse it

@@ -105,6 +105,7 @@ pub(super) async fn run_for_message(
     let call = MethodCall {
         method: &MethodName::parse(function).unwrap(),
         invoke: &invoke,
+        client: None,
         source: TurnSource::Message {
             delivery: Delivery::default(),
             trigger_depth: 0,

@@ -3,7 +3,6 @@
 #![allow(clippy::unwrap_used)]
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all};
@@ -11,7 +10,7 @@ use oprc_mesh::OperationHandler;
 use oprc_types::error::{Code, Problem};
 use oprc_types::limits::CALL_DEPTH;
 use oprc_types::wire::{Answer, Invoke, Invoked, Op, WaitingCaller};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::test_host::{TestHost, soon};
 use crate::executor::TurnExecutor;
@@ -76,18 +75,28 @@ async fn chain_completes_on_a_host_that_runs_one_guest() {
 #[tokio::test(flavor = "multi_thread")]
 async fn competing_chains_all_complete() {
     let host = walkers(4).await;
-    // Twice as many chains as the host admits, each with 17 runs. A chain that is rejected starts
-    // again; an admitted one completes.
-    let chain = async |n: u64| loop {
-        match walk(&host, format!("{n}"), CALL_DEPTH.default).await {
-            Err(problem) if problem.kind() == Code::Overloaded => {
-                sleep(Duration::from_millis(50)).await;
-            }
-            invoked => break length(invoked),
-        }
-    };
+    // Twice as many chains as the host admits, each with 17 runs. The others wait.
+    let chain = async |n: u64| length(walk(&host, format!("{n}"), CALL_DEPTH.default).await);
     for length in join_all((0..4).map(chain)).await {
         assert_eq!(length, CALL_DEPTH.default + 1);
+    }
+    host.odgm.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn call_that_waits_for_a_slot_does_not_block_the_guest_that_has_it() {
+    let host = walkers(1).await;
+    walk(&host, "loaded".into(), 0).await.unwrap();
+
+    // `a` takes the only slot and calls `ax`, whose own client has the turn by then.
+    let (caller, waiting) = tokio::join!(
+        biased;
+        walk(&host, "a".into(), 1),
+        walk(&host, "ax".into(), 0),
+    );
+    assert_eq!(length(caller), 2);
+    if let Err(problem) = waiting {
+        assert!(problem.detail.contains("quota of the slots"), "{problem}");
     }
     host.odgm.shutdown().await;
 }

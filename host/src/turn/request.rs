@@ -15,8 +15,8 @@ use oprc_types::wire::{
     Admission, ConnectionCall, ConnectionStep, Consistency, Invoke, PayloadForm, Tag, TurnAge,
     WriteObject,
 };
-use oprc_wasm::Authorization;
 use oprc_wasm::value::is_json;
+use oprc_wasm::{Authorization, ClientCall};
 use tokio::time::Instant;
 
 use super::idempotency::IdempotencyKey;
@@ -61,6 +61,8 @@ pub(crate) struct MethodCall<'a> {
     pub(crate) method: &'a MethodName,
     /// The arguments, the caller, and the invocation id. Its names are parsed already.
     pub(crate) invoke: &'a Invoke,
+    /// See [`oprc_wasm::CallContext::client`].
+    pub(crate) client: Option<&'a Arc<ClientCall>>,
     pub(crate) source: TurnSource,
     pub(crate) deadline: Instant,
 }
@@ -264,6 +266,14 @@ impl<'a> TurnRequest<'a> {
         }
     }
 
+    /// See [`MethodCall::client`].
+    pub(crate) fn client(&self) -> Option<&'a Arc<ClientCall>> {
+        match self.body {
+            TurnBody::Method(call) => call.client,
+            _ => None,
+        }
+    }
+
     /// Whether a method runs for a message or an asynchronous call.
     pub(crate) fn is_message(&self) -> bool {
         matches!(self.body, TurnBody::Method(call) if call.source.delivery().is_some())
@@ -312,6 +322,8 @@ impl<'a> TurnRequest<'a> {
                 if call.invoke.age.is_some() {
                     queued.position = QueuePosition::ByAge;
                     queued.may_yield = call.invoke.may_yield;
+                } else if call.invoke.chain.is_empty() {
+                    queued.position = QueuePosition::Outermost;
                 }
                 MailboxCall::of_method(call.method, call.invoke)
             }

@@ -131,6 +131,14 @@ pub(crate) fn slots_of(component: &Component) -> u32 {
     for_memories.max(for_tables).max(1)
 }
 
+/// Returns the size with which the largest linear memory of `component` begins.
+pub(crate) fn initial_bytes_of(component: &Component) -> usize {
+    const PAGE_BYTES: usize = 64 * 1_024;
+    let required = component.resources_required();
+    let pages = required.and_then(|required| required.max_initial_memory_size);
+    (pages.unwrap_or(0) as usize).saturating_mul(PAGE_BYTES)
+}
+
 /// Identifies the version and the settings of an engine. An engine runs only code of the same
 /// version.
 pub(crate) fn code_version(engine: &Engine) -> String {

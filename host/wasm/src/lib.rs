@@ -16,6 +16,7 @@
 #[cfg(test)]
 extern crate self as oprc_wasm;
 
+mod admission;
 mod assets;
 mod backtrace;
 mod call;
@@ -37,6 +38,7 @@ mod sockets;
 mod tests;
 pub mod value;
 
+pub use admission::{ClientCall, ClientGuard};
 pub use assets::{Asset, AssetFile, Assets, with_assets, without_assets};
 pub use call::{
     Authorization, BucketWrite, CallContext, CallOutcome, Callee, ClassRevision, EffectPermission,

@@ -40,13 +40,16 @@ fn slow_calls_leave_slots_for_another_class() {
         let _logs_on_panic = server.show_logs_on_panic();
         let greedy = Class::deploy(&server, "Greedy", guests::prober(), LONG_TURNS).await;
         let modest = Class::deploy(&server, "Modest", guests::prober(), "").await;
-        let mut naps = nap(&greedy, 1_200, |call| call).await;
-        let rejected = naps
-            .join_next()
-            .await
-            .unwrap()
-            .unwrap()
-            .problem(Code::Overloaded);
+        let _naps = nap(&greedy, 1_200, |call| call).await;
+        let rejected = eventually("a further call waits in vain", || async {
+            let add = greedy
+                .object("more")
+                .method("add")
+                .json(&json!({ "by": 1 }));
+            let reply = add.header("x-request-timeout-ms", 1_000).send().await;
+            (reply.status == 429).then(|| reply.problem(Code::Overloaded))
+        })
+        .await;
         for n in 0..20 {
             modest
                 .object(format!("o{n}"))
@@ -56,7 +59,7 @@ fn slow_calls_leave_slots_for_another_class() {
         }
         let detail = rejected["detail"].as_str().unwrap();
         assert!(
-            detail.contains(&greedy.name) && detail.contains("quota"),
+            detail.contains("lacks a processor, slot or memory"),
             "{detail}"
         );
     });

@@ -1,4 +1,4 @@
-//! Excess calls are rejected at once with `Retry-After`. Admitted calls get their responses.
+//! Bursts wait, and excess calls are rejected with `Retry-After`.
 
 use oprc_tests::{Class, Kind, Server, eventually, guests, run};
 use oprc_types::error::Code;
@@ -7,6 +7,32 @@ use serde_json::json;
 use tokio::task::JoinSet;
 
 use crate::limits::call_floods::{GATEWAY_CALLS_MAX, SLEEPY, asleep, flood};
+
+/// The memory of the class is enough for three of these calls.
+#[test]
+fn burst_waits_for_the_memory_of_its_class() {
+    run(async {
+        let server = Server::prepare(Kind::Embedded);
+        server.start_host_with(&[("OPRC_HOST_MEMORY_MIB", "1024")]);
+        server.launch().await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let manifest = format!("{SLEEPY}\ncpu_ms = 10000");
+        let class = Class::deploy(&server, "Large", guests::prober(), &manifest).await;
+        let hoard = |number: u32| {
+            let call = class.object(format!("o{number}")).method("hoard");
+            call.json(&json!({ "mib": 60 }))
+                .header("x-request-timeout-ms", 60_000)
+                .send()
+        };
+
+        // The first call shows the host how much the method needs.
+        hoard(0).await.expect(200);
+        let burst: JoinSet<_> = (0..16).map(hoard).collect();
+        for reply in burst.join_all().await {
+            reply.expect(200);
+        }
+    });
+}
 
 /// One call runs, and waiting calls fill the gateway's remaining slots. Further calls are rejected.
 #[test]

@@ -14,6 +14,7 @@ use oprc_types::text::SharedText;
 use oprc_types::wire::{ConnectionCall, Header, PayloadForm, TaskOwner, TurnAge, WaitingCaller};
 use tokio::time::Instant;
 
+use crate::admission::ClientCall;
 use crate::configuration::ClassConfig;
 use crate::logs::GuestLogContext;
 
@@ -63,6 +64,8 @@ pub struct CallContext {
     pub limits: ClassLimits,
     /// The deadline of the caller.
     pub deadline: Instant,
+    /// `Some` if the run is for a client. It then waits for its permit, and can be shed.
+    pub client: Option<Arc<ClientCall>>,
     /// The call has an idempotency key, so a retry may arrive hours later.
     pub keyed: bool,
     /// The attempt number if the call delivers a message. It stays unique if the message was a dead
@@ -135,6 +138,7 @@ impl CallContext {
             headers: Vec::new(),
             limits: ClassLimits::from_values(LIMIT_SETTINGS.map(|setting| setting.default)),
             deadline: Instant::now(),
+            client: None,
             keyed: false,
             attempts: 0,
             is_replay: false,

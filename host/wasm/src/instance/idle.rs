@@ -1,14 +1,15 @@
 //! The instances that wait for another turn of a class with `instances = "reused"`.
 //!
 //! An idle instance keeps the permit of its last turn. Idle instances are evicted beyond half of
-//! the slots or bytes, so that running calls have the other half. Instances are always dropped
-//! outside the lock, because that takes time and locks the pools.
+//! the slots or bytes, so that running calls have the other half, and for a call that waits for
+//! memory. Instances are always dropped outside the lock, because that takes time and locks the
+//! pools.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use oprc_types::id::MethodName;
+use oprc_types::id::{ClassName, MethodName};
 use parking_lot::Mutex;
 use wasmtime::Store;
 use wasmtime::component::Instance;
@@ -98,7 +99,8 @@ impl IdleInstances {
         }
         drop(classes);
         drop(dropped);
-        while self.permits.are_half_used() && self.evict() {}
+        while self.permits.are_half_used() && self.evict(None) {}
+        self.permits.wake_waiting();
         lease
     }
 
@@ -146,10 +148,14 @@ impl IdleInstances {
         expired
     }
 
-    /// Drops the instance that has been idle for the longest time.
-    fn evict(&self) -> bool {
+    /// Drops the instance that has been idle for the longest time, of one `class` or of any.
+    /// Returns `false` without one.
+    pub(crate) fn evict(&self, class: Option<&ClassName>) -> bool {
         let mut classes = self.classes.lock();
-        let lists = classes.values_mut().map(|class| &mut class.idle);
+        let lists = classes
+            .iter_mut()
+            .filter(|(key, _)| class.is_none_or(|class| key.class.class == *class))
+            .map(|(_, instances)| &mut instances.idle);
         let oldest = lists
             .filter(|idle| !idle.is_empty())
             .min_by_key(|idle| idle[0].since);

@@ -334,6 +334,7 @@ impl StoreData {
     fn on_interrupt(&mut self) -> Result<(), Problem> {
         self.execution_time.check(&self.call)?;
         self.memory.count_stack()?;
+        self.execution_time.mark_interrupted();
         // a guest is also interrupted after each wait that has spanned a tick, however little it
         // has computed
         if mem::replace(&mut self.was_interrupted, true) && self.execution_time.used() >= TICK {

@@ -1,11 +1,15 @@
 //! The permit of a call: its slot in the engine's pool of instances, and its bytes of the host's
 //! memory.
 //!
-//! A call never waits for a permit: it fails with `overloaded`. It keeps the permit while it waits
-//! for a nested call, so callers could use up the permits that their callees need. Therefore nested
-//! calls have a reserve beyond the cap of their class. Each level of nesting may use more slots of
-//! it than the one before, so the deepest call always gets a slot. The recovery of an unfinished
-//! turn counts as [`RECOVERY_LEVELS`] deeper, so that new calls do not keep it out.
+//! The call of a client waits for a permit with the bytes that its method usually needs. Any other
+//! call fails with `overloaded`, and the host repeats it. A run that has begun never waits for more
+//! bytes, since all runs could wait for each other.
+//!
+//! A call keeps its permit while it waits for a nested call, so callers could use up the permits
+//! that their callees need. Therefore nested calls have a reserve beyond the cap of their class.
+//! Each level of nesting may use more slots of it than the one before, so the deepest call always
+//! gets a slot. The recovery of an unfinished turn counts as [`RECOVERY_LEVELS`] deeper, so that
+//! new calls do not keep it out.
 //!
 //! Tasks keep their permits for minutes, so they have slots and memory of their own. Their reserve
 //! is for the growth of tasks that have sent requests: when memory is short, new tasks wait and
@@ -21,6 +25,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::class_pool::{ClassPool, LimitReached, PoolUsage, Reservation};
 use super::keyed_semaphores::KeyedSemaphores;
+use crate::admission::MethodProfile;
 use crate::call::CallContext;
 use crate::error::{RETRY_AFTER_MS, busy};
 
@@ -34,6 +39,9 @@ const LEVELS_MAX: usize = CALL_DEPTH.cap as usize + RECOVERY_LEVELS;
 const RESERVE_DIVISOR: usize = 8;
 /// One class alone can use three quarters of the other memory.
 const MEMORY_FACTOR: usize = 3;
+/// The calls of clients start within two thirds of it. The rest of the quota is for runs that need
+/// more than expected, and for their nested calls.
+const START_FACTOR: usize = 2;
 /// One class alone can use three quarters of the slots for tasks.
 const TASK_SLOTS_FACTOR: usize = 3;
 /// The bytes of a permit are a multiple of this, so that small growth does not lock the pool.
@@ -47,6 +55,8 @@ pub(crate) struct CallPermits {
     task_slots: ClassPool,
     task_memory: ClassPool,
     reserve_bytes: usize,
+    /// The most that a permit takes in advance. It fits into an idle host.
+    expected_bytes_max: usize,
     /// Enforces the limit `concurrency`. The limit is part of the key, so a deployment that changes
     /// it starts a new count.
     limited_calls: Arc<KeyedSemaphores<(ClassName, usize)>>,
@@ -55,11 +65,13 @@ pub(crate) struct CallPermits {
 /// What one call holds. Dropping it returns all.
 #[derive(Debug)]
 pub(crate) struct CallPermit {
-    _slots: Reservation,
+    slots: Reservation,
     memory: Reservation,
     /// See [`Self::open_reserve`]. `None` unless the call is a task.
     task_reserve_bytes: Option<usize>,
     limited_call: Option<OwnedSemaphorePermit>,
+    /// Learns how many bytes the call needs.
+    profile: Option<Arc<MethodProfile>>,
 }
 
 impl CallPermits {
@@ -74,6 +86,7 @@ impl CallPermits {
             task_slots: ClassPool::with_factor(slots as usize * 3 / 4, TASK_SLOTS_FACTOR),
             task_memory: ClassPool::with_factor(bytes - reserve_bytes, MEMORY_FACTOR),
             reserve_bytes,
+            expected_bytes_max: (bytes - reserve_bytes) / 2,
             limited_calls: Arc::new(KeyedSemaphores::new(0)),
         }
     }
@@ -84,32 +97,94 @@ impl CallPermits {
     /// # Errors
     /// `overloaded` if the class has its quota of the slots, or is at its limit `concurrency`.
     pub(crate) fn acquire(&self, call: &CallContext, slots: u32) -> Result<CallPermit, Problem> {
+        let mut permit = self.empty_permit(call)?;
+        let purpose = if permit.is_task() {
+            "tasks"
+        } else {
+            "running functions"
+        };
+        permit.slots.grow(slots as usize).map_err(|reached| {
+            let problem = reached.problem(purpose);
+            problem.retry_after_ms(RETRY_AFTER_MS)
+        })?;
+        Ok(permit)
+    }
+
+    /// Returns a permit with these `slots` and the expected bytes, if both are free.
+    pub(crate) fn acquire_expected(&self, call: &CallContext, slots: u32) -> Option<CallPermit> {
+        let mut permit = self.acquire(call, slots).ok()?;
+        self.take_expected(&mut permit).then_some(permit)
+    }
+
+    /// Waits for such a permit. `evict` frees memory of one class or of any, or returns `false`.
+    ///
+    /// # Errors
+    /// `overloaded` if the class is at its limit `concurrency`.
+    pub(crate) async fn wait(
+        &self,
+        call: &CallContext,
+        slots: u32,
+        evict: impl Fn(Option<&ClassName>) -> bool,
+    ) -> Result<CallPermit, Problem> {
+        if let Some(permit) = self.acquire_expected(call, slots) {
+            return Ok(permit);
+        }
+
+        let mut permit = self.empty_permit(call)?;
+        let take_slots = || permit.slots.grow(slots as usize).ok();
+        self.slots.wait_for(&call.class, take_slots).await;
+
+        let take_bytes = || {
+            while !self.take_expected(&mut permit) {
+                // A class that has memory waits for its own calls, and leaves other classes alone.
+                let own = self.memory.is_used_by(&call.class).then_some(&call.class);
+                if !evict(own) {
+                    return None;
+                }
+            }
+            Some(())
+        };
+        self.memory.wait_for(&call.class, take_bytes).await;
+        Ok(permit)
+    }
+
+    /// Tells the calls in [`Self::wait`] that there is something to evict.
+    pub(crate) fn wake_waiting(&self) {
+        self.memory.wake_waiting();
+    }
+
+    fn take_expected(&self, permit: &mut CallPermit) -> bool {
+        let expected = permit.profile.as_deref().map_or(0, MethodProfile::bytes);
+        let bytes = expected.min(self.expected_bytes_max).max(GRANULE_BYTES);
+        let bytes = bytes.next_multiple_of(GRANULE_BYTES);
+        permit.memory.grow_within(START_FACTOR, bytes).is_ok()
+    }
+
+    /// Returns a permit without slots and bytes.
+    fn empty_permit(&self, call: &CallContext) -> Result<CallPermit, Problem> {
         let (level, reserve_bytes) = match call.chain.len() {
             depth if call.is_part_of_recovery() => (depth + RECOVERY_LEVELS, self.reserve_bytes),
             0 => (0, 0),
             depth => (depth, self.reserve_bytes / 2),
         };
         let is_task = call.kind == MethodKind::Task;
-        let (slot_pool, memory_pool, purpose) = if is_task {
-            (&self.task_slots, &self.task_memory, "tasks")
+        let (slot_pool, memory_pool) = if is_task {
+            (&self.task_slots, &self.task_memory)
         } else {
-            (&self.slots, &self.memory, "running functions")
+            (&self.slots, &self.memory)
         };
         let is_limited = level == 0 && !is_task && call.limits.concurrency > 0;
         let limited_call = is_limited.then(|| self.count_call(call)).transpose()?;
         let mut taken = slot_pool.reservation(&call.class);
         taken.set_reserve(reserve_slots(level));
-        taken.grow(slots as usize).map_err(|reached| {
-            let problem = reached.problem(purpose);
-            problem.retry_after_ms(RETRY_AFTER_MS)
-        })?;
         let mut memory = memory_pool.reservation(&call.class);
         memory.set_reserve(reserve_bytes);
         Ok(CallPermit {
-            _slots: taken,
+            slots: taken,
             memory,
             task_reserve_bytes: is_task.then_some(self.reserve_bytes),
             limited_call,
+            profile: call.client.as_ref().map(|client| client.profile.clone()),
         })
     }
 
@@ -162,6 +237,9 @@ impl CallPermit {
     /// `overloaded` if other calls use the memory. `memory-limit` if the call would not fit even
     /// into an idle host.
     pub(crate) fn grow_to(&mut self, bytes: usize) -> Result<(), Problem> {
+        if let Some(profile) = &self.profile {
+            profile.record_bytes(bytes);
+        }
         if bytes <= self.memory.units() {
             return Ok(());
         }

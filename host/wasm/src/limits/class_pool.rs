@@ -117,21 +117,41 @@ impl ClassPool {
 
     /// Takes one unit as soon as the class may have it.
     pub async fn wait(&self, class: &ClassName) -> Reservation {
+        self.wait_for(class, || self.take(class).ok()).await
+    }
+
+    /// Repeats `attempt` whenever units were returned, until it succeeds. The tasks of a class do
+    /// so in the order of their arrival.
+    pub(super) async fn wait_for<T>(
+        &self,
+        class: &ClassName,
+        mut attempt: impl FnMut() -> Option<T>,
+    ) -> T {
         let queue = self.0.queues.of(class);
         let _first = queue.acquire().await;
         loop {
             let returned = self.0.returned.notified(); // before the attempt, so that no return is missed
-            if let Ok(reservation) = self.take(class) {
-                return reservation;
+            if let Some(taken) = attempt() {
+                return taken;
             }
             returned.await;
         }
     }
 
+    /// Returns whether the class holds units, apart from those of the reserve.
+    pub(super) fn is_used_by(&self, class: &ClassName) -> bool {
+        self.0.usage.lock().of(class) > 0
+    }
+
+    /// Lets the waiting tasks make another attempt.
+    pub(super) fn wake_waiting(&self) {
+        self.0.returned.notify_waiters();
+    }
+
     /// Returns whether the class may take one unit now.
     pub fn has_capacity(&self, class: &ClassName) -> bool {
         let usage = self.0.usage.lock();
-        usage.has_capacity(&self.0, usage.of(class), 1)
+        usage.has_capacity(self.0.size, self.0.factor, usage.of(class), 1)
     }
 }
 
@@ -142,9 +162,9 @@ impl Usage {
 
     /// Whether a class that has `held` units may take more. Without the `+ 1`, no class could take
     /// the last unit.
-    fn has_capacity(&self, pool: &Inner, held: usize, units: usize) -> bool {
-        let free = (pool.size - self.shared).checked_sub(units);
-        free.is_some_and(|free| held + units <= pool.factor * (free + 1))
+    fn has_capacity(&self, size: usize, factor: usize, held: usize, units: usize) -> bool {
+        let free = (size - self.shared).checked_sub(units);
+        free.is_some_and(|free| held + units <= factor * (free + 1))
     }
 }
 
@@ -160,10 +180,15 @@ impl Reservation {
     /// # Errors
     /// [`LimitReached`]. The reservation is unchanged.
     pub(crate) fn grow(&mut self, units: usize) -> Result<(), LimitReached> {
+        self.grow_within(self.pool.0.factor, units)
+    }
+
+    /// Like [`Self::grow`], with the cap that a pool with this `factor` would have.
+    pub(super) fn grow_within(&mut self, factor: usize, units: usize) -> Result<(), LimitReached> {
         let pool = &*self.pool.0;
         let mut usage = pool.usage.lock();
         let held = usage.of(&self.class);
-        if usage.has_capacity(pool, held, units) {
+        if usage.has_capacity(pool.size, factor, held, units) {
             usage.by_class.insert(self.class.clone(), held + units);
             usage.shared += units;
             self.shared += units;

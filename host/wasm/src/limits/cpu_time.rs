@@ -2,7 +2,7 @@
 
 use std::future::Future;
 use std::pin::{Pin, pin};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
@@ -38,6 +38,8 @@ pub(crate) struct ExecutionTime {
     poll_start: AtomicU64,
     /// Nanoseconds of the current poll in which nested calls ran.
     excluded: AtomicU64,
+    /// The current poll ends with an interrupt, and not with a wait.
+    is_interrupted: AtomicBool,
 }
 
 impl ExecutionTime {
@@ -48,6 +50,7 @@ impl ExecutionTime {
             completed: AtomicU64::new(0),
             poll_start: AtomicU64::new(FIRST_POLL),
             excluded: AtomicU64::new(0),
+            is_interrupted: AtomicBool::new(false),
         }
     }
 
@@ -97,8 +100,19 @@ impl ExecutionTime {
         Err(Problem::new(Code::CpuLimit, detail).hint(hint))
     }
 
+    /// Notes that the guest is about to yield, although it could go on.
+    pub(crate) fn mark_interrupted(&self) {
+        self.is_interrupted.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether that has happened in the current poll.
+    pub(crate) fn is_interrupted(&self) -> bool {
+        self.is_interrupted.load(Ordering::Relaxed)
+    }
+
     /// Starts a poll other than the first one.
     fn resume(&self) {
+        self.is_interrupted.store(false, Ordering::Relaxed);
         self.excluded.store(0, Ordering::Relaxed);
         self.poll_start.store(thread_nanos(), Ordering::Relaxed);
     }

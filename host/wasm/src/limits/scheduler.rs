@@ -65,6 +65,8 @@ pub struct Scheduler {
     /// `None` in a simulation, and while the scheduler is dropped.
     threads: Option<Runtime>,
     pool: Handle,
+    /// The guests of one class that compute at the same time.
+    pub(crate) computing_max: usize,
     calls: ClassSemaphores,
     /// Recovery does not queue behind new calls, which could make it exceed its time in each
     /// attempt.
@@ -135,6 +137,7 @@ impl Scheduler {
     /// Starts as many threads as the current runtime has.
     pub(crate) fn start() -> std::io::Result<Self> {
         let count = runtime_threads();
+        let computing_max = GUESTS_PER_THREAD * count;
         let start = || {
             Builder::new_multi_thread()
                 .worker_threads(count)
@@ -152,9 +155,10 @@ impl Scheduler {
                 .as_ref()
                 .map_or_else(Handle::current, |own| own.handle().clone()),
             threads,
-            calls: ClassSemaphores::new(GUESTS_PER_THREAD * count),
-            tasks: ClassSemaphores::new(GUESTS_PER_THREAD * count),
-            recoveries: ClassSemaphores::new(GUESTS_PER_THREAD * count),
+            computing_max,
+            calls: ClassSemaphores::new(computing_max),
+            tasks: ClassSemaphores::new(computing_max),
+            recoveries: ClassSemaphores::new(computing_max),
             blocking: KeyedSemaphores::new(count),
         })
     }

@@ -9,16 +9,19 @@ use bytes::Bytes;
 use oprc_types::access::admits_no_users;
 use oprc_types::catalog::{ClassSettings, Method, MethodKind, StateShape, UPGRADE_METHOD};
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::ClassName;
+use oprc_types::id::{ClassName, MethodName};
 use oprc_types::wire::PayloadForm;
 use prost::Message as _;
 use tokio::sync::OnceCell;
+use tokio::time::Instant;
 use wasmtime::component::{Component, ComponentExportIndex, Instance, InstancePre, Linker, Val};
 use wasmtime::{Engine, Store};
 
+use super::call_start::{Computing, admit, compute};
+use crate::admission::{Arrivals, ClientGuard};
 use crate::assets::Assets;
 use crate::call::{CallContext, NoAccess, ObjectAccess, TurnOver};
-use crate::engine_config::slots_of;
+use crate::engine_config::{initial_bytes_of, slots_of};
 use crate::error::{error_chain, invalid};
 use crate::exports::{
     ComponentExports, ComponentInterface, ExportedFunction, Guest, StateExport, check_imports,
@@ -44,6 +47,7 @@ pub struct LoadedComponent {
     pub(crate) slots: u32,
     pub(crate) exports: ComponentExports,
     pub(crate) limits: RunResources,
+    arrivals: Arrivals,
     /// The list of its static files, from their first use on.
     pub(super) assets: OnceCell<Arc<Assets>>,
 }
@@ -92,6 +96,7 @@ impl LoadedComponent {
             pre,
             slots: slots_of(component),
             exports,
+            arrivals: Arrivals::new(limits.scheduler.computing_max, initial_bytes_of(component)),
             limits,
             assets: OnceCell::new(),
         })
@@ -160,6 +165,19 @@ impl LoadedComponent {
         shape
             .map(Some)
             .map_err(|error| Problem::new(Code::Internal, error.to_string()))
+    }
+
+    /// Registers the call of a client, before it waits for anything. See [`CallContext::client`].
+    ///
+    /// # Errors
+    /// `overloaded` if its class sheds it at once.
+    pub fn register_client(
+        &self,
+        class: &ClassName,
+        method: &MethodName,
+        deadline: Instant,
+    ) -> Result<ClientGuard, Problem> {
+        self.arrivals.add(class, method, deadline)
     }
 
     /// Runs a call. Also returns `access` with the writes of the call; after an error the caller
@@ -231,12 +249,12 @@ impl LoadedComponent {
                 ControlFlow::Continue(unused) => access = unused,
             }
         }
-        let permit = match self.limits.permits.acquire(call, self.slots) {
-            Ok(permit) => permit,
+        let (permit, computing) = match admit(&self.limits, call, self.slots).await {
+            Ok(admitted) => admitted,
             Err(problem) => return (Err(problem), access),
         };
         let mut run = InstanceRun::begin(&self.limits, permit, &self.engine, None, call, access);
-        let output = self.run_guest(&mut run, &mut None, call).await;
+        let output = self.run_guest(&mut run, computing, &mut None, call).await;
         run.end(output)
     }
 
@@ -245,10 +263,12 @@ impl LoadedComponent {
     pub(crate) async fn run_guest(
         &self,
         run: &mut InstanceRun<'_>,
+        computing: Option<Computing<'_>>,
         instance: &mut Option<Instance>,
         call: &Arc<CallContext>,
     ) -> Option<wasmtime::Result<CallOutput>> {
         let work = pin!(self.execute(&mut run.store, instance, call));
+        let work = pin!(compute(computing, &run.execution_time, work));
         run_metered(work, &run.execution_time, run.deadline).await
     }
 

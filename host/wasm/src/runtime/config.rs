@@ -12,8 +12,7 @@ pub struct RuntimeConfig {
     pub data_dir: PathBuf,
     pub compiler: CompilerConfig,
     pub memory: TotalMemory,
-    /// Slots for concurrent turns; most turns take one. One class can have half of them. The host
-    /// rejects further turns with `overloaded`.
+    /// Slots for concurrent turns; most turns take one. One class can have half of them.
     pub turns_max: u32,
     /// Loaded components in memory. The cache evicts an idle one; its next call loads it from
     /// `aot/`.

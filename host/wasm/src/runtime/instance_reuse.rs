@@ -4,6 +4,7 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use super::call_start::admit;
 use super::component::LoadedComponent;
 use crate::call::{CallContext, ClassRevision, InstanceReuse, ObjectAccess};
 use crate::instance::{FreshInstanceNeeded, InstanceKey, InstanceRun, RunResult};
@@ -32,8 +33,8 @@ impl LoadedComponent {
         if needs_fresh || self.engine.get_concurrency_support() {
             return ControlFlow::Continue(access);
         }
-        let permit = match limits.permits.acquire(call, self.slots) {
-            Ok(permit) => permit,
+        let (permit, computing) = match admit(limits, call, self.slots).await {
+            Ok(admitted) => admitted,
             Err(problem) => return ControlFlow::Break((Err(problem), access)),
         };
         let idle = limits.idle.take(&key);
@@ -41,7 +42,9 @@ impl LoadedComponent {
         let mut run = InstanceRun::begin(limits, permit, &self.engine, store, call, access);
         run.store.data_mut().ends_before_effect =
             instance.is_some() && reuse == InstanceReuse::UntilEffect;
-        let output = self.run_guest(&mut run, &mut instance, call).await;
+        let output = self
+            .run_guest(&mut run, computing, &mut instance, call)
+            .await;
         let data = run.store.data_mut();
         match (output, instance) {
             (Some(Err(error)), _) if error.is::<FreshInstanceNeeded>() => {

@@ -1,5 +1,6 @@
 //! Loads components, keeps them in memory, and runs their calls.
 
+mod call_start;
 mod component;
 mod config;
 mod instance_reuse;
@@ -7,6 +8,7 @@ mod loaded_components;
 mod loader;
 mod manifest_calls;
 
+pub(crate) use call_start::{admit, compute};
 pub use component::LoadedComponent;
 pub(crate) use component::finish_call;
 pub use config::RuntimeConfig;

@@ -33,7 +33,7 @@ use crate::exports::HttpHandler;
 use crate::http::headers_bytes;
 use crate::instance::{InstanceRun, StoreData, check_request, payload_bytes_max};
 use crate::limits::run_metered;
-use crate::runtime::{LoadedComponent, finish_call};
+use crate::runtime::{LoadedComponent, admit, compute, finish_call};
 use crate::value::too_large;
 
 /// A request for the handler of a class.
@@ -134,13 +134,18 @@ impl LoadedComponent {
         let call = Arc::new(call);
         let access: Box<dyn ObjectAccess> = Box::new(access);
         let handler = self.exports.http_handler(&call.class);
-        let admitted = check_request(&call, request.body_bytes)
-            .and_then(|()| handler.ok_or_else(|| no_handler(&call)))
-            .and_then(|handler| Ok((handler, self.limits.permits.acquire(&call, self.slots)?)))
-            .map_err(|problem| problem.with_execution(Execution::NotRun));
-        let (handler, permit) = match admitted {
+        let body_bytes = request.body_bytes;
+        let admitted = async {
+            check_request(&call, body_bytes)?;
+            let handler = handler.ok_or_else(|| no_handler(&call))?;
+            Ok::<_, Problem>((handler, admit(&self.limits, &call, self.slots).await?))
+        };
+        let (handler, (permit, computing)) = match admitted.await {
             Ok(admitted) => admitted,
-            Err(problem) => return finish_call("serve", &call, (Err(problem), access)),
+            Err(problem) => {
+                let problem = problem.with_execution(Execution::NotRun);
+                return finish_call("serve", &call, (Err(problem), access));
+            }
         };
         let bytes_max = request.response_bytes_max(&call);
         let mut run = InstanceRun::begin(&self.limits, permit, &self.engine, None, &call, access);
@@ -148,6 +153,7 @@ impl LoadedComponent {
             let target = Arc::clone(&request.response);
             let work = self.handle(&mut run.store, handler, request, bytes_max);
             let work = pin!(work.map(|result| accept_exit(result, &target)));
+            let work = pin!(compute(computing, &run.execution_time, work));
             run_metered(work, &run.execution_time, run.deadline).await
         };
         finish_call("serve", &call, run.end(response))

@@ -259,6 +259,33 @@ async fn turn_past_the_quota_of_its_class_is_rejected() {
 }
 
 #[tokio::test]
+async fn call_of_a_client_waits_for_a_slot_until_shortly_before_its_deadline() {
+    let (_fixture, component) = types().await;
+    let of_client = |patience| {
+        let mut call = json("increment", "[1]");
+        let deadline = tokio::time::Instant::now() + patience;
+        let client = component
+            .register_client(&call.class, &call.method, deadline)
+            .unwrap();
+        call.client = Some(client.call().clone());
+        call.limits.wall_ms = 60_000;
+        (call, client)
+    };
+    let (patient, _first) = of_client(Duration::from_mins(1));
+    let (impatient, _second) = of_client(Duration::from_millis(20));
+    let take = || component.limits.permits.acquire(&patient, 1).ok();
+    let slots: Vec<_> = std::iter::from_fn(take).collect();
+
+    let rejected = async {
+        let problem = call_error(&component, impatient, Code::Overloaded).await;
+        assert_eq!(problem.execution(), Execution::NotRun);
+        drop(slots);
+    };
+    let (served, ()) = tokio::join!(run(&component, patient), rejected);
+    served.unwrap();
+}
+
+#[tokio::test]
 async fn guest_cannot_access_files_network_or_environment() {
     let (_fixture, component) = types().await;
     let problem = call_error(&component, json("peek", ""), Code::Invalid).await;

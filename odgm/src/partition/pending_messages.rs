@@ -14,6 +14,9 @@ use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard, OwnedSemaphorePermit, Se
 
 /// Size of the pending batches of a log. A single entry may be larger.
 const PENDING_BYTES_MAX: usize = 4 * MIB;
+/// Their number. Each pair of partitions can have a batch, each batch is an entry, and a commit
+/// waits for all entries before it. While a sender waits here, its next batch grows.
+const PENDING_BATCHES_MAX: usize = 32;
 
 /// The capacity for pending batches in one log. They get it in the order of their arrival.
 pub(crate) struct MessageBudgets(Arc<Semaphore>);
@@ -30,7 +33,8 @@ impl MessageBudgets {
 
     /// Waits until a delivered batch of this size may be proposed.
     pub(super) async fn admit_batch(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
-        let permits = bytes.min(PENDING_BYTES_MAX) as u32;
+        let bytes_min = PENDING_BYTES_MAX / PENDING_BATCHES_MAX;
+        let permits = bytes.clamp(bytes_min, PENDING_BYTES_MAX) as u32;
         self.0.clone().acquire_many_owned(permits).await.ok() // The semaphore is never closed.
     }
 }
@@ -65,6 +69,7 @@ mod tests {
         assert!(admit(1).is_none());
         drop(large);
         assert_eq!(fill(PENDING_BYTES_MAX + 1).len(), 1);
+        assert_eq!(fill(1).len(), PENDING_BATCHES_MAX);
     }
 
     #[test]

@@ -20,7 +20,7 @@ fn new_cluster_continues_with_a_backup_of_several_logs() {
 
 async fn continue_with_a_backup(plan: Plan) {
     let mut rng = seed::rng("new_cluster_continues_with_a_backup");
-    let cluster = plan.start().await;
+    let cluster = plan.own_compiled_code().start().await;
     let _logs_on_panic = cluster.show_logs_on_panic();
     // This creates a backup without the banks, so all of them are replayed for the restore point.
     archive(&cluster).await;
@@ -59,7 +59,7 @@ async fn continue_with_a_backup(plan: Plan) {
 #[test]
 fn new_host_and_backup_get_the_component_of_an_earlier_version() {
     run(async {
-        let cluster = Plan::of(HOSTS).start().await;
+        let cluster = Plan::of(HOSTS).own_compiled_code().start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let class = Class::deploy(&cluster, "Replaced", guests::echo(), "").await;
         class.redeploy(guests::counter(), "").await.expect(201);

@@ -47,7 +47,12 @@ fn of_canary(class: &Class, share: u32) -> BTreeSet<String> {
 #[ignore = "slow"]
 fn restarted_host_runs_the_same_versions() {
     run(async {
-        let cluster = Plan::of(3).logs("3").gateways(2).start().await;
+        let cluster = Plan::of(3)
+            .logs("3")
+            .gateways(2)
+            .own_compiled_code()
+            .start()
+            .await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let class = Class::deploy(&cluster, "Away", guests::prober_generation(1), "").await;
         assert_eq!(running(&cluster, &class, 1).await.len(), OBJECTS);
@@ -88,7 +93,13 @@ fn restarted_host_runs_the_same_versions() {
 #[ignore = "slow"]
 fn partitioned_host_runs_the_same_versions() {
     run(async {
-        let cluster = Plan::of(3).logs("3").gateways(1).cuttable().start().await;
+        let cluster = Plan::of(3)
+            .logs("3")
+            .gateways(1)
+            .cuttable()
+            .own_compiled_code()
+            .start()
+            .await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let class = Class::deploy(&cluster, "Cut", guests::prober_generation(1), "").await;
         assert_eq!(running(&cluster, &class, 1).await.len(), OBJECTS);
@@ -122,7 +133,12 @@ fn partitioned_host_runs_the_same_versions() {
 #[ignore = "slow"]
 fn interrupted_canary_deployment_is_atomic() {
     run(async {
-        let cluster = Plan::of(3).logs("3").gateways(2).start().await;
+        let cluster = Plan::of(3)
+            .logs("3")
+            .gateways(2)
+            .own_compiled_code()
+            .start()
+            .await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let class = Class::deploy(&cluster, "Whole", guests::prober_generation(1), "").await;
         let mut begun = 0;

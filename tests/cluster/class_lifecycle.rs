@@ -32,7 +32,12 @@ async fn generations(cluster: &Cluster, class: &Class) -> BTreeSet<String> {
 #[ignore = "slow"]
 fn interrupted_deployment_is_atomic() {
     run(async {
-        let cluster = Plan::of(3).logs("3").gateways(2).start().await;
+        let cluster = Plan::of(3)
+            .logs("3")
+            .gateways(2)
+            .own_compiled_code()
+            .start()
+            .await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let class = Class::deploy(&cluster, "Whole", guests::prober_generation(1), "").await;
         let mut current = 1;
@@ -76,7 +81,12 @@ fn interrupted_deployment_is_atomic() {
 #[ignore = "slow"]
 fn hosts_get_components_that_they_never_had() {
     run(async {
-        let cluster = Plan::of(3).logs("4").gateways(2).start().await;
+        let cluster = Plan::of(3)
+            .logs("4")
+            .gateways(2)
+            .own_compiled_code()
+            .start()
+            .await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let class = Class::deploy(&cluster, "Back", guests::prober_generation(1), "").await;
         class

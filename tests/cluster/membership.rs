@@ -44,7 +44,7 @@ fn cluster_with_several_logs_grows_and_shrinks() {
 
 async fn grow_and_shrink(plan: Plan) {
     let mut rng = seed::rng("cluster_grows_and_shrinks_under_load");
-    let cluster = plan.start().await;
+    let cluster = plan.own_compiled_code().start().await;
     let _logs_on_panic = cluster.show_logs_on_panic();
     let ledger = Ledger::open(&cluster).await;
     let registers = Registers::open(&cluster, 3).await;
@@ -74,7 +74,7 @@ async fn grow_and_shrink(plan: Plan) {
 #[test]
 fn removed_host_cannot_rejoin() {
     run(async {
-        let cluster = Plan::of(3).start().await;
+        let cluster = Plan::of(3).own_compiled_code().start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let ledger = Ledger::open(&cluster).await;
         let load = ledger.load(&cluster.gateways()[0], 4);

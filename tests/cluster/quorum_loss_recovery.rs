@@ -13,7 +13,7 @@ async fn write(cluster: &Cluster, ledger: &Ledger) {
 #[ignore = "slow"]
 fn last_host_continues_the_cluster() {
     run(async {
-        let cluster = Plan::of(3).start().await;
+        let cluster = Plan::of(3).own_compiled_code().start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let mut ledger = Ledger::open(&cluster).await;
         write(&cluster, &ledger).await;

@@ -1,8 +1,6 @@
 //! Hosts, gateways and an optional router, each in its own process. A test can kill, stop, isolate
 //! and restart them.
 
-use std::fs::DirBuilder;
-use std::os::unix::fs::{DirBuilderExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -11,7 +9,7 @@ use std::time::Duration;
 use crate::binary::oprc;
 use crate::cluster_plan::{DEFAULT_LEASE, Plan};
 use crate::failure_output::{ShowOnPanic, tail};
-use crate::files::tool_dir;
+use crate::files::link_compiled_code;
 use crate::links::{Links, Party};
 use crate::test_dirs::Place;
 use crate::zenoh_client::SecretFile;
@@ -37,20 +35,6 @@ impl Plan {
         }
         cluster
     }
-}
-
-/// Lets a data directory without compiled code use that in the user's cache.
-fn link_compiled_code(data_dir: &Path) {
-    let link = data_dir.join("aot");
-    if link.exists() {
-        return;
-    }
-    let cache = tool_dir("compiled").expect("the user has a home directory");
-    let create = |dir: &Path| DirBuilder::new().recursive(true).mode(0o700).create(dir);
-    create(&cache)
-        .and_then(|()| create(data_dir))
-        .and_then(|()| symlink(&cache, link))
-        .expect("the directories are writable");
 }
 
 /// A running cluster. Clones share it. Dropping the last one kills its processes and removes their

@@ -42,7 +42,7 @@ impl Plan {
             router: false,
             cuttable: false,
             round_trip: None,
-            shares_compiled_code: false,
+            shares_compiled_code: true,
             protocol: Protocol::from_environment(),
             logs: None,
             lease: None,
@@ -84,11 +84,12 @@ impl Plan {
         }
     }
 
-    /// Lets all hosts use the compiled code of `oprc test-server`, so that not each of them
-    /// compiles an interpreter.
-    pub fn shared_compiled_code(self) -> Self {
+    /// With hosts that fetch and compile each component themselves, for tests of how components
+    /// reach the hosts. By default, a host that starts without a data directory shares its
+    /// compiled code with other tests.
+    pub fn own_compiled_code(self) -> Self {
         Self {
-            shares_compiled_code: true,
+            shares_compiled_code: false,
             ..self
         }
     }

@@ -1,13 +1,15 @@
 //! Files of tests: copies, secrets, and installed tools.
 
-use std::fs::File;
+use std::fs::{DirBuilder, File};
 use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
-/// What builds and package managers create.
-const GENERATED: [&str; 3] = ["target", "node_modules", ".venv"];
+/// The folder of a data directory with compiled code.
+const CODE_DIR: &str = "aot";
+/// What builds, package managers and the compilers of hosts create.
+const GENERATED: [&str; 4] = ["target", "node_modules", ".venv", CODE_DIR];
 
 /// The folder into which the scripts install a tool. `None` if the user has no home directory.
 pub fn tool_dir(tool: &str) -> Option<PathBuf> {
@@ -16,6 +18,20 @@ pub fn tool_dir(tool: &str) -> Option<PathBuf> {
         .map(PathBuf::from);
     let cache = cache.or_else(|| Some(env::home_dir()?.join(".cache")))?;
     Some(cache.join("oprc").join(tool))
+}
+
+/// Creates a data directory whose compiled code is in the cache of `oprc test-server`, unless it
+/// exists. Otherwise most tests would spend more processor time on compiling than on all the rest.
+pub(crate) fn link_compiled_code(data_dir: &Path) {
+    if data_dir.exists() {
+        return;
+    }
+    let cache = tool_dir("compiled").expect("the user has a home directory");
+    let create = |dir: &Path| DirBuilder::new().recursive(true).mode(0o700).create(dir);
+    create(&cache)
+        .and_then(|()| create(data_dir))
+        .and_then(|()| symlink(&cache, data_dir.join(CODE_DIR)))
+        .expect("the directories are writable");
 }
 
 /// Copies a file, or a directory without build output.

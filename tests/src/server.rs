@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
-use std::sync::atomic::{AtomicU16, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use oprc_mesh::testing::ForeignClient;
 use tokio::sync::OnceCell;
 
 use crate::failure_output::tail;
+use crate::files::link_compiled_code;
 use crate::test_dirs::Place;
 use crate::waiting::PATIENCE;
 use crate::zenoh_client::{SecretFile, ZenohClient};
@@ -32,6 +33,7 @@ pub struct Server(Arc<Inner>);
 struct Inner {
     kind: Kind,
     dir: Place,
+    shares_compiled_code: AtomicBool,
     port: u16,
     mesh_port: u16,
     join_port: AtomicU16,
@@ -65,6 +67,7 @@ impl Server {
         Self(Arc::new(Inner {
             kind,
             dir,
+            shares_compiled_code: AtomicBool::new(true),
             port,
             mesh_port,
             join_port,
@@ -75,6 +78,14 @@ impl Server {
             tuning: Mutex::default(),
             processes: Mutex::default(),
         }))
+    }
+
+    /// Makes a prepared server compile each component itself. By default, a server that starts
+    /// without a data directory shares its compiled code with other tests.
+    #[must_use]
+    pub fn own_compiled_code(self) -> Self {
+        self.0.shares_compiled_code.store(false, Ordering::Relaxed);
+        self
     }
 
     /// More arguments for the gateway (embedded: the one process), from its next start on.
@@ -144,11 +155,19 @@ impl Server {
         server
     }
 
-    /// The server of `kind` that is shared by all tests that do not disturb it.
+    /// Like [`Self::start`], with [`Self::own_compiled_code`].
+    pub async fn start_with_own_code(kind: Kind) -> Self {
+        let server = Self::prepare(kind).own_compiled_code();
+        server.launch().await;
+        server
+    }
+
+    /// The server of `kind` that is shared by all tests that do not disturb it. It uses no code of
+    /// an earlier run, so its guests test the current compiler.
     pub async fn shared(kind: Kind) -> Self {
         static SHARED: [OnceCell<Server>; 2] = [OnceCell::const_new(), OnceCell::const_new()];
         SHARED[kind as usize]
-            .get_or_init(|| Self::start(kind))
+            .get_or_init(|| Self::start_with_own_code(kind))
             .await
             .clone()
     }
@@ -171,6 +190,9 @@ impl Server {
     pub fn start_host_with(&self, env: &[(&str, &str)]) {
         let mut processes = self.processes();
         if processes.host.is_none() {
+            if self.0.shares_compiled_code.load(Ordering::Relaxed) {
+                link_compiled_code(&self.data_dir());
+            }
             let mut args = self.host_args();
             if self.0.kind == Kind::Embedded {
                 args.extend(self.ingress_args());

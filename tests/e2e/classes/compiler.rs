@@ -20,7 +20,7 @@ const CPU_TIME: (&str, &str) = ("OPRC_COMPILE_CPU_TIME", "1s");
 
 /// Starts a server whose compiler gives up early.
 pub(crate) async fn impatient(kind: Kind) -> Server {
-    let server = Server::prepare(kind);
+    let server = Server::prepare(kind).own_compiled_code();
     launch(&server).await;
     server
 }
@@ -105,7 +105,7 @@ async fn compiler_gone(pid: u32) {
 #[ignore = "slow"]
 fn component_past_the_memory_of_the_compiler_is_refused() {
     run(async {
-        let server = Server::prepare(Kind::Embedded);
+        let server = Server::prepare(Kind::Embedded).own_compiled_code();
         server.start_host_with(&[("OPRC_COMPILE_MEMORY_MIB", "64")]);
         server.launch().await;
         let _logs_on_panic = server.show_logs_on_panic();
@@ -159,7 +159,7 @@ async fn state_reached(class: &Class, location: &str, state: &str) -> Value {
 #[ignore = "slow"]
 fn compiler_and_deployment_do_not_outlive_a_killed_host() {
     run(async {
-        let server = Server::start(Kind::Apart).await;
+        let server = Server::start_with_own_code(Kind::Apart).await;
         let _logs_on_panic = server.show_logs_on_panic();
         let class = Class::deploy(&server, "Endless", guests::counter(), "").await;
         let file = server.scratch().join("endless.wasm");
@@ -197,7 +197,7 @@ fn compiler_and_deployment_do_not_outlive_a_killed_host() {
 fn server_stops_soon_while_a_component_compiles() {
     for kind in [Kind::Embedded, Kind::Apart] {
         run(async {
-            let server = Server::start(kind).await;
+            let server = Server::start_with_own_code(kind).await;
             let _logs_on_panic = server.show_logs_on_panic();
             let (deployment, compiler) = compiling(&server).await;
             let mut host = server.take_host();
@@ -247,7 +247,7 @@ async fn latencies(class: &Class, is_over: impl Fn() -> bool) -> (u32, u32) {
 #[ignore = "manual: a measurement"]
 fn latency_beside_a_large_component() {
     run(async {
-        let server = Server::start(Kind::Embedded).await;
+        let server = Server::start_with_own_code(Kind::Embedded).await;
         let class = Class::deploy(&server, "Counter", guests::counter(), "").await;
         let for_a_time = || {
             let start = Instant::now();

@@ -19,6 +19,13 @@ const COPIED: [&str; 5] = ["Makefile", "guest-examples", "scripts", "sdk", "wit"
 /// A session ends after this time, whatever it is doing. The test runner would stop all tests a
 /// minute later.
 const SESSION_SECONDS_MAX: &str = "840";
+/// A function of bash that lets the next server in this folder share its compiled code with other
+/// tests.
+const SHARE_COMPILED_CODE: &str = r#"share_compiled_code() {
+  local cache=${XDG_CACHE_HOME:-$HOME/.cache}/oprc/compiled
+  [[ -e .oprc ]] || { mkdir -p -m 700 "$cache" .oprc && ln -s "$cache" .oprc/aot; }
+}
+"#;
 
 #[test]
 #[ignore = "needs user namespaces"]
@@ -124,9 +131,12 @@ impl Session {
     /// Runs all commands in one shell. Each one has its own files for standard output, standard
     /// error and exit code.
     fn run(&self, steps: &[Step], network: Network) {
-        let mut script = String::new();
+        let mut script = SHARE_COMPILED_CODE.to_owned();
         let results = self.dir.path().display();
         for (n, Step { command, output }) in steps.iter().enumerate() {
+            if matches!(command.as_str(), "oprc up &" | "oprc dev &") {
+                script.push_str("share_compiled_code\n");
+            }
             let result = format!("{results}/{n}");
             writeln!(
                 script,

@@ -25,6 +25,7 @@ ready() {
 
 start() {
   (umask 077 && printf '%064d' 1 >secrets-key)
+  share_compiled_code
   oprc up --secrets-key-file secrets-key "$@" &
   ready
 }

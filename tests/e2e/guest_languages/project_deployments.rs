@@ -128,7 +128,7 @@ async fn further_calls(clients: &[Arc<AtomicU32>]) {
 fn no_call_fails_while_a_project_is_deployed_and_rolled_back() {
     let components = Language::Rust.components();
     run(async {
-        let cluster = Plan::of(3).start().await;
+        let cluster = Plan::of(3).own_compiled_code().start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let project = Arc::new(Project::create(cluster.gateway(0), &components.order_1).await);
         let mut load = BackgroundLoad::default();
@@ -188,7 +188,7 @@ async fn restart(cluster: &Cluster, env: &[(&str, &str)]) {
 fn project_is_at_one_version_after_a_kill_during_its_deployment() {
     let components = Language::Rust.components();
     run(async {
-        let cluster = Plan::of(3).start().await;
+        let cluster = Plan::of(3).own_compiled_code().start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let project = Project::create(cluster.gateway(0), &components.order_1).await;
         let deployment = project.deployment(&components.order_2, "amount");

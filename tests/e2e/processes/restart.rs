@@ -177,7 +177,7 @@ fn graceful_restart_keeps_all_data() {
 #[test]
 fn damaged_files() {
     run(async {
-        let server = Server::start(Kind::Embedded).await;
+        let server = Server::start_with_own_code(Kind::Embedded).await;
         let _logs_on_panic = server.show_logs_on_panic();
         let class = Class::deploy(&server, "Damaged", guests::counter(), "").await;
         class

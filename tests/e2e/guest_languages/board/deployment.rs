@@ -108,7 +108,7 @@ async fn start_cluster(project: &Path, provider_port: u16, root_key: &str) -> Cl
         "--jwt-audience=board",
         "--site=Board=board.localhost",
     ]);
-    plan.shared_compiled_code().token(root_key).start().await
+    plan.token(root_key).start().await
 }
 
 async fn start_provider_and_model(project: &Path, port: u16, sites: &[String]) -> Process {

@@ -28,7 +28,7 @@ fn scenarios_pass_in_each_language() {
     let classes =
         classes.map(|(name, keys, language)| (name, keys, language, language.components()));
     run(Box::pin(async {
-        let cluster = Plan::of(3).shared_compiled_code().start().await;
+        let cluster = Plan::of(3).start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let model = ModelServer::start().await;
         let sagas = classes.map(|(name, keys, language, components)| Saga {

@@ -289,30 +289,6 @@ fn locked_target() -> (PathBuf, File) {
     (target, lock)
 }
 
-/// Copies the target folder of all guests, for a test that builds guests in another place. Their
-/// dependencies are then compiled.
-///
-/// # Panics
-/// If the copy fails.
-pub fn copy_target(to: &Path) {
-    account();
-    // it has the dependencies of the SDK
-    built("guest-examples/shop/stock");
-    let (target, _lock) = locked_target();
-    fs::create_dir_all(to).expect("the copy's folder can be created");
-    let parts = [".rustc_info.json", "release", "wasm32-wasip2"].map(|part| target.join(part));
-    let copied = Command::new("cp")
-        .arg("--archive")
-        .args(parts)
-        .arg(to)
-        .status();
-    assert!(
-        copied.is_ok_and(|status| status.success()),
-        "{} can be copied",
-        target.display()
-    );
-}
-
 /// Runs a build, and reads the `file` that it makes.
 fn output_of(mut build: Command, file: &Path) -> Bytes {
     let done = build.output().expect("the build starts");

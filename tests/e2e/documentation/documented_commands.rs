@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use oprc_tests::page_steps::{Step, steps};
-use oprc_tests::{copy, free_port, guests, oprc, require, root};
+use oprc_tests::{copy, free_port, guests, oprc, require, root, tool_dir};
 
 /// What the commands need of the repository.
 const COPIED: [&str; 5] = ["Makefile", "guest-examples", "scripts", "sdk", "wit"];
@@ -30,6 +30,12 @@ const SHARE_COMPILED_CODE: &str = r#"share_compiled_code() {
 #[test]
 #[ignore = "needs user namespaces"]
 fn shop_works_as_printed() {
+    // The session has no network.
+    let fetched = Command::new("cargo")
+        .args(["fetch", "--quiet", "--locked"])
+        .current_dir(root().join("guest-examples/shop"))
+        .status();
+    assert!(fetched.unwrap().success());
     check_page("guest-examples/shop/README.md", Network::Isolated);
 }
 
@@ -50,11 +56,7 @@ pub(crate) enum Network {
 pub(crate) fn check_page(page: &str, network: Network) {
     let steps = steps(&fs::read_to_string(root().join(page)).unwrap());
     assert!(steps.len() > 5, "{page} has commands: {steps:?}");
-    let session = Session::new();
-    if network == Network::Isolated {
-        session.add_compiled_dependencies();
-    }
-    if let Err(failures) = session.check(page, &steps, network) {
+    if let Err(failures) = Session::new().check(page, &steps, network) {
         panic!("{failures}");
     }
 }
@@ -101,11 +103,6 @@ impl Session {
     /// The directory in which the commands begin.
     pub(crate) fn repository(&self) -> PathBuf {
         self.dir.path().join("oprc")
-    }
-
-    /// Gives the shop its compiled dependencies, so that a build takes seconds.
-    fn add_compiled_dependencies(&self) {
-        guests::copy_target(&self.repository().join("guest-examples/shop/target"));
     }
 
     /// Runs the steps of `page`. The error describes those that did not do what the page says.
@@ -163,9 +160,8 @@ impl Session {
                 shell.env_remove(name);
             }
         }
-        // the dependencies of guests are in the target folder that `add_compiled_dependencies`
-        // prepared
-        shell.env("CARGO_BUILD_BUILD_DIR", "{workspace-root}/target");
+        // Rust projects use the compiled dependencies of the other guests
+        shell.env("CARGO_BUILD_BUILD_DIR", tool_dir("guests").unwrap());
         // so that `make cluster` does not build the product; warnings are what a terminal shows
         shell
             .env("OPRC_BINARY", oprc())

@@ -53,10 +53,8 @@ empty_class() {
   oprc deploy empty.wasm --class "$@"
 }
 
-# Lets a new Rust project use the compiled dependencies of the other guests. cargo-component asks
-# the first rustc in PATH for its targets, so that of scripts/wasm-targets comes first, if it
-# exists.
+# cargo-component asks the first rustc in PATH for its targets, so that of scripts/wasm-targets
+# comes first, if it exists.
 prepare_cargo() {
-  export CARGO_BUILD_BUILD_DIR=${XDG_CACHE_HOME:-$HOME/.cache}/oprc/guests
   PATH=${BASH_SOURCE[0]%/tests/*}/.cargo/wasm-sysroot/bin:$PATH
 }

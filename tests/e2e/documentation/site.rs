@@ -9,12 +9,18 @@ use std::process::Command;
 use oprc_tests::{Key, WebPage, root, run};
 use tempfile::TempDir;
 
+/// One test, because the build takes most of its time.
 #[test]
-#[ignore = "needs the tools of `make docs`"]
-fn no_link_is_dead() {
+#[ignore = "needs the tools of `make docs`, and Chromium"]
+fn links_and_search_work() {
     let folder = build_site();
     let site = folder.path().canonicalize().unwrap();
-    let pages = read_pages(&site);
+    no_link_is_dead(&site);
+    search_leads_to_the_tutorial_with_named_and_highlighted_code(&site);
+}
+
+fn no_link_is_dead(site: &Path) {
+    let pages = read_pages(site);
     assert!(pages.len() > 50, "the site has {} pages", pages.len());
     let mut dead = BTreeSet::new();
     // Links into the API references count. Their own links are those of their generators, whose
@@ -31,7 +37,7 @@ fn no_link_is_dead() {
                 _ => page.with_file_name(file).canonicalize().unwrap_or_default(),
             };
             let has_anchor = |html: &String| html.contains(&format!(" id=\"{anchor}\""));
-            let is_alive = target.starts_with(&site)
+            let is_alive = target.starts_with(site)
                 && target.is_file()
                 && (anchor.is_empty() || pages.get(&target).is_some_and(has_anchor));
             if !is_alive {
@@ -42,12 +48,9 @@ fn no_link_is_dead() {
     assert!(dead.is_empty(), "{dead:#?}");
 }
 
-#[test]
-#[ignore = "needs the tools of `make docs`, and Chromium"]
-fn search_leads_to_the_tutorial_with_named_and_highlighted_code() {
-    let site = build_site();
+fn search_leads_to_the_tutorial_with_named_and_highlighted_code(site: &Path) {
     run(async {
-        let mut page = WebPage::open(&format!("file://{}/index.html", site.path().display())).await;
+        let mut page = WebPage::open(&format!("file://{}/index.html", site.display())).await;
         page.see("main h1", "oprc").await;
         page.evaluate(
             "document.readyState === 'complete' || new Promise((resolve) => addEventListener('load', () => resolve()))",

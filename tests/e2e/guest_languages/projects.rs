@@ -2,13 +2,13 @@
 //! would.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
 
 use bytes::Bytes;
 use oprc_tests::guests::{self, Project};
-use oprc_tests::{Databases, oprc, require_program, root};
+use oprc_tests::{Databases, copy, oprc, require_program, root};
 
 pub(super) const NODE_VERSION_CHECK: &str = "const [major, minor] = process.versions.node.split('.').map(Number); \
                                   process.exit(major > 20 || (major === 20 && minor >= 19) ? 0 : 1)";
@@ -73,27 +73,44 @@ impl Language {
             Self::Python => require_program("python3", &["-c", PYTHON_VERSION_CHECK]),
         }
         BUILT[self as usize].get_or_init(|| {
-            // A fixed folder, so that Cargo's target folder does not gain a project each time.
-            let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("sdk-{self:?}"));
-            let _ = fs::remove_dir_all(&folder); // it exists after an earlier run
-            fs::create_dir_all(&folder).unwrap();
+            let folder = empty_folder(&format!("sdk-{self:?}"));
             let components = self.build_in(&folder);
             fs::remove_dir_all(&folder).unwrap();
             components
         })
     }
 
-    fn build_in(self, folder: &Path) -> Components {
-        let project = &folder.join("sample");
-        let create = |language| {
-            shell(
-                folder,
-                &format!("{} new sample --lang {language}", oprc().display()),
-            );
+    /// Creates the project `sample` of `oprc new` in `folder`, with its packages. It is a copy,
+    /// because an installation takes longer than most builds.
+    pub(super) fn new_project(self, folder: &Path) -> PathBuf {
+        static INSTALLED: [OnceLock<PathBuf>; 3] = [const { OnceLock::new() }; 3];
+        let original = INSTALLED[self as usize].get_or_init(|| self.install());
+        shell(folder, &format!("cp --archive {} .", original.display()));
+        folder.join("sample")
+    }
+
+    fn install(self) -> PathBuf {
+        let (language, install) = match self {
+            Self::Rust => ("rust", "cargo fetch"),
+            Self::TypeScript => ("ts", "npm install"),
+            Self::Python => (
+                "python",
+                "python3 -m venv .venv && .venv/bin/pip install -r requirements.txt",
+            ),
         };
+        let folder = empty_folder(&format!("installed-{self:?}"));
+        let create = format!("{} new sample --lang {language}", oprc().display());
+        shell(&folder, &create);
+
+        let project = folder.join("sample");
+        shell(&project, install);
+        project
+    }
+
+    fn build_in(self, folder: &Path) -> Components {
+        let project = &self.new_project(folder);
         match self {
             Self::Rust => {
-                create("rust");
                 let manifest = fs::read_to_string(project.join("Cargo.toml")).unwrap();
                 let dependencies = "[dependencies]\nschemars = \"1\"\nserde = { version = \"1\", features = [\"derive\"] }";
                 fs::write(
@@ -109,8 +126,7 @@ impl Language {
                 })
             }
             Self::TypeScript => {
-                create("ts");
-                shell(project, "rm -r test && npm install");
+                shell(project, "rm -r test");
                 let build = |_: &str| {
                     shell(project, "npm run build");
                     "target/sample.wasm"
@@ -119,11 +135,6 @@ impl Language {
                 build_each(project, "typescript/*.ts", "src/index.ts", sagas, build)
             }
             Self::Python => {
-                create("python");
-                shell(
-                    project,
-                    "python3 -m venv .venv && .venv/bin/pip install -r requirements.txt",
-                );
                 let build = |class: &str| {
                     shell(
                         project,
@@ -136,6 +147,15 @@ impl Language {
             }
         }
     }
+}
+
+/// The path is fixed, so that neither the disk nor Cargo's target folder gains a project in each
+/// run.
+fn empty_folder(name: &str) -> PathBuf {
+    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
+    let _ = fs::remove_dir_all(&folder); // it exists after an earlier run
+    fs::create_dir_all(&folder).unwrap();
+    folder
 }
 
 /// Copies each of `sources` to the file `main` of the project, and runs `build`. That gets the
@@ -189,27 +209,24 @@ fn build_sagas(
 #[ignore = "needs Node.js"]
 fn typescript_classes_need_no_wit() {
     require_program("node", &["-e", NODE_VERSION_CHECK]);
-    let folder = tempfile::tempdir().unwrap();
-    let commands = format!(
-        "export OPRC_BINARY={} && $OPRC_BINARY new sample --lang ts && cd sample && cp -R {}/. . && npm install && npm test",
-        oprc().display(),
-        root().join("tests/sdks/typescript/declared").display()
-    );
-    shell(folder.path(), &commands);
+    test_project(Language::TypeScript, "typescript/declared", "npm test");
 }
 
 #[test]
 #[ignore = "needs Python"]
 fn python_classes_need_no_wit() {
     require_program("python3", &["-c", PYTHON_VERSION_CHECK]);
+    let command = ".venv/bin/python -m pytest";
+    test_project(Language::Python, "python/declarations", command);
+}
+
+/// Runs `command` in a new project with the files of the folder `sources` in `tests/sdks`.
+fn test_project(language: Language, sources: &str, command: &str) {
     let folder = tempfile::tempdir().unwrap();
-    let commands = format!(
-        "export OPRC_BINARY={} && $OPRC_BINARY new sample --lang python && cd sample && cp -R {}/. . && \
-         python3 -m venv .venv && .venv/bin/pip install -r requirements.txt && .venv/bin/python -m pytest",
-        oprc().display(),
-        root().join("tests/sdks/python/declarations").display()
-    );
-    shell(folder.path(), &commands);
+    let project = language.new_project(folder.path());
+    copy(&root().join("tests/sdks").join(sources), &project).unwrap();
+    let command = format!("OPRC_BINARY={} {command}", oprc().display());
+    shell(&project, &command);
 }
 
 #[tokio::test]

@@ -4,13 +4,13 @@
 use std::fs;
 
 use bytes::Bytes;
-use oprc_tests::{Class, Kind, Object, Server, oprc, require_program, run, seed};
+use oprc_tests::{Class, Kind, Object, Server, require_program, run, seed};
 use oprc_types::error::Code;
 use rand::rngs::StdRng;
 use serde_json::{Value, json};
 
 use super::generated_types::{Syntax, Type, class_source, mutate};
-use super::projects::{NODE_VERSION_CHECK, PYTHON_VERSION_CHECK, shell};
+use super::projects::{Language, NODE_VERSION_CHECK, PYTHON_VERSION_CHECK, shell};
 
 const RANDOM_TYPES: usize = 60;
 const DEPTH: u32 = 3;
@@ -63,18 +63,11 @@ fn check_random_types(syntax: Syntax) {
 /// Builds `source` in a project of `oprc new`.
 fn build(syntax: Syntax, source: &str) -> Bytes {
     let folder = tempfile::tempdir().unwrap();
-    let language = syntax.pick("ts", "python");
-    let create = format!("{} new sample --lang {language}", oprc().display());
-    shell(folder.path(), &create);
-
-    let project = folder.path().join("sample");
+    let language = syntax.pick(Language::TypeScript, Language::Python);
+    let project = language.new_project(folder.path());
     fs::write(project.join(syntax.pick("src/index.ts", "app.py")), source).unwrap();
-    let commands = syntax.pick(
-        "npm install && npm run build",
-        "python3 -m venv .venv && .venv/bin/pip install -r requirements.txt && \
-         .venv/bin/python -m oprc_sdk.build",
-    );
-    shell(&project, commands);
+    let command = syntax.pick("npm run build", ".venv/bin/python -m oprc_sdk.build");
+    shell(&project, command);
     fs::read(project.join("target/sample.wasm")).unwrap().into()
 }
 

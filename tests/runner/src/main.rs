@@ -4,7 +4,9 @@
 //! The quick suite is what `cargo test` runs. The long suite adds fuzzing, and the tests that have
 //! `#[ignore]` because they are slow or need more than the build tools: see [`Suite`].
 
+mod priority;
 mod report;
+mod stopwatch;
 mod suite;
 mod test_binary;
 mod test_run;
@@ -12,10 +14,12 @@ mod test_run;
 use std::num::NonZero;
 use std::process::{Command, ExitCode};
 use std::sync::LazyLock;
-use std::time::{Duration, Instant};
-use std::{env, fs, io, thread};
+use std::time::Duration;
+use std::{env, fs, io, panic, thread};
 
+use priority::Priority;
 use report::{Outcome, Report, TestResult};
+use stopwatch::Stopwatch;
 use suite::Suite;
 use test_binary::TestBinary;
 use test_run::Test;
@@ -29,6 +33,8 @@ const USAGE: &str = "usage: scripts/test [--all] [--lib | --bins | --test NAME].
 const LANGUAGE_TESTS: &str = "guest_languages";
 /// The options of Cargo that select the tests of real processes.
 const PROCESS_TESTS: [&str; 4] = ["--test", "cluster", "--test", "e2e"];
+/// The binary whose tests run in simulated time, so that they can wait for a processor.
+const SIMULATOR: &str = "simulator/seeds";
 /// A test that takes longer is stopped, with the rest of its binary.
 const TEST_TIME_MAX: Duration = Duration::from_mins(15);
 
@@ -96,6 +102,7 @@ impl Options {
 }
 
 fn main() -> ExitCode {
+    let stopwatch = Stopwatch::start();
     let mut report = Report::default();
     let ran = Options::parse(env::args().skip(1))
         .and_then(|options| run(&options, &mut report))
@@ -103,6 +110,7 @@ fn main() -> ExitCode {
     if let Err(error) = ran {
         report.add(TestResult::failed("the test run", error.to_string()));
     }
+    println!("all tests: {stopwatch}");
     print!("{report}");
     if report.is_success() {
         ExitCode::SUCCESS
@@ -115,22 +123,14 @@ fn main() -> ExitCode {
 /// if none is selected.
 fn run(options: &Options, report: &mut Report) -> io::Result<()> {
     let binaries = if options.targets.is_empty() && options.filters.is_empty() {
-        let binaries = run_whole_quick_suite(options, report)?;
-        if options.all {
-            report.add(run_command("fuzzing", "scripts/fuzz", &["1"])?);
-        }
-        binaries
+        run_whole_suites(options, report)?
     } else {
-        let binaries = TestBinary::build(&options.targets)?;
-        run_pass(Pass::Quick, &binaries, options, report)?;
+        let binaries = TestBinary::build(&options.targets, Priority::Normal)?;
+        run_suites(&binaries, options, report)?;
         binaries
     };
-
-    if options.all {
-        // .ci/run waits for this line
-        println!("the long suite");
-        run_pass(Pass::Long, &binaries, options, report)?;
-        run_pass(Pass::Languages, &binaries, options, report)?;
+    for binary in &binaries {
+        run_pass(Pass::Languages, binary, options, report)?;
     }
 
     count_ignored(&binaries, options, report)?;
@@ -140,60 +140,116 @@ fn run(options: &Options, report: &mut Report) -> io::Result<()> {
     Ok(())
 }
 
-/// Runs the quick suite of all binaries, and the doc tests. Returns the binaries.
-fn run_whole_quick_suite(options: &Options, report: &mut Report) -> io::Result<Vec<TestBinary>> {
-    // The tests of real processes often wait. The other tests are compiled in that time.
-    let of_processes = TestBinary::build(&PROCESS_TESTS.map(str::to_owned))?;
-    let mut compiler = TestBinary::build_all_in_idle_time()?;
-    let ran = run_pass(Pass::Quick, &of_processes, options, report);
-    compiler.wait()?;
-    ran?;
+/// Runs everything but [`Pass::Languages`], and returns the binaries.
+///
+/// Most tests often wait, but have deadlines, so more of them at once would make them fail. Work
+/// that only computes runs beside them instead, with a lower priority.
+fn run_whole_suites(options: &Options, report: &mut Report) -> io::Result<Vec<TestBinary>> {
+    let of_processes = TestBinary::build(&PROCESS_TESTS.map(str::to_owned), Priority::Normal)?;
+    let all = side_by_side(
+        report,
+        |report| run_suites(&of_processes, options, report),
+        |report| run_cargo_steps(options, report),
+    )?;
 
-    let all = TestBinary::build(&[])?;
-    let others = all.iter().filter(|binary| !of_processes.contains(binary));
-    run_pass(Pass::Quick, others, options, report)?;
-
-    let doc_tests = ["test", "--workspace", "--locked", "--doc"];
-    report.add(run_command("doc tests", "cargo", &doc_tests)?);
+    let (simulator, others): (Vec<_>, Vec<_>) = all
+        .iter()
+        .filter(|binary| !of_processes.contains(binary))
+        .partition(|binary| binary.name == SIMULATOR);
+    side_by_side(
+        report,
+        |report| run_suites(others, options, report),
+        |report| run_suites(simulator, options, report),
+    )?;
     Ok(all)
 }
 
-/// Runs the selected tests of `pass`, one binary after another.
-fn run_pass<'b>(
-    pass: Pass,
+/// Runs both functions to their ends, and returns the value of `background`. Fails if either does.
+fn side_by_side<T: Send>(
+    report: &mut Report,
+    foreground: impl FnOnce(&mut Report) -> io::Result<()>,
+    background: impl FnOnce(&mut Report) -> io::Result<T> + Send,
+) -> io::Result<T> {
+    let mut of_background = Report::default();
+    let result = thread::scope(|scope| {
+        let thread = scope.spawn(|| background(&mut of_background));
+        let ran = foreground(report);
+        let joined = thread.join();
+        ran.and(joined.unwrap_or_else(|cause| panic::resume_unwind(cause)))
+    });
+    report.merge(of_background);
+    result
+}
+
+/// Does all that locks the build directory: builds the remaining binaries, and runs the doc tests
+/// and the fuzzer. Returns all binaries.
+fn run_cargo_steps(options: &Options, report: &mut Report) -> io::Result<Vec<TestBinary>> {
+    let all = TestBinary::build(&[], Priority::Idle)?;
+
+    let mut cargo = Priority::Idle.command("cargo");
+    cargo.args(["test", "--workspace", "--locked", "--doc"]);
+    report.add(run_command("doc tests", &mut cargo)?);
+    if options.all {
+        // Each input has a time limit, so the fuzzer must not starve.
+        let mut fuzzer = Priority::Low.command("scripts/fuzz");
+        report.add(run_command("fuzzing", fuzzer.arg("1"))?);
+    }
+
+    // .ci/run waits for this line
+    println!("the build directory is free");
+    Ok(all)
+}
+
+/// Runs [`Pass::Quick`] and [`Pass::Long`], one binary after another.
+fn run_suites<'b>(
     binaries: impl IntoIterator<Item = &'b TestBinary>,
     options: &Options,
     report: &mut Report,
 ) -> io::Result<()> {
-    let cores = thread::available_parallelism().map_or(1, NonZero::get);
-    let niceness = if pass == Pass::Languages { 19 } else { 0 };
     for binary in binaries {
-        let mut tests = selected_tests(binary, options)?;
-        tests.retain(|test| options.pass_of(test) == Some(pass));
-        if tests.is_empty() {
-            continue;
-        }
+        run_pass(Pass::Quick, binary, options, report)?;
+        run_pass(Pass::Long, binary, options, report)?;
+    }
+    Ok(())
+}
 
-        let mut command = binary.command(niceness);
-        // More builds at once would only bring each closer to its time limit.
-        let threads = match pass {
-            Pass::Languages => 2 * cores,
-            _ => binary.concurrent_tests(cores),
-        };
-        command.arg(format!("--test-threads={threads}"));
-        if pass != Pass::Quick {
-            command.arg("--ignored");
-        }
-        command.arg("--exact");
-        command.args(tests.iter().map(|test| &test.name));
+/// Runs the selected tests that `binary` has in `pass`.
+fn run_pass(
+    pass: Pass,
+    binary: &TestBinary,
+    options: &Options,
+    report: &mut Report,
+) -> io::Result<()> {
+    let mut tests = selected_tests(binary, options)?;
+    tests.retain(|test| options.pass_of(test) == Some(pass));
+    if tests.is_empty() {
+        return Ok(());
+    }
 
-        let start = Instant::now();
-        let results = test_run::run(&binary.name, command, TEST_TIME_MAX)?;
-        let seconds = start.elapsed().as_secs_f64();
-        println!("{}: {} tests in {seconds:.1} s", binary.name, results.len());
-        for result in results {
-            report.add(result);
-        }
+    let priority = if pass == Pass::Languages || binary.name == SIMULATOR {
+        Priority::Lowest
+    } else {
+        Priority::Normal
+    };
+    let cores = thread::available_parallelism().map_or(1, NonZero::get);
+    // More builds at once would only bring each closer to its time limit.
+    let threads = match pass {
+        Pass::Languages => 2 * cores,
+        _ => binary.concurrent_tests(cores),
+    };
+    let mut command = binary.command(priority);
+    command.arg(format!("--test-threads={threads}"));
+    if pass != Pass::Quick {
+        command.arg("--ignored");
+    }
+    command.arg("--exact");
+    command.args(tests.iter().map(|test| &test.name));
+
+    let stopwatch = Stopwatch::start();
+    let results = test_run::run(&binary.name, command, TEST_TIME_MAX)?;
+    println!("{}: {} tests in {stopwatch}", binary.name, results.len());
+    for result in results {
+        report.add(result);
     }
     Ok(())
 }
@@ -216,17 +272,17 @@ fn count_ignored(
 
 /// The tests of `binary` that the filters accept, without the manual ones.
 fn selected_tests(binary: &TestBinary, options: &Options) -> io::Result<Vec<Test>> {
-    let mut tests = test_run::list(binary.command(0))?;
+    let mut tests = test_run::list(binary.command(Priority::Normal))?;
     tests.retain(|test| options.selects(test) && test.suite() != Suite::Manual);
     Ok(tests)
 }
 
 /// Runs a command that counts as one test.
-fn run_command(name: &str, program: &str, args: &[&str]) -> io::Result<TestResult> {
-    let start = Instant::now();
-    let done = Command::new(program).args(args).output()?;
-    let time = start.elapsed();
-    println!("{name}: {:.1} s", time.as_secs_f64());
+fn run_command(name: &str, command: &mut Command) -> io::Result<TestResult> {
+    let stopwatch = Stopwatch::start();
+    let done = command.output()?;
+    let time = stopwatch.elapsed();
+    println!("{name}: {stopwatch}");
     let outcome = if done.status.success() {
         Outcome::Passed
     } else {

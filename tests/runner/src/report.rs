@@ -53,6 +53,14 @@ impl Report {
         self.results.push(result);
     }
 
+    /// Adds all of `other`.
+    pub(crate) fn merge(&mut self, other: Self) {
+        self.results.extend(other.results);
+        for (reason, count) in other.ignored {
+            *self.ignored.entry(reason).or_default() += count;
+        }
+    }
+
     /// Counts a test that did not run.
     pub(crate) fn add_ignored(&mut self, reason: &str) {
         *self.ignored.entry(reason.to_owned()).or_default() += 1;

@@ -2,12 +2,11 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use serde::Deserialize;
 
-/// The arguments of Cargo that build tests.
-const BUILD: [&str; 4] = ["test", "--workspace", "--locked", "--no-run"];
+use crate::priority::Priority;
 
 /// A program with the tests of one target.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -42,9 +41,10 @@ struct Profile {
 impl TestBinary {
     /// Builds the binaries that the options `targets` of Cargo select, or all. Fails if one does
     /// not compile.
-    pub(crate) fn build(targets: &[String]) -> io::Result<Vec<Self>> {
-        let done = Command::new("cargo")
-            .args(BUILD)
+    pub(crate) fn build(targets: &[String], priority: Priority) -> io::Result<Vec<Self>> {
+        let done = priority
+            .command("cargo")
+            .args(["test", "--workspace", "--locked", "--no-run"])
             .arg("--message-format=json-render-diagnostics")
             .args(targets)
             .stderr(Stdio::inherit())
@@ -58,16 +58,6 @@ impl TestBinary {
             .collect();
         binaries.sort();
         Ok(binaries)
-    }
-
-    /// Starts to build all binaries, with the processor time that nothing else wants.
-    /// [`Self::build`] reports the errors afterwards.
-    pub(crate) fn build_all_in_idle_time() -> io::Result<Child> {
-        Command::new("chrt")
-            .args(["--idle", "0", "cargo"])
-            .args(BUILD)
-            .stderr(Stdio::null())
-            .spawn()
     }
 
     fn of(artifact: Artifact) -> Option<Self> {
@@ -93,11 +83,9 @@ impl TestBinary {
         }
     }
 
-    /// The command that starts the binary as `cargo test` does. A `niceness` from 1 to 19 lowers
-    /// the priority of all its processes.
-    pub(crate) fn command(&self, niceness: u8) -> Command {
-        let mut command = Command::new("nice");
-        command.arg(format!("-n{niceness}")).arg(&self.program);
+    /// The command that starts the binary as `cargo test` does.
+    pub(crate) fn command(&self, priority: Priority) -> Command {
+        let mut command = priority.command(&self.program);
         command.current_dir(&self.package_dir);
         command.env("CARGO_MANIFEST_DIR", &self.package_dir);
         command

@@ -3,7 +3,7 @@
 
 use std::process::abort;
 
-/// Name prefixes of the threads of Zenoh's runtimes, and of those that pass messages to Zenoh.
+/// Name prefixes of the threads of Zenoh's runtimes, and of the one that passes messages to Zenoh.
 const MESH_THREADS: [&str; 6] = ["acc-", "app-", "net-", "rx-", "tx-", "mesh-send"];
 
 /// Installs a panic hook that prints the usual message, and aborts the process if the thread

@@ -49,7 +49,7 @@ pub enum MeshError {
         /// The peer, or its key expression.
         peer: String,
     },
-    /// A sender thread could not be started.
+    /// The thread that sends could not be started.
     #[error("starting a thread to send from: {source}")]
     Thread {
         /// The system's error.

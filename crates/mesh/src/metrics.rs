@@ -41,6 +41,11 @@ impl MetricSource for Mesh {
             "oprc_mesh_send_queue_refused",
             "Network messages that were rejected because a send queue was full.",
             load.queues.rejected,
+        )?;
+        encoder.counter(
+            "oprc_mesh_frames_retransmitted",
+            "Frames that were sent again because their receiver had missed one.",
+            load.queues.retransmitted,
         )
     }
 }

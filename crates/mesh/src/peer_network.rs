@@ -44,8 +44,8 @@ pub trait PeerNetwork: Send + Sync + 'static {
     /// the node does not exist. A datagram to this host has been received when this returns.
     ///
     /// # Errors
-    /// [`MeshError::Congested`] if the queue is full, [`MeshError::Closed`], [`MeshError::NoNode`]
-    /// or [`MeshError::Thread`]. The datagram was not sent.
+    /// [`MeshError::Congested`] if the queue is full, [`MeshError::Closed`] or
+    /// [`MeshError::NoNode`]. The datagram was not sent.
     fn send_datagram(&self, to: NodeId, lane: Priority, message: Bytes) -> Result<(), MeshError>;
 
     /// Sends `op` to a host; see [`crate::Mesh::call`].

@@ -85,13 +85,13 @@ mod tests {
     use oprc_types::wire::NodeStatus;
 
     use super::*;
-    use crate::transport::send_queue::QUEUE_LIMITS;
+    use crate::transport::flow_control::SMALL_MESSAGE_BYTES;
 
     /// The replies that a queue gets which has capacity only for small messages.
     fn sent_by_full_queue(result: Result<Answer, Problem>) -> Vec<Reply> {
         let sent = RefCell::new(Vec::new());
         let _ = send_or_replace(u64::MAX, result, |reply| {
-            if reply.len() > QUEUE_LIMITS.small_bytes {
+            if reply.len() > SMALL_MESSAGE_BYTES {
                 return Err(MeshError::Congested { peer: "p".into() });
             }
             let reply = Reply::decode(reply.as_slice()).unwrap();
@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn reply_to_a_full_queue_becomes_an_error_that_says_whether_the_operation_may_have_run() {
-        let text = "x".repeat(QUEUE_LIMITS.small_bytes);
+        let text = "x".repeat(SMALL_MESSAGE_BYTES);
         let answer = Answer::Status(NodeStatus {
             version: text.clone(),
             ..NodeStatus::default()

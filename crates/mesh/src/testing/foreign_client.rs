@@ -6,8 +6,7 @@ use zenoh::Session;
 use zenoh::sample::Sample;
 
 use crate::error::MeshError;
-use crate::transport::frame;
-use crate::transport::frame::FrameSender;
+use crate::transport::frame::{Frame, FrameSender};
 use oprc_types::id::NodeId;
 
 /// How the client connects.
@@ -191,7 +190,9 @@ impl ForeignClient {
             node: NodeId(from),
             router: None,
         };
-        self.put(key, frame::pack(sender, key, messages)).await
+        let mut frame = Frame::new(sender, key);
+        frame.messages = messages;
+        self.put(key, frame.pack().into()).await
     }
 
     /// Number of connected processes.

@@ -25,7 +25,7 @@ pub struct Faults {
     pub lost_per_mille: u32,
     /// Maximum delay of each message. Messages with one priority on one link keep their order.
     pub delay_max_ms: u64,
-    /// Larger datagrams are lost, as on a slow link: Zenoh gives up a message after 5 s.
+    /// Larger datagrams are lost, as on a slow link that breaks from time to time.
     pub datagram_bytes_max: Option<usize>,
 }
 

@@ -54,7 +54,7 @@ impl Connection {
         match self {
             Self::Zenoh(session) => session.send(route, message)?,
             Self::Simulated(session) => {
-                session.publish(&route.key(), route.qos().priority as u8, message.into());
+                session.publish(&route.key(), route.priority() as u8, message.into());
             }
         }
         Ok(())

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `oprc/n/<node>/call` | requests to a node, and their cancellation |
 //! | `oprc/r/<inbox>` | replies to a process |
+//! | `oprc/k/<id>` | acknowledgements of frames, to a process |
 //! | `oprc/n/<node>/u`, `/d`, `/b` | datagrams to a node: urgent, data, bulk |
 //! | `oprc/n/<node>/leads` | announcements of the partitions that a node leads |
 //! | `oprc/n/<node>/catalog` | announcements of a catalog revision |
@@ -20,7 +21,7 @@
 
 use std::fmt;
 
-use zenoh::qos::{CongestionControl, Priority as ZenohPriority};
+use zenoh::qos::Priority as ZenohPriority;
 use zenoh::session::ZenohId;
 
 use crate::peer_network::Priority;
@@ -39,6 +40,14 @@ pub(crate) const ROUTER_ALIVE_TOKENS: &str = "oprc/v/*/alive/*/*";
 pub(crate) const ROUTER_CATALOG_ANNOUNCEMENTS: &str = "oprc/v/*/n/*/catalog";
 pub(crate) const ROUTER_LEADER_ANNOUNCEMENTS: &str = "oprc/v/*/n/*/leads";
 
+/// The priority of [`Route::Control`].
+pub(crate) const CONTROL_PRIORITY: ZenohPriority = ZenohPriority::InteractiveLow;
+
+/// A random id; never 0.
+pub(crate) fn random_id() -> u64 {
+    uuid::Uuid::new_v4().as_u64_pair().1.max(1)
+}
+
 /// The random id of a router; never 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct RouterId(pub(crate) u64);
@@ -56,6 +65,8 @@ pub(crate) enum Route {
     Requests(NodeId),
     /// Replies to the process with this inbox.
     Replies(String),
+    /// Acknowledgements of frames, to the process with this id.
+    Acknowledgements(u64),
     /// Datagrams to a node.
     Datagrams(NodeId, Priority),
     /// The partitions that the node leads, for all subscribers.
@@ -89,6 +100,7 @@ impl Route {
         match self {
             Self::Requests(node) => format!("oprc/n/{node}/call"),
             Self::Replies(inbox) => format!("oprc/r/{inbox}"),
+            Self::Acknowledgements(id) => format!("oprc/k/{id:016x}"),
             Self::Datagrams(node, Priority::Urgent) => format!("oprc/n/{node}/u"),
             Self::Datagrams(node, Priority::Data) => format!("oprc/n/{node}/d"),
             Self::Datagrams(node, Priority::Bulk) => format!("oprc/n/{node}/b"),
@@ -130,50 +142,29 @@ impl Route {
         }
     }
 
-    /// How Zenoh transmits messages of this route. Urgent ones are sent at once, and dropped if a
-    /// link is congested, because the next one replaces them. Announcements are dropped too: one
-    /// thread sends them on all links, so it must not wait for any. Processes also poll for their
-    /// content. All other messages wait.
-    ///
-    /// Bulk datagrams have the priority of requests and replies. Zenoh sends nothing of a priority
-    /// while a higher one has data, and closes the link if a message waits for 5 s. Calls could
-    /// otherwise stop all snapshots.
-    pub(crate) fn qos(&self) -> QualityOfService {
-        let (priority, congestion, express) = match self {
-            Self::Datagrams(_, Priority::Urgent) => {
-                (ZenohPriority::RealTime, CongestionControl::Drop, true)
+    /// Zenoh's priority of this route. A link transmits nothing of one priority while a higher one
+    /// has data. So bulk datagrams have that of calls, which could otherwise stop all snapshots.
+    pub(crate) fn priority(&self) -> ZenohPriority {
+        match self {
+            Self::Datagrams(_, Priority::Urgent) => ZenohPriority::RealTime,
+            Self::Acknowledgements(_) | Self::Leaders(_) | Self::Catalog(_) => {
+                ZenohPriority::InteractiveHigh
             }
-            Self::Leaders(_) | Self::Catalog(_) => (
-                ZenohPriority::InteractiveHigh,
-                CongestionControl::Drop,
-                false,
-            ),
-            Self::Control(_) => (
-                ZenohPriority::InteractiveLow,
-                CongestionControl::Block,
-                false,
-            ),
-            Self::Datagrams(_, Priority::Data) => {
-                (ZenohPriority::DataHigh, CongestionControl::Block, false)
+            Self::Control(_) => CONTROL_PRIORITY,
+            Self::Datagrams(_, Priority::Data) => ZenohPriority::DataHigh,
+            Self::Datagrams(_, Priority::Bulk) | Self::Requests(_) | Self::Replies(_) => {
+                ZenohPriority::Data
             }
-            Self::ThroughRouter(_, to) | Self::FromRouter(_, to) => return to.qos(),
-            Self::Forwarded(route) => return route.destination.qos(),
-            _ => (ZenohPriority::Data, CongestionControl::Block, false),
-        };
-        QualityOfService {
-            priority,
-            congestion,
-            express,
+            Self::ThroughRouter(_, to) | Self::FromRouter(_, to) => to.priority(),
+            Self::Forwarded(route) => route.destination.priority(),
         }
     }
-}
 
-/// Zenoh's options for a message.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct QualityOfService {
-    pub(crate) priority: ZenohPriority,
-    pub(crate) congestion: CongestionControl,
-    pub(crate) express: bool,
+    /// Whether the receiver acknowledges the frames of this route. Urgent datagrams, announcements
+    /// and acknowledgements are small and never wait. If one is lost, a later one replaces it.
+    pub(crate) fn is_stream(&self) -> bool {
+        self.priority() as u8 >= CONTROL_PRIORITY as u8
+    }
 }
 
 pub(crate) fn session_key(id: ZenohId) -> String {
@@ -215,7 +206,7 @@ pub(crate) fn split_cluster_prefix(key: &str) -> Option<(&str, &str)> {
     let is_known = |key: &str| {
         let suffix = key.strip_prefix(KEY_PREFIX);
         suffix.is_some_and(|suffix| {
-            ["n/", "v/", "r/"]
+            ["n/", "v/", "r/", "k/"]
                 .iter()
                 .any(|kind| suffix.starts_with(kind))
         })
@@ -300,21 +291,21 @@ mod tests {
     #[test]
     fn neither_pings_nor_announcements_wait_for_log_entries() {
         let node = NodeId(0xab);
-        let entries = Route::Datagrams(node, Priority::Data).qos();
-        let ping = Route::Control(Box::new(Route::Requests(node))).qos();
-        assert!((ping.priority as u8) < entries.priority as u8);
-        for announcement in [Route::Leaders(node).qos(), Route::Catalog(node).qos()] {
-            assert!((announcement.priority as u8) < ping.priority as u8);
-            assert_eq!(announcement.congestion, CongestionControl::Drop);
+        let entries = Route::Datagrams(node, Priority::Data).priority();
+        let ping = Route::Control(Box::new(Route::Requests(node))).priority();
+        assert!((ping as u8) < entries as u8);
+        for announcement in [Route::Leaders(node), Route::Catalog(node)] {
+            assert!((announcement.priority() as u8) < ping as u8);
+            assert!(!announcement.is_stream());
         }
     }
 
     #[test]
     fn snapshots_have_the_priority_of_calls() {
         let node = NodeId(0xab);
-        let bulk = Route::Datagrams(node, Priority::Bulk).qos();
+        let bulk = Route::Datagrams(node, Priority::Bulk);
         for calls in [Route::Requests(node), Route::Replies("inbox".into())] {
-            assert_eq!(bulk.priority, calls.qos().priority);
+            assert_eq!(bulk.priority(), calls.priority());
         }
     }
 

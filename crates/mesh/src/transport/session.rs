@@ -13,15 +13,15 @@ use tokio::time::{sleep, timeout};
 use zenoh::key_expr::KeyExpr;
 use zenoh::liveliness::LivelinessToken;
 use zenoh::pubsub::Publisher;
+use zenoh::qos::{CongestionControl, Priority};
 use zenoh::sample::{Sample, SampleKind};
 use zenoh::{Session, Wait as _};
 
 use crate::config::MeshConfig;
 use crate::error::MeshError;
-use crate::transport::frame;
-use crate::transport::frame::FrameSender;
+use crate::transport::flow_control::{QueueLoad, Receiver, SendFrame, Sender};
+use crate::transport::frame::{Frame, FrameSender};
 use crate::transport::key_expressions::{Route, session_key};
-use crate::transport::send_queue::{QUEUE_LIMITS, QueueLoad, SendFrame, SendQueues};
 use crate::transport::zenoh_config;
 
 /// How long a replaced session may take to close.
@@ -44,11 +44,12 @@ pub(crate) struct MeshSession {
     /// Endpoints that each new session connects to, besides the configured ones.
     pub(crate) more_endpoints: RwLock<Vec<String>>,
     current: Arc<CurrentSession>,
-    send_queues: SendQueues,
+    /// Subscribers have weak references to it, because its thread owns the session.
+    sender: Arc<Sender>,
     declarations: Mutex<Declarations>,
 }
 
-/// The current session, shared with the threads that send.
+/// The current session, shared with the thread that sends.
 pub(crate) struct CurrentSession(RwLock<NumberedSession>);
 
 #[derive(Clone)]
@@ -84,30 +85,39 @@ impl MeshSession {
         let (session, token) = open_with_token(config, Vec::new()).await?;
         let current = Arc::new(CurrentSession::new(session));
         let publisher_session = current.clone();
-        let open_route = Arc::new(move |route: &Route| frame_publisher(&publisher_session, route));
-        let send_queues = SendQueues::new(config.node, QUEUE_LIMITS, open_route);
-        Ok(Self {
+        let open_route = move |route: &Route| frame_publisher(&publisher_session, route);
+        let session = Self {
             config: config.clone(),
             more_endpoints: RwLock::default(),
             current,
-            send_queues,
+            sender: Arc::new(Sender::start(config.node, open_route)?),
             declarations: Mutex::new(Declarations {
                 token: Some(token),
                 ..Declarations::default()
             }),
-        })
+        };
+
+        let sender = Arc::downgrade(&session.sender);
+        let acknowledge = move |_, message| {
+            if let Some(sender) = sender.upgrade() {
+                sender.acknowledge(message);
+            }
+        };
+        let key = session.sender.acknowledgement_key();
+        session.subscribe(key, acknowledge).await?;
+        Ok(session)
     }
 
     /// Queues a message.
     ///
     /// # Errors
-    /// See [`SendQueues::push`].
+    /// See [`Sender::push`].
     pub(crate) fn send(&self, route: &Route, message: impl Into<Bytes>) -> Result<(), MeshError> {
-        self.send_queues.push(route, message.into())
+        self.sender.push(route, message.into())
     }
 
     pub(crate) fn queue_load(&self) -> QueueLoad {
-        self.send_queues.load()
+        self.sender.load()
     }
 
     /// Declares something on this session and all later ones.
@@ -129,20 +139,32 @@ impl MeshSession {
         receive: impl Fn(FrameSender, Bytes) + Send + Sync + 'static,
     ) -> Result<(), MeshError> {
         let key = key.into();
-        let receive = Arc::new(receive);
-        self.declare(Box::new(move |session| {
-            let key = key.clone();
-            let receive = receive.clone();
-            let unpack = move |sample: Sample| {
-                let frame = frame::unpack(sample.key_expr().as_str(), &sample.payload().to_bytes());
-                for message in frame.messages {
-                    receive(frame.sender, message);
+        let streams = Receiver::default();
+        let sender = Arc::downgrade(&self.sender);
+        let unpack = Arc::new(move |sample: Sample| {
+            let payload = sample.payload().to_bytes();
+            let Some(frame) = Frame::unpack(sample.key_expr().as_str(), &payload) else {
+                return;
+            };
+            let answer = |route, message| {
+                if let Some(sender) = sender.upgrade() {
+                    let _ = sender.push(&route, message); // otherwise the peer asks again
                 }
             };
+
+            let from = frame.sender();
+            for message in streams.receive(frame, answer) {
+                receive(from, message);
+            }
+        });
+
+        self.declare(Box::new(move |session| {
+            let key = key.clone();
+            let unpack = unpack.clone();
             Box::pin(async move {
                 let subscriber = session
                     .declare_subscriber(key.clone())
-                    .callback(unpack)
+                    .callback(move |sample| unpack(sample))
                     .await;
                 Ok(
                     Box::new(subscriber.map_err(|source| MeshError::Declare { key, source })?)
@@ -273,7 +295,7 @@ impl MeshSession {
     /// Sends the waiting messages, undeclares everything, and closes. Other processes fail their
     /// calls to this one when the liveliness token disappears, so the token is among the last.
     pub(crate) async fn close(&self) {
-        self.send_queues.close().await;
+        self.sender.close().await;
         let mut declarations = self.declarations.lock().await;
         *declarations = Declarations {
             closed: true,
@@ -359,12 +381,11 @@ pub(crate) fn frame_publisher(current: &Arc<CurrentSession>, route: &Route) -> S
 }
 
 fn declare_publisher(session: &Session, route: &Route) -> zenoh::Result<Publisher<'static>> {
-    let qos = route.qos();
     session
         .declare_publisher(KeyExpr::try_from(route.key())?)
-        .congestion_control(qos.congestion)
-        .priority(qos.priority)
-        .express(qos.express)
+        .congestion_control(CongestionControl::Drop)
+        .priority(route.priority())
+        .express(route.priority() == Priority::RealTime)
         .wait()
 }
 

@@ -44,6 +44,12 @@ const PROTOCOLS: &str = "transport/link/protocols";
 /// How long a silent link counts as connected. It only lets calls fail early; safety does not
 /// depend on it.
 const LINK_LEASE_MS: u64 = 2_000;
+/// Batches in Zenoh's queue for one link and priority: the most that it allows. It allocates them
+/// when they are needed.
+pub(super) const QUEUE_BATCHES: usize = 16;
+/// How long a reply may wait for a Zenoh client whose queue is full. Then the client loses its link.
+/// Other links can stall for as long, so it is well below their lease.
+const SLOW_CLIENT_MS_MAX: u64 = LINK_LEASE_MS / 4;
 
 /// Opens a session, for a router or for another process.
 pub(crate) async fn open(config: &MeshConfig, router: bool) -> Result<Session, MeshError> {
@@ -183,6 +189,12 @@ pub(crate) fn build(config: &MeshConfig, router: bool) -> Result<zenoh::Config, 
     for (key, value) in defaults(router, can_be_called, handshakes_max) {
         if is_default(&settings, key) {
             set(&mut settings, key, &value)?;
+        }
+    }
+    for (key, value) in queue_defaults() {
+        let key = format!("transport/link/tx/queue/{key}");
+        if is_default(&settings, &key) {
+            set(&mut settings, &key, &value.to_string())?;
         }
     }
     if router {
@@ -360,6 +372,31 @@ fn defaults(
             HANDSHAKE_MS_MAX.to_string(),
         ),
         ("transport/unicast/open_timeout", CONNECT_MS_MAX.to_string()),
+    ]
+}
+
+/// Zenoh's queues hold a window of our flow control, and drop what does not fit without waiting.
+/// Only replies to Zenoh clients can wait: Zenoh sends them as their query asks. Times are in
+/// microseconds.
+fn queue_defaults() -> [(&'static str, Value); 3] {
+    let priorities = [
+        "control",
+        "real_time",
+        "interactive_high",
+        "interactive_low",
+        "data_high",
+        "data",
+        "data_low",
+        "background",
+    ];
+    let sizes = priorities.map(|priority| (priority, QUEUE_BATCHES));
+    [
+        ("size", Value::from_iter(sizes)),
+        ("congestion_control/drop/wait_before_drop", 0.into()),
+        (
+            "congestion_control/block/wait_before_close",
+            (SLOW_CLIENT_MS_MAX * 1_000).into(),
+        ),
     ]
 }
 

@@ -1,7 +1,7 @@
 //! Answers queries of Zenoh clients, each in a task of its own.
 //!
-//! Zenoh's callback never blocks. Replies are sent from a blocking thread, because a congested link
-//! may delay them. A slow client therefore delays only its own replies.
+//! Zenoh's callback never blocks. Clients know nothing of our flow control, so a reply can wait in
+//! Zenoh, on a blocking thread. A client that keeps one waiting for half a second loses its link.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Weak};

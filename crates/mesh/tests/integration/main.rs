@@ -7,6 +7,7 @@ mod contract;
 mod datagrams;
 mod directory;
 mod events;
+mod flow_control;
 mod local_network;
 mod quic;
 mod reconnection;

@@ -1,9 +1,8 @@
 //! Transfers a large log entry to a follower in parts.
 //!
-//! Zenoh closes a link that needs more than 5 s for one message, and a request has a timeout. So on
-//! a slow link, one large message would never arrive, and its log would stall. Each part has its
-//! own timeout, and requests of other groups pass between the parts. The follower keeps the parts
-//! in memory, so the leader's next attempt continues where the last one has failed.
+//! All groups share one queue to a host, and the mesh delivers its messages in order. With parts,
+//! the requests of other groups pass in between, and each part has its own timeout. The follower
+//! keeps the parts in memory, so the leader's next attempt continues where the last one has failed.
 
 use bytes::Bytes;
 use oprc_types::limits::MIB;

@@ -21,7 +21,7 @@ use crate::raft::rpc::{Body, Chunk, Destination, Pair, PendingRequest, RpcClient
 use crate::raft::types::RaftVote;
 use crate::storage::StateView;
 
-/// The approximate size of a piece. Zenoh closes a link that needs more than 5 s for one.
+/// The approximate size of a piece.
 const PIECE_BYTES: usize = 512 * 1024;
 const PIECES_IN_FLIGHT_MAX: usize = 8;
 /// A large record is a piece of its own. Several of them would overflow the send queue of the mesh.

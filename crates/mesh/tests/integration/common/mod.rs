@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{RwLock, RwLockWriteGuard};
 use tokio::time::Instant;
 
 /// Waits until no other test uses Zenoh. A test with real sessions keeps the guard to its end.
@@ -94,12 +95,20 @@ impl OperationHandler for NamedHost {
     }
 }
 
-/// A TCP proxy that counts bytes, and whose connections can become silent.
+/// A TCP proxy that counts bytes, and whose connections can become silent or stall.
 pub(crate) struct TcpProxy {
     /// The endpoint to connect to.
     pub(crate) endpoint: String,
-    forwarded: Arc<AtomicUsize>,
+    traffic: Arc<Traffic>,
     connections: Arc<Mutex<Vec<Arc<SilentDirections>>>>,
+}
+
+/// What all connections of a proxy share.
+#[derive(Default)]
+struct Traffic {
+    forwarded: AtomicUsize,
+    /// No data passes while a writer holds it.
+    gate: RwLock<()>,
 }
 
 /// The directions in which a connection drops all data, without closing.
@@ -124,11 +133,11 @@ impl TcpProxy {
         let target = endpoint.strip_prefix("tcp/").unwrap().to_owned();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let endpoint = format!("tcp/{}", listener.local_addr().unwrap());
-        let forwarded = Arc::<AtomicUsize>::default();
+        let traffic = Arc::<Traffic>::default();
         let connections = Arc::<Mutex<Vec<Arc<SilentDirections>>>>::default();
         let proxy = Self {
             endpoint,
-            forwarded: forwarded.clone(),
+            traffic: traffic.clone(),
             connections: connections.clone(),
         };
         tokio::spawn(async move {
@@ -142,11 +151,11 @@ impl TcpProxy {
                 connections.lock().push(silent.clone());
                 let directions = silent.clone();
                 let is_silent = move || directions.to_server.load(Ordering::SeqCst);
-                let there = forward(from_client, to_server, forwarded.clone(), is_silent);
+                let there = forward(from_client, to_server, traffic.clone(), is_silent);
                 tokio::spawn(silent.clone().hide_close(there));
                 let directions = silent.clone();
                 let is_silent = move || directions.to_client.load(Ordering::SeqCst);
-                let back = forward(from_server, to_client, forwarded.clone(), is_silent);
+                let back = forward(from_server, to_client, traffic.clone(), is_silent);
                 tokio::spawn(silent.hide_close(back));
             }
         });
@@ -155,11 +164,16 @@ impl TcpProxy {
 
     /// Number of forwarded bytes in both directions.
     pub(crate) fn bytes(&self) -> usize {
-        self.forwarded.load(Ordering::SeqCst)
+        self.traffic.forwarded.load(Ordering::SeqCst)
     }
 
     pub(crate) fn connections(&self) -> usize {
         self.connections.lock().len()
+    }
+
+    /// Stops reading, as a frozen process does, until the guard is dropped.
+    pub(crate) async fn freeze(&self) -> RwLockWriteGuard<'_, ()> {
+        self.traffic.gate.write().await
     }
 
     /// Drops all further data from clients on the existing connections.
@@ -182,18 +196,19 @@ impl TcpProxy {
 async fn forward(
     mut from: OwnedReadHalf,
     mut to: OwnedWriteHalf,
-    forwarded: Arc<AtomicUsize>,
+    traffic: Arc<Traffic>,
     is_silent: impl Fn() -> bool,
 ) -> OwnedWriteHalf {
     let mut buffer = vec![0; 64 * 1024];
     while let Ok(count @ 1..) = from.read(&mut buffer).await {
+        drop(traffic.gate.read().await);
         if is_silent() {
             continue;
         }
         if to.write_all(&buffer[..count]).await.is_err() {
             break;
         }
-        forwarded.fetch_add(count, Ordering::SeqCst);
+        traffic.forwarded.fetch_add(count, Ordering::SeqCst);
     }
     to
 }

@@ -1,11 +1,11 @@
 //! Brings the components of a deployment to the hosts before any call needs them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, Digest, NodeId};
 use oprc_types::limits::DEPLOY_MS_MAX;
@@ -21,6 +21,8 @@ const REPLICATION_TIMEOUT: Duration = Duration::from_secs(30);
 const COMPILATION_TIMEOUT: Duration = Duration::from_millis(DEPLOY_MS_MAX / 2);
 /// How long it waits at least for the slower hosts, once most have compiled.
 const COMPILATION_GRACE_MIN: Duration = Duration::from_secs(15);
+/// How often it checks meanwhile whether these hosts have fallen sick.
+const HEALTH_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Stores a chunk of an uploaded component.
 ///
@@ -72,19 +74,25 @@ pub(super) async fn distribute(
 
     let own_id = host.odgm.node_id();
     let mut compilations = FuturesUnordered::new();
+    let mut pending = BTreeSet::new();
     for (digest, class) in components {
         replicate(host, &Digest::from_bytes(digest)?, deadline).await?;
         let live = host.peers.watch_live_nodes().borrow().clone();
         for node in live
             .into_iter()
-            .filter(|node| has_changes && *node != own_id && host.peers.is_healthy(*node))
+            .filter(|node| has_changes && *node != own_id)
         {
             let fetch = FetchComponent {
                 digest: digest.clone(),
                 from: own_id.0,
                 compile_for: Some(class.clone()),
             };
-            compilations.push(compile_on(host, node, fetch, deadline));
+            pending.insert((node, class));
+            compilations.push(
+                compile_on(host, node, fetch, deadline)
+                    .map(move |()| (node, class))
+                    .boxed(),
+            );
         }
     }
 
@@ -92,10 +100,19 @@ pub(super) async fn distribute(
     // a rollback.
     let began = Instant::now();
     for _ in 0..compilations.len().div_ceil(2) {
-        compilations.next().await;
+        let done = compilations.next().await;
+        pending.retain(|it| Some(*it) != done);
     }
     let grace = began.elapsed().max(COMPILATION_GRACE_MIN);
-    if timeout(grace, compilations.count()).await.is_err() {
+    let end = Instant::now() + grace;
+    while !pending.is_empty() && Instant::now() < end {
+        if let Ok(done) = timeout(HEALTH_CHECK_INTERVAL, compilations.next()).await {
+            pending.retain(|it| Some(*it) != done);
+        } else if !pending.iter().any(|(node, _)| host.peers.is_healthy(*node)) {
+            break;
+        }
+    }
+    if !pending.is_empty() {
         tracing::info!("a deployment goes on without the hosts that still compile");
     }
     Ok(())

@@ -178,11 +178,14 @@ async fn deploy_on_any_host<O: Operation>(
     let mut hosts = cluster.catalog_hosts(upload.deadline.at).await?;
     let mut attempts = Attempts::new(&context.state.mesh);
     let mut last_error = ApiError::from(no_host());
-    for _ in 0..HOSTS_MAX {
+    for number in 1..=HOSTS_MAX {
         let Some(host) = attempts.choose(&hosts, Idempotency::None) else {
             break;
         };
         hosts.retain(|other| *other != host);
+        if number == HOSTS_MAX {
+            hosts.clear(); // so that the last upload is not cancelled
+        }
 
         let others = || Candidates::AnyOf(hosts.clone());
         let sending = Box::pin(send_all(&components, upload, host));

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use oprc_mesh::cluster_client::{Candidates, Idempotency};
+use oprc_mesh::cluster_client::{Attempts, Candidates, Idempotency};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::NodeId;
-use oprc_types::wire::{Propose, Proposed};
+use oprc_types::wire::{Greeting, Propose, Proposed};
 use prost::Message as _;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
@@ -25,6 +25,8 @@ const SEARCH_MS: u64 = 5_000;
 const QUORUM_CHECK_MS: u64 = 250;
 /// Pause before the next attempt if no leader is known.
 const RETRY_MS: u64 = 50;
+/// How long a command that may not be repeated waits for the successor of a sick leader.
+const SUCCESSION_MS: u64 = 2_000;
 
 impl Catalog {
     /// Runs a command on the leader. Returns when the change is visible in the local copy.
@@ -43,12 +45,9 @@ impl Catalog {
         let mut attempts = self.peers.attempts();
         let mut last_unknown = None;
         for attempt in 0.. {
-            let leader_before = self.group.leader();
-            let candidates = || self.candidates(host, leader_before);
-            let response = Box::pin(self.run_on(host, &change, deadline));
-            let result = attempts.wait(host, idempotency, candidates, response).await;
-            let problem = match result {
-                Ok(Ok(reply)) => {
+            let result = self.attempt(&mut attempts, host, &change, idempotency, deadline);
+            let problem = match Box::pin(result).await {
+                Ok(reply) => {
                     // The caller may read the local copy next. If that copy is late, the command
                     // has succeeded nevertheless.
                     if host != me {
@@ -56,7 +55,7 @@ impl Catalog {
                     }
                     return Ok(reply);
                 }
-                Ok(Err(problem)) | Err(problem) => problem,
+                Err(problem) => problem,
             };
             let reported = reported_problem(&problem, &mut last_unknown);
             if self.check_running().is_err() || !may_repeat(&problem, is_repeatable, host != me) {
@@ -79,6 +78,44 @@ impl Catalog {
                 .unwrap_or(me);
         }
         Err(stopped_while_pending(&self.poison))
+    }
+
+    /// Sends a command to one host.
+    ///
+    /// One that may not be repeated is lost with a host that hangs. So a probe goes first, which
+    /// can be cancelled. Such commands come from operators, and can afford the round trip.
+    async fn attempt(
+        &self,
+        attempts: &mut Attempts<'_>,
+        host: NodeId,
+        change: &CatalogChange,
+        idempotency: Idempotency,
+        deadline: Instant,
+    ) -> Result<CatalogReply, Problem> {
+        let leader_before = self.group.leader();
+        let candidates = || self.candidates(host, leader_before);
+        if idempotency == Idempotency::None && host != self.peers.me() {
+            let probe = async {
+                // A host whose disk hangs still answers the probe.
+                if leader_before == Some(host.0) && !self.peers.is_healthy(host) {
+                    tokio::time::sleep(Duration::from_millis(SUCCESSION_MS)).await;
+                }
+                self.peers
+                    .request(host, Greeting::default(), deadline)
+                    .await
+            };
+            let probed = attempts
+                .wait(host, Idempotency::Safe, candidates, probe)
+                .await;
+            probed
+                .flatten()
+                .map_err(|problem| problem.with_execution(Execution::NotRun))?;
+        }
+
+        let response = Box::pin(self.run_on(host, change, deadline));
+        attempts
+            .wait(host, idempotency, candidates, response)
+            .await?
     }
 
     /// The other live hosts, and this one.

@@ -40,6 +40,11 @@ impl PeerClient {
             .collect()
     }
 
+    /// See [`PeerNetwork::is_healthy`].
+    pub(crate) fn is_healthy(&self, host: NodeId) -> bool {
+        self.peers.is_healthy(host)
+    }
+
     /// Begins a request that more than one host could serve.
     pub(crate) fn attempts(&self) -> Attempts<'_> {
         Attempts::new(&*self.peers)

@@ -114,7 +114,7 @@ impl TokenWatch {
             }
             // requests that used this route get no reply
             LivenessChange::Rerouted(next) if own.peer_routes.get(node) == route => {
-                own.peer_routes.set(node, next);
+                own.replace_lost_route(node, next);
                 self.fail_unanswered_calls(&own, node);
             }
             _ => {}

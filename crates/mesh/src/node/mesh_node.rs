@@ -147,7 +147,20 @@ impl MeshNode {
     /// Records that another node is no longer reachable. Calls that were sent to it still wait.
     pub(crate) fn mark_unreachable(&self, node: NodeId) {
         self.directory.remove_live_node(node);
-        self.peer_routes.set(node, PeerRoute::Direct);
+        self.replace_lost_route(node, PeerRoute::Direct);
+    }
+
+    /// Sends further requests to `node` by `next`. The caller fails the waiting calls afterwards.
+    ///
+    /// Their requests are discarded. If the lost link returned, they would otherwise run after
+    /// their retries, and could undo later requests.
+    pub(crate) fn replace_lost_route(&self, node: NodeId, next: PeerRoute) {
+        let lost = self.peer_routes.get(node).apply(Route::Requests(node));
+        self.peer_routes.set(node, next);
+        if let Some(session) = self.zenoh() {
+            session.discard(&lost);
+            session.discard(&Route::Control(Box::new(lost)));
+        }
     }
 
     /// Reads the catalog and the known leaders from `node`, through the host `via` if there is one.

@@ -116,6 +116,11 @@ impl MeshSession {
         self.sender.push(route, message.into())
     }
 
+    /// See [`Sender::discard`].
+    pub(crate) fn discard(&self, route: &Route) {
+        self.sender.discard(route);
+    }
+
     pub(crate) fn queue_load(&self) -> QueueLoad {
         self.sender.load()
     }

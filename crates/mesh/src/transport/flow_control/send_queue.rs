@@ -21,6 +21,9 @@ pub(super) const TICK: Duration = Duration::from_millis(100);
 /// Ticks without an acknowledgement, after which the messages are given up. By then the peer counts
 /// as lost, and the calls to it have failed.
 pub(super) const SILENT_TICKS_MAX: u32 = 50;
+/// Messages from the last of these ticks are kept. They may be for a peer that has just returned,
+/// and has had no time to answer a probe.
+const RECENT_TICKS: u32 = 10;
 /// Ticks for which an empty queue stays open.
 pub(super) const IDLE_TICKS_MAX: u32 = 600;
 
@@ -44,6 +47,9 @@ pub(super) struct SendQueue {
     window: SendWindow,
     is_probe_due: bool,
     silent_ticks: u32,
+    /// During the [`RECENT_TICKS`], the number of older messages in the backlog. Only probes are
+    /// sent then, so that the window has no recent message.
+    expiring: Option<usize>,
     idle_ticks: u32,
 }
 
@@ -71,6 +77,7 @@ impl SendQueue {
             window: SendWindow::default(),
             is_probe_due: false,
             silent_ticks: 0,
+            expiring: None,
             idle_ticks: 0,
         }
     }
@@ -111,7 +118,8 @@ impl SendQueue {
 
     /// Whether [`Self::next_frame`] has a frame.
     pub(super) fn is_ready(&self) -> bool {
-        self.needs_probe() || (self.has_unsent() && self.window.has_room())
+        let may_send = self.window.has_room() && self.expiring.is_none();
+        self.needs_probe() || (self.has_unsent() && may_send)
     }
 
     fn needs_probe(&self) -> bool {
@@ -144,6 +152,7 @@ impl SendQueue {
     /// Takes the answer to a probe. Returns the number of frames that must be repeated.
     pub(super) fn acknowledge(&mut self, answer: &Acknowledgement, now_us: u64) -> usize {
         self.silent_ticks = 0;
+        self.expiring = None;
         self.window.acknowledge(answer, now_us)
     }
 
@@ -154,11 +163,28 @@ impl SendQueue {
         } else if self.silent_ticks < SILENT_TICKS_MAX {
             self.silent_ticks += 1;
             self.is_probe_due = true;
-        } else {
+            if self.silent_ticks == SILENT_TICKS_MAX - RECENT_TICKS {
+                self.expiring = Some(self.messages());
+            }
+        } else if let Some(count) = self.expiring {
             tracing::debug!(key = self.route.key(), "gave up messages to a silent peer");
-            self.silent_ticks = 0;
-            self.backlog = Backlog::default();
-            self.window.clear();
+            self.give_up(count);
+        }
+    }
+
+    /// Gives up all messages. Those in flight may still arrive, but are not repeated.
+    pub(super) fn clear(&mut self) {
+        self.give_up(self.messages());
+    }
+
+    /// Gives up the window, and the first `count` messages of the backlog.
+    fn give_up(&mut self, count: usize) {
+        self.silent_ticks = 0;
+        self.expiring = None;
+        self.window.clear();
+        for message in self.backlog.messages.drain(..count) {
+            self.backlog.bytes -= message.len();
+            self.backlog.is_begun = false;
         }
     }
 }

@@ -114,6 +114,16 @@ impl Sender {
         Ok(())
     }
 
+    /// Gives up the messages of `route`. Those in flight may still arrive, but are not repeated.
+    pub(crate) fn discard(&self, route: &Route) {
+        let table = &mut *self.shared.table.lock();
+        if let Some(id) = table.ids.get(route)
+            && let Some(queue) = table.queues.get_mut(id)
+        {
+            queue.clear();
+        }
+    }
+
     /// The key of the messages for [`Self::acknowledge`].
     pub(crate) fn acknowledgement_key(&self) -> String {
         Route::Acknowledgements(self.shared.id).key()
@@ -292,6 +302,9 @@ mod tests {
 
         sender.push(&healthy, "a".into()).unwrap();
         assert_eq!(messages.recv().unwrap(), "a");
+
+        sender.discard(&frozen);
+        assert_eq!(sender.load().bytes, 0);
     }
 
     #[test]

@@ -37,6 +37,7 @@ enum Step {
     LoseAnswer,
     RestartReceiver,
     GiveUp,
+    Discard,
 }
 
 impl Link {
@@ -74,6 +75,7 @@ impl Link {
             Step::LoseAnswer => drop(self.answers.pop_front()),
             Step::RestartReceiver => self.receiver = Receiver::default(),
             Step::GiveUp => (0..=SILENT_TICKS_MAX).for_each(|_| self.queue.tick()),
+            Step::Discard => self.queue.clear(),
         }
 
         while let Some(frame) = self.queue.next_frame(9, self.now_us) {
@@ -138,6 +140,7 @@ fn any_step() -> impl Strategy<Value = Step> {
         40 => lossy_step(),
         1 => Just(Step::RestartReceiver),
         1 => Just(Step::GiveUp),
+        1 => Just(Step::Discard),
     ]
 }
 
@@ -192,6 +195,33 @@ fn silent_peer_gets_one_window_and_its_backlog_is_given_up() {
 
     link.run(Step::Tick);
     assert_eq!(link.queue.bytes(), 0);
+}
+
+#[test]
+fn message_for_a_peer_that_returns_at_the_last_moment_is_not_given_up() {
+    for old_size in [100, 2 * WINDOW_BYTES_MAX] {
+        let mut link = Link::of_requests();
+        link.run(Step::Push(old_size));
+        (0..SILENT_TICKS_MAX).for_each(|_| link.run(Step::Tick));
+        link.frames.clear();
+
+        link.run(Step::Push(100));
+        link.run(Step::Tick);
+        link.settle();
+        assert_eq!(link.received[1..], link.pushed[2..]);
+    }
+}
+
+#[test]
+fn discarded_messages_are_not_repeated_on_a_new_link() {
+    let mut link = Link::of_requests();
+    link.run(Step::Push(100));
+    link.run(Step::LoseFrame);
+    link.run(Step::Discard);
+
+    link.run(Step::Push(100));
+    link.settle();
+    assert_eq!(link.received[1..], link.pushed[2..]);
 }
 
 #[test]

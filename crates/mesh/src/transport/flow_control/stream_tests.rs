@@ -25,6 +25,7 @@ struct Link {
     pushed: Vec<Bytes>,
     received: Vec<Bytes>,
     now_us: u64,
+    has_restarted: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -51,6 +52,7 @@ impl Link {
             pushed: Vec::new(),
             received: Vec::new(),
             now_us: 0,
+            has_restarted: false,
         };
         link.run(Step::Push(8));
         link.settle();
@@ -73,7 +75,7 @@ impl Link {
             }
             Step::LoseFrame => drop(self.frames.pop_front()),
             Step::LoseAnswer => drop(self.answers.pop_front()),
-            Step::RestartReceiver => self.receiver = Receiver::default(),
+            Step::RestartReceiver => self.restart_receiver(),
             Step::GiveUp => (0..=SILENT_TICKS_MAX).for_each(|_| self.queue.tick()),
             Step::Discard => self.queue.clear(),
         }
@@ -89,6 +91,15 @@ impl Link {
         let message = Bytes::from(pattern.repeat(size / pattern.len() + 1)).slice(..size);
         assert!(self.queue.push(message.clone()));
         self.pushed.push(message);
+    }
+
+    /// A Zenoh router can pass frames and answers on after one restart. None stays in transit for
+    /// the whole life of the next process.
+    fn restart_receiver(&mut self) {
+        if std::mem::replace(&mut self.has_restarted, true) {
+            self.settle();
+        }
+        self.receiver = Receiver::default();
     }
 
     fn deliver(&mut self) {

@@ -1,10 +1,12 @@
 //! The gateway as a process component: binds its address, serves the router with hyper, and drains
 //! at shutdown.
 
+mod backpressure;
 mod connection;
 mod http2_idle;
 mod sites;
 
+use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -22,7 +24,9 @@ use oprc_types::id::ClassName;
 use oprc_types::limits::{KIB, MIB};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::time::timeout;
+use tower::service_fn;
 
+use self::backpressure::AcceptPacer;
 use self::connection::Acceptor;
 use crate::auth::{Access, Authenticator, IssuerKeysError, report_unconfirmed_keys};
 use crate::config::GatewayConfig;
@@ -254,7 +258,13 @@ async fn serve(port: Port, router: Router, layers: Arc<Layers>, tls: Option<&Tls
         .initial_connection_window_size(WINDOW_BYTES)
         .keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_INTERVAL);
-    let app = router.into_make_service();
+    let router: Router = router.with_state(()); // builds the routes once, not for each request
+    let mut pacer = AcceptPacer::default();
+    // The server accepts the next connection only when it has the service for this one.
+    let app = service_fn(move |_: SocketAddr| {
+        let router = router.clone();
+        pacer.pace().map(|()| Ok::<_, Infallible>(router))
+    });
     let acceptor = Acceptor { layers, site };
     let result = match tls {
         None => server.acceptor(acceptor).serve(app).await,

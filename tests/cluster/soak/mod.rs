@@ -38,8 +38,8 @@ fn everything_at_once() {
     let length = Duration::from_secs(seconds.parse().expect("a number of seconds"));
 
     run(Box::pin(async {
-        let plan = Plan::of(HOSTS).gateways(GATEWAYS).quic().cuttable();
-        let cluster = plan.start().await;
+        let secrets = tempfile::tempdir().unwrap();
+        let cluster = start_cluster(secrets.path()).await;
         let output = Output::create(&cluster);
         let mut soak = Soak {
             rng: seed::rng("soak"),

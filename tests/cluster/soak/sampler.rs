@@ -31,6 +31,8 @@ const CACHE_METRICS: [&str; 3] = [
 ];
 /// The sum of their default limits.
 const CACHES_MIB_MAX: f64 = 128.0;
+/// A host evicts loaded components only beyond this number.
+const COMPONENTS_MAX: f64 = 512.0;
 
 pub(super) struct Sampler {
     stop: oneshot::Sender<()>,
@@ -95,10 +97,13 @@ fn latencies(workloads: &Workloads) -> Vec<Sample> {
 }
 
 fn processes(cluster: &Cluster, metrics: &Metrics) -> Vec<Sample> {
-    let [host, gateway] = [Party::Host(0), Party::Gateway(0)].map(|party| {
+    let pids = [Party::Host(0), Party::Gateway(0)].map(|party| {
         let pid = cluster.with_process(party, |process| process.pid());
-        pid.and_then(Resources::of).expect("the process runs")
+        pid.expect("the process was started")
     });
+    let [host, gateway] = pids.map(|pid| Resources::of(pid).expect("the process runs"));
+    let code_files = open_code_files(pids[0]) as f64;
+
     let caches = CACHE_METRICS.map(|name| metric_mib(metrics, name));
     let caches: f64 = caches.iter().sum();
     let heap = host.anonymous_kib as f64 / 1024.0;
@@ -109,11 +114,21 @@ fn processes(cluster: &Cluster, metrics: &Metrics) -> Vec<Sample> {
         Quantity::Memory.of("other heap", heap - caches, Growth::LevelsOff),
         Quantity::Memory.of("mapped code", mapped, Growth::LevelsOff),
         Quantity::Memory.of("gateway", of_gateway, Growth::LevelsOff),
-        Quantity::Files.of("host", host.files as f64, Growth::LevelsOff),
+        Quantity::Files.of("loaded code", code_files, Growth::UpTo(COMPONENTS_MAX)),
+        Quantity::Files.of("host", host.files as f64 - code_files, Growth::LevelsOff),
         Quantity::Files.of("gateway", gateway.files as f64, Growth::LevelsOff),
         Quantity::Threads.of("host", host.threads as f64, Growth::LevelsOff),
         Quantity::Threads.of("gateway", gateway.threads as f64, Growth::LevelsOff),
     ]
+}
+
+/// The number of files with compiled code that a host has open: one for each loaded component.
+fn open_code_files(pid: u32) -> usize {
+    let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).unwrap().flatten();
+    descriptors
+        .filter_map(|descriptor| descriptor.path().read_link().ok())
+        .filter(|file| file.extension().is_some_and(|end| end == "code"))
+        .count()
 }
 
 /// The parts of a data directory. What classes store must grow, because outcomes stay for a day.

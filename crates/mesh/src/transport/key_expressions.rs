@@ -160,6 +160,15 @@ impl Route {
         }
     }
 
+    /// Whether the frames of this route go to a router, or come from one.
+    pub(crate) fn is_relayed(&self) -> bool {
+        match self {
+            Self::Control(route) => route.is_relayed(),
+            Self::ThroughRouter(..) | Self::FromRouter(..) | Self::Forwarded(_) => true,
+            _ => false,
+        }
+    }
+
     /// Whether the receiver acknowledges the frames of this route. Urgent datagrams, announcements
     /// and acknowledgements are small and never wait. If one is lost, a later one replaces it.
     pub(crate) fn is_stream(&self) -> bool {

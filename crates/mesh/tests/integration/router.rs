@@ -112,14 +112,6 @@ async fn direct_connection_is_preferred_and_survives_the_router() {
     until_alive(&one, TWO, true).await;
     until_alive(&two, ONE, true).await;
     until_direct(&one, &at_two, &proxy).await;
-    // Zenoh may still be sending a copy of the last datagram to the router. If a link closes while
-    // a sender waits for it, Zenoh stalls all links of the process for 5 s
-    // (docs/internals/upstream.md). Datagrams leave in order, so the sender is idle once another
-    // has arrived.
-    let received = at_two.bytes();
-    one.send_datagram(TWO, Priority::Data, Bytes::from_static(b"last"))
-        .unwrap();
-    eventually("it arrives", || at_two.bytes() > received).await;
 
     router.close().await;
     // After a late ping a host uses the router again, so datagrams can be lost until its next ping.

@@ -10,8 +10,8 @@
 //! as those through a router do, Zenoh drops what does not fit, and the sender repeats it.
 //!
 //! A message arrives at most once. Frames are repeated only for a receiver that has seen their
-//! predecessors, so a restarted process gets none that its last run may have had. For the same
-//! reason, a loss at the very beginning of a stream is not repaired.
+//! predecessors, so a restarted process gets none that its last run may have had. Streams through
+//! a router begin with a probe, so that their first frames can be repeated too.
 
 mod receiver;
 mod send_queue;

@@ -46,6 +46,8 @@ pub(super) struct SendQueue {
     /// Stays empty unless the route is a [stream](Route::is_stream).
     window: SendWindow,
     is_probe_due: bool,
+    /// Only probes are sent until the receiver knows the stream, and would notice a loss.
+    is_opening: bool,
     silent_ticks: u32,
     /// During the [`RECENT_TICKS`], the number of older messages in the backlog. Only probes are
     /// sent then, so that the window has no recent message.
@@ -70,12 +72,16 @@ impl SendQueue {
             empty_frame.stream = stream;
         }
 
+        // The link of a router can be full, and its first frames can overtake the declaration of
+        // their key. A direct link has neither problem, so it saves the round trip.
+        let is_relayed = route.is_relayed() && route.is_stream();
         Self {
             route: Arc::new(route),
             empty_frame,
             backlog: Backlog::default(),
             window: SendWindow::default(),
-            is_probe_due: false,
+            is_probe_due: is_relayed,
+            is_opening: is_relayed,
             silent_ticks: 0,
             expiring: None,
             idle_ticks: 0,
@@ -118,7 +124,7 @@ impl SendQueue {
 
     /// Whether [`Self::next_frame`] has a frame.
     pub(super) fn is_ready(&self) -> bool {
-        let may_send = self.window.has_room() && self.expiring.is_none();
+        let may_send = self.window.has_room() && !self.is_opening && self.expiring.is_none();
         self.needs_probe() || (self.has_unsent() && may_send)
     }
 
@@ -153,12 +159,14 @@ impl SendQueue {
     pub(super) fn acknowledge(&mut self, answer: &Acknowledgement, now_us: u64) -> usize {
         self.silent_ticks = 0;
         self.expiring = None;
+        self.is_opening = false;
         self.window.acknowledge(answer, now_us)
     }
 
     /// Asks for the frames in flight again, or gives them up. Call it every [`TICK`].
     pub(super) fn tick(&mut self) {
-        if self.window.is_empty() {
+        let waits_to_open = self.is_opening && self.has_unsent();
+        if self.window.is_empty() && !waits_to_open {
             self.idle_ticks += 1;
         } else if self.silent_ticks < SILENT_TICKS_MAX {
             self.silent_ticks += 1;

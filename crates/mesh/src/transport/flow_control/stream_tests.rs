@@ -15,7 +15,7 @@ use super::send_queue::{
 use super::send_window::WINDOW_BYTES_MAX;
 use crate::peer_network::Priority;
 use crate::transport::frame::{Acknowledgement, FRAME_BYTES_MAX, Frame};
-use crate::transport::key_expressions::Route;
+use crate::transport::key_expressions::{Route, RouterId};
 
 struct Link {
     queue: SendQueue,
@@ -42,9 +42,8 @@ enum Step {
 }
 
 impl Link {
-    /// A link on which a first message has arrived.
-    fn open(route: Route) -> Self {
-        let mut link = Self {
+    fn new(route: Route) -> Self {
+        Self {
             queue: SendQueue::new(NodeId(1), route, 7),
             receiver: Receiver::default(),
             frames: VecDeque::new(),
@@ -53,7 +52,12 @@ impl Link {
             received: Vec::new(),
             now_us: 0,
             has_restarted: false,
-        };
+        }
+    }
+
+    /// A link on which a first message has arrived.
+    fn open(route: Route) -> Self {
+        let mut link = Self::new(route);
         link.run(Step::Push(8));
         link.settle();
         link
@@ -233,6 +237,16 @@ fn discarded_messages_are_not_repeated_on_a_new_link() {
     link.run(Step::Push(100));
     link.settle();
     assert_eq!(link.received[1..], link.pushed[2..]);
+}
+
+#[test]
+fn first_message_through_a_router_arrives_although_the_first_frame_is_lost() {
+    let requests = Route::Requests(NodeId(2));
+    let mut link = Link::new(Route::ThroughRouter(RouterId(3), requests.into()));
+    link.run(Step::Push(100));
+    link.run(Step::LoseFrame);
+    link.settle();
+    assert_eq!(link.received, link.pushed);
 }
 
 #[test]

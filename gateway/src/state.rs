@@ -102,7 +102,7 @@ impl GatewayState {
                 ApiError::new(Code::Unavailable, "the gateway reaches no host")
                     .execution(Execution::NotRun)
                     .hint(
-                        "start the hosts, or correct the gateway's --join; its log names the cause",
+                        "start the hosts, or correct the gateway's --join or --cluster; see its log",
                     ),
             );
         }

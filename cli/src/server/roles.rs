@@ -84,7 +84,7 @@ pub(super) async fn bind(config: GatewayConfig, mesh: Mesh) -> Result<Gateway> {
 pub(super) fn check_join(links: &LinkArgs) -> Result<()> {
     if links.join.is_empty() && links.zenoh_config.is_none() {
         return Err(Failure::usage(
-            "a gateway needs a mesh endpoint to connect to: --join tcp/HOST:7447",
+            "a gateway needs a mesh endpoint to connect to: --join quic/HOST:7447",
         ));
     }
     Ok(())

@@ -52,7 +52,9 @@ pub(super) fn public_forms(listener: &str) -> Vec<String> {
 /// without an error.
 pub(super) fn check(endpoint: &str) -> Result<(), MeshError> {
     let host = host(endpoint);
-    let reason = if endpoint.starts_with("tls/") {
+    let reason = if !endpoint.contains('/') {
+        "the protocol is missing; write quic/HOST:PORT or tcp/HOST:PORT"
+    } else if endpoint.starts_with("tls/") {
         "tls/ is not supported; use quic/, which encrypts with TLS over UDP"
     } else if endpoint.starts_with("quic/") && host.starts_with('[') && host != "[::]" {
         // Zenoh takes the address with its brackets for the name that the certificate must have.

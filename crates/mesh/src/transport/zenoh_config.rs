@@ -176,6 +176,11 @@ async fn open_with(config: &MeshConfig, mut settings: zenoh::Config) -> Result<S
 /// Zenoh's configuration: the configuration file, our defaults where the file has Zenoh's default,
 /// and the fields of `config`, which take precedence.
 pub(crate) fn build(config: &MeshConfig, router: bool) -> Result<zenoh::Config, MeshError> {
+    // before Zenoh parses them, because its error names no remedy
+    for flagged in config.listen.iter().chain(&config.connect) {
+        endpoint::check(flagged)?;
+    }
+
     let mut settings = match &config.zenoh_config {
         Some(path) => zenoh::Config::from_file(path).map_err(|source| MeshError::Setting {
             key: path.display().to_string(),
@@ -437,7 +442,7 @@ mod tests {
     #[test]
     fn error_names_the_setting_that_zenoh_rejects() {
         let config = MeshConfig {
-            listen: vec!["nonsense".into()],
+            listen: vec!["nonsense/".into()],
             ..MeshConfig::default()
         };
         let error = build(&config, false).unwrap_err().to_string();
@@ -445,6 +450,16 @@ mod tests {
             error.contains("listen/endpoints") && error.contains("nonsense"),
             "{error}"
         );
+    }
+
+    #[test]
+    fn endpoint_without_a_protocol_is_refused_with_the_remedy() {
+        let config = MeshConfig {
+            connect: vec!["10.0.0.1:7447".into()],
+            ..MeshConfig::default()
+        };
+        let error = build(&config, false).unwrap_err().to_string();
+        assert!(error.contains("quic/HOST:PORT"), "{error}");
     }
 
     #[test]

@@ -237,7 +237,7 @@ pub(crate) async fn read(context: Context) -> Result<Json<ClusterDocument>> {
         let detail = "the gateway reaches hosts, but none has reported a cluster yet";
         return Err(ApiError::new(Code::Unavailable, detail)
             .execution(Execution::NotRun)
-            .hint("a new cluster forms when as many hosts run as --bootstrap-expect names"));
+            .hint("start the other hosts: a majority, or for a new cluster --bootstrap-expect"));
     }
 
     let known_leader = |partition| mesh.directory().leader(partition);

@@ -15,7 +15,7 @@ use oprc_types::wire::Greeting;
 
 /// What to check if the hosts that this one waits for run. A wrong mesh secret looks like an
 /// unreachable host.
-const UNREACHABLE_HINT: &str = "if they run, check --join and the mesh secret";
+const UNREACHABLE_HINT: &str = "if they run, check --join, --cluster and the mesh secret";
 
 /// The next step of a host without a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]

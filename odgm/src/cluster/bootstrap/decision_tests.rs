@@ -65,7 +65,7 @@ fn host_that_reaches_too_few_others_names_the_settings_to_check() {
         let BootstrapDecision::Wait(reason) = &decision else {
             panic!("{decision:?}")
         };
-        assert!(reason.contains("--join and the mesh secret"), "{reason}");
+        assert!(reason.contains("--cluster and the mesh secret"), "{reason}");
     }
 }
 

@@ -26,8 +26,8 @@ use crate::transport::zenoh_config;
 
 /// How long a replaced session may take to close.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long the last messages may travel before the links close. Unlike TCP, QUIC discards what it
-/// has not delivered by then.
+/// How long the last messages may travel before the links close. They discard what they have
+/// not delivered by then.
 const CLOSE_LINGER: Duration = Duration::from_millis(100);
 /// The pause before another attempt to open a session. A UDP port is free only when its last
 /// connection has ended.

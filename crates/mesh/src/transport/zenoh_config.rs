@@ -15,12 +15,18 @@ use crate::error::MeshError;
 use crate::mesh_secret::{CredentialsPipe, MeshSecret, USER_NAME};
 use crate::transport::{derived_certificates, endpoint, endpoint_probe};
 
-// Zenoh reads this variable when it is compiled, and has no setting for it. `.cargo/config.toml`
-// sets it and says why, but some builds do not read that file, such as `cargo install --git`.
+// Zenoh reads these variables when it is compiled, and has no settings for them.
+// `.cargo/config.toml` sets them and says why, but some builds do not read that file, such as
+// `cargo install --git`.
 const _: () = assert!(
     matches!(option_env!("TREES_COMPUTATION_DELAY_MS"), Some(ms) if matches!(ms.as_bytes(), b"0")),
     "set the environment variable TREES_COMPUTATION_DELAY_MS=0 for this build: \
      without it, Zenoh loses routes when a link is restored quickly"
+);
+const _: () = assert!(
+    matches!(option_env!("TCP_LINGER_TIMEOUT"), Some(s) if matches!(s.as_bytes(), b"0")),
+    "set the environment variable TCP_LINGER_TIMEOUT=0 for this build: \
+     without it, Zenoh stalls all links while it closes those of frozen peers"
 );
 
 /// Connections whose handshake is not complete. Strangers can open them without the mesh secret, so

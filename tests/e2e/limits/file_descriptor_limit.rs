@@ -66,17 +66,25 @@ fn idle_connections_leave_files_for_the_databases() {
 fn silent_connections_to_the_mesh_get_a_sixteenth_of_the_files() {
     run(async {
         let (_server, _logs_on_panic, address) = launch_apart().await;
-        let connect = || async { TcpStream::connect(&address).await.expect("it listens") };
+        // The reset of a closed connection can arrive before `connect` returns.
+        let connect = || async {
+            match TcpStream::connect(&address).await {
+                Err(error) if error.kind() == std::io::ErrorKind::ConnectionReset => None,
+                connected => Some(connected.expect("it listens")),
+            }
+        };
         // On a busy machine, the first connections can time out too early.
         eventually("only the connection past the limit is closed", || async {
             let mut silent = Vec::new();
             for _ in 0..FILES / 16 {
-                silent.push(connect().await);
+                silent.push(connect().await?);
             }
             // So the last connection would time out clearly after the others.
             sleep(Duration::from_millis(500)).await;
-            let closed = timeout(PATIENCE, connect().await.peek(&mut [0])).await;
-            assert_eq!(closed.expect("it is closed").unwrap_or(0), 0);
+            if let Some(last) = connect().await {
+                let closed = timeout(PATIENCE, last.peek(&mut [0])).await;
+                assert_eq!(closed.expect("it is closed").unwrap_or(0), 0);
+            }
             let is_open = |stream: &TcpStream| stream.peek(&mut [0]).now_or_never().is_none();
             silent.iter().all(is_open).then_some(())
         })

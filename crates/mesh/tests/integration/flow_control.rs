@@ -67,9 +67,8 @@ async fn link_outlasts_the_loss_of_frozen_peers_with_full_queues() {
     let _zenoh = exclusive_zenoh().await;
     let endpoint = free_endpoint();
     let (sender, _) = host(SENDER, listening(&endpoint)).await;
-    let good_link = TcpProxy::to(&endpoint).await;
     let bad_links = TcpProxy::to(&endpoint).await;
-    let healthy = Peer::start(2, &good_link.endpoint, &sender).await;
+    let healthy = Peer::start(2, &endpoint, &sender).await;
     let frozen = join_all((3..7).map(|id| Peer::start(id, &bad_links.endpoint, &sender))).await;
     let large = message(32 * MIB);
 
@@ -77,13 +76,17 @@ async fn link_outlasts_the_loss_of_frozen_peers_with_full_queues() {
     for peer in &frozen {
         peer.send(&sender, &large);
     }
-    for peer in &frozen {
-        until_alive(&sender, peer.id, false).await;
+    let transfer_after_their_loss = async {
+        for peer in &frozen {
+            until_alive(&sender, peer.id, false).await;
+        }
+        healthy.send(&sender, &large);
+        healthy.until_last_is(&large).await;
+    };
+    tokio::select! {
+        () = transfer_after_their_loss => {}
+        () = until_alive(&sender, healthy.id, false) => panic!("the healthy peer is lost too"),
     }
-
-    healthy.send(&sender, &large);
-    healthy.until_last_is(&large).await;
-    assert_eq!(good_link.connections(), 1);
 
     drop(freeze);
     join_all(frozen.iter().map(|peer| peer.mesh.close())).await;

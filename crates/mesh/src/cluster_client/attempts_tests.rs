@@ -10,7 +10,7 @@ use crate::mesh::Mesh;
 const HOSTS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const LONG: Duration = Duration::from_mins(1);
 
-/// A process that knows [`HOSTS`], of which `sick` can commit nothing.
+/// A process that knows [`HOSTS`]. Those in `sick` can commit nothing.
 async fn mesh(sick: &[u64]) -> Mesh {
     let mesh = Mesh::open(MeshConfig::default()).await.unwrap();
     for host in HOSTS {

@@ -53,8 +53,8 @@ const LINK_LEASE_MS: u64 = 2_000;
 /// Batches in Zenoh's queue for one link and priority: the most that it allows. It allocates them
 /// when they are needed.
 pub(super) const QUEUE_BATCHES: usize = 16;
-/// How long a reply may wait for a Zenoh client whose queue is full. Then the client loses its link.
-/// Other links can stall for as long, so it is well below their lease.
+/// How long a reply may wait for a Zenoh client whose queue is full. Then the client loses its
+/// link. Other links can stall for as long, so it is well below their lease.
 const SLOW_CLIENT_MS_MAX: u64 = LINK_LEASE_MS / 4;
 
 /// Opens a session, for a router or for another process.

@@ -215,8 +215,8 @@ impl Shared {
         }
     }
 
-    /// Waits until `deadline` for ready queues, and adds a frame of each to `round`. Returns `false`
-    /// when the sender is closed.
+    /// Waits until `deadline` for ready queues, and adds a frame of each to `round`. Returns
+    /// `false` when the sender is closed.
     fn next_round(&self, deadline: Instant, round: &mut Vec<Outgoing>) -> bool {
         let mut table = self.table.lock();
         if table.ready.is_empty() {

@@ -75,7 +75,13 @@ async fn leave_half_open_and_wait(datagrams: usize) {
     from_two.silence_to_server();
     from_one.silence_to_server();
     from_one.silence_to_client();
+
+    // The two connections do not expire at the same time. If host one could replace the first
+    // before it loses the second, it would never lose host two.
+    let no_new_link = from_one.freeze().await;
     until_alive(&one, TWO, false).await;
+    drop(no_new_link);
+
     let send = async {
         for _ in 0..datagrams {
             one.send_datagram(TWO, Priority::Bulk, "x".into()).unwrap();

@@ -25,6 +25,7 @@ use crate::limits::{
     LISTED_METHODS_MAX, LimitSetting, MANIFEST_BYTES_MAX, MANIFEST_DEPTH_MAX, MESSAGE_ATTEMPTS_MAX,
     MIB,
 };
+use crate::loose_names;
 use crate::mcp::McpTable;
 use crate::rate_limits::check_burst;
 use crate::schedules::{ScheduleTable, check_schedule_tables};
@@ -115,6 +116,8 @@ struct ClassTable {
     tasks: Vec<String>,
     #[serde(default)]
     workflows: Vec<String>,
+    #[serde(default)]
+    external: ExternalTable,
     colocate: Option<ColocationSetting>,
     expire_after_hours: Option<u32>,
     #[serde(default, deserialize_with = "instance_policy")]
@@ -169,6 +172,16 @@ struct AllowTable {
     tcp: Vec<String>,
     #[serde(default)]
     networks: Vec<String>,
+}
+
+/// What workers run, in processes of their own.
+#[derive(Deserialize, Default)]
+#[serde(deny_unknown_fields)]
+struct ExternalTable {
+    #[serde(default)]
+    functions: Vec<String>,
+    #[serde(default)]
+    tasks: Vec<String>,
 }
 
 #[derive(Deserialize, Default)]
@@ -308,7 +321,8 @@ impl Manifest {
                 readonly,
                 atomic,
                 deterministic: check_methods("deterministic", class.deterministic)?,
-                tasks: check_methods("tasks", class.tasks)?,
+                external: check_external(&class.external, &class.tasks)?,
+                tasks: check_methods("tasks", [class.tasks, class.external.tasks].concat())?,
                 workflows: check_methods("workflows", class.workflows)?,
                 public_methods: check_methods("allow.methods", class.allow.methods)?,
                 public_functions: check_methods("allow.functions", class.allow.functions)?,
@@ -360,6 +374,23 @@ fn check_methods(key: &str, mut names: Vec<String>) -> Result<Vec<String>, Probl
     names.sort();
     names.dedup();
     Ok(names)
+}
+
+/// Returns the sorted names of the external functions and tasks. `tasks` are those of the
+/// component.
+fn check_external(table: &ExternalTable, tasks: &[String]) -> Result<Vec<String>, Problem> {
+    let names = [table.functions.as_slice(), table.tasks.as_slice()].concat();
+    let sorted = check_methods("[class.external]", names.clone())?;
+
+    for (at, name) in names.iter().enumerate() {
+        let mut others = names[..at].iter().chain(tasks);
+        if others.any(|other| loose_names::compare(name, other).is_eq()) {
+            let hint = "keep it in one of external.functions, external.tasks and tasks; case, `-` \
+                        and `_` do not tell names apart";
+            return Err(invalid(format!("`{name}` is listed twice")).hint(hint));
+        }
+    }
+    Ok(sorted)
 }
 
 fn check_mcp(table: McpTable) -> Result<McpTools, Problem> {

@@ -80,6 +80,9 @@ pub struct ClassSettings {
     /// The functions that run as tasks, sorted.
     #[prost(string, repeated, tag = "39")]
     pub tasks: Vec<String>,
+    /// The functions and tasks that workers run, sorted. The tasks are also in [`Self::tasks`].
+    #[prost(string, repeated, tag = "50")]
+    pub external: Vec<String>,
     /// The methods that run as workflows, sorted.
     #[prost(string, repeated, tag = "40")]
     pub workflows: Vec<String>,
@@ -393,6 +396,11 @@ impl ClassSettings {
         self.atomic
             .binary_search_by(|name| name.as_str().cmp(method))
             .is_ok()
+    }
+
+    /// Whether a worker runs a function or task, in place of the component.
+    pub fn is_external(&self, name: &str) -> bool {
+        self.external.iter().any(|listed| listed == name)
     }
 
     /// How a method or function runs.

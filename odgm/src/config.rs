@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use oprc_types::id::Label;
 use oprc_types::limits::{MIB_U64, SPLIT_LOG_MIB_DEFAULT};
 
 /// How a host without a cluster gets one.
@@ -36,6 +37,10 @@ pub struct OdgmConfig {
     pub data_dir: PathBuf,
     /// The failure zone of this host; may be empty.
     pub zone: String,
+    /// The labels of this host, by which grids select it.
+    pub labels: Vec<Label>,
+    /// A further label. With it, this host takes only the grids whose selector has that label.
+    pub reserved_for: Option<Label>,
     /// How this host gets a cluster, if it has none.
     pub joining: JoinConfig,
     /// Replicas of each partition of the default grid, if there are enough hosts. Only the
@@ -80,6 +85,8 @@ impl OdgmConfig {
         Self {
             data_dir: data_dir.into(),
             zone: String::new(),
+            labels: Vec::new(),
+            reserved_for: None,
             joining: JoinConfig::Alone,
             replicas: 3,
             partitions: None,

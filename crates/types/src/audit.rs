@@ -6,14 +6,14 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use crate::access::{ChangeKey, KeyChange, TokenHash};
-use crate::catalog::NodeState;
+use crate::catalog::{Labels, NodeState};
 use crate::error::{Code, Execution, Problem};
 use crate::id::NodeId;
 use crate::limits::AUDIT_DETAILS_BYTES_MAX;
 use crate::wire::{
-    AuditedOperation, BackupRequest, BackupStep, ChangeConfig, ChangeSuspension, ChangeWork,
-    ClassDeployment, Deploy, Initiator, Op, RemoveClass, SetHost, TrustedReplica, WorkKind,
-    WorkState,
+    AuditedOperation, BackupRequest, BackupStep, ChangeConfig, ChangeGrid, ChangeSuspension,
+    ChangeWork, ClassDeployment, Deploy, GridChange, Initiator, Op, RemoveClass, SetHost,
+    TrustedReplica, WorkKind, WorkState,
 };
 
 /// Describes an operation, once for each class if it has several. Returns nothing if the audit log
@@ -69,6 +69,7 @@ fn of_one_subject(op: &Op) -> Option<AuditedOperation> {
             json!({ "log": split.group, "partitions": split.partitions }),
         ),
         Op::ChangeKey(change) => of_key(change)?,
+        Op::ChangeGrid(change) => of_grid(change)?,
         Op::ChangeConfig(change) => of_config(change),
         Op::ChangeSuspension(change) => of_suspension(change),
         Op::ChangeWork(change) => of_work(change),
@@ -148,6 +149,7 @@ fn deployment(deploy: &Deploy, class: &ClassDeployment) -> Value {
         "percent": deploy.canary_percent,
         "force": deploy.force,
         "lose_state": class.lose_state,
+        "grid": settings.grid,
         "http": settings.http_origins,
         "tcp": settings.tcp_addresses,
         "networks": settings.networks,
@@ -214,6 +216,37 @@ fn of_key(change: &ChangeKey) -> Option<AuditedOperation> {
     Some(AuditedOperation {
         key: key.clone(),
         ..new(name, details)
+    })
+}
+
+/// `None` for a change that this build does not know.
+fn of_grid(change: &ChangeGrid) -> Option<AuditedOperation> {
+    let grid = &change.name;
+    Some(match change.change.as_ref()? {
+        GridChange::Create(create) => {
+            let details = json!({
+                "grid": grid,
+                "partitions": create.partitions,
+                "replicas": create.replicas,
+                "selector": create.selector.as_slice(),
+                "classes": create.classes.patterns,
+            });
+            new("create-grid", details)
+        }
+        GridChange::Update(update) => {
+            let selector = update.selector.as_ref().map(Labels::as_slice);
+            let details = json!({
+                "grid": grid,
+                "replicas": update.replicas,
+                "selector": allowed(selector.map(<[String]>::to_vec)),
+                "classes": allowed(update.classes.clone().map(|list| list.patterns)),
+            });
+            new("update-grid", details)
+        }
+        GridChange::Remove(remove) => new(
+            "remove-grid",
+            json!({ "grid": grid, "force": remove.force }),
+        ),
     })
 }
 

@@ -142,6 +142,20 @@ text_id!(
     is_name
 );
 text_id!(
+    /// The name of a grid: `[A-Za-z][A-Za-z0-9_-]{0,63}`.
+    GridName,
+    "grid name",
+    "a letter, then up to 63 letters, digits, '_' or '-'",
+    is_name
+);
+text_id!(
+    /// A label of a host, such as `tenant=acme`.
+    Label,
+    "label",
+    "KEY=VALUE, each with 1 to 63 letters, digits, '_', '-', '.' or '/'",
+    is_label
+);
+text_id!(
     /// The name of an API key: `[A-Za-z][A-Za-z0-9_-]{0,63}`.
     KeyName,
     "key name",
@@ -171,6 +185,13 @@ pub const OBJECT_ID_PATTERN: &str = "^([^.\\u0000-\\u001f\\u007f-\\u009f][^\\u00
 pub const CONFIG_NAME_PATTERN: &str = "^[A-Za-z_][A-Za-z0-9_.-]{0,127}$";
 /// Regular expression of [`FieldKey`]. It limits the characters, whereas the limit is in bytes.
 pub const FIELD_KEY_PATTERN: &str = "^[^\\u0000-\\u001f\\u007f-\\u009f]{1,256}$";
+
+fn is_label(text: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_-./".contains(&byte);
+    let is_part = |part: &str| (1..=63).contains(&part.len()) && part.bytes().all(is_allowed);
+    text.split_once('=')
+        .is_some_and(|(key, value)| is_part(key) && is_part(value))
+}
 
 fn is_name(text: &str) -> bool {
     let bytes = text.as_bytes();

@@ -15,8 +15,10 @@ pub const MIB_U64: u64 = MIB as u64;
 pub const SLOTS: u16 = 4096;
 /// Partitions of the shared grid `default`.
 pub const DEFAULT_GRID_PARTITIONS: u32 = 16;
-/// Partitions of a grid that belongs to one class; more is `invalid`.
+/// Partitions of a grid; more is `invalid`.
 pub const GRID_PARTITIONS_MAX: u32 = 256;
+/// Replicas of each partition of a grid; more is `invalid`.
+pub const GRID_REPLICAS_MAX: u32 = 7;
 /// Disk space of the partitions that share a group, by default. Beyond it, the group is split.
 pub const SPLIT_LOG_MIB_DEFAULT: u64 = 8 * 1024;
 

@@ -18,12 +18,12 @@ use crate::catalog::{
 use crate::egress::EgressPolicy;
 use crate::error::{Code, Problem};
 use crate::http_table::HttpTable;
-use crate::id::{ClassName, MethodName};
+use crate::id::{ClassName, GridName, MethodName};
 use crate::indexes::{IndexTable, check_index_tables};
 use crate::limits::{
-    ALLOWED_CLASSES_MAX, EXPIRE_AFTER_HOURS_MAX, GRID_PARTITIONS_MAX, LIMIT_SETTINGS,
-    LISTED_METHODS_MAX, LimitSetting, MANIFEST_BYTES_MAX, MANIFEST_DEPTH_MAX, MESSAGE_ATTEMPTS_MAX,
-    MIB,
+    ALLOWED_CLASSES_MAX, EXPIRE_AFTER_HOURS_MAX, GRID_PARTITIONS_MAX, GRID_REPLICAS_MAX,
+    LIMIT_SETTINGS, LISTED_METHODS_MAX, LimitSetting, MANIFEST_BYTES_MAX, MANIFEST_DEPTH_MAX,
+    MESSAGE_ATTEMPTS_MAX, MIB,
 };
 use crate::loose_names;
 use crate::mcp::McpTable;
@@ -34,10 +34,8 @@ use crate::web_socket_methods::SocketTable;
 
 /// The parser itself needs up to 2 MiB for its deepest document.
 const PARSER_STACK_BYTES: usize = 16 * MIB;
-/// The name of the shared grid.
+/// The grid of the classes whose manifests name none.
 pub const DEFAULT_GRID: &str = "default";
-/// Most replicas of a partition.
-const REPLICAS_MAX: u32 = 7;
 
 /// What a manifest says about one class.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -212,7 +210,7 @@ enum ColocationSetting {
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum GridSetting {
-    Shared(String),
+    Named(String),
     Own(OwnGridTable),
 }
 
@@ -335,7 +333,8 @@ impl Manifest {
                     .map_or(Colocation::None, |_| Colocation::Prefix)
                     as i32,
                 limits: resolve_limits(&class.limits)?,
-                own_grid: check_grid(class.grid)?,
+                grid: check_grid_name(class.grid.as_ref())?,
+                own_grid: check_own_grid(class.grid.as_ref())?,
                 triggers: check_trigger_tables(class.trigger)?,
                 message_attempts: check_attempts(class.messages.attempts)?,
                 on_stuck: stuck_policy(class.turns.on_stuck.as_ref()) as i32,
@@ -500,23 +499,26 @@ fn stuck_policy(given: Option<&StuckSetting>) -> StuckTurnPolicy {
     }
 }
 
-fn check_grid(setting: Option<GridSetting>) -> Result<Option<OwnGrid>, Problem> {
+fn check_grid_name(setting: Option<&GridSetting>) -> Result<Option<String>, Problem> {
     match setting {
-        None => Ok(None),
-        Some(GridSetting::Shared(name)) if name == DEFAULT_GRID => Ok(None),
-        Some(GridSetting::Shared(name)) => Err(invalid(format!(
-            "grid = {name:?} is not allowed; it may be \"{DEFAULT_GRID}\" or a table {{ partitions, replicas }}"
-        ))),
-        Some(GridSetting::Own(OwnGridTable {
+        Some(GridSetting::Named(name)) => Ok(Some(GridName::parse(name)?.to_string())),
+        None | Some(GridSetting::Own(_)) => Ok(None),
+    }
+}
+
+fn check_own_grid(setting: Option<&GridSetting>) -> Result<Option<OwnGrid>, Problem> {
+    match setting {
+        None | Some(GridSetting::Named(_)) => Ok(None),
+        Some(&GridSetting::Own(OwnGridTable {
             partitions,
             replicas,
         })) => {
             if !(1..=GRID_PARTITIONS_MAX).contains(&partitions)
-                || !(1..=REPLICAS_MAX).contains(&replicas)
+                || !(1..=GRID_REPLICAS_MAX).contains(&replicas)
             {
                 return Err(invalid(format!(
                     "grid = {{ partitions = {partitions}, replicas = {replicas} }} is not allowed; partitions may be \
-                     1 to {GRID_PARTITIONS_MAX}, replicas 1 to {REPLICAS_MAX}"
+                     1 to {GRID_PARTITIONS_MAX}, replicas 1 to {GRID_REPLICAS_MAX}"
                 )));
             }
             Ok(Some(OwnGrid {

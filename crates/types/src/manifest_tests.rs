@@ -134,7 +134,7 @@ fn misspelled_keys_are_rejected() {
     assert!(error("[class]\nreadOnly = []").contains("readOnly"));
     assert!(error("[class.limits]\ncpu = 1").contains("cpu_ms"));
     assert!(error("[class.limits]\nburst = 1").contains("calls_per_s"));
-    assert!(error("[class]\ngrid = \"other\"").contains("default"));
+    assert!(error("[class]\ngrid = \"a/b\"").contains("grid name"));
     assert!(error("[class]\ngrid = { partitions = 257, replicas = 1 }").contains("1 to 256"));
     assert!(error("[class]\nname = \"9\"").contains("class name"));
     assert!(error("[other]").contains("other"));

@@ -160,6 +160,7 @@ impl ChangeSet {
             name: name.to_owned(),
             replicas,
             partitions,
+            ..Grid::default()
         }));
     }
 

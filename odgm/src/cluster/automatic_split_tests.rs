@@ -25,6 +25,7 @@ fn view() -> CatalogView {
         name: "default".into(),
         replicas: 3,
         partitions: (1..=4).map(partition).collect(),
+        ..Grid::default()
     };
     CatalogView {
         nodes: (1..=3).map(node).collect(),

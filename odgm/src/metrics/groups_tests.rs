@@ -13,6 +13,7 @@ fn grid(name: String, partitions: impl Iterator<Item = u64>) -> Grid {
         name,
         replicas: 1,
         partitions: partitions.map(partition).collect(),
+        ..Grid::default()
     }
 }
 

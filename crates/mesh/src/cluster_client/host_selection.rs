@@ -226,6 +226,7 @@ mod tests {
                 name: "default".into(),
                 replicas: 2,
                 partitions,
+                ..Grid::default()
             }],
             classes: [Class {
                 name: "Counter".into(),

@@ -13,6 +13,7 @@ mod class_use;
 mod declarations;
 mod deployment_limits;
 mod http_settings;
+mod labels;
 mod method_names;
 mod partition_groups;
 mod public_methods;
@@ -34,6 +35,7 @@ pub use class_list::{ClassChanges, ClassList};
 pub use declarations::{ClassDeclaration, Declarations};
 pub use deployment_limits::MissingScope;
 pub use http_settings::{AssetSettings, HttpSettings};
+pub use labels::Labels;
 pub use redundancy::Redundancy;
 pub use settings::{
     ClassLimits, ClassSettings, Colocation, Index, InstancePolicy, McpObject, McpTools, MethodKind,

@@ -70,6 +70,7 @@ mod tests {
                 name: "default".into(),
                 replicas: 1,
                 partitions,
+                ..Grid::default()
             }],
             ..CatalogView::default()
         };

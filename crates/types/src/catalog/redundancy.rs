@@ -1,6 +1,6 @@
 //! Counts the partitions that have lost their quorum, or would lose it with one more host.
 
-use super::{CatalogView, NodeState, PartitionInfo};
+use super::{CatalogView, Grid, NodeState, PartitionInfo};
 use crate::id::NodeId;
 
 /// Numbers of partitions that are at risk.
@@ -18,6 +18,8 @@ pub struct Redundancy {
     /// They have one replica, although the cluster has several hosts, or is meant to have them.
     /// With its disk, their data is lost.
     pub with_one_copy: usize,
+    /// They keep a replica on a host that their grid does not admit, or have no host at all.
+    pub misplaced: usize,
     /// Further hosts that can be lost, whichever they are, so that all partitions still accept
     /// writes.
     pub spare_hosts: usize,
@@ -36,7 +38,10 @@ impl Redundancy {
             .filter(|node| node.state() != NodeState::Removed)
             .count();
         let needs_copies = hosts > 1 || is_meant_for_several_hosts(view);
-        let mut redundancy = Self::default();
+        let mut redundancy = Self {
+            misplaced: count_misplaced(view),
+            ..Self::default()
+        };
         for partition in view.partitions().filter(|partition| partition.founded) {
             let replicas = &partition.current_nodes;
             let on_live_hosts = || {
@@ -94,8 +99,25 @@ impl Redundancy {
                 of_all(self.with_one_copy)
             ));
         }
+        if self.misplaced > 0 {
+            warnings.push(format!(
+                "{} partitions are not yet on the hosts that their grid selects, and may share disks with other grids: if this lasts, start hosts with the labels of the selector, or change it with `oprc cluster grid update`",
+                self.misplaced
+            ));
+        }
         warnings
     }
+}
+
+fn count_misplaced(view: &CatalogView) -> usize {
+    let of_grid = |grid: &Grid| {
+        let is_foreign = |id| view.node(id).is_some_and(|node| !grid.admits(node));
+        let is_misplaced = |info: &&PartitionInfo| {
+            info.desired_nodes.is_empty() || info.replica_hosts().any(is_foreign)
+        };
+        grid.partitions.iter().filter(is_misplaced).count()
+    };
+    view.grids.iter().map(of_grid).sum()
 }
 
 /// Whether a cluster wants copies, and was founded with several hosts or has had three. It has one
@@ -112,7 +134,7 @@ fn is_meant_for_several_hosts(view: &CatalogView) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::catalog::{Founding, Grid, Node};
+    use crate::catalog::{Founding, Node};
 
     fn redundancy(hosts: u64, replicas: &[&[u64]], lost: &[u64]) -> Redundancy {
         Redundancy::of(
@@ -164,6 +186,16 @@ mod tests {
         assert_eq!(with_one_copy(1, 3, 3), 1, "grown to three hosts");
         assert_eq!(with_one_copy(1, 3, 2), 0, "a restored single server");
         assert_eq!(with_one_copy(3, 1, 4), 0, "no copies are wanted");
+    }
+
+    #[test]
+    fn replica_on_a_host_of_another_tenant_is_reported() {
+        let mut view = view(4, &[&[1, 2, 3], &[2, 3, 4]]);
+        view.nodes[0].reserved_for = Some("tenant=a".into());
+
+        let redundancy = Redundancy::of(&view, |_| true, |_, _| false);
+        assert_eq!(redundancy.misplaced, 1);
+        assert!(redundancy.warnings()[0].contains("may share disks"));
     }
 
     #[test]

@@ -16,9 +16,12 @@ pub struct ClassSettings {
     /// The values of [`LIMIT_SETTINGS`].
     #[prost(message, required, tag = "2")]
     pub limits: ClassLimits,
-    /// The shape of the class's own grid; absent for the shared grid `default`.
+    /// The shape of a grid that is created with the class, and has its name.
     #[prost(message, optional, tag = "3")]
     pub own_grid: Option<OwnGrid>,
+    /// The existing grid that the manifest names. Never set together with [`Self::own_grid`].
+    #[prost(string, optional, tag = "4")]
+    pub grid: Option<String>,
     /// Rules that send a message when something changes.
     #[prost(message, repeated, tag = "20")]
     pub triggers: Vec<Trigger>,

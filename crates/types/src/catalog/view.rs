@@ -2,8 +2,9 @@
 
 use super::class::Class;
 use super::class_list::ClassList;
+use super::labels::Labels;
 use super::settings::Schedule;
-use crate::access::ApiKey;
+use crate::access::{ApiKey, ClassPatterns};
 use crate::id::{ClassName, GroupId, NodeId, ObjectId, PartitionId, function_call_slot};
 
 /// The version of everything that hosts store and replicate: data directories, log entries and how
@@ -11,7 +12,7 @@ use crate::id::{ClassName, GroupId, NodeId, ObjectId, PartitionId, function_call
 /// version.
 ///
 /// Unreleased builds have used the lower numbers.
-pub const CLUSTER_VERSION: u32 = 23;
+pub const CLUSTER_VERSION: u32 = 24;
 
 /// The Raft group of the catalog itself.
 pub const CATALOG_GROUP: GroupId = GroupId(0);
@@ -93,6 +94,12 @@ pub struct Node {
     /// Its latest start; absent until a restored host has started.
     #[prost(message, optional, tag = "5")]
     pub start: Option<HostStart>,
+    /// What the selectors of grids match. They include [`Self::reserved_for`].
+    #[prost(message, required, tag = "6")]
+    pub labels: Labels,
+    /// The label that the selector of a grid must have to use this host; absent if any grid may.
+    #[prost(string, optional, tag = "7")]
+    pub reserved_for: Option<String>,
 }
 
 /// One start of a host, by its data directory.
@@ -130,10 +137,11 @@ pub enum NodeState {
     Removed = 3,
 }
 
-/// A named set of partitions.
+/// A named set of partitions, and the hosts that may store them. No Raft group has partitions of
+/// two grids.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Grid {
-    /// `default`, or the name of the class that it belongs to.
+    /// Its [`crate::id::GridName`].
     #[prost(string, tag = "1")]
     pub name: String,
     /// Replicas of each partition.
@@ -142,6 +150,12 @@ pub struct Grid {
     /// In slot order; together they cover each slot once.
     #[prost(message, repeated, tag = "3")]
     pub partitions: Vec<PartitionInfo>,
+    /// The labels that its hosts must have; see [`Self::admits`].
+    #[prost(message, required, tag = "4")]
+    pub selector: Labels,
+    /// The classes that may be deployed to it.
+    #[prost(message, required, tag = "5")]
+    pub classes: ClassPatterns,
 }
 
 /// A range of slots, and the placement of the group that orders the commits to its objects.
@@ -157,7 +171,8 @@ pub struct PartitionInfo {
     /// The last slot of its range.
     #[prost(uint32, tag = "3")]
     pub slot_last: u32,
-    /// The hosts that should have a replica. The first one is the preferred leader.
+    /// The hosts that should have a replica. The first one is the preferred leader. Empty while a
+    /// new group waits for a host that its grid admits.
     #[prost(uint64, repeated, tag = "4")]
     pub desired_nodes: Vec<u64>,
     /// The hosts that may have a replica, sorted by id. During a move these are the previous and
@@ -261,6 +276,23 @@ impl CatalogView {
 }
 
 impl Grid {
+    /// Whether the grid may use a host, whatever its state. The host must have all labels of the
+    /// selector. If it is reserved, the selector must also have the label that it is reserved for.
+    pub fn admits(&self, node: &Node) -> bool {
+        let mut required = self.selector.as_slice().iter();
+        let reserved_for = node.reserved_for.as_ref();
+        required.all(|label| node.labels.contains(label))
+            && reserved_for.is_none_or(|label| self.selector.contains(label))
+    }
+
+    /// Whether a host may have a replica of one of the partitions. The grid need not admit it:
+    /// after a restore or a change of labels, replicas stay until they have moved.
+    pub fn may_have_replica(&self, node: NodeId) -> bool {
+        self.partitions
+            .iter()
+            .any(|info| info.may_have_replica(node))
+    }
+
     /// The partition that owns `slot`.
     pub fn owner(&self, slot: u16) -> Option<&PartitionInfo> {
         let slot = u32::from(slot);

@@ -20,6 +20,7 @@ fn grid_of(partitions: u32) -> Grid {
         name: "default".into(),
         replicas: 1,
         partitions,
+        ..Grid::default()
     }
 }
 
@@ -127,4 +128,28 @@ fn signature_is_wit() {
     method.result.clear();
     method.params.clear();
     assert_eq!(method.signature(), "increment: func()");
+}
+
+#[test]
+fn grid_admits_hosts_with_its_labels_unless_they_are_reserved_for_others() {
+    for (selector, reserved_for, expected) in [
+        ("", None, true),
+        ("disk=ssd", None, true),
+        ("disk=ssd,gpu=yes", None, false),
+        ("", Some("tenant=a"), false),
+        ("disk=ssd", Some("tenant=a"), false),
+        ("tenant=b", Some("tenant=a"), false),
+        ("disk=ssd,tenant=a", Some("tenant=a"), true),
+    ] {
+        let node = Node {
+            labels: "disk=ssd,tenant=a".parse().unwrap(),
+            reserved_for: reserved_for.map(str::to_owned),
+            ..Node::default()
+        };
+        let grid = Grid {
+            selector: selector.parse().unwrap(),
+            ..Grid::default()
+        };
+        assert_eq!(grid.admits(&node), expected, "{selector} {reserved_for:?}");
+    }
 }

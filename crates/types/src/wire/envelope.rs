@@ -5,7 +5,7 @@ use super::trace::Trace;
 use crate::error::Problem;
 
 /// The version of the envelope and of the meaning of the operations.
-pub const VERSION: u32 = 6;
+pub const VERSION: u32 = 7;
 /// The detail of the problem with which a host answers an operation of a newer version. Never
 /// changes: callers compare it.
 pub const UNKNOWN_OPERATION: &str = "this host does not know the requested operation";
@@ -39,7 +39,7 @@ pub struct Request {
     /// The operation.
     #[prost(
         oneof = "Op",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 44, 45, 50, 51, 70, 72, 74, 79, 80, 83, 84, 85, 86, 90, 91, 92, 95, 96, 97, 98, 99, 100, 101, 102, 103, 110, 111, 130, 131, 160, 170, 171"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 30, 31, 44, 45, 50, 51, 70, 72, 74, 79, 80, 83, 84, 85, 86, 90, 91, 92, 95, 96, 97, 98, 99, 100, 101, 102, 103, 110, 111, 130, 131, 160, 170, 171"
     )]
     pub op: Option<Op>,
 }
@@ -59,7 +59,7 @@ pub struct Reply {
     /// The result; absent if the operation failed.
     #[prost(
         oneof = "Answer",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 30, 31, 44, 45, 50, 51, 74, 79, 80, 83, 84, 85, 86, 91, 92, 95, 96, 97, 98, 99, 100, 101, 102, 103, 110, 111, 131, 160, 170, 171"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 30, 31, 44, 45, 50, 51, 74, 79, 80, 83, 84, 85, 86, 91, 92, 95, 96, 97, 98, 99, 100, 101, 102, 103, 110, 111, 131, 160, 170, 171"
     )]
     pub answer: Option<Answer>,
 }

@@ -17,6 +17,7 @@ mod deployments;
 mod empty;
 mod envelope;
 mod events;
+mod grids;
 mod guest_logs;
 mod health;
 mod host_to_host;
@@ -67,6 +68,7 @@ pub use events::{
     Emitted, Event, EventPage, EventValues, FieldAction, FieldChange, ObjectAction, OutputStart,
     ReadEvents,
 };
+pub use grids::{ChangeGrid, CreateGrid, GridChange, RemoveGrid, UpdateGrid};
 pub use guest_logs::{LogLine, LogPage, LogStream, ReadLogs};
 pub use health::{ConditionKind, Health, HealthCondition, Severity};
 pub use host_to_host::{

@@ -14,6 +14,7 @@ use super::connections::{CloseConnection, ReportConnections};
 use super::deployments::{DeploymentStatus, ReadDeployment};
 use super::empty::Empty;
 use super::events::{EventPage, ReadEvents};
+use super::grids::ChangeGrid;
 use super::guest_logs::{LogPage, ReadLogs};
 use super::host_to_host::{PeerRequest, PeerResponse};
 use super::http::{HandleHttp, HttpResponse, ReadResponse, ResponsePiece, WriteUpload};
@@ -83,6 +84,9 @@ pub enum Op {
     /// Change the API keys.
     #[prost(message, tag = "24")]
     ChangeKey(ChangeKey),
+    /// Create, update or remove a grid.
+    #[prost(message, tag = "25")]
+    ChangeGrid(ChangeGrid),
     /// Download a chunk of a component that the host has stored.
     #[prost(message, tag = "30")]
     ReadChunk(ReadChunk),
@@ -198,7 +202,7 @@ pub struct AuditedRequest {
     #[prost(message, repeated, tag = "1")]
     pub descriptions: Vec<AuditedOperation>,
     /// The operation; absent if the sender is newer than this build.
-    #[prost(oneof = "Op", tags = "17, 18, 23, 24, 70, 72, 86, 96, 103")]
+    #[prost(oneof = "Op", tags = "17, 18, 23, 24, 25, 70, 72, 86, 96, 103")]
     pub op: Option<Op>,
 }
 
@@ -283,6 +287,9 @@ pub enum Answer {
     /// Of [`Op::ChangeKey`].
     #[prost(message, tag = "24")]
     KeyChanged(Revision),
+    /// Of [`Op::ChangeGrid`].
+    #[prost(message, tag = "25")]
+    GridChanged(Revision),
     /// Of [`Op::ReadChunk`].
     #[prost(message, tag = "30")]
     ChunkRead(ChunkRead),

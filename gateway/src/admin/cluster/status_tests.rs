@@ -49,6 +49,7 @@ fn view() -> CatalogView {
             name: "default".into(),
             replicas: 3,
             partitions: vec![info],
+            ..Grid::default()
         }],
         ..CatalogView::default()
     }

@@ -7,7 +7,7 @@ use axum::http::Uri;
 use oprc_types::catalog::CANARY_PERCENT_MAX;
 use oprc_types::error::excerpt;
 use oprc_types::limits::{LIMIT_SETTINGS, LimitSetting};
-use oprc_types::manifest::{DEFAULT_GRID, Manifest};
+use oprc_types::manifest::Manifest;
 use oprc_types::wire::ClassDeployment;
 use serde::Deserialize;
 use serde_json::json;
@@ -84,8 +84,7 @@ pub(crate) struct ManifestParams {
     /// With `reused`, hosts run several turns in one instance, so its memory outlives a turn.
     #[param(pattern = "^(fresh|reused)$")]
     instances: Option<String>,
-    /// With `default`, the objects are stored in the shared grid.
-    #[param(pattern = "^default$")]
+    /// The name of the grid that stores the objects.
     grid: Option<String>,
     /// The number of partitions of a separate grid for this class; requires `replicas`.
     #[param(minimum = 1, maximum = 256)]
@@ -157,13 +156,13 @@ impl ManifestParams {
         }
         let grid = match (self.grid.as_deref(), self.partitions, self.replicas) {
             (None, None, None) => return Ok(lines),
-            (Some(DEFAULT_GRID), None, None) => json!(DEFAULT_GRID).to_string(),
+            (Some(name), None, None) => json!(name).to_string(),
             (None, Some(partitions), Some(replicas)) => {
                 format!("{{ partitions = {partitions}, replicas = {replicas} }}")
             }
             _ => {
                 let detail = "invalid combination of grid, partitions and replicas";
-                let hint = "send grid=default, or both partitions and replicas for a separate grid";
+                let hint = "send grid=NAME, or both partitions and replicas for a separate grid";
                 return Err(ApiError::invalid(detail).hint(hint));
             }
         };
@@ -190,7 +189,7 @@ mod tests {
     fn empty_query_is_the_default_manifest() {
         assert_eq!(manifest_from_query("").unwrap(), Manifest::default());
         assert_eq!(
-            manifest_from_query("grid=default&readonly=&instances=fresh").unwrap(),
+            manifest_from_query("readonly=&instances=fresh").unwrap(),
             Manifest::default()
         );
     }
@@ -239,7 +238,7 @@ mod tests {
             "cpu_ms=many",
             "readonly=1",
             "readonly=a%22%5D",
-            "grid=other",
+            "grid=9",
             "partitions=4",
             "replicas=1",
             "grid=default&partitions=4&replicas=1",

@@ -94,6 +94,7 @@ impl FakeHost {
                 name: "default".into(),
                 replicas: 1,
                 partitions,
+                ..Grid::default()
             }],
             ..CatalogView::default()
         };
@@ -366,6 +367,7 @@ impl FakeHost {
             Op::ChangeSuspension(_) => Answer::SuspensionChanged(revision()),
             Op::ReadConfig(_) => Answer::Config(config()),
             Op::ReadAuditLog(read) => Answer::AuditLog(audit_log::read(&read)),
+            Op::ChangeGrid(_) => Answer::GridChanged(revision()),
             Op::SplitGroup(_) => Answer::GroupSplit(revision()),
             Op::Peer(_)
             | Op::CancelCall(_)

@@ -327,9 +327,18 @@ impl Bootstrap {
 
     /// Adds this host to the catalog, and waits until the local copy shows it.
     async fn add_to_catalog(&self) -> Result<(), OdgmError> {
+        let reserved_for = self.config.reserved_for.as_ref();
         let node = Node {
             id: self.identity.node().0,
             zone: self.config.zone.clone(),
+            labels: self
+                .config
+                .labels
+                .iter()
+                .chain(reserved_for)
+                .cloned()
+                .collect(),
+            reserved_for: reserved_for.map(ToString::to_string),
             cluster_version: CLUSTER_VERSION,
             start: Some(self.identity.start()),
             ..Node::default()
@@ -345,8 +354,8 @@ impl Bootstrap {
                     }
                     log.log("this host has not received the catalog yet".into());
                 }
-                // This host was removed from the cluster, or has started from a rolled-back data
-                // directory.
+                // This host was removed from the cluster, has started from a rolled-back data
+                // directory, or has dropped a reservation that it must keep.
                 Err(problem) if problem.kind() == Code::Conflict => {
                     return Err(OdgmError::Catalog(problem));
                 }

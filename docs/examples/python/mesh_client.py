@@ -1,4 +1,4 @@
-"""A Zenoh client for oprc: calls, reads, events and errors, without HTTP.
+"""A Zenoh client for oprc: calls, reads, writes, events and errors, without HTTP.
 
 `run-mesh.sh` runs this program. Arguments: the mesh endpoint, such as tcp/127.0.0.1:7447; the file
 with the mesh secret; the file with a key's token.
@@ -7,6 +7,7 @@ with the mesh secret; the file with a key's token.
 import json
 import queue
 import sys
+from urllib.parse import quote
 
 import zenoh
 
@@ -17,6 +18,10 @@ class ApiError(Exception):
     def __init__(self, problem):
         super().__init__(f"{problem['code']}: {problem['detail']}")
         self.problem = problem
+
+
+def key_of(*segments):
+    return "oprc/api/" + "/".join(quote(segment, safe="") for segment in segments)
 
 
 class Client:
@@ -51,12 +56,41 @@ class Client:
         raise TimeoutError(key)
 
     def invoke(self, cls, object, method, arguments, **options):
-        return self.query(
-            f"oprc/api/{cls}/objects/{object}/invokes/{method}", json.dumps(arguments), **options
-        )
+        key = key_of(cls, "objects", object, "invokes", method)
+        return self.query(key, json.dumps(arguments), **options)
 
     def read(self, cls, object, **options):
-        return self.query(f"oprc/api/{cls}/objects/{object}", **options)
+        return self.query(key_of(cls, "objects", object), **options)
+
+    def update(self, cls, object, change):
+        """Sets the fields that `change` computes from the present ones, in one turn."""
+        key = key_of(cls, "patch", "objects", object)
+        while True:
+            found, metadata = self.read(cls, object)
+            document = json.dumps({"fields": change(found["fields"])})
+            try:
+                return self.query(key, document, **{"if-match": metadata["etag"]})
+            except ApiError as error:
+                if error.problem["code"] != "version-mismatch":
+                    raise
+
+    def delete(self, cls, object, **options):
+        return self.query(key_of(cls, "delete", "objects", object), **options)
+
+    def submit(self, cls, object, method, arguments, **options):
+        """Starts an asynchronous call, and returns its id."""
+        key = key_of(cls, "async", "objects", object, "invokes", method)
+        call, _ = self.query(key, json.dumps(arguments), **options)
+        return call["id"]
+
+    def result(self, cls, call_id):
+        """Waits for the result of an asynchronous call."""
+        while True:
+            call, _ = self.query(key_of(cls, "invocations", call_id), **{"wait-ms": 5000})
+            if call["state"] in ("done", "failed"):
+                if "problem" in call:
+                    raise ApiError(call["problem"])
+                return call.get("result")
 
 
 def main(endpoint, secret_file, key_file):
@@ -81,10 +115,17 @@ def main(endpoint, secret_file, key_file):
         print("object:", found, "etag", metadata["etag"])
         assert found["fields"] == {"count": 7}, found
 
+        client.update("Counter", "alice", lambda fields: {"count": 2 * fields["count"]})
+        call_id = client.submit("Counter", "alice", "increment", {"by": 1})
+        count = client.result("Counter", call_id)
+        print("doubled, and incremented asynchronously:", count)
+        assert count == 15, count
+        client.delete("Counter", "alice")
+
         for request in (
+            lambda: client.read("Counter", "alice"),
             lambda: client.invoke("Counter", "alice", "nothing", {}),
             lambda: client.invoke("Counter", "alice", "increment", {"by": "x"}),
-            lambda: client.read("Counter", "*"),
         ):
             try:
                 request()

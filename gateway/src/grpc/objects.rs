@@ -1,7 +1,5 @@
 //! `oprc.v1.ObjectService`.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use oprc_types::access::Action;
 use oprc_types::id::{FieldKey, ObjectId};
@@ -314,13 +312,8 @@ impl WriteRequest {
             let headers = metadata.into_headers();
             let id = idempotency_key(&options.idempotency_key, &headers, &context.caller)?;
             let conditions = precondition_headers(options.precondition.as_ref())?;
-            let write = ObjectWrite {
-                expires_at_ms: BTreeMap::new(),
-                object_expires_at_ms: None,
-                mode: self.mode,
-                fields: field_writes(self.set, self.delete)?,
-                precondition: etag::for_write(&conditions)?,
-            };
+            let write = ObjectWrite::new(self.mode, field_writes(self.set, self.delete)?)
+                .only_if(etag::for_write(&conditions)?);
             let written = whole::apply_write(context, &class, &object, write, &id).await?;
             let deferred = whole::DeferredDeletion::of(&class, &object, &written);
             Ok(Some(pb::WriteResult {

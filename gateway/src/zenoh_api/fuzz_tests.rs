@@ -15,6 +15,9 @@ fn key() -> impl Strategy<Value = String> {
         "alice",
         "fields",
         "invokes",
+        "invocations",
+        "delete",
+        "async",
         "increment",
         "%2F",
         "%00",
@@ -46,6 +49,9 @@ fn attachment() -> impl Strategy<Value = String> {
         "traceparent",
         "consistency",
         "accept",
+        "if-match",
+        "erase",
+        "wait-ms",
         "unknown",
     ];
     let values = [

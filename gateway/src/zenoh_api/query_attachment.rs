@@ -2,12 +2,21 @@
 //! They are converted to the headers that a REST request would have, so that the same code parses
 //! both.
 
-use axum::http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
+use std::time::Duration;
+
+use axum::http::header::{
+    ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, IF_MATCH,
+    IF_NONE_MATCH,
+};
+use oprc_types::limits::INVOCATION_WAIT_MS_MAX;
 use oprc_types::wire::Consistency;
 use serde::Deserialize;
 
 use crate::deadline::TIMEOUT_HEADER;
 use crate::error::{ApiError, Result};
+
+/// The options that apply to every query.
+const COMMON_OPTIONS: &[&str] = &["key", "timeout-ms", "traceparent"];
 
 /// The attachment. Unknown members are rejected, so that a misspelled option is not ignored.
 #[derive(Debug, Default, Deserialize)]
@@ -21,6 +30,10 @@ struct AttachmentDocument {
     consistency: Option<String>,
     /// The media type of the result.
     accept: Option<String>,
+    if_match: Option<String>,
+    if_none_match: Option<String>,
+    erase: Option<bool>,
+    wait_ms: Option<u64>,
 }
 
 /// The parsed options.
@@ -29,6 +42,12 @@ pub(super) struct QueryAttachment {
     pub(super) headers: HeaderMap,
     /// `None` for the gateway's default.
     pub(super) consistency: Option<Consistency>,
+    /// A deletion also makes the history of its object unreadable.
+    pub(super) erase: bool,
+    /// How long to wait for the end of an asynchronous call.
+    pub(super) wait: Duration,
+    /// The names of the options that the client has set.
+    given: Vec<&'static str>,
 }
 
 impl QueryAttachment {
@@ -39,6 +58,11 @@ impl QueryAttachment {
     /// because they may be secret.
     pub(super) fn parse(attachment: &[u8], encoding: &str) -> Result<Self> {
         let attachment = AttachmentDocument::parse(attachment)?;
+        let mut given = Vec::new();
+        given.extend(attachment.consistency.is_some().then_some("consistency"));
+        given.extend(attachment.erase.is_some().then_some("erase"));
+        given.extend(attachment.wait_ms.is_some().then_some("wait-ms"));
+
         let mut headers = HeaderMap::new();
         let authorization = attachment.key.map(|key| format!("Bearer {key}"));
         let timeout = attachment.timeout_ms.map(|ms| ms.to_string());
@@ -60,6 +84,8 @@ impl QueryAttachment {
                 attachment.traceparent,
             ),
             ("accept", ACCEPT, attachment.accept),
+            ("if-match", IF_MATCH, attachment.if_match),
+            ("if-none-match", IF_NONE_MATCH, attachment.if_none_match),
         ] {
             let Some(value) = value else { continue };
             let value = HeaderValue::from_bytes(value.as_bytes()).map_err(|_| {
@@ -68,12 +94,14 @@ impl QueryAttachment {
                 ))
             })?;
             headers.insert(name, value);
+            given.push(member);
         }
         if let Some(media_type) = media_type(encoding) {
             // an encoding that cannot be a header value is rejected as an unknown media type
             let value = HeaderValue::from_str(media_type).unwrap_or(HeaderValue::from_static("?"));
             headers.insert(CONTENT_TYPE, value);
         }
+
         let consistency = match attachment.consistency.as_deref() {
             None => None,
             Some("lease") => Some(Consistency::Lease),
@@ -85,10 +113,39 @@ impl QueryAttachment {
                 ));
             }
         };
+
+        let wait_ms = attachment.wait_ms.unwrap_or(0);
+        if wait_ms > INVOCATION_WAIT_MS_MAX {
+            let detail = format!("wait-ms exceeds the limit of {INVOCATION_WAIT_MS_MAX}");
+            return Err(ApiError::invalid(detail).hint("repeat the query to wait longer"));
+        }
+
         Ok(Self {
             headers,
             consistency,
+            erase: attachment.erase.unwrap_or(false),
+            wait: Duration::from_millis(wait_ms),
+            given,
         })
+    }
+
+    /// Rejects all but the common options and the `accepted` ones. A client relies on an option
+    /// such as a condition, so an operation must not ignore it.
+    ///
+    /// # Errors
+    /// `invalid`.
+    pub(super) fn expect_only(&self, accepted: &[&'static str]) -> Result<()> {
+        let applies =
+            |name: &&'static str| COMMON_OPTIONS.contains(name) || accepted.contains(name);
+        let Some(name) = self.given.iter().find(|name| !applies(name)) else {
+            return Ok(());
+        };
+
+        let options = [COMMON_OPTIONS, accepted].concat().join(", ");
+        let error = ApiError::invalid(format!("option {name} does not apply to this operation"));
+        Err(error.hint(format!(
+            "check the key of the query; its options are {options}"
+        )))
     }
 }
 
@@ -116,8 +173,9 @@ fn reason(error: &serde_json::Error) -> String {
 
 fn malformed(reason: &str) -> ApiError {
     ApiError::invalid(format!("invalid attachment: {reason}")).hint(
-        "send a JSON object with any of the members key, idempotency-key, timeout-ms (a number), traceparent, \
-         consistency and accept",
+        "send a JSON object with any of the texts key, idempotency-key, traceparent, consistency, \
+         accept, if-match (the etag of a reply) and if-none-match, the numbers timeout-ms and \
+         wait-ms, and the boolean erase",
     )
 }
 

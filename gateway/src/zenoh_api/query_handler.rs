@@ -1,33 +1,30 @@
-//! Answers Zenoh queries. It converts each query to the types of the REST handlers, applies the
-//! access control and the limits that the layers apply to HTTP, and calls the same functions.
+//! Answers Zenoh queries. It applies the access control and the limits that the layers apply to
+//! HTTP, and passes each query to [`super::operations`].
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use oprc_mesh::{ClientQuery, ClientReply, MeshError, QueryHandler, QueryServer};
 use oprc_telemetry::metrics::OVERFLOW;
 use oprc_telemetry::trace::KeyValue;
 use oprc_types::error::{Code, Problem};
-use oprc_types::limits::{KIB, REQUEST_BYTES_MAX};
 use oprc_types::text::truncated;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::key_expressions::{self, Resource};
+use super::key_expressions::{self, Request};
+use super::operations::AdmittedQuery;
 use super::query_attachment::QueryAttachment;
-use super::reply;
+use crate::auth::Permission;
 use crate::context::Context;
 use crate::deadline::Deadline;
 use crate::error::{ApiError, Result};
 use crate::http::body::UNCOUNTED_BYTES;
 use crate::http::operation::SHOWN_BYTES_MAX;
-use crate::http::{IdempotencyKey, JSON, OCTETS, accepted_form, body_form, too_large};
-use crate::limits::Load;
-use crate::log_budget::log_if_internal;
+use crate::http::too_large;
+use crate::log_budget::{LineBudget, log_if_internal};
 use crate::metrics::Protocol;
-use crate::rest::calls::guest_headers::guest_headers;
-use crate::rest::calls::request::{InvocationRequest, MethodAddress};
-use crate::rest::objects::json::ObjectDocument;
-use crate::rest::objects::{fields, whole};
 use crate::spans::{record_error, server_span};
 use crate::state::GatewayState;
 
@@ -39,8 +36,38 @@ const KEYS: &str = "oprc/api/**";
 /// # Errors
 /// As [`oprc_mesh::Mesh::serve_queries`].
 pub(crate) async fn serve(state: &Arc<GatewayState>) -> Result<QueryServer, MeshError> {
+    // a weak reference, because the state owns the mesh, which owns the callback
+    let weak = Arc::downgrade(state);
+    let report = move |key: &str| {
+        if let Some(state) = weak.upgrade() {
+            report_publication(&state, key);
+        }
+    };
+    state.mesh.watch_publications(KEYS, report).await?;
+
     let handler = Arc::new(ZenohApi(state.clone()));
     state.mesh.serve_queries(KEYS, handler).await
+}
+
+/// Counts and logs a `put` or `delete` of Zenoh. It cannot be a write: every gateway receives it,
+/// and no reply could tell its sender of a failure.
+fn report_publication(state: &GatewayState, key: &str) {
+    static BUDGET: LazyLock<Mutex<LineBudget<()>>> = LazyLock::new(Mutex::default);
+
+    let outcome = Code::Invalid.as_str();
+    state
+        .metrics
+        .record_request("publish", Protocol::Mesh, outcome, Duration::ZERO);
+
+    let Some(omitted) = BUDGET.lock().take((), Instant::now().into_std()) else {
+        return;
+    };
+    tracing::warn!(
+        key = truncated(key, SHOWN_BYTES_MAX),
+        omitted = (omitted > 0).then_some(omitted),
+        "a Zenoh put or delete changes nothing: write with a get of oprc/api/CLASS/put/objects/... \
+         or oprc/api/CLASS/delete/objects/..."
+    );
 }
 
 struct ZenohApi(Arc<GatewayState>);
@@ -51,10 +78,10 @@ impl QueryHandler for ZenohApi {
         Box::pin(async move {
             let start = Instant::now();
             let (name, result) = match key_expressions::parse(&query.key) {
-                Ok(resource) => {
-                    let (name, _) = resource.operation();
-                    let result = trace(&state, &query, &resource).await;
-                    (name, result.map_err(|error| error.on(name, &resource)))
+                Ok(request) => {
+                    let name = request.operation.rules().name;
+                    let result = trace(&state, &query, &request).await;
+                    (name, result.map_err(|error| error.on(name, &request)))
                 }
                 Err(error) => (OVERFLOW, Err(error)),
             };
@@ -82,11 +109,11 @@ fn error_reply(error: ApiError, key: &str) -> ClientReply {
 async fn trace(
     state: &Arc<GatewayState>,
     query: &ClientQuery,
-    resource: &Resource,
+    request: &Request,
 ) -> Result<ClientReply> {
     key_expressions::expect_no_parameters(&query.parameters)?;
     let options = QueryAttachment::parse(&query.attachment, &query.encoding)?;
-    let (name, _) = resource.operation();
+    let name = request.operation.rules().name;
     let span = server_span(&options.headers, || format!("oprc/api {name}"));
     span.set(|| {
         [
@@ -94,7 +121,7 @@ async fn trace(
             KeyValue::new("rpc.method", name),
         ]
     });
-    let result = span.within(admit(state, query, resource, &options)).await;
+    let result = span.within(identify(state, query, request, &options)).await;
     if let Err(error) = &result {
         record_error(&span, error.problem().kind());
     }
@@ -102,11 +129,11 @@ async fn trace(
     result
 }
 
-/// Runs a query if its caller has the permission, and the limits admit it.
-async fn admit(
+/// Identifies the caller and runs the query. The caller learns as much of an error as in REST.
+async fn identify(
     state: &Arc<GatewayState>,
     query: &ClientQuery,
-    resource: &Resource,
+    request: &Request,
     options: &QueryAttachment,
 ) -> Result<ClientReply> {
     let context = Context {
@@ -117,61 +144,53 @@ async fn admit(
         renewed: None,
         is_unchecked_page: false,
     };
-    let (name, permission) = resource.operation();
-    context.caller.check(permission).inspect_err(|error| {
-        context.log_denial(&format!("{name} {resource}: {}", error.problem().detail));
-    })?;
-    let _permit = state.limits.admit_request(&context.caller, Load::Call)?;
-    let bytes_max = context.caller.body_bytes_max(REQUEST_BYTES_MAX);
-    if query.payload.len() > bytes_max {
-        return Err(too_large(bytes_max));
-    }
-    let counted_bytes = query.payload.len().saturating_sub(UNCOUNTED_BYTES);
-    let _memory = state.limits.body_memory.take(counted_bytes / KIB)?;
-    run(&context, query, resource, options).await
+
+    let result = admit(&context, query, request, options).await;
+    result.map_err(|error| {
+        if error.problem().kind() == Code::Denied && context.caller.is_authenticated() {
+            let name = request.operation.rules().name;
+            context.log_denial(&format!("{name} {request}: {}", error.problem().detail));
+        }
+        context.disclose(Some(&request.class), error)
+    })
 }
 
-async fn run(
+/// Runs a query if its caller has the permission, its form is right, and the limits admit it.
+async fn admit(
     context: &Context,
     query: &ClientQuery,
-    resource: &Resource,
+    Request { class, operation }: &Request,
     options: &QueryAttachment,
 ) -> Result<ClientReply> {
-    let headers = &options.headers;
-    let consistency = options.consistency;
-    match resource {
-        Resource::Method(class, object, method) => {
-            let address = MethodAddress {
-                class,
-                object: object.as_ref(),
-                method,
-            };
-            address.check_consistency(consistency)?;
-            let request = InvocationRequest {
-                address,
-                payload: query.payload.clone(),
-                form: body_form(headers)?,
-                accept: accepted_form(headers),
-                id: IdempotencyKey::from_headers(headers, context.caller.name())?,
-                context,
-                headers: guest_headers(headers)?,
-                protocol: Protocol::Mesh,
-            };
-            reply::invoked(request.run(consistency).await?, &request.id)
-        }
-        _ if !query.payload.is_empty() => {
-            let error = ApiError::invalid("a query that reads an object or field has no payload");
-            Err(error.hint("omit the payload, or call a method with the key .../invokes/METHOD"))
-        }
-        Resource::Object(class, object) => {
-            let found = whole::fetch(context, class, object, consistency).await?;
-            let document = ObjectDocument::new(class, object, found.tag.version, &found.fields)?;
-            let text = serde_json::to_vec(&document).unwrap_or_default(); // texts and numbers always serialize
-            reply::read(text.into(), JSON, found.tag, found.stale_ms)
-        }
-        Resource::Field(class, object, key) => {
-            let field = fields::fetch(context, class, object, key, consistency).await?;
-            reply::read(field.value, OCTETS, field.tag, field.stale_ms)
-        }
+    let Context { state, caller, .. } = context;
+    let rules = operation.rules();
+    if let Some(action) = rules.action {
+        caller.check(Permission::InClass(action, class))?;
     }
+
+    let payload = &query.payload;
+    if rules.payload_bytes_max == 0 && !payload.is_empty() {
+        return Err(ApiError::invalid("this operation takes no payload").hint(
+            "omit the payload, or write with the key oprc/api/CLASS/put/objects/ID/fields/KEY",
+        ));
+    }
+    options.expect_only(rules.options)?;
+
+    let _permit = state.limits.admit_request(caller, rules.load)?;
+    let bytes_max = caller.body_bytes_max(rules.payload_bytes_max);
+    if payload.len() > bytes_max {
+        return Err(too_large(bytes_max));
+    }
+    let counted_bytes = payload.len().checked_sub(UNCOUNTED_BYTES);
+    let _memory = counted_bytes
+        .map(|bytes| state.limits.admit_body(caller, bytes))
+        .transpose()?;
+
+    let admitted = AdmittedQuery {
+        context,
+        class,
+        payload,
+        options,
+    };
+    admitted.run(operation).await
 }

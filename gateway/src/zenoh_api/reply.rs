@@ -5,11 +5,14 @@ use bytes::Bytes;
 use oprc_mesh::ClientReply;
 use oprc_telemetry::trace;
 use oprc_types::error::Code;
-use oprc_types::wire::{Invoked, PayloadForm, Tag};
+use oprc_types::wire::{Invocation, Invoked, PayloadForm, Tag, Written};
 use serde::Serialize;
 
 use crate::error::{ApiError, Result};
 use crate::http::{IdempotencyKey, JSON, OCTETS, etag};
+use crate::rest::calls::async_id::AsyncInvocationId;
+use crate::rest::calls::asynchronous::InvocationDocument;
+use crate::rest::objects::whole::DeferredDeletion;
 
 /// The attachment of a reply. Members without a value are omitted.
 #[derive(Default, Serialize)]
@@ -25,6 +28,12 @@ struct ReplyAttachment<'a> {
     class_version: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     etag: Option<&'a str>,
+    /// The write has created the object.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    created: bool,
+    /// What a deletion waits for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    deferred: Option<String>,
     /// This is the stored outcome of an earlier call.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     replayed: bool,
@@ -74,13 +83,48 @@ pub(super) fn read(
     reply(payload, Some(encoding), &attachment)
 }
 
+/// The reply to a write, which has no payload.
+pub(super) fn written(
+    written: &Written,
+    deferred: Option<DeferredDeletion>,
+    id: &IdempotencyKey,
+) -> Result<ClientReply> {
+    let etag = written.tag.map(etag::render).transpose()?;
+    let attachment = ReplyAttachment {
+        invocation_id: Some(&id.invocation),
+        version: written.tag.map(|tag| tag.version),
+        etag: etag.as_ref().and_then(|etag| etag.to_str().ok()),
+        created: written.created,
+        deferred: deferred.map(|deletion| deletion.detail),
+        replayed: written.replayed,
+        traceparent: trace::traceparent(),
+        ..ReplyAttachment::default()
+    };
+    reply(Bytes::new(), None, &attachment)
+}
+
+/// The reply with the state of an asynchronous call.
+pub(super) fn invocation(id: &AsyncInvocationId, invocation: &Invocation) -> Result<ClientReply> {
+    let attachment = ReplyAttachment {
+        invocation_id: Some(&id.invocation),
+        replayed: invocation.replayed,
+        traceparent: trace::traceparent(),
+        ..ReplyAttachment::default()
+    };
+    let document = to_json(&InvocationDocument::new(id, invocation))?;
+    reply(document.into(), Some(JSON), &attachment)
+}
+
+pub(super) fn to_json(document: &impl Serialize) -> Result<Vec<u8>> {
+    serde_json::to_vec(document).map_err(|error| ApiError::new(Code::Internal, error.to_string()))
+}
+
 fn reply(
     payload: Bytes,
     encoding: Option<&'static str>,
     attachment: &ReplyAttachment<'_>,
 ) -> Result<ClientReply> {
-    let attachment = serde_json::to_vec(attachment)
-        .map_err(|error| ApiError::new(Code::Internal, error.to_string()))?;
+    let attachment = to_json(attachment)?;
     Ok(ClientReply::Success {
         payload,
         encoding,

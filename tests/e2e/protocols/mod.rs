@@ -8,3 +8,4 @@ mod openapi_classes;
 mod parity;
 mod parity_rejections;
 mod zenoh_clients;
+mod zenoh_writes;

@@ -3,3 +3,4 @@
 
 pub(crate) mod client_queries;
 pub(crate) mod event_publisher;
+mod publications;

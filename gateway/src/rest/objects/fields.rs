@@ -1,7 +1,5 @@
 //! Reads and writes single fields as raw bytes, and lists the fields of an object.
 
-use std::collections::BTreeMap;
-
 use axum::http::header::ETAG;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -9,9 +7,7 @@ use bytes::Bytes;
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::id::{ClassId, ClassName, FieldKey, ObjectId};
 use oprc_types::limits::FIELD_KEY_BYTES_MAX;
-use oprc_types::wire::{
-    Consistency, FieldPage, FieldRead, FieldWrite, ListFields, Precondition, ReadField, WriteMode,
-};
+use oprc_types::wire::{Consistency, FieldPage, FieldRead, ListFields, Precondition, ReadField};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -101,17 +97,7 @@ async fn change(
     precondition: Option<Precondition>,
     id: IdempotencyKey,
 ) -> Result<Response> {
-    let mode = value
-        .as_ref()
-        .map_or(WriteMode::DeleteField, |_| WriteMode::Merge);
-    let key = key.to_string();
-    let write = ObjectWrite {
-        expires_at_ms: BTreeMap::new(),
-        object_expires_at_ms: None,
-        mode,
-        fields: vec![FieldWrite { key, value }],
-        precondition,
-    };
+    let write = ObjectWrite::of_field(&key, value).only_if(precondition);
     let written = apply_write(context, &class, &object, write, &id).await?;
     let status = if written.created {
         StatusCode::CREATED

@@ -8,7 +8,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use oprc_mesh::cluster_client::{Idempotency, Target};
-use oprc_types::id::{ClassId, ClassName, ObjectId};
+use oprc_types::id::{ClassId, ClassName, FieldKey, ObjectId};
 use oprc_types::limits::KIB;
 use oprc_types::wire::{
     AwaitedWorkflow, Consistency, FieldWrite, Object, ObjectAddress, Precondition, Tag, WriteMode,
@@ -131,17 +131,7 @@ async fn write_document(
     id: IdempotencyKey,
     text: &Bytes,
 ) -> Result<Response> {
-    let document = read_object(text, class, object, kind)?;
-    let write = ObjectWrite {
-        mode: match kind {
-            WriteKind::Replace => WriteMode::Replace,
-            WriteKind::Merge => WriteMode::Merge,
-        },
-        fields: document.fields,
-        expires_at_ms: document.expires_at_ms,
-        object_expires_at_ms: document.object_expires_at_ms,
-        precondition,
-    };
+    let write = ObjectWrite::of_document(text, class, object, kind)?.only_if(precondition);
     let written = apply_write(context, class, object, write, &id).await?;
     respond_with_version(class, object, &written, id)
 }
@@ -244,13 +234,7 @@ pub(crate) async fn delete(
     WriteCondition(precondition): WriteCondition,
     id: IdempotencyKey,
 ) -> Result<Response> {
-    let write = ObjectWrite {
-        mode: WriteMode::of_deletion(erase.unwrap_or_default()),
-        fields: Vec::new(),
-        expires_at_ms: BTreeMap::new(),
-        object_expires_at_ms: None,
-        precondition,
-    };
+    let write = ObjectWrite::of_deletion(erase.unwrap_or_default()).only_if(precondition);
     let written = apply_write(&context, &class, &object, write, &id).await?;
     let response = match DeferredDeletion::of(&class, &object, &written) {
         Some(deferred) => (StatusCode::ACCEPTED, Json(deferred)).into_response(),
@@ -267,6 +251,63 @@ pub(crate) struct ObjectWrite {
     pub(crate) expires_at_ms: BTreeMap<String, u64>,
     pub(crate) object_expires_at_ms: Option<u64>,
     pub(crate) precondition: Option<Precondition>,
+}
+
+impl ObjectWrite {
+    /// A write without a precondition, which sets no times of expiry.
+    pub(crate) fn new(mode: WriteMode, fields: Vec<FieldWrite>) -> Self {
+        Self {
+            mode,
+            fields,
+            expires_at_ms: BTreeMap::new(),
+            object_expires_at_ms: None,
+            precondition: None,
+        }
+    }
+
+    /// Writes the object document in `text`.
+    ///
+    /// # Errors
+    /// Those of [`read_object`].
+    pub(crate) fn of_document(
+        text: &Bytes,
+        class: &ClassName,
+        object: &ObjectId,
+        kind: WriteKind,
+    ) -> Result<Self> {
+        let document = read_object(text, class, object, kind)?;
+        let mode = match kind {
+            WriteKind::Replace => WriteMode::Replace,
+            WriteKind::Merge => WriteMode::Merge,
+        };
+        Ok(Self {
+            expires_at_ms: document.expires_at_ms,
+            object_expires_at_ms: document.object_expires_at_ms,
+            ..Self::new(mode, document.fields)
+        })
+    }
+
+    /// Sets a field, or deletes it if `value` is `None`.
+    pub(crate) fn of_field(key: &FieldKey, value: Option<Bytes>) -> Self {
+        let mode = value
+            .as_ref()
+            .map_or(WriteMode::DeleteField, |_| WriteMode::Merge);
+        let key = key.to_string();
+        Self::new(mode, vec![FieldWrite { key, value }])
+    }
+
+    /// Deletes the object; see [`EraseParam`] for `erase`.
+    pub(crate) fn of_deletion(erase: bool) -> Self {
+        Self::new(WriteMode::of_deletion(erase), Vec::new())
+    }
+
+    /// The same write with this precondition.
+    pub(crate) fn only_if(self, precondition: Option<Precondition>) -> Self {
+        Self {
+            precondition,
+            ..self
+        }
+    }
 }
 
 /// Copies the values of a small write out of their request. A host in this process may keep them in

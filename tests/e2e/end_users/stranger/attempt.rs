@@ -136,6 +136,14 @@ impl<'a> Attempt<'a> {
         )
     }
 
+    /// `key` follows the class, and is such as `put/OBJECT/fields/text`.
+    pub(super) fn zenoh(&self, operation: &str, key: &str, payload: Option<Value>) -> Row {
+        let key = key.replace("OBJECT", &format!("objects/{}", self.object));
+        let key = format!("oprc/api/{CLASS}/{key}");
+        let request = Request::Zenoh(self.scene.zenoh.clone(), key, payload);
+        Row::new(format!("Zenoh {operation}"), request)
+    }
+
     /// `handler` is the function of the gateway that serves the `method` of MCP.
     pub(super) fn mcp(&self, handler: &str, method: &str, params: Value) -> Row {
         let call = WithTasks.request(&self.scene.diaries.through(self.client), method, params);

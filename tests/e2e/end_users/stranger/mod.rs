@@ -26,7 +26,14 @@ async fn no_operation_reads_or_changes_a_private_object(kind: Kind) {
     let server = Server::prepare(kind);
     let key_file = server.scratch().join("secrets-key");
     write_secret(&key_file, &"0123456789abcdef".repeat(4));
-    let app = App::launch(server, &["--secrets-key-file", key_file.to_str().unwrap()]).await;
+    let endpoint = server.query_endpoint();
+    let args = [
+        "--secrets-key-file",
+        key_file.to_str().unwrap(),
+        "--mesh-listen",
+        &endpoint,
+    ];
+    let app = App::launch(server, &args).await;
     let _logs_on_panic = app.server.show_logs_on_panic();
     let scene = Scene::new(&app).await;
 

@@ -1,12 +1,15 @@
 //! Sends a request in any protocol, and gives all answers one form.
 
+use std::rc::Rc;
+
 use futures::future::LocalBoxFuture;
 use futures::{SinkExt as _, StreamExt as _};
 use hyper::http::uri::PathAndQuery;
 use oprc_tests::grpc::{Grpc, problem_of};
+use oprc_tests::zenoh_client::ZenohClient;
 use oprc_tests::{Call, Events, Http, PATIENCE};
 use oprc_types::error::Code;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_tungstenite::WebSocketStream;
@@ -31,6 +34,8 @@ pub(super) enum Request {
     /// message decides.
     Messages(Vec<(Value, &'static str)>),
     Grpc(LocalBoxFuture<'static, Answer>),
+    /// A query with its key and payload.
+    Zenoh(Rc<ZenohClient>, String, Option<Value>),
 }
 
 #[derive(Debug)]
@@ -110,6 +115,9 @@ impl Request {
             Self::ObjectSocket(path) => object_socket(client, &path).await,
             Self::Messages(steps) => messages(client, steps).await,
             Self::Grpc(answer) => answer.await,
+            Self::Zenoh(session, key, payload) => {
+                zenoh(&session, client, &key, payload.as_ref()).await
+            }
         }
     }
 }
@@ -140,6 +148,14 @@ async fn mcp(call: Call) -> Answer {
         )
     } else {
         Answer::success(text)
+    }
+}
+
+async fn zenoh(session: &ZenohClient, client: &Http, key: &str, payload: Option<&Value>) -> Answer {
+    let token = client.authorization().unwrap().strip_prefix("Bearer ");
+    match session.ask(key, payload, json!({ "key": token })).await {
+        Ok(reply) => Answer::success(format!("{reply:?}")),
+        Err(problem) => Answer::of_problem(&problem, problem.to_string()),
     }
 }
 

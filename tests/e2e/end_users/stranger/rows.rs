@@ -27,6 +27,7 @@ pub(super) fn all(at: &Attempt<'_>) -> Vec<Row> {
         mcp,
         grpc_calls,
         grpc_reads,
+        zenoh_reads_and_calls,
         work,
         writes,
         cluster,
@@ -291,6 +292,26 @@ fn grpc_reads(at: &Attempt<'_>) -> Vec<Row> {
     ]
 }
 
+fn zenoh_reads_and_calls(at: &Attempt<'_>) -> Vec<Row> {
+    let query = |operation: &str, key: &str| at.zenoh(operation, key, None);
+    let outcome = format!("invocations/{}", at.scene.outcome);
+    let cancel = format!("cancel/invocations/{}", at.scene.workflow);
+    vec![
+        query("ReadObject", "OBJECT").shows(SECRET),
+        query("ReadField", "OBJECT/fields/text").shows(SECRET),
+        query("Invoke", "OBJECT/invokes/recall")
+            .by(Owner)
+            .shows(SECRET),
+        query("Invoke", "OBJECT/invokes/peek").shows(SECRET),
+        query("Submit", "async/OBJECT/invokes/seal").by(Owner),
+        query("ReadInvocation", &outcome)
+            .gives(UNKNOWN)
+            .by(Owner)
+            .shows(SECRET),
+        query("CancelInvocation", &cancel).gives(UNKNOWN).by(Owner),
+    ]
+}
+
 fn work(at: &Attempt<'_>) -> Vec<Row> {
     let timers = format!("object={}&kind=timer", at.object);
     vec![
@@ -328,6 +349,11 @@ fn writes(at: &Attempt<'_>) -> Vec<Row> {
         object_service!(at, PutFieldRequest, object = at.object, key = "text"),
         object_service!(at, DeleteFieldRequest, object = at.object, key = "text"),
         object_service!(at, DeleteRequest, object = at.object),
+        at.zenoh("ReplaceObject", "put/OBJECT", Some(fields.clone())),
+        at.zenoh("ChangeObject", "patch/OBJECT", Some(fields)),
+        at.zenoh("WriteField", "put/OBJECT/fields/text", Some(json!(1))),
+        at.zenoh("DeleteField", "delete/OBJECT/fields/text", None),
+        at.zenoh("DeleteObject", "delete/OBJECT", None),
     ]
 }
 

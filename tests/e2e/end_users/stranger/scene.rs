@@ -1,5 +1,8 @@
 //! A private object with fields, events, task output, timer, outcomes, workflows and a connection.
 
+use std::rc::Rc;
+
+use oprc_tests::zenoh_client::ZenohClient;
 use oprc_tests::{Class, eventually, guests};
 use serde_json::{Value, json};
 
@@ -37,6 +40,8 @@ pub(super) struct Scene {
     pub(super) deployment: String,
     pub(super) digest: String,
     pub(super) node: String,
+    /// It has no token of its own.
+    pub(super) zenoh: Rc<ZenohClient>,
     _connection: Connection,
 }
 
@@ -105,6 +110,7 @@ impl Scene {
             deployment: text(&deployment["id"]),
             digest: text(&deployed["digest"]),
             node: text(&cluster["nodes"][0]["id"]),
+            zenoh: Rc::new(app.server.zenoh_client(None).await),
             _connection: connection,
         }
     }

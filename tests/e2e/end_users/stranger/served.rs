@@ -24,22 +24,31 @@ pub(super) async fn operations(server: &Http) -> BTreeSet<String> {
     let (_, open_routes) = snapshot.rsplit_once("---\n").unwrap();
     all.extend(open_routes.lines().map(str::to_owned));
     all.extend(grpc::METHODS.iter().map(|path| format!("POST {path}")));
-    all.extend(kinds_of_messages());
+    all.extend(variants(
+        "WebSocket",
+        "web_socket/client_message.rs",
+        "ClientRequest",
+    ));
+    all.extend(variants(
+        "Zenoh",
+        "zenoh_api/key_expressions.rs",
+        "Operation",
+    ));
     all.extend(mcp_handlers());
     all
 }
 
-/// The variants of `ClientRequest`.
-fn kinds_of_messages() -> Vec<String> {
+/// The variants of the enum `name` in `file`, which are the operations of `protocol`.
+fn variants(protocol: &str, file: &str, name: &str) -> Vec<String> {
     let mut kinds = Vec::new();
-    for item in items("web_socket/client_message.rs") {
+    for item in items(file) {
         if let Item::Enum(item) = item
-            && item.ident == "ClientRequest"
+            && item.ident == name
         {
             kinds.extend(
                 item.variants
                     .iter()
-                    .map(|it| format!("WebSocket {}", it.ident)),
+                    .map(|it| format!("{protocol} {}", it.ident)),
             );
         }
     }

@@ -14,18 +14,23 @@ export function methodForms(document, object, called) {
     const badges = [
       method.readonly && badge("read-only"),
       method.atomic && badge("atomic"),
+      method.external && badge("external"),
       method.task && badge("task"),
       method.workflow && badge("workflow"),
     ];
     const summary = h("summary", {}, h("code", {}, signature(method.schema)), " ", badges);
-    const inputs = parameterInputs(method.schema);
+    const inputs = method.external
+      ? jsonInput("Arguments", "JSON, by name or as an array", "{}")
+      : parameterInputs(method.schema);
     const read = () => ({
       method: method.name,
-      body: method.schema.params.length ? inputs.read() : undefined,
+      body: method.external || method.schema.params.length ? inputs.read() : undefined,
     });
+    // An external function runs without an object.
+    const target = method.external ? () => "" : object;
     const form = method.task
       ? h("p", { class: "doc empty" }, "Only a method of this class can start a task.")
-      : callForm(document.class, object, called, inputs.element, read);
+      : callForm(document.class, target, called, inputs.element, read);
     return h(
       "details",
       { name: "method", class: "method" },
@@ -44,12 +49,12 @@ export function methodForms(document, object, called) {
 }
 
 /** The signature of a method's schema, with the names that it has in the source. */
-function signature({ name, params, result: returned }) {
+function signature({ name, params, untyped, result: returned }) {
   const parameter = (param) =>
     `${param.name}${param.required ? "" : "?"}: ${typeName(param.schema)}`;
   return [
     h("strong", {}, name),
-    `(${params.map(parameter).join(", ")})`,
+    `(${untyped ? "..." : params.map(parameter).join(", ")})`,
     returned && ` → ${typeName(returned)}`,
   ];
 }

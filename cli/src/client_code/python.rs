@@ -202,6 +202,10 @@ fn method_text(method: &Method, signature: &Signature, name: &str, failure: &str
             doc.push(format!("`{name}`:{}", param.doc));
         }
     }
+    if method.schema.untyped {
+        params.push("/, **arguments: Any".to_owned());
+        members.push("**arguments".to_owned());
+    }
 
     let mut arguments = vec![quoted(&method.name), format!("{{{}}}", members.join(", "))];
     let mut value = "None".to_owned();

@@ -347,6 +347,13 @@ impl<'de> Deserialize<'de> for {name} {{
         if method.workflow {
             value = format!("WorkflowCall<{value}>");
             call = format!("start_workflow({arguments}).await");
+        } else if method.schema.untyped {
+            doc.push(" `arguments` has them by name, or as a tuple.".to_owned());
+            params.push("arguments: impl Serialize".to_owned());
+            call = format!(
+                "send_retrying({:?}, Some(&to_json(arguments)), false).await",
+                method.name
+            );
         } else if signature.result.is_none() {
             // A later version of the class may return something.
             call += ".map(|serde::de::IgnoredAny| ())";

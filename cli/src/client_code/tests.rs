@@ -58,6 +58,14 @@ fn class_with(schemas: &[Value]) -> ClassInterface {
     from_value(json!({ "class": "order", "version": 1, "methods": methods })).unwrap()
 }
 
+#[test]
+fn external_function_takes_any_arguments() {
+    let class = class_with(&[json!({ "name": "f", "untyped": true, "result": {} })]);
+    assert!(typescript_client(&class).contains("f(...args: unknown[])"));
+    assert!(python_client(&class).contains(r#"self._call("f", {**arguments}"#));
+    assert!(rust_client(&class).contains("fn f(&self, arguments: impl Serialize)"));
+}
+
 fn record(member: &str, schema: &Value) -> Value {
     json!({
         "type": "object", "properties": { member: schema },

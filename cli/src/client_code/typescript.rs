@@ -247,6 +247,9 @@ fn method_text(method: &Method, signature: &Signature, name: &str) -> String {
             doc.push(format!(" @param {name}{}", param.doc));
         }
     }
+    if method.schema.untyped {
+        params.push("...args: unknown[]".to_owned());
+    }
 
     if let Some(ty) = &signature.error {
         doc.push(format!(

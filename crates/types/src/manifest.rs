@@ -2,7 +2,7 @@
 //! defaults filled in. Unknown keys are errors, so that a misspelled key is not ignored.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::{fmt, thread};
 
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
@@ -34,6 +34,8 @@ use crate::web_socket_methods::SocketTable;
 
 /// The parser itself needs up to 2 MiB for its deepest document.
 const PARSER_STACK_BYTES: usize = 16 * MIB;
+/// The value of `component` with which a class does not inherit that of the first one.
+pub const NO_COMPONENT: &str = "none";
 /// The grid of the classes whose manifests name none.
 pub const DEFAULT_GRID: &str = "default";
 
@@ -43,7 +45,7 @@ pub struct Manifest {
     /// The name of the class, if given.
     pub name: Option<ClassName>,
     /// The path of the component relative to the manifest, or a reference such as
-    /// `oci://HOST/REPOSITORY:TAG`, if given.
+    /// `oci://HOST/REPOSITORY:TAG`, or [`NO_COMPONENT`], if given.
     pub component: Option<PathBuf>,
     /// The shell command that builds the component, if given. `oprc dev` runs it in the directory
     /// of the manifest.
@@ -264,7 +266,7 @@ impl Manifest {
             if classes.iter().any(|earlier| earlier.name == class.name) {
                 return Err(invalid(format!("two classes have the name {name}")));
             }
-            if let Some(first) = classes.first() {
+            if let Some(first) = classes.first().filter(|_| !class.declines_component()) {
                 class.component = class.component.or_else(|| first.component.clone());
                 class.build = class.build.or_else(|| first.build.clone());
             }
@@ -288,6 +290,17 @@ impl Manifest {
         let detail = format!("the manifest is for class {}", others.join(" and "));
         let hint = "deploy it under the name in the manifest, or change class.name in the manifest";
         Err(Problem::new(Code::Invalid, detail).hint(hint))
+    }
+
+    /// Whether the manifest says that the class has no component.
+    pub fn declines_component(&self) -> bool {
+        self.component.as_deref() == Some(Path::new(NO_COMPONENT))
+    }
+
+    /// Whether a deployment must bring a component for the class.
+    pub fn needs_component(&self) -> bool {
+        let is_external = self.component.is_none() && !self.settings.external.is_empty();
+        !is_external && !self.declines_component()
     }
 
     fn check(class: ClassTable) -> Result<Self, Problem> {

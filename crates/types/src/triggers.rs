@@ -135,6 +135,7 @@ pub fn check_against_methods(
             trigger.listens_to(TriggerEvent::Complete) || trigger.listens_to(TriggerEvent::Error);
         let can_fire = methods
             .iter()
+            .filter(|method| !settings.is_external(&method.name))
             .any(|method| matches(subject, &method.name) && !method.readonly);
         if fires_on_methods && settings.readonly.iter().any(|name| name == subject) {
             return wrong(format!(

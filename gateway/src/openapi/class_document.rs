@@ -66,7 +66,8 @@ pub(super) fn class_document(gateway: &Value, class: &Class, only_public: bool) 
         let kind = class.settings.kind_of(&method.name);
         let is_shown =
             |is_function| !only_public || class.settings.is_public(&method.name, is_function);
-        let as_method = kind != MethodKind::Task && is_shown(false);
+        let is_external = class.settings.is_external(&method.name);
+        let as_method = kind != MethodKind::Task && !is_external && is_shown(false);
         let as_function = kind == MethodKind::Plain && is_shown(true);
         if !as_method && !as_function {
             continue;

@@ -75,7 +75,8 @@ pub(super) fn outgoing(
     match kind {
         MessageKind::Task if sender.settings.kind_of(&message.method) != MethodKind::Task => {
             let detail = format!("class {} has no task `{}`", sender.name, message.method);
-            let hint = "mark the function as a task, or list it in `tasks` in the manifest";
+            let hint = "mark the function as a task, or list it in `tasks` in the manifest; for a \
+                        worker, in `tasks` of [class.external]";
             return Err(Problem::new(Code::Invalid, detail).hint(hint));
         }
         MessageKind::Signal => check_signal(snapshot, message)?,
@@ -114,7 +115,8 @@ fn reply_address(
             let class = catalog
                 .class(name.as_str())
                 .map(|class| class.serving(CallTarget::Object(object)));
-            if class.is_some_and(|class| !class.generic && class.method_like(&method).is_none()) {
+            let lacks_it = |class: &Class| !class.generic && class.method_like(&method).is_none();
+            if class.is_some_and(lacks_it) || sender.settings.is_external(&method) {
                 let detail = format!("class {name} has no method `{method}` for the reply");
                 return Err(Problem::new(Code::Invalid, detail));
             }

@@ -21,6 +21,7 @@ use crate::atomic::{grid_drain, recovery, two_phase};
 use crate::changes::buffered_changes::BufferedChanges;
 use crate::commit::triggers::event_of;
 use crate::guest::external_access::RunMode;
+use crate::guest::external_calls::not_atomic;
 use crate::guest::function_access::FunctionAccess;
 use crate::guest::method_access::MethodAccess;
 use crate::guest::runner::{call_context, reply};
@@ -140,6 +141,9 @@ async fn call_function(
     check_class(call.invoke.class_id, class.class.id)?;
     if let Err(problem) = call.check_allowed(&turns.locator.catalog(), name, None) {
         return Ok(called(scope, Err(problem), false));
+    }
+    if class.class.settings.is_external(call.method.as_str()) {
+        return Ok(called(scope, Err(not_atomic(call.method)), false));
     }
 
     let access = FunctionAccess::in_transaction(turns.guests.objects.clone(), scope.clone());

@@ -10,6 +10,7 @@
 mod atomic_calls;
 mod durable_calls;
 pub(crate) mod external_access;
+pub(crate) mod external_calls;
 pub(crate) mod function_access;
 mod function_calls;
 pub(crate) mod live_reads;

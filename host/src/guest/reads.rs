@@ -32,7 +32,8 @@ impl ExternalAccess {
         let catalog = self.client.catalog();
         let allowed = catalog.check_use(&call.class, &call.access, class, ClassUse::Call);
         let class = allowed.ok().and(catalog.class(class.as_str()))?;
-        Some(class.method_like(method)?.signature())
+        let method = class.method_like(method)?;
+        (!class.settings.is_external(&method.name)).then(|| method.signature())
     }
 
     /// Answers a read in `class`: from the journal if an earlier run has made it, otherwise from

@@ -20,6 +20,7 @@ use oprc_wasm::{
 };
 use uuid::Uuid;
 
+use super::external_calls;
 use super::function_access::FunctionAccess;
 use super::standing_effects::{is_from_other_team, with_effects};
 use crate::components::class_registry::LoadedClass;
@@ -47,7 +48,7 @@ impl GuestRunner {
     pub(crate) async fn call<A: ObjectAccess>(
         &self,
         class: &LoadedClass,
-        context: CallContext,
+        mut context: CallContext,
         access: A,
     ) -> (Result<CallOutput, Problem>, A) {
         if !context.only_authorizes()
@@ -55,6 +56,17 @@ impl GuestRunner {
         {
             return (Err(problem), access);
         }
+        if class.class.settings.is_external(context.method.as_str())
+            && let Err(problem) = external_calls::prepare(&mut context, access.object().is_some())
+        {
+            return (Err(problem), access);
+        }
+        if access.object().is_none()
+            && let Err(problem) = external_calls::check_exported(class, &context.method)
+        {
+            return (Err(problem), access);
+        }
+
         let component = Arc::clone(&class.component);
         let run = |context| async move { component.call(context, access).await };
         self.schedule(context, run).await

@@ -24,6 +24,7 @@ use super::checks::known_class;
 use crate::commit::deletion::being_deleted;
 use crate::components::class_registry::{LoadedClass, find_class};
 use crate::executor::{TurnExecutor, run_read_only};
+use crate::guest::external_calls;
 use crate::guest::runner::check_kind;
 use crate::invocations::{InvocationKey, RunningInvocations, cancelled};
 use crate::turn::idempotency::{IdempotencyKey, TurnOutcome, client_retention_ms, key_mismatch};
@@ -144,7 +145,10 @@ async fn authorize(
 /// Rejects an invocation that could only fail later.
 fn check(loaded: &LoadedClass, method: &MethodName, invoke: &Invoke) -> Result<(), Problem> {
     let class = &loaded.class;
-    if !loaded.component.has_method(&loaded.name, method.as_str()) {
+    if class.settings.is_external(method.as_str()) {
+        let has_object = invoke.object.is_some();
+        external_calls::arguments(method, has_object, &invoke.payload, invoke.form())?;
+    } else if !loaded.component.has_method(&loaded.name, method.as_str()) {
         let detail = format!("class {} has no method `{method}`", loaded.name);
         return Err(Problem::not_run(Code::NotFound, detail).public());
     }

@@ -24,6 +24,8 @@ export interface MethodSchema {
   /** The name in the source. */
   name: string;
   params: { name: string; required: boolean; schema: Schema }[];
+  /** Only a worker knows its parameters, so the arguments go by position. */
+  untyped?: boolean;
   result?: Schema;
   error?: Schema;
   $defs?: Record<string, Schema>;

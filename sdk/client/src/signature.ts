@@ -66,7 +66,8 @@ export async function prepare(
   const { version, method } = await describe(link, target, wanted, signal);
   const encoder = new Encoder(method?.schema.$defs);
   try {
-    const payload = method ? byName(encoder, method, args) : encoder.part("arguments", ANY, args);
+    const isTyped = method && !method.schema.untyped;
+    const payload = isTyped ? byName(encoder, method, args) : encoder.part("arguments", ANY, args);
     const call = { ...target.address, function: method?.name ?? target.method, payload };
     if (wanted === "fresh" || (method && encoder.undeclared === 0)) {
       return { version, method, call };

@@ -48,6 +48,8 @@ pub(super) fn of_class(class: &ClassDocument) -> String {
 
 fn row(method: &MethodDocument) -> [String; 2] {
     let access = match method {
+        MethodDocument { external: true, .. } if method.task => "external task",
+        MethodDocument { external: true, .. } => "external",
         MethodDocument { task: true, .. } => "task",
         MethodDocument { workflow: true, .. } => "workflow",
         MethodDocument { readonly: true, .. } => "read-only",

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::Args;
 use oprc_gateway::documents::{DeployResult, ProjectPlan};
-use oprc_types::catalog::CANARY_PERCENT_MAX;
+use oprc_types::catalog::{CANARY_PERCENT_MAX, EMPTY_COMPONENT};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
 use oprc_types::limits::{COMPONENT_BYTES_MAX, DEPLOY_MS_MAX, MANIFEST_BYTES_MAX};
@@ -94,6 +94,8 @@ struct Deployment {
 enum ComponentSource {
     File(PathBuf),
     Remote(Reference),
+    /// The class has only external functions.
+    Empty,
 }
 
 /// A deployment whose component has been read or downloaded.
@@ -120,7 +122,9 @@ pub(crate) async fn run(client: &Client, args: DeployArgs) -> Result<()> {
     print_results(client, &classes, &results)?;
     let is_remote =
         |class: &LoadedDeployment| matches!(class.deployment.component, ComponentSource::Remote(_));
-    if results.iter().all(|result| result.unchanged) && !classes.iter().any(is_remote) {
+    let is_empty = |class: &LoadedDeployment| class.deployment.component == ComponentSource::Empty;
+    let is_built = !classes.iter().any(is_remote) && !classes.iter().all(is_empty);
+    if is_built && results.iter().all(|result| result.unchanged) {
         client
             .note("hint: after an edit, build the project before you deploy it, or use `oprc dev`");
     }
@@ -261,6 +265,10 @@ async fn load(args: &DeployArgs) -> Result<Vec<LoadedDeployment>> {
                 let download = Box::pin(download::download(reference, &args.download)).await?;
                 (download.component, download.pinned.to_string())
             }
+            (None, ComponentSource::Empty) => (
+                Bytes::from_static(EMPTY_COMPONENT),
+                "its manifest".to_owned(),
+            ),
         };
         classes.push(LoadedDeployment {
             deployment,
@@ -319,6 +327,13 @@ fn resolve_all(args: &DeployArgs) -> Result<Vec<Deployment>> {
     let folder = path.parent().unwrap_or(Path::new(""));
     let resolve_class = |class| resolve(args, folder, Some(text.clone()), class);
     classes.into_iter().map(resolve_class).collect()
+}
+
+/// Whether the project in `dir` has external functions or tasks. An invalid manifest has none; its
+/// deployment reports the error.
+pub(crate) fn needs_workers(dir: &Path) -> bool {
+    let manifest = read_manifest(&dir.join(DEFAULT_MANIFEST));
+    manifest.is_ok_and(|(_, classes)| classes.iter().any(|it| !it.settings.external.is_empty()))
 }
 
 impl LoadedDeployment {
@@ -388,9 +403,11 @@ fn resolve(
     let none =
         "no component is given: use `oprc deploy FILE.wasm`, or set `component` in oprc.toml";
     let component = match (&args.component, &manifest.component) {
+        _ if manifest.declines_component() => ComponentSource::Empty,
         (Some(given), _) => ComponentSource::parse(given, Path::new(""))?,
         (None, Some(named)) => ComponentSource::parse(named, folder)?,
-        (None, None) => return Err(Failure::usage(none)),
+        (None, None) if manifest.needs_component() => return Err(Failure::usage(none)),
+        (None, None) => ComponentSource::Empty,
     };
     let class = args.class.clone().or(manifest.name);
     Ok(Deployment {
@@ -425,6 +442,10 @@ impl ComponentSource {
                 .and_then(|stem| stem.to_str())
                 .unwrap_or_default(),
             Self::Remote(reference) => reference.name(),
+            Self::Empty => {
+                let text = "the class has no name: set `name` in oprc.toml, or use --class";
+                return Err(Failure::usage(text));
+            }
         };
         ClassName::parse(name).map_err(|error| {
             Failure::Usage(format!(
@@ -509,6 +530,18 @@ mod tests {
             resolved(Some("ftp://h/c.wasm"), None, None),
             Err(Failure::Usage(_))
         ));
+    }
+
+    #[test]
+    fn class_with_external_functions_needs_no_component() {
+        let absent = "[class]\nname = 'C'\nexternal.functions = ['f']";
+        let declined = format!("{absent}\ncomponent = 'none'");
+        let is_empty = |file, manifest| {
+            resolved(file, None, Some(manifest)).unwrap().component == ComponentSource::Empty
+        };
+        assert!(is_empty(None, absent));
+        assert!(!is_empty(Some("c.wasm"), absent));
+        assert!(is_empty(Some("c.wasm"), declined.as_str()));
     }
 
     #[test]

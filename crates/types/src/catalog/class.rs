@@ -31,7 +31,8 @@ pub struct Class {
     /// The settings of the manifest.
     #[prost(message, required, tag = "7")]
     pub settings: ClassSettings,
-    /// The exported methods, sorted by name; empty if [`Class::generic`] is set.
+    /// The exported methods and the external ones, sorted by name; only the external ones if
+    /// [`Class::generic`] is set.
     #[prost(message, repeated, tag = "8")]
     pub methods: Vec<Method>,
     /// The component exports `oprc:odgm/handler`, which accepts any method name.

@@ -35,6 +35,8 @@ pub struct ClassDeclaration {
     pub http: Option<bool>,
     /// Whether the component's `authorize` serves this class. By default it serves all.
     pub authorize: Option<bool>,
+    /// The component stands for none: the class has only external functions.
+    pub empty: bool,
     methods: BTreeMap<String, MethodDeclaration>,
 }
 
@@ -132,16 +134,17 @@ impl ClassDeclaration {
     }
 
     /// Adds the marks to the `settings` of a manifest, and gives all methods in them their exported
-    /// names. Then completes the sorted `methods`. The deployment checks afterwards that the
-    /// methods in the settings exist.
+    /// names. Then completes the sorted `methods`, also with the external ones. The deployment
+    /// checks afterwards that the methods in the settings exist.
     ///
     /// # Errors
     /// `invalid-component` for a method with two marks, and for a public one that must not be.
+    /// `invalid` for settings that an external function or task does not allow.
     pub fn apply(
         &self,
         class: &ClassName,
         settings: &mut ClassSettings,
-        methods: &mut [Method],
+        methods: &mut Vec<Method>,
     ) -> Result<(), Problem> {
         let mut replies = Vec::new();
         for (name, declared) in &self.methods {
@@ -173,7 +176,13 @@ impl ClassDeclaration {
                 replies.push(position.map_or(name, |at| &methods[at].name).clone());
             }
         }
+
+        if self.empty {
+            settings.check_without_component()?;
+        }
+        settings.add_external(methods)?;
         settings.use_exported_names(class, methods);
+        settings.check_external(class)?;
         check_single_marks(settings)?;
         settings.check_public_marks(class, &replies)?;
         settings.check_authorize(class, methods)?;

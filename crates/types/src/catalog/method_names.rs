@@ -44,7 +44,7 @@ impl CatalogView {
             let mut found = None;
             for class in class.variants().filter(may_run) {
                 let method = class.method_like(name.as_str());
-                if class.generic || method.is_some_and(|method| method.name == name.as_str()) {
+                if method.map_or(class.generic, |method| method.name == name.as_str()) {
                     return None;
                 }
                 found = found.or(method);

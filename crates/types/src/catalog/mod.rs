@@ -12,6 +12,7 @@ mod class_team;
 mod class_use;
 mod declarations;
 mod deployment_limits;
+mod external;
 mod http_settings;
 mod labels;
 mod method_names;
@@ -34,6 +35,7 @@ pub use class_config::{
 pub use class_list::{ClassChanges, ClassList};
 pub use declarations::{ClassDeclaration, Declarations};
 pub use deployment_limits::MissingScope;
+pub use external::EMPTY_COMPONENT;
 pub use http_settings::{AssetSettings, HttpSettings};
 pub use labels::Labels;
 pub use redundancy::Redundancy;

@@ -16,7 +16,7 @@ use crate::error::{Code, Problem};
 use crate::id::{ClassName, MethodName, ObjectId};
 
 /// The function of the export `oprc:odgm/authorization`.
-const AUTHORIZE: &str = "authorize";
+pub(super) const AUTHORIZE: &str = "authorize";
 
 impl ClassSettings {
     /// Whether other teams and clients with only the scope `call` may call a method or function.

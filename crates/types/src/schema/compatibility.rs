@@ -28,6 +28,10 @@ impl MethodSchema {
         if self == next {
             return Vec::new();
         }
+        if self.untyped != next.untyped {
+            let change = "the code moves to or from a worker, whose types are unknown";
+            return vec![change.to_owned()];
+        }
         let mut changes = self.changed_params(next);
 
         let mut answers = Comparison::new(&next.definitions, &self.definitions, false);

@@ -45,6 +45,7 @@ impl MethodSchema {
         Self {
             name: name.to_owned(),
             params,
+            untyped: false,
             result: result.map(|ty| converter.schema(ty, 0)),
             error,
             definitions: converter.definitions,

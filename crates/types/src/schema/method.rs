@@ -5,7 +5,7 @@ use std::iter;
 
 use serde::{Deserialize, Serialize};
 
-use super::keywords::{Definitions, Schema};
+use super::keywords::{Definitions, JsonType, Schema};
 
 /// The nesting of schemas without a reference. JSON parsers limit the depth of the documents that
 /// publish them.
@@ -20,6 +20,9 @@ pub struct MethodSchema {
     /// Its parameters in order.
     #[serde(default)]
     pub params: Vec<ParamSchema>,
+    /// Only a worker knows its parameters, so the host accepts any arguments.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub untyped: bool,
     /// `None` if it returns nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub result: Option<Schema>,
@@ -49,6 +52,17 @@ pub struct ParamSchema {
 }
 
 impl MethodSchema {
+    /// The schema of an external function or task, which takes and gives any JSON.
+    pub fn untyped(name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            untyped: true,
+            result: Some(Schema::default()),
+            error: Some(Schema::default()),
+            ..Self::default()
+        }
+    }
+
     /// The JSON text that the catalog stores.
     pub fn to_json(&self) -> String {
         // all keys are strings, so this cannot fail
@@ -57,6 +71,9 @@ impl MethodSchema {
 
     /// The type of a body with the arguments by name.
     pub fn arguments_by_name(&self) -> Schema {
+        if self.untyped {
+            return Schema::of(JsonType::Object);
+        }
         let mut object = Schema::closed_object();
         for param in &self.params {
             object.add_member(&param.name, param.schema.clone(), param.required);
@@ -66,6 +83,9 @@ impl MethodSchema {
 
     /// The type of a body with the arguments in their order.
     pub fn arguments_by_position(&self) -> Schema {
+        if self.untyped {
+            return Schema::of(JsonType::Array);
+        }
         let items = self.params.iter().map(|param| param.schema.clone());
         let last_required = self.params.iter().rposition(|param| param.required);
         Schema::tuple(items.collect(), last_required.map_or(0, |last| last + 1))
@@ -86,6 +106,10 @@ impl MethodSchema {
     /// # Errors
     /// The reason why the host could not enforce or publish it.
     pub fn check(&self) -> Result<(), String> {
+        if self.untyped {
+            return Err("only an external function is `untyped`".to_owned());
+        }
+
         let mut names = BTreeSet::new();
         if let Some(param) = self.params.iter().find(|param| !names.insert(&param.name)) {
             return Err(format!("two parameters have the name {}", param.name));

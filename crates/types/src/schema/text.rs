@@ -10,7 +10,8 @@ const SHOWN_MAX: usize = 20;
 
 impl fmt::Display for MethodSchema {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let params: Vec<_> = self.params.iter().map(ToString::to_string).collect();
+        let mut params: Vec<_> = self.params.iter().map(ToString::to_string).collect();
+        params.extend(self.untyped.then(|| "...".to_owned()));
         write!(f, "{}({})", self.name, params.join(", "))?;
         if let Some(result) = &self.result {
             write!(f, ": {result}")?;

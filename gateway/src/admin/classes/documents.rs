@@ -346,7 +346,8 @@ pub struct MethodDocument {
     /// of the source and a JSON Schema for each type.
     #[schema(value_type = Object)]
     pub schema: MethodSchema,
-    /// The whole signature in WIT, which carries the values to and from the component.
+    /// The whole signature in WIT, which carries the values to and from the component. Empty for
+    /// an external function or task.
     pub signature: String,
     pub params: Vec<ParamDocument>,
     /// The WIT type of the result; null if there is none.
@@ -360,6 +361,9 @@ pub struct MethodDocument {
     /// Each call is asynchronous, and needs an object. Absent unless it is true.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub workflow: bool,
+    /// A worker runs it, without an object. Absent unless it is true.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub external: bool,
 }
 
 /// A parameter of a method.
@@ -375,17 +379,23 @@ pub struct ParamDocument {
 /// The methods of a class.
 pub(crate) fn methods(class: &Class) -> Vec<MethodDocument> {
     let param = |Param { name, ty }| ParamDocument { name, ty };
+    let is_external = |method: &Method| class.settings.is_external(&method.name);
     let document = |method: &Method| MethodDocument {
         name: method.name.clone(),
         doc: non_empty(method.doc.clone()),
         schema: method.parsed_schema(),
-        signature: method.signature(),
+        signature: if is_external(method) {
+            String::new()
+        } else {
+            method.signature()
+        },
         params: method.params.iter().cloned().map(param).collect(),
         result: non_empty(method.result.clone()),
         readonly: method.readonly,
         atomic: class.settings.is_atomic(&method.name),
         task: class.settings.kind_of(&method.name) == MethodKind::Task,
         workflow: class.settings.kind_of(&method.name) == MethodKind::Workflow,
+        external: is_external(method),
     };
     class.described_methods().map(document).collect()
 }

@@ -171,6 +171,7 @@ pub(super) fn public_part(class: &Class) -> Class {
             readonly: public(&settings.readonly),
             atomic: public(&settings.atomic),
             workflows: public(&settings.workflows),
+            external: public(&settings.external),
             public_methods: settings.public_methods.clone(),
             public_functions: settings.public_functions.clone(),
             user_functions: settings.user_functions.clone(),

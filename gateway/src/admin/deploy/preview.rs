@@ -87,6 +87,7 @@ fn settings(class: &Class) -> Settings {
         let mut text = schema.to_string();
         text.extend(method.readonly.then_some(", read-only"));
         text.extend(settings.is_atomic(&method.name).then_some(", atomic"));
+        text.extend(settings.is_external(&method.name).then_some(", external"));
         let kind = settings.kind_of(&method.name);
         text.extend((kind == MethodKind::Task).then_some(", task"));
         text.extend((kind == MethodKind::Workflow).then_some(", workflow"));

@@ -9,9 +9,10 @@ use axum::body::{Body, Bytes, HttpBody as _};
 use axum::extract::multipart::{Field, MultipartError};
 use axum::extract::{FromRequest as _, Multipart, Request};
 use axum::http::StatusCode;
-use futures::{Stream, TryStreamExt as _};
+use futures::{Stream, TryStreamExt as _, stream};
 use http_body_util::Limited;
 use oprc_types::access::Action;
+use oprc_types::catalog::EMPTY_COMPONENT;
 use oprc_types::id::ClassName;
 use oprc_types::limits::{COMPONENT_BYTES_MAX, KIB, MANIFEST_BYTES_MAX};
 use oprc_types::manifest::Manifest;
@@ -39,8 +40,9 @@ pub(super) struct DeployForm {
     /// The text of `oprc.toml`. Unless the URL names a class, it must be the first part.
     manifest: Option<String>,
     /// If the classes have several components, there is a part for each. Its file name is the value
-    /// of `component` in the manifest, or the end of that path.
-    component: Octets,
+    /// of `component` in the manifest, or the end of that path. A class with only external
+    /// functions needs none.
+    component: Option<Octets>,
 }
 
 /// What the body of a deployment contains.
@@ -121,7 +123,20 @@ async fn read_form(
             }
         }
     }
-    assign(classes?, files)
+
+    let classes = classes?;
+    let paths = component_paths(&classes);
+    for (_, manifest) in &classes {
+        let path = component_path(manifest);
+        let is_given = files
+            .iter()
+            .any(|(file, _)| is_component(file, path, &paths));
+        if !is_given && !manifest.needs_component() {
+            let pieces = stream::iter([Ok(Bytes::from_static(EMPTY_COMPONENT))]);
+            files.push((path.to_owned(), receive(context, pieces).await?));
+        }
+    }
+    assign(classes, files)
 }
 
 /// The classes to deploy: `class`, or all of `manifests`. The caller must be allowed to.

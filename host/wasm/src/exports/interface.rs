@@ -169,7 +169,8 @@ impl ComponentExports {
             }
             let mut methods = collect_methods(&own, &mut signature_bytes)?;
             declare_schemas(&mut methods, class)?;
-            let interface = ComponentInterface::select(methods, handler, http_handler.is_some())?;
+            let may_be_empty = class.empty || http_handler.is_some();
+            let interface = ComponentInterface::select(methods, handler, may_be_empty)?;
             interfaces.insert(name, interface);
         }
         Ok(Self {
@@ -209,12 +210,12 @@ impl ComponentInterface {
     fn select(
         methods: BTreeMap<String, ExportedFunction>,
         handler: Option<ComponentExportIndex>,
-        serves_http: bool,
+        may_be_empty: bool,
     ) -> Result<Self, Problem> {
         match (handler, methods.first_key_value()) {
             (Some(handler), None) => Ok(Self::Generic(handler)),
             (None, Some(_)) => Ok(Self::Typed(methods)),
-            (None, None) if serves_http => Ok(Self::Typed(methods)),
+            (None, None) if may_be_empty => Ok(Self::Typed(methods)),
             (Some(_), Some((name, _))) => Err(invalid(format!(
                 "the component exports oprc:odgm/handler and also the function `{name}`, which no call would reach"
             ))

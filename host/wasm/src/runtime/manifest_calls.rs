@@ -49,7 +49,8 @@ impl LoadedComponent {
                 problem
             })
         };
-        for schedule in &settings.schedules {
+        let schedules = settings.schedules.iter();
+        for schedule in schedules.filter(|it| !settings.is_external(&it.method)) {
             let setting = format!("schedule {}", schedule.name);
             check(&setting, &schedule.method, &schedule.arguments)?;
         }

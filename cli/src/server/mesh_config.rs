@@ -11,7 +11,7 @@ use super::secret_file;
 use crate::failure::{Failure, Result, during};
 
 /// Default endpoint of hosts and routers.
-const DEFAULT_ENDPOINT: &str = "tcp/127.0.0.1:7447";
+pub(crate) const DEFAULT_ENDPOINT: &str = "tcp/127.0.0.1:7447";
 
 /// How a host or gateway joins the mesh.
 #[derive(Debug, Args)]

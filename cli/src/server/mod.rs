@@ -7,7 +7,7 @@ pub(crate) mod default_data_dir;
 mod file_descriptor_limit;
 pub(crate) mod flags;
 mod jwt;
-mod mesh_config;
+pub(crate) mod mesh_config;
 mod node;
 pub(crate) mod panic_hook;
 mod raft_threads;

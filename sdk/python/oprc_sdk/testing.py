@@ -180,6 +180,8 @@ class TestServer(TestClient):
         self._classes: dict[str, dict[str, dict[str, Any]]] = {}
         self.url: str = ready["url"]
         """The address of its gateway."""
+        self.mesh: str | None = ready.get("mesh")
+        """The endpoint on which workers join. None unless a manifest has `[class.external]`."""
         self._control_url: str = ready["control"]
 
     def __enter__(self) -> Self:

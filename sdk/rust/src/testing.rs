@@ -53,6 +53,7 @@ pub struct TestServer {
     process: Child,
     address: String,
     control_address: String,
+    mesh: Option<String>,
 }
 
 /// Calls a [`TestServer`] as one user. [`TestServer::as_user`] returns it.
@@ -136,6 +137,7 @@ impl TestServer {
         Self {
             address: address("url"),
             control_address: address("control"),
+            mesh: ready["mesh"].as_str().map(str::to_owned),
             process,
         }
     }
@@ -143,6 +145,11 @@ impl TestServer {
     /// The URL of the server, for other clients.
     pub fn url(&self) -> String {
         format!("http://{}", self.address)
+    }
+
+    /// The endpoint on which workers join. `None` unless a manifest has `[class.external]`.
+    pub fn mesh(&self) -> Option<&str> {
+        self.mesh.as_deref()
     }
 
     /// Returns a client of a signed-in user, to whom the rules of production apply: it reaches only
@@ -579,6 +586,7 @@ mod tests {
             TestServer {
                 process,
                 control_address: address.clone(),
+                mesh: None,
                 address,
             },
             received,

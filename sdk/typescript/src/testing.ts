@@ -178,6 +178,8 @@ export class TestServer {
   readonly url: string;
   /** After {@link TestServer.as}, the token of the user: `createClient(server.as("ann"))`. */
   readonly token: string | undefined;
+  /** The endpoint on which workers join. `null` unless a manifest has `[class.external]`. */
+  readonly mesh: string | null;
   #process: ServerProcess;
   #control: string;
   #declaration: Declaration;
@@ -225,13 +227,14 @@ export class TestServer {
 
   private constructor(
     child: ServerProcess,
-    { url, control }: { url: string; control: string },
+    { url, control, mesh }: { url: string; control: string; mesh: string | null },
     declaration: Declaration,
   ) {
     this.#declaration = declaration;
     this.#process = child;
     this.#control = control;
     this.url = url;
+    this.mesh = mesh;
   }
 
   /**
@@ -241,7 +244,7 @@ export class TestServer {
    */
   as(user: string | (Claims & { sub: string })): TestServer & { readonly token: string } {
     const token = tokenFor(typeof user === "string" ? { sub: user } : user);
-    const addresses = { url: this.url, control: this.#control };
+    const addresses = { url: this.url, control: this.#control, mesh: this.mesh };
     const view = new TestServer(this.#process, addresses, this.#declaration);
     view.#described = this.#described;
     return Object.assign(view, { token });

@@ -21,12 +21,13 @@ use tokio::net::TcpStream;
 use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::deploy::DEFAULT_MANIFEST;
+use super::deploy::{DEFAULT_MANIFEST, needs_workers};
 use crate::client::{Client, ClientArgs};
 use crate::failure::{Failure, Result};
 use crate::server::command::ServerSettings;
 use crate::server::default_data_dir::{self, DEFAULT_DATA_DIR};
 use crate::server::flags::UpArgs;
+use crate::server::mesh_config::DEFAULT_ENDPOINT;
 use crate::server::signals::Signals;
 use crate::server::up;
 use crate::settings::tuning::Tuning;
@@ -59,7 +60,10 @@ pub(crate) async fn run(dir: &Path, client: ClientArgs, settings: &ServerSetting
         Some(listen) => {
             let data_dir = dir.join(DEFAULT_DATA_DIR);
             default_data_dir::check(&data_dir)?;
-            let (args, mut tuning) = settings.up(listen, data_dir)?;
+            let (mut args, mut tuning) = settings.up(listen, data_dir)?;
+            if args.gateway.mesh_listen.is_empty() && needs_workers(dir) {
+                args.gateway.mesh_listen.push(DEFAULT_ENDPOINT.to_owned());
+            }
             tuning.gateway.has_local_sites = true;
             tuning.gateway.made_up_users = Some(tuning.jwt);
             run_with_server(args, tuning, dir, client).await
@@ -95,6 +99,7 @@ async fn run_with_server(
 ) -> Result<()> {
     let stop = CancellationToken::new();
     let port = args.gateway.listen.port();
+    let mesh = args.gateway.mesh_listen.first().cloned();
     let (ready, started) = oneshot::channel();
     let server = Box::pin(up::run_until(args, tuning, stop.clone(), |started| {
         message::print(&format!(
@@ -102,6 +107,9 @@ async fn run_with_server(
             started.url,
             started.data_dir.display()
         ));
+        if let Some(endpoint) = &mesh {
+            message::print(&format!("workers can join on {endpoint}"));
+        }
         if started.root_key_file.is_none() {
             message::print("to act as a made-up user, send the token dev.NAME, or type `:as NAME`");
         }

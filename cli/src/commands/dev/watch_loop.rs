@@ -32,6 +32,8 @@ pub(super) async fn run(
     deployed: &watch::Sender<Vec<ClassName>>,
 ) -> Result<()> {
     let manifest_file = dir.join(DEFAULT_MANIFEST);
+    // The server of this process chooses its mesh endpoints at its start.
+    let is_closed_to_workers = own_port.is_some() && !deploy::needs_workers(dir);
     loop {
         // read before the build, so that a change during the build starts another one
         let mut files = SourceFiles::read(dir)?;
@@ -65,6 +67,9 @@ pub(super) async fn run(
             Ok(names) => {
                 for line in &sites {
                     message::print(line);
+                }
+                if is_closed_to_workers && deploy::needs_workers(dir) {
+                    message::print("hint: start `oprc dev` again, so that workers can join");
                 }
                 deployed.send_replace(names);
             }
@@ -101,7 +106,7 @@ fn prebuilt_component(dir: &Path, manifest: &Manifest) -> Option<PathBuf> {
     let component = manifest
         .component
         .as_ref()
-        .filter(|_| manifest.build.is_none());
+        .filter(|_| manifest.build.is_none() && manifest.needs_component());
     component.map(|component| dir.join(component))
 }
 

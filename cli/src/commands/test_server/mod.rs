@@ -57,7 +57,10 @@ pub(crate) async fn run(args: TestServerArgs) -> Result<()> {
 /// Dropping the future ends the server and removes its files.
 async fn serve(dirs: &[PathBuf]) -> Result<()> {
     let failed = |error: std::io::Error| Failure::operation("serving the control API", error);
-    let mut process = ServerProcess::start().await?;
+    let has_workers = dirs.iter().any(|dir| deploy::needs_workers(dir));
+    let mesh = has_workers.then(free_endpoint).transpose();
+    let mesh = mesh.map_err(during("choosing a port for workers"))?;
+    let mut process = ServerProcess::start(mesh.clone()).await?;
     let url = process.url();
     let address = url.parse().map_err(during("connecting to the server"))?;
     let client = Client::new(&ClientArgs::of_server(address))?;
@@ -72,12 +75,18 @@ async fn serve(dirs: &[PathBuf]) -> Result<()> {
         .map_err(failed)?;
     let control = format!("http://{}", listener.local_addr().map_err(failed)?);
     let classes: Vec<_> = classes.iter().map(ClassName::as_str).collect();
-    output::json(&json!({ "url": url, "control": control, "classes": classes }))?;
+    output::json(&json!({ "url": url, "control": control, "mesh": mesh, "classes": classes }))?;
     let (sender, requests) = mpsc::channel(REQUESTS_MAX);
     tokio::select! {
         result = execute_requests(&mut process, requests) => result,
         served = axum::serve(listener, control_api::routes(sender)) => served.map_err(failed),
     }
+}
+
+/// Chooses a mesh endpoint for workers, which the server keeps when it starts again.
+fn free_endpoint() -> std::io::Result<String> {
+    let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+    Ok(format!("tcp/{}", listener.local_addr()?))
 }
 
 /// Executes the requests of tests one after the other. Starts the server again after a crash that a

@@ -44,6 +44,8 @@ pub(super) struct ServerProcess {
     connection: Connection,
     files: TestFiles,
     address: SocketAddr,
+    /// The endpoint on which workers join.
+    mesh: Option<String>,
     /// Time that tests have added to the clock.
     advanced_ms: u64,
     /// A test has requested a crash since the last start.
@@ -59,14 +61,15 @@ struct Connection {
 
 impl ServerProcess {
     /// Starts a server with new data on a free port.
-    pub(super) async fn start() -> Result<Self> {
+    pub(super) async fn start(mesh: Option<String>) -> Result<Self> {
         let files = TestFiles::create()?;
         let listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-        let (connection, address) = Connection::open(&files, listen, 0).await?;
+        let (connection, address) = Connection::open(&files, listen, mesh.as_deref(), 0).await?;
         Ok(Self {
             connection,
             files,
             address,
+            mesh,
             advanced_ms: 0,
             may_crash: false,
         })
@@ -141,8 +144,9 @@ impl ServerProcess {
     async fn restart(&mut self) -> Result<()> {
         // an error means that the process has ended
         let _ = self.connection.child.kill().await;
+        let mesh = self.mesh.as_deref();
         let (connection, address) =
-            Connection::open(&self.files, self.address, self.advanced_ms).await?;
+            Connection::open(&self.files, self.address, mesh, self.advanced_ms).await?;
         self.connection = connection;
         self.address = address;
         self.may_crash = false;
@@ -155,6 +159,7 @@ impl Connection {
     async fn open(
         files: &TestFiles,
         listen: SocketAddr,
+        mesh: Option<&str>,
         advanced_ms: u64,
     ) -> Result<(Self, SocketAddr)> {
         let failed = |error: io::Error| Failure::operation("starting the server", error);
@@ -176,6 +181,7 @@ impl Connection {
             }
         }
         command.env("OPRC_SECRETS_KEY_FILE", files.secrets_key());
+        command.envs(mesh.map(|endpoint| ("OPRC_MESH_LISTEN", endpoint)));
         // the default is for a machine that only runs the server
         command.env("OPRC_DISK_RESERVE_MIB", "64");
         command

@@ -13,7 +13,7 @@ To change the stored shape, declare `STATE_VERSION = 2` and the static method
 `upgrade_state(from_version, state)`.
 
 For work that takes minutes, see `task`. For a method that waits for days, see `workflow`. For
-webhooks and pages, see `http.serve`.
+webhooks and pages, see `http.serve`. For code that runs in a worker, see `external`.
 
 A unit test creates the class and calls its methods. Messages, timers, events and signals then have
 no effect, and tasks do not start. Calls of other objects and HTTP requests raise an exception. The
@@ -26,6 +26,7 @@ from .calls import cancel_timer, delete_object, expire, functions, message, remo
 from .classes import atomic, raises, readonly
 from .context import Context, User, config, context, emit
 from .errors import CallError, Cancelled, MethodError
+from .external_calls import external
 from .field_list import FieldList
 from .field_map import FieldMap
 from .outcomes import Outcome, Workflow
@@ -63,6 +64,7 @@ __all__ = [
     "delete_object",
     "emit",
     "expire",
+    "external",
     "find",
     "functions",
     "http",

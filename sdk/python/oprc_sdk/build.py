@@ -367,6 +367,12 @@ def main() -> None:
     """Builds the project in the current directory."""
     tables = tomllib.loads(Path("oprc.toml").read_text(encoding="utf-8"))["class"]
     tables = tables if isinstance(tables, list) else [tables]
+    # A class with only external functions has no component.
+    inherited = tables[0].get("component", "none")
+    tables = [table for table in tables if table.get("component", inherited) != "none"]
+    if not tables:
+        sys.exit("oprc.toml names no component to build")
+
     component = Path(tables[0]["component"])
     names = sys.argv[1:] or [
         table["name"] for table in tables if Path(table.get("component", component)) == component

@@ -157,8 +157,8 @@ class Call:
     """Converts the arguments and the outcome of one call, by the signature of the method and its
     annotations.
 
-    Without `signature`, only the annotations count: the class has the generic handler, or is not
-    deployed yet.
+    Without `signature`, only the annotations count: the function is external, or the class has the
+    generic handler or is not deployed yet.
     """
 
     def __init__(
@@ -218,7 +218,7 @@ class Call:
     def result(self, body: bytes, is_json: bool) -> Any:
         """`is_json` is false if a `list<u8>` arrives as the bytes themselves."""
         if self._signature is None:
-            return from_json(body, self.returned) if body else None
+            return _annotated_result(self.method, body, self.returned)
         wit = self._signature.ok
         if wit is None or self.returned is NoneType:
             return None
@@ -244,6 +244,16 @@ def _tree(hint: Any, value: Any) -> Any:
     """Returns the JSON of an argument for a method without a signature."""
     is_untyped = hint in (Any, list[Any], dict[str, Any])
     return plain(value) if is_untyped else passing(codec_of(hint).encode, value)
+
+
+def _annotated_result(method: str, body: bytes, hint: Any) -> Any:
+    """Returns the result of a method without a signature."""
+    if not body or hint is NoneType:
+        return None
+    try:
+        return tolerantly(lambda: passing(lambda text: from_json(text, hint), body))
+    except ValueMismatch as error:
+        raise error.within(f"the result of {method}") from None
 
 
 def _argument(wit: WitType, parameter: inspect.Parameter | None, given: dict[str, Any]) -> Any:
@@ -372,21 +382,24 @@ def name_of_reply(reply: object) -> str:
     )
 
 
+def result_of(target: str, call: Call, invoke: Callable[[str, bytes], bytes]) -> Any:
+    """Makes a call with `invoke`, and returns its result. Raises `CallError`."""
+    save_before_effect()
+    try:
+        body = invoke(call.method, call.payload)
+    except imports().Err as error:
+        callee = f"{target}.{call.method}"
+        reason = error.value.value
+        if isinstance(reason, str):
+            raise call.failure(callee, json_text.parse(reason.encode())) from None
+        raise CallError(callee, reason.code, reason.detail) from None
+    return call.result(body, is_json=False)
+
+
 def _waiting(
     cls: type, target: str, invoke: Callable[[str, bytes], bytes], object_ref: Any = None
 ) -> Methods:
-    def send(call: Call) -> Any:
-        save_before_effect()
-        try:
-            body = invoke(call.method, call.payload)
-        except imports().Err as error:
-            callee = f"{target}.{call.method}"
-            reason = error.value.value
-            if isinstance(reason, str):
-                raise call.failure(callee, json_text.parse(reason.encode())) from None
-            raise CallError(callee, reason.code, reason.detail) from None
-        return call.result(body, is_json=False)
-
+    send = functools.partial(result_of, target, invoke=invoke)
     return Methods(
         cls, lambda name: imports().objects.signature(cls.__name__, name), send, object_ref
     )

@@ -7,6 +7,7 @@ from typing import Any, ParamSpec, TypeVar, overload
 
 from .calls import Call, name_of_reply, own_method
 from .classes import F, marked, marks_of
+from .external_calls import External
 from .host import imports
 from .names import wit_name
 from .outcomes import Outcome
@@ -60,7 +61,7 @@ def start_task(
     It cancels this object's unfinished task with the same key. `reply` gets exactly one `Outcome`,
     also after a cancellation.
     """
-    _check_marked(function)
+    name = _name_of_task(function)
     reply_name = reply and name_of_reply(reply)
 
     def start(*args: Any, **kwargs: Any) -> None:
@@ -68,7 +69,7 @@ def start_task(
         # host rejects.
         payload = task_call(function, args, kwargs).payload if running() else b""
         note_write()
-        imports().tasks.start(wit_name(function.__name__), payload, key, reply_name)
+        imports().tasks.start(wit_name(name), payload, key, reply_name)
 
     return start
 
@@ -109,9 +110,11 @@ def task_call(
     function: Callable[..., object], args: tuple[Any, ...], kwargs: dict[str, Any]
 ) -> Call:
     """Returns the call of a task of the running class."""
-    _check_marked(function)
+    if isinstance(function, External):
+        return function.as_task(args, kwargs)
+
+    name = _name_of_task(function)
     cls = type(getattr(running(), "instance", None))
-    name = function.__name__
     if getattr(cls, name, None) is not function:
         raise TypeError(
             f"{function.__qualname__} is no task of {cls.__name__}: "
@@ -124,9 +127,12 @@ def _takes_self(function: Callable[..., object]) -> bool:
     return next(iter(inspect.signature(function).parameters), None) == "self"
 
 
-def _check_marked(function: Callable[..., object]) -> None:
+def _name_of_task(function: Callable[..., object]) -> str:
+    if isinstance(function, External):
+        return function.name
     if "task" not in marks_of(function):
         raise TypeError(
             f"{getattr(function, '__name__', function)} is no task: "
             "write @task above a function, and pass it without calling it"
         )
+    return function.__name__

@@ -27,6 +27,9 @@ use crate::object::{self, CallError, Delivery, Due, Object, with_typed_error};
 /// Arguments and results travel as JSON, so a record, variant or enum needs
 /// `#[serde(rename_all = "kebab-case")]`, and a `list<u8>` is [`Bytes`](crate::Bytes).
 ///
+/// The functions and tasks in `[class.external]` of the manifest are declared in the same way.
+/// Their members have the names that the worker uses.
+///
 /// In a test with a server, `Stock(server.object("Stock"))` has the same methods.
 #[macro_export]
 macro_rules! class {

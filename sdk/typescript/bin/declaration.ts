@@ -11,6 +11,7 @@ import {
   type Declared,
   type DeclaredClass,
   type DeclaredMethod,
+  externalKey,
   type HandlerOwner,
   type MethodMarks,
   type MethodTypes,
@@ -309,7 +310,10 @@ class Reader {
     return Object.fromEntries(members.map(method));
   }
 
-  /** Finds calls such as `remote<Stock>("Stock", id)`, for the classes that are not `isOwn`. */
+  /**
+   * Finds calls such as `remote<Stock>("Stock", id)`, for the classes that are not `isOwn`, and
+   * those of `external`.
+   */
   callees(isOwn: (name: string) => boolean): Declared["callees"] {
     const callees: Declared["callees"] = Object.create(null);
     for (const { args, typeArgument } of this.#calls.filter(({ name }) => CALLING.includes(name))) {
@@ -321,6 +325,15 @@ class Reader {
           (callees[name] ??= Object.create(null)),
           this.#checker.getTypeFromTypeNode(typeArgument),
         );
+      }
+    }
+
+    for (const { args, node } of this.#calls.filter(({ name }) => name === "external")) {
+      const nameType = args[0] && this.#checker.getTypeAtLocation(args[0]);
+      const key = externalKey(nameType?.isStringLiteral() ? nameType.value : undefined);
+      for (const declared of node.typeArguments ?? []) {
+        callees[key] ??= Object.create(null);
+        this.#addCallee(callees[key], this.#checker.getTypeFromTypeNode(declared));
       }
     }
     return callees;

@@ -29,19 +29,28 @@ export const SDK_WIT = fileURLToPath(new URL("../../wit", import.meta.url));
 /** Holds the derived WIT, the declaration that the test kit reads, and caches. */
 export const BUILD_FOLDER = "target/oprc-sdk";
 
+/** False for a class with only external functions. If no class names one, the command does. */
+function hasComponent({ component }: ManifestClass, _: number, all: ManifestClass[]): boolean {
+  const path = component ?? all[0].component;
+  return path === undefined
+    ? all.every((it) => (it.component ?? "none") === "none")
+    : path !== "none";
+}
+
 /** Reads oprc.toml for the build of `component`, by default its first one. */
 export function readManifest(component?: string): Manifest {
   const classes = [
     existsSync("oprc.toml") ? (parse(readFileSync("oprc.toml", "utf8")).class ?? []) : [],
   ].flat() as ManifestClass[];
-  const first = classes[0]?.component ?? component;
+  const built = classes.filter(hasComponent);
+  const first = built[0]?.component ?? component;
   if (!first) {
     throw new Error(
       "no oprc.toml in this directory names a component; run oprc-sdk build SOURCE COMPONENT",
     );
   }
   const namesOf = (path: string) =>
-    classes
+    built
       .filter((it) => resolve(it.component ?? first) === resolve(path))
       .flatMap((it) => it.name || []);
   const names = namesOf(component ?? first);

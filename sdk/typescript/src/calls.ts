@@ -1,4 +1,4 @@
-import { Declaration, type MethodTypes } from "./declaration.js";
+import { AMBIGUOUS, Declaration, externalKey, type MethodTypes } from "./declaration.js";
 import { CallError, named, ValueError } from "./errors.js";
 import { host } from "./host.js";
 import type { DueTime, InvokeError, ObjectRef, Option } from "./imports.js";
@@ -55,11 +55,11 @@ export function setDeclaration(
  */
 function declaredName(className: string): string {
   const names = Object.keys(project.classes);
-  return names.length === 1 &&
-    className === (host("context").self() ?? host("tasks").current()?.owner)?.class
-    ? names[0]
-    : className;
+  return names.length === 1 && className === runningClass() ? names[0] : className;
 }
+
+/** The deployed class of the running method or task. A function does not learn its class. */
+const runningClass = () => (host("context").self() ?? host("tasks").current()?.owner)?.class;
 
 /** An object whose methods pass their names and their arguments to `call`. */
 export function methods<Stub>(call: (name: string, args: unknown[]) => unknown): Stub {
@@ -79,10 +79,11 @@ export class Call {
   /** The types that the caller has declared, if the build has seen them. */
   readonly types: MethodTypes | undefined;
   #signature: Signature | undefined;
+  #readResult: (json: Json) => unknown;
 
   /**
-   * `signature` is the text of the host. It has none if the class has the generic handler, or is
-   * not deployed yet.
+   * `signature` is the text of the host. It has none if the function is external, or the class has
+   * the generic handler or is not deployed yet.
    */
   constructor(
     declaration: Declaration,
@@ -91,18 +92,18 @@ export class Call {
     signature: Option<string>,
     args: unknown[],
   ) {
-    const { method, types, joined, sent } = declaration.callee(className, name, signature);
+    const { method, types, joined, sent, readResult } = declaration.callee(
+      className,
+      name,
+      signature,
+    );
     this.method = method;
     this.types = types;
     this.#signature = joined;
+    this.#readResult = readResult;
 
     const text = named(name, () => (sent ? argumentsText(sent, args) : stringify(plain(args))));
     this.payload = toBytes(text);
-  }
-
-  /** Without a signature, the result is plain JSON. */
-  get hasSignature(): boolean {
-    return this.#signature !== undefined;
   }
 
   /** The result has bytes that are not JSON, unless the caller asks for that. */
@@ -113,9 +114,9 @@ export class Call {
   result(text: string): unknown {
     if (text === "") return undefined;
     const type = this.#signature?.ok;
-    return type
-      ? named(`the result of ${this.method}`, () => fromJsonText(type, text))
-      : parse(text);
+    return named(`the result of ${this.method}`, () =>
+      type ? fromJsonText(type, text) : this.#readResult(parse(text)),
+    );
   }
 
   error(json: Json): unknown {
@@ -169,7 +170,7 @@ export function callOf(className: string, name: string, args: unknown[]): Call {
   // The host would accept a message or timer, and fail only when it is due.
   if (!signature && exported && !own(exported, name)) {
     throw new TypeError(
-      `${className}.${name} cannot be called: wit/world.wit must list it if that exists, and a private method needs timer<${declared}> or message<${declared}>`,
+      `${className}.${name} cannot be called: wit/world.wit must list it if that exists, and a private method needs timer<${declared}> or message<${declared}>; an external function needs external<T>()`,
     );
   }
   return new Call(project, declared, name, signature, args);
@@ -223,6 +224,51 @@ export function remote<T>(className: string, id: string): Remote<T> {
 export function functions<T>(className: string): Remote<T> {
   const invoke: Invoke = (name, payload) => host("objects").call(className, name, payload);
   return methodsOf(className, (call) => result(className, call, invoke));
+}
+
+/** What each member of an {@link external} stands for. */
+const externals = new WeakMap<TaskMethod, { className: string | undefined; name: string }>();
+
+/**
+ * The functions and tasks in `[class.external]` of the manifest, which workers run. `T` is an
+ * interface that declares them: `const workers = external<Workers>()`.
+ *
+ * Call a function, and pass a task to {@link task} or {@link Flow.task}. Each result is checked
+ * against its declared type. `className` is by default the class of the running method or task.
+ *
+ * A unit test replaces a function by assignment: `workers.predict = () => 3`.
+ */
+export function external<T>(className?: string): Remote<T> {
+  const member = (name: string) => {
+    const call = (...args: unknown[]) => {
+      const to = className ?? runningClass();
+      if (to === undefined) {
+        throw new Error('a function does not know its class: name it, as in external<T>("Sensor")');
+      }
+      const invoke: Invoke = (method, payload) => host("objects").call(to, method, payload);
+      return result(to, externalCall(className, name, args), invoke);
+    };
+    externals.set(call, { className, name });
+    return call;
+  };
+  const get = (members: Members, name: string | symbol) =>
+    typeof name === "string" && name !== "then" ? (members[name] ??= member(name)) : undefined;
+  return new Proxy(Object.create(null), { get });
+}
+
+const isUnitTest = () => Object.keys(project.classes).length === 0;
+
+/** The host knows no types of workers, so the call fails unless the build has found them. */
+function externalCall(className: string | undefined, name: string, args: unknown[]): Call {
+  const typesAt = (key: string) => own(own(project.callees, key), name);
+  const key = externalKey(typesAt(externalKey(className)) === undefined ? undefined : className);
+  const types = typesAt(key);
+  if (!isUnitTest() && (!types || types === AMBIGUOUS)) {
+    throw new TypeError(
+      `the external ${name} needs one declaration in external<T>(), with types that a call can pass; if several classes have this name, write external<T>("CLASS")`,
+    );
+  }
+  return new Call(project, key, name, undefined, args);
 }
 
 /** The object of the running method, which needs one for `what`. */
@@ -289,9 +335,17 @@ function replyName(name: string): string {
   return kebab(name);
 }
 
-/** Finds a static method of this object's class. The result makes a {@link Call} of it. */
+/** Finds a task of this object's class. The result makes a {@link Call} of it. */
 export function taskCaller(method: TaskMethod): (args: unknown[]) => Call {
   const self = ownObject("tasks");
+  const found = externals.get(method);
+  if (found) {
+    if (found.className && found.className !== self.class && !isUnitTest()) {
+      throw new TypeError(`only a method of ${found.className} can start its task ${found.name}`);
+    }
+    return (args) => externalCall(found.className, found.name, args);
+  }
+
   const className = declaredName(self.class);
   const exported = own(project.classes, className)?.methods;
   const name = exported

@@ -5,6 +5,7 @@
 // scalars and `json`. A callee with WIT of its own also has lists and records, and the schema adds
 // what WIT cannot say: that a string is a `Date`, a list is a `Set`, or an option is `null`.
 import { shown, ValueError } from "./errors.js";
+import type { Json } from "./json.js";
 import { kebab } from "./names.js";
 import { outcomeConverter } from "./outcome.js";
 import type { StateSchema } from "./state.js";
@@ -98,6 +99,8 @@ export interface Declared {
 
 /** The key of the methods that the source calls with a computed class name. */
 export const ANY_CLASS = "*";
+/** The key of the functions and tasks that the source declares with `external`. */
+export const externalKey = (className: string = ANY_CLASS): string => `external ${className}`;
 /** Takes the place of a method that the source calls with contradicting types. */
 export const AMBIGUOUS = "ambiguous";
 const JSON_TYPE: WitType = { kind: "json", of: [] };
@@ -196,7 +199,14 @@ export interface Callee {
   joined?: Signature;
   /** The signature for the arguments. */
   sent?: Signature;
+  /** Converts and checks the result of a method without a signature. */
+  readResult: (json: Json) => unknown;
 }
+
+const contradiction = (className: string, name: string) =>
+  new ValueError(
+    `the project calls ${name} with different types; write the name of ${className} as a literal, always with one type`,
+  );
 
 /** The methods that a project declares or calls. */
 export class Declaration {
@@ -219,16 +229,27 @@ export class Declaration {
 
   /** The types of a method. Undefined if the build has not seen them. */
   types(className: string, name: string): MethodTypes | undefined {
+    const types = this.#declared(className, name);
+    if (types === AMBIGUOUS) throw contradiction(className, name);
+    return types ?? undefined;
+  }
+
+  #declared(className: string, name: string): CalleeTypes | undefined {
     const candidates = [
       own(own(this.classes, className)?.methods, name)?.types,
       own(own(this.callees, className), name),
       own(this.callees[ANY_CLASS], name),
     ];
-    const types = candidates.find((candidate) => candidate !== undefined);
-    if (types !== AMBIGUOUS) return types ?? undefined;
-    throw new ValueError(
-      `the project calls ${name} with different types; write the name of ${className} as a literal, always with one type`,
-    );
+    return candidates.find((candidate) => candidate !== undefined);
+  }
+
+  /** Without a signature, only the types that the caller has declared can check a result. */
+  #readResult(className: string, name: string, json: Json): unknown {
+    const types = this.#declared(className, name);
+    if (types === undefined) return json;
+    if (types === null || types === AMBIGUOUS) throw contradiction(className, name);
+    const codec = Codec.forReplies(types.$defs, this.constructors);
+    return types.result && codec.decode(types.result, json);
   }
 
   /**
@@ -257,6 +278,7 @@ export class Declaration {
       joined: typed,
       // Without a signature, the types that the caller has declared still select the members.
       sent: typed ?? (types && this.join(carrierSignature(name, types), types)),
+      readResult: (json: Json) => this.#readResult(className, name, json),
     };
     this.#prepared.set(key, callee);
     return callee;

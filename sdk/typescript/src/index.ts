@@ -14,7 +14,7 @@
  * object admits them: see {@link Access}. `@public users` opens a static function to all of them.
  *
  * Work that takes long is a {@link task}, or a workflow: a method whose first parameter is a
- * {@link Flow}.
+ * {@link Flow}. Code that runs in a worker is {@link external}.
  *
  * With `static fetch(request: Request): Promise<Response>`, a class also serves HTTP. This handler
  * has no object, and calls objects with {@link remote}.
@@ -40,6 +40,7 @@ export {
   cancelTask,
   cancelTimer,
   expire,
+  external,
   functions,
   message,
   remote,

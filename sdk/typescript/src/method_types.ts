@@ -119,7 +119,7 @@ export interface Flow {
    */
   call<T>(name: string | StepOptions, className: string, id: string): Steps<T>;
 
-  /** Runs a static method of this class as a {@link task}. */
+  /** Runs a static method of this class, or an {@link external} one, as a {@link task}. */
   task<A extends unknown[], R>(
     name: string | StepOptions,
     method: (...args: A) => R,

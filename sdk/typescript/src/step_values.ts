@@ -74,7 +74,7 @@ export function decodeStep(text: string, type?: StepType): unknown {
 export function decodeResult(call: Call, text: string): unknown {
   const value = call.result(text);
   // The conversion has checked an object. It checks a scalar only against the callee's signature.
-  if (!call.types || (typeof value === "object" && call.hasSignature)) return value;
+  if (!call.types || typeof value === "object") return value;
   return checked(value, call.types.result, call.types.$defs);
 }
 

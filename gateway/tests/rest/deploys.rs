@@ -110,7 +110,7 @@ async fn invalid_settings_are_rejected_before_the_upload() {
         "cpu=5",
         "cpu_ms=10001",
         "readonly=1",
-        "grid=mine",
+        "grid=9",
         "manifest=%5Bclass%5D%0Aname=%22Other%22",
     ] {
         problem(

@@ -10,8 +10,8 @@ use super::class_quota::make_space;
 use super::stale_deployments::{check_key, keep_order};
 use super::state::CatalogState;
 use super::{
-    api_keys, canary, class_config, class_suspension, classes, lost_hosts, nodes, partitions,
-    rollback, standby_indexes,
+    api_keys, canary, class_config, class_suspension, classes, grids, lost_hosts, nodes,
+    partitions, rollback, standby_indexes,
 };
 use crate::catalog::records::{CatalogChange, CatalogCommand};
 
@@ -55,6 +55,7 @@ pub(super) fn apply_command(
         CatalogCommand::Together(all) => apply_together(state, &all.parts, index),
         CatalogCommand::PrepareIndexes(record) => standby_indexes::prepare(state, record, index),
         CatalogCommand::Remove(remove) => classes::remove(state, remove, index),
+        CatalogCommand::ChangeGrid(change) => grids::change(state, change, index),
         CatalogCommand::ChangeKey(change) => api_keys::change(state, change, index),
         CatalogCommand::ChangeConfig(change) => class_config::change(state, change, index),
         CatalogCommand::ChangeSuspension(change) => class_suspension::change(state, change, index),

@@ -10,7 +10,8 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::wire::Deployed;
 
 use super::change_set::{ChangeSet, CommandResult, deployment, unchanged};
-use super::classes::{is_same, keep_grid, new_version, replace_current};
+use super::class_grid::keep_grid;
+use super::classes::{is_same, new_version, replace_current};
 use super::compatibility;
 use super::schedule_starts::schedule_starts;
 use super::state::{CatalogState, ClassEntry};

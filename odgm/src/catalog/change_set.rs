@@ -106,37 +106,35 @@ impl ChangeSet {
         self.counters.next_number - 1
     }
 
-    /// Places a new Raft group, which has yet to be founded. Returns the fields that all its
-    /// partitions have in common. `nodes` must not be empty.
-    pub(super) fn new_group(&mut self, replicas: u32, nodes: &[&Node]) -> PartitionInfo {
+    /// Places a new Raft group on those of the `live` hosts that its grid admits. Without any, the
+    /// group gets no hosts. Returns the fields that all its partitions have in common.
+    fn new_group(&mut self, grid: &Grid, live: &[&Node]) -> PartitionInfo {
         let group = self.next_group();
-        let nodes = initial_placement(nodes, replicas, group);
+        let admitted: Vec<_> = live
+            .iter()
+            .copied()
+            .filter(|node| grid.admits(node))
+            .collect();
+        let nodes = initial_placement(&admitted, grid.replicas, group);
         PartitionInfo {
             group,
             current_nodes: sorted_set(nodes.clone()),
-            founder: nodes[0],
+            founder: nodes.first().copied().unwrap_or(0),
             desired_nodes: nodes,
             ..PartitionInfo::default()
         }
     }
 
-    /// Creates a grid whose partitions share `groups` groups, each a range of slots. `nodes` must
-    /// not be empty.
-    pub(super) fn add_grid(
-        &mut self,
-        name: &str,
-        partitions: u32,
-        groups: u32,
-        replicas: u32,
-        nodes: &[&Node],
-    ) {
+    /// Stores a new grid, and gives it partitions that share `groups` groups, each a range of
+    /// slots.
+    pub(super) fn add_grid(&mut self, grid: Grid, partitions: u32, groups: u32, live: &[&Node]) {
         let groups = groups.clamp(1, partitions);
         let ids: Vec<_> = (0..partitions).map(|_| self.next_partition()).collect();
         let of_groups: Vec<_> = slot_ranges(groups)
             .into_iter()
             .map(|(_, slot_last)| PartitionInfo {
                 slot_last,
-                ..self.new_group(replicas, nodes)
+                ..self.new_group(&grid, live)
             })
             .collect();
         let partition = |(id, (slot_first, slot_last)): (PartitionId, (u32, u32))| {
@@ -156,12 +154,7 @@ impl ChangeSet {
             .zip(slot_ranges(partitions))
             .map(partition)
             .collect();
-        self.put(CatalogItem::Grid(Grid {
-            name: name.to_owned(),
-            replicas,
-            partitions,
-            ..Grid::default()
-        }));
+        self.put(CatalogItem::Grid(Grid { partitions, ..grid }));
     }
 
     /// Ends a command that deploys a class. Sets the revision in `deployed`.
@@ -169,20 +162,21 @@ impl ChangeSet {
         self.changed().map(|accepted| accepted.with(deployed))
     }
 
-    /// Moves the partitions that `is_lost` selects to new groups on `nodes`. Those that shared a
-    /// group still do.
+    /// Moves the partitions that `is_lost` selects to new groups on `live` hosts. Those that
+    /// shared a group still do.
     pub(super) fn replace_groups(
         &mut self,
         grid: &mut Grid,
-        nodes: &[&Node],
+        live: &[&Node],
         is_lost: impl Fn(&PartitionInfo) -> bool,
     ) {
         // By the number of the group that they replace.
         let mut new_groups = BTreeMap::new();
-        for info in grid.partitions.iter_mut().filter(|info| is_lost(info)) {
+        let mut partitions = std::mem::take(&mut grid.partitions);
+        for info in partitions.iter_mut().filter(|info| is_lost(info)) {
             let group = new_groups
                 .entry(info.group)
-                .or_insert_with(|| self.new_group(grid.replicas, nodes));
+                .or_insert_with(|| self.new_group(grid, live));
             *info = PartitionInfo {
                 id: info.id,
                 slot_first: info.slot_first,
@@ -190,6 +184,19 @@ impl ChangeSet {
                 ..group.clone()
             };
         }
+        grid.partitions = partitions;
+    }
+
+    /// Places the groups of a grid that have no hosts, if it admits one of the `live` ones.
+    /// Returns whether the grid has changed.
+    pub(super) fn place_waiting_groups(&mut self, grid: &mut Grid, live: &[&Node]) -> bool {
+        let is_waiting = |info: &PartitionInfo| info.desired_nodes.is_empty();
+        let is_due =
+            grid.partitions.iter().any(is_waiting) && live.iter().any(|node| grid.admits(node));
+        if is_due {
+            self.replace_groups(grid, live, is_waiting);
+        }
+        is_due
     }
 
     /// Ends the command. The reply is the new revision.

@@ -1,15 +1,15 @@
 //! Commands that deploy and remove classes.
 
-use oprc_types::catalog::{Canary, Class, ClassSettings, OwnGrid};
+use oprc_types::catalog::{Canary, Class};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassId;
-use oprc_types::limits::GRID_PARTITIONS_MAX;
 use oprc_types::wire::Deployed;
 
 use super::change_set::{ChangeSet, CommandResult, deployment, unchanged};
+use super::class_grid::{choose_grid, keep_grid};
 use super::record_keys::CatalogKey;
 use super::schedule_starts::schedule_starts;
-use super::state::{CatalogState, ClassEntry, DEFAULT_GRID, no_class};
+use super::state::{CatalogState, ClassEntry, no_class};
 use super::{compatibility, standby_indexes};
 use crate::catalog::records::{
     CatalogChange, CatalogCommand, CatalogItem, ClassRecord, DeployRecord, RemoveRecord,
@@ -62,7 +62,7 @@ pub(super) fn deploy_version(
     let mut changes = ChangeSet::new(state, index);
     let grid = match entry.and_then(ClassEntry::newest) {
         Some(before) => keep_grid(before, &deploy.settings)?,
-        None => new_grid(state, &mut changes, deploy)?,
+        None => choose_grid(state, &mut changes, deploy)?,
     };
     let record = match entry {
         Some(entry) => entry.record.clone(),
@@ -165,86 +165,6 @@ fn has_canary(Canary { class, percent }: &Canary) -> Problem {
     Problem::new(Code::Conflict, detail).hint(
         "promote the canary (oprc class promote) or end it (oprc class rollback) first, or deploy another canary (oprc deploy --canary)",
     )
-}
-
-/// Checks that the objects of the class stay in their partitions. Returns the class's grid.
-pub(super) fn keep_grid(before: &Class, settings: &ClassSettings) -> Result<String, Problem> {
-    if before.settings.colocate != settings.colocate {
-        let detail = format!(
-            "class {} cannot change which of its objects are stored together",
-            before.name
-        );
-        return Err(Problem::new(Code::Conflict, detail).hint(
-            "keep `colocate` in the manifest as it was, or first remove the class with its objects (purge)",
-        ));
-    }
-    if before.settings.own_grid == settings.own_grid {
-        return Ok(before.grid.clone());
-    }
-    let detail = format!(
-        "class {} cannot move from the grid {} to another one",
-        before.name, before.grid
-    );
-    Err(Problem::new(Code::Conflict, detail).hint(
-        "keep `grid` in the manifest as it was, or first remove the class with its objects (purge)",
-    ))
-}
-
-/// The grid of a new class. Creates it if the class has its own, with one group for all partitions.
-fn new_grid(
-    state: &CatalogState,
-    changes: &mut ChangeSet,
-    deploy: &DeployRecord,
-) -> Result<String, Problem> {
-    let Some(shape) = deploy.settings.own_grid else {
-        return Ok(DEFAULT_GRID.to_owned());
-    };
-    let live: Vec<_> = state.live_nodes().collect();
-    // A host that is down counts: it may return, or its replicas move to other hosts.
-    let hosts = state
-        .nodes
-        .keys()
-        .filter(|id| state.is_member(**id))
-        .count();
-    check_shape(&deploy.class, shape, hosts)?;
-    if live.is_empty() {
-        return Err(Problem::new(
-            Code::Unavailable,
-            "there is no live host for the grid's partitions",
-        ));
-    }
-    if state.grids.contains_key(&deploy.class) {
-        let detail = format!("there is a grid with the name of class {}", deploy.class);
-        return Err(
-            Problem::new(Code::Conflict, detail).hint("deploy the class under another name")
-        );
-    }
-    changes.add_grid(&deploy.class, shape.partitions, 1, shape.replicas, &live);
-    Ok(deploy.class.clone())
-}
-
-fn check_shape(class: &str, shape: OwnGrid, hosts: usize) -> Result<(), Problem> {
-    if !(1..=GRID_PARTITIONS_MAX).contains(&shape.partitions) {
-        let detail = format!(
-            "the grid of class {class} has {} partitions; 1 to {GRID_PARTITIONS_MAX} are allowed",
-            shape.partitions
-        );
-        return Err(Problem::new(Code::Invalid, detail));
-    }
-    if shape.replicas == 0 || shape.replicas as usize > hosts {
-        let hosts = if hosts == 1 {
-            "there is 1 host".to_owned()
-        } else {
-            format!("there are {hosts} hosts")
-        };
-        let detail = format!(
-            "the grid of class {class} needs {} replicas, but {hosts}",
-            shape.replicas
-        );
-        return Err(Problem::new(Code::Invalid, detail)
-            .hint("choose at least one replica, and not more than there are hosts"));
-    }
-    Ok(())
 }
 
 /// A purge deletes the suspension with the class, also that of a class that was removed before.

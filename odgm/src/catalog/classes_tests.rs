@@ -8,10 +8,10 @@ use oprc_types::catalog::{CATALOG_PARTITION, Node, OwnGrid};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, PartitionId};
 use oprc_types::limits::SLOTS;
+use oprc_types::manifest::DEFAULT_GRID;
 
 use super::change_set::CatalogReply;
 use super::classes::VERSIONS_MAX;
-use super::state::DEFAULT_GRID;
 use super::test_catalog::{TestCatalog, node};
 use crate::catalog::records::{CatalogChange, CatalogCommand, RemoveRecord};
 

@@ -11,7 +11,7 @@ use oprc_types::id::GroupId;
 /// Returns the hosts of a new group. The first one is the founder and preferred leader.
 ///
 /// Consecutive hosts are in different zones, as far as the sizes of the zones permit, and
-/// consecutive groups begin with different hosts. `nodes` must not be empty.
+/// consecutive groups begin with different hosts.
 pub(super) fn initial_placement(nodes: &[&Node], replicas: u32, group: GroupId) -> Vec<u64> {
     let ring = interleave_zones(nodes);
     let replicas = effective_replicas(replicas, ring.len());
@@ -25,7 +25,7 @@ pub(super) fn initial_placement(nodes: &[&Node], replicas: u32, group: GroupId) 
 fn effective_replicas(replicas: u32, hosts: usize) -> usize {
     let possible = (replicas.max(1) as usize).min(hosts);
     if possible.is_multiple_of(2) {
-        possible - 1
+        possible.saturating_sub(1)
     } else {
         possible
     }

@@ -12,6 +12,7 @@ use crate::catalog::records::{CatalogItem, KeepHost};
 
 /// Removes all other hosts. Each partition stays in the group in which the remaining host has it,
 /// which ends or cancels a split. Partitions without data on this host are replaced by new ones.
+/// If their grid does not admit the host, these wait for one that it admits.
 pub(super) fn keep_host(state: &CatalogState, keep: &KeepHost, index: u64) -> CommandResult {
     let absent = || {
         Problem::new(

@@ -14,6 +14,7 @@ mod canary;
 mod canary_tests;
 mod change_set;
 mod class_config;
+mod class_grid;
 mod class_quota;
 mod class_suspension;
 mod classes;
@@ -21,6 +22,9 @@ mod classes;
 mod classes_tests;
 mod compatibility;
 mod data_rollback;
+mod grids;
+#[cfg(test)]
+mod grids_tests;
 mod initial_placement;
 mod lost_hosts;
 pub(crate) mod new_revision;

@@ -1,13 +1,17 @@
 //! Commands that found the cluster and change its hosts.
 
+use std::cmp::Ordering;
+
+use oprc_types::access::{ClassPattern, ClassPatterns};
 use oprc_types::catalog::{Founding, Grid, Node, NodeState, PartitionInfo};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::NodeId;
+use oprc_types::manifest::DEFAULT_GRID;
 
 use super::change_set::{Accepted, ChangeSet, CommandResult, put, unchanged};
 use super::data_rollback::check_start;
 use super::record_keys::CatalogWrite;
-use super::state::{CatalogState, DEFAULT_GRID};
+use super::state::CatalogState;
 use crate::catalog::records::{CatalogItem, NodeStateChange};
 
 /// Founds the cluster.
@@ -26,8 +30,8 @@ pub(crate) fn found(state: &CatalogState, founding: Founding, index: u64) -> Com
     put(state, index, CatalogItem::Founding(founding))
 }
 
-/// Adds a host, or updates its zone and start. Creates the default grid when the expected number of
-/// hosts has joined.
+/// Adds a host, or updates its zone, labels and start. Places the partitions that have waited for
+/// such a host.
 pub(crate) fn set_node(state: &CatalogState, node: &Node, index: u64) -> CommandResult {
     let Some(founding) = state.founding else {
         return Err(Problem::new(
@@ -44,6 +48,7 @@ pub(crate) fn set_node(state: &CatalogState, node: &Node, index: u64) -> Command
     };
     check_start(before, node.start)?;
     check_cluster_version(state, node)?;
+    check_reservation(state, node)?;
     let node = Node {
         state: node_state as i32,
         ..node.clone()
@@ -62,25 +67,75 @@ pub(crate) fn set_node(state: &CatalogState, node: &Node, index: u64) -> Command
         let writes = vec![CatalogWrite::Put(CatalogItem::Node(node))];
         return Ok(Accepted::new(writes, state.counters.revision));
     }
+
     let mut changes = ChangeSet::new(state, index);
+    let live = live_nodes_with(state, &node);
     changes.put(CatalogItem::Node(node.clone()));
-    if !state.grids.contains_key(DEFAULT_GRID) {
-        let others = state.live_nodes().filter(|other| other.id != node.id);
-        let live: Vec<_> = others
-            .chain(Some(&node).filter(|node| node.state() == NodeState::Live))
-            .collect();
-        if !live.is_empty() && live.len() >= founding.expect as usize {
-            let replicas = founding.replicas.max(1);
-            changes.add_grid(
-                DEFAULT_GRID,
-                founding.partitions.max(1),
-                founding.groups,
-                replicas,
-                &live,
-            );
-        }
+    place_waiting_groups(state, &mut changes, &live);
+    if before.is_none() && is_default_grid_due(state, founding, &node) {
+        let grid = Grid {
+            name: DEFAULT_GRID.to_owned(),
+            replicas: founding.replicas.max(1),
+            classes: ClassPatterns::new([ClassPattern::all()]),
+            ..Grid::default()
+        };
+        changes.add_grid(grid, founding.partitions.max(1), founding.groups, &live);
     }
     changes.changed()
+}
+
+/// Whether the default grid is created when this new host joins. It needs all founders, and a host
+/// that is not reserved. So a cluster of reserved hosts has none.
+fn is_default_grid_due(state: &CatalogState, founding: Founding, new: &Node) -> bool {
+    let is_shared = |node: &Node| node.reserved_for.is_none();
+    let has_hosts = match (state.nodes.len() + 1).cmp(&(founding.expect as usize)) {
+        Ordering::Less => false,
+        Ordering::Equal => is_shared(new) || state.nodes.values().any(is_shared),
+        Ordering::Greater => is_shared(new),
+    };
+    has_hosts && !state.grids.contains_key(DEFAULT_GRID)
+}
+
+/// The hosts that are live once `changed` is stored.
+fn live_nodes_with<'s>(state: &'s CatalogState, changed: &'s Node) -> Vec<&'s Node> {
+    let others = state.live_nodes().filter(|other| other.id != changed.id);
+    let is_live = changed.state() == NodeState::Live;
+    others.chain(is_live.then_some(changed)).collect()
+}
+
+fn place_waiting_groups(state: &CatalogState, changes: &mut ChangeSet, live: &[&Node]) {
+    for mut grid in state.grids.values().cloned() {
+        if changes.place_waiting_groups(&mut grid, live) {
+            changes.put(CatalogItem::Grid(grid));
+        }
+    }
+}
+
+/// Rejects a host that drops its reservation while it stores a grid that it was reserved for.
+/// Other grids would move onto the same disk.
+fn check_reservation(state: &CatalogState, node: &Node) -> Result<(), Problem> {
+    let id = NodeId(node.id);
+    if let Some(before) = state.nodes.get(&node.id)
+        && let Some(label) = &before.reserved_for
+        && before.reserved_for != node.reserved_for
+        && let Some(grid) = grids_on(state, id).find(|grid| grid.selector.contains(label))
+    {
+        let detail = format!(
+            "host {id} stores the grid {}, so it must start with --reserved-for {label}",
+            grid.name
+        );
+        return Err(Problem::new(Code::Conflict, detail)
+            .hint("to change the reservation, start the host as before, and drain it first"));
+    }
+    Ok(())
+}
+
+/// The grids of which a host may have a replica.
+fn grids_on(state: &CatalogState, node: NodeId) -> impl Iterator<Item = &Grid> {
+    state
+        .grids
+        .values()
+        .filter(move |grid| grid.may_have_replica(node))
 }
 
 /// Rejects a host whose cluster version differs from that of the cluster: it could not read the
@@ -137,25 +192,50 @@ pub(super) fn set_state(
         NodeState::Draining => check_drain(state, node)?,
         NodeState::Removed => check_removal(state, node)?,
     }
-    let mut changes = ChangeSet::new(state, index);
-    changes.put(CatalogItem::Node(Node {
+
+    let node = Node {
         state: change.state,
         ..node.clone()
-    }));
-    if change.state() == NodeState::Removed {
-        replace_unfounded_groups(state, &mut changes, node.id);
+    };
+    let mut changes = ChangeSet::new(state, index);
+    match node.state() {
+        NodeState::Live => {
+            place_waiting_groups(state, &mut changes, &live_nodes_with(state, &node));
+        }
+        NodeState::Removed => replace_unfounded_groups(state, &mut changes, node.id),
+        NodeState::Draining | NodeState::Down => {}
     }
+    changes.put(CatalogItem::Node(node));
     changes.changed()
 }
 
+/// Checks that the replicas of a host can move. A grid without a selector shrinks with the cluster,
+/// as it has grown with it. One with a selector keeps a host for each replica.
 fn check_drain(state: &CatalogState, node: &Node) -> Result<(), Problem> {
-    if state.live_nodes().any(|other| other.id != node.id) {
-        return Ok(());
+    let others = || state.live_nodes().filter(|other| other.id != node.id);
+    if others().next().is_none() {
+        let detail = "there is no other live host that its partitions could move to";
+        return Err(Problem::new(Code::Conflict, detail));
     }
-    Err(Problem::new(
-        Code::Conflict,
-        "there is no other live host that its partitions could move to",
-    ))
+
+    for grid in grids_on(state, NodeId(node.id)) {
+        let needed = if grid.selector.is_empty() {
+            1
+        } else {
+            grid.replicas as usize
+        };
+        let remaining = others().filter(|other| grid.admits(other)).count();
+        if remaining < needed {
+            let detail = format!(
+                "the grid {} would have {remaining} live hosts, but needs {needed}",
+                grid.name
+            );
+            return Err(Problem::new(Code::Conflict, detail).hint(
+                "first add a host that the grid selects, or change its selector or replicas with `oprc cluster grid update`",
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Checks that no data is lost with the host: it is drained, or it is down and all its partitions
@@ -174,7 +254,7 @@ fn check_removal(state: &CatalogState, node: &Node) -> Result<(), Problem> {
             None => Ok(()),
             Some(info) => {
                 let detail = format!("it has the only copy of partition {}", info.id);
-                Err(Problem::new(Code::Conflict, detail).hint("start it again, and drain it first"))
+                Err(Problem::new(Code::Conflict, detail).hint("start it again, and drain it first; if its disk is lost, purge the classes of that partition's grid, and run `oprc cluster grid remove --force`"))
             }
         },
         NodeState::Draining => match held.count() {
@@ -204,9 +284,6 @@ fn replace_unfounded_groups(state: &CatalogState, changes: &mut ChangeSet, remov
         .live_nodes()
         .filter(|node| node.id != removed)
         .collect();
-    if live.is_empty() {
-        return;
-    }
     for grid in state.grids.values() {
         let is_lost = |info: &PartitionInfo| !info.founded && info.desired_nodes.contains(&removed);
         if !grid.partitions.iter().any(is_lost) {

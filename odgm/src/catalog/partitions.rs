@@ -47,6 +47,14 @@ pub(super) fn assign(
                 NodeId(*id)
             ));
         }
+        // Labels or the selector may have changed since the decision.
+        let is_admitted = state.nodes.get(id).is_some_and(|node| grid.admits(node));
+        if !is_admitted && !info.desired_nodes.contains(id) {
+            return reject(&format!(
+                "cannot move to {}, which its grid does not select",
+                NodeId(*id)
+            ));
+        }
     }
     let held = sorted_set([info.current_nodes.as_slice(), &assignment.nodes].concat());
     let new = PartitionInfo {
@@ -120,7 +128,7 @@ pub(crate) fn split_group(
         return reject("is moving to other hosts");
     }
     let is_automatic = !split.moved.is_empty();
-    if is_automatic && state.partitions().any(PartitionInfo::is_changing_group) {
+    if is_automatic && grid.partitions.iter().any(PartitionInfo::is_changing_group) {
         return reject("is split later, because another one is being split");
     }
     let moved = if is_automatic {

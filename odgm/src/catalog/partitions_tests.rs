@@ -6,9 +6,9 @@ use oprc_types::catalog::{Founding, HostStart, Node, NodeState, OwnGrid, Partiti
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{GroupId, PartitionId};
 use oprc_types::limits::SLOTS;
+use oprc_types::manifest::DEFAULT_GRID;
 
 use super::change_set::CatalogReply;
-use super::state::DEFAULT_GRID;
 use super::test_catalog::{TestCatalog, node};
 use crate::catalog::records::{
     CatalogCommand, MembersReport, NodeStateChange, PartitionAssignment, RemoveRecord,

@@ -16,9 +16,6 @@ use prost::Message as _;
 use super::record_keys::{CatalogKey, CatalogWrite};
 use crate::catalog::records::{CatalogItem, ClassRecord, Counters};
 
-/// The grid of all classes that have no grid of their own.
-pub(super) const DEFAULT_GRID: &str = "default";
-
 /// The hosts, grids, classes and API keys of the cluster.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct CatalogState {

@@ -5,9 +5,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use oprc_types::access::{ClassPattern, ClassPatterns};
 use oprc_types::catalog::{CatalogView, ClassSettings, Founding, Node, OwnGrid};
 use oprc_types::error::Problem;
-use oprc_types::wire::Deployed;
+use oprc_types::wire::{ChangeGrid, CreateGrid, Deployed, GridChange};
 
 use super::apply_command::apply_change;
 use super::change_set::{Accepted, CatalogReply};
@@ -39,6 +40,26 @@ pub(crate) fn node(id: u64) -> Node {
         id,
         ..Node::default()
     }
+}
+
+/// A host that is reserved for `tenant=NAME`.
+pub(crate) fn reserved_node(id: u64, tenant: &str) -> Node {
+    let label = format!("tenant={tenant}");
+    Node {
+        labels: label.parse().unwrap(),
+        reserved_for: Some(label),
+        ..node(id)
+    }
+}
+
+/// A grid on the hosts of a tenant, for the classes whose names begin with that of the tenant.
+pub(crate) fn tenant_grid(tenant: &str, replicas: u32) -> GridChange {
+    GridChange::Create(CreateGrid {
+        partitions: 2,
+        replicas,
+        selector: format!("tenant={tenant}").parse().unwrap(),
+        classes: ClassPatterns::new(ClassPattern::parse(&format!("{tenant}*"))),
+    })
 }
 
 impl TestCatalog {
@@ -135,6 +156,17 @@ impl TestCatalog {
                 ..ClassSettings::default()
             },
             ..DeployRecord::default()
+        }))
+    }
+
+    pub(crate) fn change_grid(
+        &mut self,
+        name: &str,
+        change: GridChange,
+    ) -> Result<CatalogReply, Problem> {
+        self.run(&CatalogCommand::ChangeGrid(ChangeGrid {
+            name: name.into(),
+            change: Some(change),
         }))
     }
 

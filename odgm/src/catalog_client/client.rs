@@ -10,8 +10,8 @@ use oprc_types::catalog::{CatalogView, Class, ConfigEntry, Founding, Index, Node
 use oprc_types::error::Problem;
 use oprc_types::id::{ClassId, ClassName, Digest, NodeId, PartitionId};
 use oprc_types::wire::{
-    AuditPage, AuditedOperation, ChangeConfig, ChangeSuspension, Deployed, DeploymentStart, Empty,
-    ReadAuditLog, SplitGroup,
+    AuditPage, AuditedOperation, ChangeConfig, ChangeGrid, ChangeSuspension, Deployed,
+    DeploymentStart, Empty, ReadAuditLog, SplitGroup,
 };
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -287,6 +287,32 @@ impl Catalog {
         Ok(reply.revision)
     }
 
+    /// Creates, updates or removes a grid. Returns the new revision of the catalog; replicas move
+    /// after it.
+    ///
+    /// # Errors
+    /// `invalid` for settings that are not possible on the hosts of the cluster; `conflict` if the
+    /// name is in use, or if a class would lose its grid; `not-found`; `not-leader`, `no-quorum`
+    /// or `unavailable`, each with whether the change may have taken effect.
+    pub async fn change_grid(
+        &self,
+        change: ChangeGrid,
+        operation: &AuditedOperation,
+    ) -> Result<u64, Problem> {
+        let command = CatalogCommand::ChangeGrid(change);
+        Ok(self.request(command, operation).await?.revision)
+    }
+
+    /// Checks a change of a grid against the local copy of the catalog. Changes nothing.
+    ///
+    /// # Errors
+    /// Those of [`Self::change_grid`] that depend on the change.
+    pub fn check_grid_change(&self, change: ChangeGrid) -> Result<(), Problem> {
+        let entry = CatalogChange::from(CatalogCommand::ChangeGrid(change));
+        let outcome = self.shared.decide(&entry, self.view().revision + 1)?;
+        outcome.reply.map(drop)
+    }
+
     /// Creates, rotates, confirms or revokes an API key. Returns the new revision of the catalog.
     ///
     /// # Errors
@@ -386,7 +412,7 @@ impl Catalog {
         self.submit(change).await
     }
 
-    /// Adds this host, or updates its zone and start. Returns the new revision of the catalog.
+    /// Adds this host, or updates its zone, labels and start. Returns the new revision.
     pub(crate) async fn set_node(&self, node: Node) -> Result<u64, Problem> {
         let command = CatalogCommand::SetNode(node);
         Ok(self.submit(command.into()).await?.revision)

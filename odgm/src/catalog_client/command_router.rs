@@ -271,6 +271,7 @@ fn is_repeatable(command: &CatalogCommand) -> bool {
         | CatalogCommand::Promote(_)
         | CatalogCommand::Together(_)
         | CatalogCommand::Remove(_)
+        | CatalogCommand::ChangeGrid(_)
         | CatalogCommand::ChangeKey(_)
         | CatalogCommand::ChangeConfig(_) => false,
     }

@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use oprc_types::catalog::{CatalogView, NodeState, PartitionInfo};
+use oprc_types::catalog::{CatalogView, Grid, NodeState, PartitionInfo};
 use oprc_types::id::{GroupId, NodeId, PartitionId};
 
 use crate::catalog::records::SplitGroupCommand;
@@ -146,7 +146,7 @@ impl Candidate {
 }
 
 /// The groups that `me` may split now: those that it leads and should lead, and whose replicas are
-/// complete. There are none while any group is being split.
+/// complete. A grid splits one group at a time, and does not wait for other grids.
 ///
 /// All hosts of the group must be `alive`: a host that misses a split needs a snapshot of both
 /// groups.
@@ -156,10 +156,10 @@ pub(super) fn splittable_groups(
     led: &LedGroups,
     alive: &BTreeSet<NodeId>,
 ) -> Vec<GroupId> {
-    let may_split = !view.partitions().any(PartitionInfo::is_changing_group);
+    let may_split = |grid: &Grid| !grid.partitions.iter().any(PartitionInfo::is_changing_group);
     let mut groups = view.groups();
     groups.retain(|group, info| {
-        may_split
+        view.grid_of(info.id).is_some_and(may_split)
             && info.desired_nodes.first() == Some(&me.0)
             && info.is_settled()
             && info.desired_hosts().all(|node| alive.contains(&node))
@@ -192,7 +192,7 @@ pub(super) fn choose_split_by_size(
 /// - It has been busy for [`BUSY_INTERVALS_MIN`], and no single partition has had three quarters of
 ///   the work.
 /// - It has more than one host's part of the partitions of its grid.
-/// - The grid has fewer groups than there are hosts. Leaders are balanced by their number, so one
+/// - The grid has fewer groups than it has hosts. Leaders are balanced by their number, so one
 ///   group for each host is the aim.
 pub(super) fn choose_split_by_load(
     view: &CatalogView,
@@ -200,12 +200,11 @@ pub(super) fn choose_split_by_load(
     load: &Load,
 ) -> Option<SplitGroupCommand> {
     let is_busy = *load.busy_intervals.get(&group)? >= BUSY_INTERVALS_MIN;
-    let mut grids = view.grids.iter().map(|grid| &grid.partitions);
-    let grid = grids.find(|partitions| partitions.iter().any(|info| info.group == group))?;
-    let groups: BTreeSet<GroupId> = grid.iter().map(|info| info.group).collect();
-    let nodes = view.nodes.iter();
+    let grid = view.grid_of(view.group(group)?.id)?;
+    let groups: BTreeSet<GroupId> = grid.partitions.iter().map(|info| info.group).collect();
+    let nodes = view.nodes.iter().filter(|node| grid.admits(node));
     let hosts = nodes.filter(|node| node.state() == NodeState::Live).count();
-    let partitions_max = grid.len().div_ceil(hosts.max(1));
+    let partitions_max = grid.partitions.len().div_ceil(hosts.max(1));
     let group = Candidate::new(view, group, &load.micros);
     let heaviest = group.partitions.iter().map(|(_, weight)| weight).max()?;
     let is_divisible = group.partitions.len() > partitions_max && heaviest * 4 < group.weight() * 3;

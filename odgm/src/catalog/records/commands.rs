@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use oprc_types::access::ChangeKey;
 use oprc_types::catalog::{ClassSettings, Founding, Index, Method, Node, NodeState, StateShape};
 use oprc_types::id::{ClassId, GroupId, PartitionId};
-use oprc_types::wire::{AuditedOperation, ChangeConfig, ChangeSuspension, DeploymentStart, Empty};
+use oprc_types::wire::{
+    AuditedOperation, ChangeConfig, ChangeGrid, ChangeSuspension, DeploymentStart, Empty,
+};
 
 use super::audit::AuditEntry;
 
@@ -14,7 +16,7 @@ use super::audit::AuditEntry;
 pub(crate) struct CatalogChange {
     #[prost(
         oneof = "CatalogCommand",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 10, 11, 12, 13, 14, 15, 16, 17, 20, 21"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 20, 21"
     )]
     pub(crate) command: Option<CatalogCommand>,
     /// For the audit log, if an administrator or deployer has requested the command.
@@ -48,6 +50,7 @@ impl CatalogChange {
     pub(crate) fn is_known(&self) -> bool {
         match &self.command {
             Some(CatalogCommand::ChangeKey(change)) => change.change.is_some(),
+            Some(CatalogCommand::ChangeGrid(change)) => change.change.is_some(),
             Some(CatalogCommand::Together(all)) => all.parts.iter().all(Self::is_known),
             command => command.is_some(),
         }
@@ -67,8 +70,8 @@ impl From<CatalogCommand> for CatalogChange {
 /// The content of a [`CatalogChange`].
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub(crate) enum CatalogCommand {
-    /// Add a host, or update its zone and start; `state` is ignored. When the expected number of
-    /// hosts has joined, the default grid is distributed over them.
+    /// Add a host, or update its zone, labels and start; `state` is ignored. When the expected
+    /// number of hosts has joined, the default grid is distributed over them.
     #[prost(message, tag = "1")]
     SetNode(Node),
     /// Deploy a class.
@@ -92,6 +95,9 @@ pub(crate) enum CatalogCommand {
     /// Create, change or delete an API key.
     #[prost(message, tag = "8")]
     ChangeKey(ChangeKey),
+    /// Create, update or remove a grid.
+    #[prost(message, tag = "9")]
+    ChangeGrid(ChangeGrid),
     /// Deploy an earlier version of a class again.
     #[prost(message, tag = "10")]
     Rollback(RollbackRecord),

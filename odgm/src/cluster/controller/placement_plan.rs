@@ -1,6 +1,7 @@
 //! Decides which commands the leader of the catalog should run: hosts that are down or have
 //! returned, and new placements.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use oprc_types::catalog::{CatalogView, Node, NodeState, PartitionInfo};
@@ -18,7 +19,7 @@ const LEADER_CHANGES_MAX: usize = 64;
 pub(crate) struct PlanConfig {
     /// A host is down after this time without contact.
     pub(crate) replace_after: Duration,
-    /// Partitions that move at the same time.
+    /// Partitions that move at the same time, among the grids with the same selector.
     pub(crate) moves_max: usize,
 }
 
@@ -47,13 +48,20 @@ fn placements(view: &CatalogView, moves_max: usize) -> Vec<CatalogCommand> {
         group: info.group,
         replicas: view.grid_of(info.id).map_or(1, |grid| grid.replicas),
         nodes: info.desired_nodes.clone(),
+        excluded: excluded_hosts(view, info),
         freedom: freedom(view, info),
     };
     let all: Vec<PartitionPlacement> = infos.iter().copied().map(current).collect();
     let mut changes = place_partitions(&view.nodes, &all);
     let is_moving =
         |info: &&PartitionInfo| info.founded && !info.is_settled() && can_move(view, info);
-    let mut moves = infos.iter().copied().filter(is_moving).count();
+    // By selector, so that moves which are stuck on one tenant's hosts delay no other tenant.
+    let selector = |info: &PartitionInfo| view.grid_of(info.id).map(|grid| &grid.selector);
+    let mut moves = BTreeMap::<_, usize>::new();
+    for info in infos.iter().copied().filter(is_moving) {
+        *moves.entry(selector(info)).or_default() += 1;
+    }
+
     let mut leader_changes = 0;
     // Partitions that have lost a replica move before those that are only moved for balance.
     infos.sort_by_key(|info| (!has_lost_replica(view, info), info.group));
@@ -70,10 +78,11 @@ fn placements(view: &CatalogView, moves_max: usize) -> Vec<CatalogCommand> {
             }
             leader_changes += 1;
         } else if info.is_settled() {
-            if moves >= moves_max {
+            let moves = moves.entry(selector(info)).or_default();
+            if *moves >= moves_max {
                 continue;
             }
-            moves += 1;
+            *moves += 1;
         }
         commands.push(CatalogCommand::AssignPartition(PartitionAssignment {
             group: info.group,
@@ -82,6 +91,17 @@ fn placements(view: &CatalogView, moves_max: usize) -> Vec<CatalogCommand> {
         }));
     }
     commands
+}
+
+/// The hosts that the grid of a partition does not admit.
+fn excluded_hosts(view: &CatalogView, info: &PartitionInfo) -> BTreeSet<u64> {
+    let grid = view.grid_of(info.id);
+    let is_excluded = |node: &&Node| grid.is_none_or(|grid| !grid.admits(node));
+    view.nodes
+        .iter()
+        .filter(is_excluded)
+        .map(|node| node.id)
+        .collect()
 }
 
 fn freedom(view: &CatalogView, info: &PartitionInfo) -> Freedom {

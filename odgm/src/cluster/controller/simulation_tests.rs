@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use oprc_types::catalog::{CATALOG_GROUP, CatalogView, Founding, Node, NodeState, OwnGrid};
-use oprc_types::id::GroupId;
+use oprc_types::id::{GroupId, NodeId};
+use oprc_types::wire::{GridChange, UpdateGrid};
 use proptest::prelude::*;
 use tokio::time::Instant;
 
@@ -18,7 +19,7 @@ use super::membership_steps::{
 use super::node_liveness::NodeLiveness;
 use super::placement_plan::{PlanConfig, plan};
 use crate::catalog::records::{CatalogCommand, DeployRecord, MembersReport, NodeStateChange};
-use crate::catalog::test_catalog::TestCatalog;
+use crate::catalog::test_catalog::{TestCatalog, reserved_node, tenant_grid};
 use crate::cluster::placement::catalog_members;
 use crate::raft::Members;
 
@@ -254,7 +255,13 @@ impl World {
                     // The catalog prefers an odd number of voters.
                     let lost =
                         leaving(&view, group.voters.iter()) + usize::from(voters.len() % 2 == 1);
-                    group.voters.len().saturating_sub(lost)
+                    let remaining = group.voters.len().saturating_sub(lost);
+                    // It prefers three voters to five of which a tenant has most.
+                    if view.nodes.iter().any(|node| node.reserved_for.is_some()) {
+                        remaining.min(3)
+                    } else {
+                        remaining
+                    }
                 };
                 assert!(voters.len() >= fewest, "{:?} -> {voters:?}", group.voters);
                 for id in &voters {
@@ -276,16 +283,23 @@ impl World {
         }
     }
 
-    /// A placement drops only replicas of hosts that leave the cluster.
+    /// A placement drops only replicas of hosts that leave the cluster, and surplus ones. It adds
+    /// only hosts that the grid admits.
     fn check_assignment(&self, command: &CatalogCommand) {
         let CatalogCommand::AssignPartition(place) = command else {
             return;
         };
         let view = self.view();
-        let before = &view.group(place.group).unwrap().desired_nodes;
+        let info = view.group(place.group).unwrap();
+        let grid = view.grid_of(info.id).unwrap();
+        let before = &info.desired_nodes;
+        for new in place.nodes.iter().filter(|id| !before.contains(id)) {
+            assert!(grid.admits(view.node(NodeId(*new)).unwrap()), "{place:?}");
+        }
+
         let leaving = leaving(&view, before.iter());
         assert!(
-            place.nodes.len() + leaving >= before.len(),
+            place.nodes.len() + leaving >= before.len().min(grid.replicas as usize),
             "{before:?} -> {:?}",
             place.nodes
         );
@@ -425,6 +439,68 @@ fn number_of_moving_partitions_is_limited() {
         assert!(view.partitions().filter(|info| !info.is_settled()).count() <= CONFIG.moves_max);
     }
     world.check_settled();
+}
+
+impl World {
+    /// Host 1 is shared. The grid `a` is on the hosts 2 to 4, and `b` on 5 to 7.
+    fn with_tenants() -> Self {
+        let mut world = Self::new(1);
+        for (tenant, hosts) in [("a", 2..=4), ("b", 5..=7)] {
+            hosts.for_each(|id| world.join_tenant(id, tenant));
+            world
+                .catalog
+                .change_grid(tenant, tenant_grid(tenant, 3))
+                .unwrap();
+        }
+        world.run(20);
+        world
+    }
+
+    fn join_tenant(&mut self, id: u64, tenant: &str) {
+        self.alive.insert(id);
+        let join = CatalogCommand::SetNode(reserved_node(id, tenant));
+        self.catalog.run(&join).unwrap();
+    }
+
+    /// The voters of a grid with one group, after the time for a repair or a move.
+    fn settled_voters(&mut self, grid: &str) -> Vec<u64> {
+        self.run(60);
+        let view = self.view();
+        let info = &view.grid(grid).unwrap().partitions[0];
+        assert!(info.is_settled(), "{info:?}");
+        self.groups[&info.group].voters.iter().copied().collect()
+    }
+}
+
+#[test]
+fn repair_waits_for_a_host_of_the_tenant_and_needs_none_of_another() {
+    let mut world = World::with_tenants();
+    world.alive.retain(|id| !(2..=4).contains(id));
+    assert_eq!(world.settled_voters("a"), [2, 3, 4]);
+
+    world.alive.remove(&7);
+    assert_eq!(world.settled_voters("b"), [5, 6, 7]);
+    assert_eq!(world.state(7), NodeState::Down);
+
+    world.join_tenant(8, "b");
+    assert_eq!(world.settled_voters("b"), [5, 6, 8]);
+}
+
+#[test]
+fn replicas_follow_the_settings_of_their_grid() {
+    let mut world = World::with_tenants();
+    let mut update = |selector: &str, replicas| {
+        let change = GridChange::Update(UpdateGrid {
+            replicas: Some(replicas),
+            selector: Some(selector.parse().unwrap()),
+            classes: None,
+        });
+        world.catalog.change_grid("a", change).unwrap();
+        world.settled_voters("a")
+    };
+    assert_eq!(update("tenant=b", 3), [5, 6, 7]);
+    assert_eq!(update("", 1), [1]);
+    assert_eq!(update("tenant=a", 3), [2, 3, 4]);
 }
 
 #[derive(Debug, Clone, Copy)]

@@ -25,6 +25,9 @@ pub(crate) struct PartitionPlacement {
     pub(crate) replicas: u32,
     /// The hosts that should hold it, the preferred leader first.
     pub(crate) nodes: Vec<u64>,
+    /// The hosts that its grid does not admit. They get no replica, and keep one only until
+    /// another host can take it.
+    pub(crate) excluded: BTreeSet<u64>,
     pub(crate) freedom: Freedom,
 }
 
@@ -33,7 +36,6 @@ pub(crate) struct PartitionPlacement {
 pub(super) struct Assignment<'a> {
     /// The zone of each live host.
     zones: BTreeMap<u64, &'a str>,
-    zone_count: usize,
     states: BTreeMap<u64, NodeState>,
     partitions: &'a [PartitionPlacement],
     /// The hosts of each partition.
@@ -47,7 +49,6 @@ impl<'a> Assignment<'a> {
         let live = nodes.iter().filter(|node| node.state() == NodeState::Live);
         let zones: BTreeMap<u64, &str> = live.map(|node| (node.id, node.zone.as_str())).collect();
         let mut assignment = Self {
-            zone_count: zones.values().collect::<BTreeSet<_>>().len(),
             states: nodes.iter().map(|node| (node.id, node.state())).collect(),
             partitions,
             replicas: partitions
@@ -85,6 +86,11 @@ impl<'a> Assignment<'a> {
 
     pub(super) fn is_free(&self, partition: usize) -> bool {
         self.partitions[partition].freedom == Freedom::Free
+    }
+
+    /// Whether a host may get a replica of a partition.
+    pub(super) fn admits(&self, partition: usize, id: u64) -> bool {
+        !self.partitions[partition].excluded.contains(&id)
     }
 
     fn state(&self, id: u64) -> NodeState {
@@ -158,16 +164,20 @@ impl<'a> Assignment<'a> {
             .iter()
             .filter(|id| self.state(**id) == NodeState::Down);
         let size_before = before.len().min(replicas);
+        let usable = self
+            .live()
+            .filter(|id| self.admits(partition, *id) || hosts.contains(id))
+            .count();
         // An existing replica is not deleted just to make the number odd, and a host that is down
         // can complete an odd number.
-        let size = effective_replicas(replicas, self.zones.len())
+        let size = effective_replicas(replicas, usable)
             .max(hosts.len().min(replicas))
             .max(effective_replicas(
                 size_before,
-                self.zones.len() + down.clone().count(),
+                usable + down.clone().count(),
             ));
         while hosts.len() < size {
-            let Some(next) = self.best_new_host(&hosts) else {
+            let Some(next) = self.best_new_host(partition, &hosts) else {
                 break;
             };
             hosts.insert(next);
@@ -183,7 +193,8 @@ impl<'a> Assignment<'a> {
         }
     }
 
-    fn has_available_majority(&self, hosts: &BTreeSet<u64>) -> bool {
+    /// Whether most of these hosts can vote.
+    pub(super) fn has_available_majority(&self, hosts: &BTreeSet<u64>) -> bool {
         let is_available =
             |id: &&u64| matches!(self.state(**id), NodeState::Live | NodeState::Draining);
         hosts.iter().filter(is_available).count() * 2 > hosts.len()
@@ -191,16 +202,64 @@ impl<'a> Assignment<'a> {
 
     /// The live host that should get the next replica: one in a new zone, if possible, with the
     /// lowest load.
-    fn best_new_host(&self, hosts: &BTreeSet<u64>) -> Option<u64> {
+    fn best_new_host(&self, partition: usize, hosts: &BTreeSet<u64>) -> Option<u64> {
         let used_zones: BTreeSet<&str> = hosts
             .iter()
             .filter_map(|id| self.zones.get(id))
             .copied()
             .collect();
-        let others = self.zones.iter().filter(|(id, _)| !hosts.contains(id));
+        let others = self
+            .zones
+            .iter()
+            .filter(|(id, _)| !hosts.contains(id) && self.admits(partition, **id));
         others
             .min_by_key(|(id, zone)| (used_zones.contains(*zone), self.load(**id), **id))
             .map(|(id, _)| *id)
+    }
+
+    /// Follows changes of grids and labels: drops surplus replicas, or moves one away from a host
+    /// that is excluded.
+    ///
+    /// A partition moves one replica at a time. So most of its desired hosts have its data, and
+    /// [`Self::repair`] can still replace a new host that fails.
+    pub(super) fn follow_grids(&mut self) {
+        for partition in 0..self.replicas.len() {
+            let hosts = &self.replicas[partition];
+            let before = self.before(partition);
+            let is_repaired = hosts.iter().any(|id| !before.nodes.contains(id));
+            if self.is_free(partition) && !is_repaired && !self.has_unavailable_host(hosts) {
+                let hosts = self.next_hosts(partition);
+                self.replace(partition, hosts);
+            }
+        }
+    }
+
+    fn next_hosts(&self, partition: usize) -> BTreeSet<u64> {
+        let mut hosts = self.replicas[partition].clone();
+        while hosts.len() > self.before(partition).replicas.max(1) as usize
+            && let Some(surplus) = self.least_needed_host(partition, &hosts)
+        {
+            hosts.remove(&surplus);
+        }
+
+        if let Some(from) = self.least_needed_host(partition, &hosts)
+            && !self.admits(partition, from)
+        {
+            hosts.remove(&from);
+            hosts.insert(self.best_new_host(partition, &hosts).unwrap_or(from));
+        }
+        hosts
+    }
+
+    /// The host that should lose its replica first: an excluded one, one that shares its zone, and
+    /// rather not the leader.
+    fn least_needed_host(&self, partition: usize, hosts: &BTreeSet<u64>) -> Option<u64> {
+        let leader = self.before(partition).nodes.first();
+        hosts.iter().copied().max_by_key(|id| {
+            let is_excluded = !self.admits(partition, *id);
+            let zones_left = self.count_zones(hosts.iter().filter(|other| *other != id));
+            (is_excluded, zones_left, Some(id) != leader, self.load(*id))
+        })
     }
 
     /// Moves replicas that share a zone to zones without a replica.
@@ -222,9 +281,7 @@ impl<'a> Assignment<'a> {
             .copied()
             .filter(|id| self.is_live(*id))
             .collect();
-        if self.count_zones(hosts) >= live.len().min(self.zone_count)
-            || self.has_unavailable_host(hosts)
-        {
+        if !self.is_in_place(partition) {
             return None;
         }
         let shares_zone = |id: &&u64| {
@@ -238,8 +295,9 @@ impl<'a> Assignment<'a> {
             .iter()
             .filter(shares_zone)
             .max_by_key(|id| (Some(*id) != leader, self.load(**id), **id))?;
-        let to = self.best_new_host(hosts)?;
-        Some((*from, to))
+        let to = self.best_new_host(partition, hosts)?;
+        let adds_zone = self.count_zones(hosts.iter().chain([&to])) > self.count_zones(hosts);
+        adds_zone.then_some((*from, to))
     }
 
     /// Removes one of four or more replicas if their number is even, because the odd number below
@@ -260,9 +318,15 @@ impl<'a> Assignment<'a> {
         }
     }
 
-    /// Whether one of the hosts is not live. Replicas of such a partition are not moved for better
-    /// balance.
-    pub(super) fn has_unavailable_host(&self, hosts: &BTreeSet<u64>) -> bool {
+    /// Whether all hosts of a partition are live and admitted. Only then do its replicas move for
+    /// better balance.
+    pub(super) fn is_in_place(&self, partition: usize) -> bool {
+        let mut hosts = self.replicas[partition].iter();
+        hosts.all(|id| self.is_live(*id) && self.admits(partition, *id))
+    }
+
+    /// Whether one of the hosts is not live.
+    fn has_unavailable_host(&self, hosts: &BTreeSet<u64>) -> bool {
         hosts.iter().any(|id| self.state(*id) != NodeState::Live)
     }
 }

@@ -1,10 +1,11 @@
 //! Decides on which hosts the replicas of each partition should be, and which of them should lead.
 //!
-//! This is a pure function of the hosts, their zones and states, and the current placement. It
-//! moves as little as possible, in this order: replicas that must move because their host is down,
-//! draining or removed; replicas that share a zone; replicas of hosts that hold more than others;
-//! preferred leaders. The result is stable: applied to itself, it changes nothing. So the caller
-//! may carry out a few changes at a time, and decide again.
+//! This is a pure function of the hosts, their zones and states, the hosts that each grid admits,
+//! and the current placement. It moves as little as possible, in this order: replicas whose host is
+//! down, draining or removed; replicas that their grid no longer wants; replicas that share a zone;
+//! replicas of hosts that hold more than others; preferred leaders. Once the grids' wishes are met,
+//! the result is stable: applied to itself, it changes nothing. So the caller may carry out a few
+//! changes at a time, and decide again.
 
 mod assignment;
 mod catalog_members;

@@ -16,6 +16,7 @@ pub(crate) fn place_partitions(
 ) -> BTreeMap<GroupId, Vec<u64>> {
     let mut assignment = Assignment::new(nodes, partitions);
     assignment.repair();
+    assignment.follow_grids();
     assignment.spread_over_zones();
     rebalance::balance_replicas(&mut assignment);
     let leaders = preferred_leaders::choose_leaders(&assignment);

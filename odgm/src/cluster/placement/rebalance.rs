@@ -137,14 +137,17 @@ fn possible_transfers(
         if !is_movable
             || !hosts.contains(&from)
             || !assignment.is_free(partition)
-            || assignment.has_unavailable_host(hosts)
+            || !assignment.is_in_place(partition)
         {
             continue;
         }
         let cost = (before.first() == Some(&from), partition);
         for to in assignment.live().filter(|to| !hosts.contains(to)) {
             let is_better = best.get(&to).is_none_or(|other| cost < *other);
-            if is_better && assignment.keeps_zones(partition, from, to) {
+            if is_better
+                && assignment.admits(partition, to)
+                && assignment.keeps_zones(partition, from, to)
+            {
                 best.insert(to, cost);
             }
         }

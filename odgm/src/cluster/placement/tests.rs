@@ -33,6 +33,7 @@ fn unplaced(count: u64, replicas: u32) -> Vec<PartitionPlacement> {
         group: GroupId(group),
         replicas,
         nodes: Vec::new(),
+        excluded: BTreeSet::new(),
         freedom: Freedom::Free,
     };
     (1..=count).map(one).collect()
@@ -98,6 +99,7 @@ fn placed_on(nodes: &[u64], replicas: u32) -> PartitionPlacement {
         group: GroupId(1),
         replicas,
         nodes: nodes.to_vec(),
+        excluded: BTreeSet::new(),
         freedom: Freedom::Free,
     }
 }
@@ -457,5 +459,56 @@ proptest! {
             let mut added = to.iter().filter(|id| !placed.nodes.contains(id));
             prop_assert!(added.all(|id| state(id) == NodeState::Live));
         }
+    }
+}
+
+#[test]
+fn replica_on_an_excluded_host_stays_until_another_host_can_take_it() {
+    let mut partitions = [PartitionPlacement {
+        excluded: [1, 2, 4].into(),
+        ..placed_on(&[1, 2, 3], 3)
+    }];
+    assert!(place_partitions(&live(1..=4), &partitions).is_empty());
+
+    for expected in [1, 1, 0] {
+        assert_eq!(apply_all(&live(1..=6), &mut partitions), expected);
+    }
+    partitions[0].nodes.sort_unstable();
+    assert_eq!(partitions[0].nodes, [3, 5, 6]);
+}
+
+#[test]
+fn zone_of_an_excluded_host_causes_no_move() {
+    let mut nodes = live(1..=4);
+    nodes.push(node(5, "other", NodeState::Live));
+    let partition = PartitionPlacement {
+        excluded: [5].into(),
+        ..placed_on(&[1, 2, 3], 3)
+    };
+    assert!(place_partitions(&nodes, &[partition]).is_empty());
+}
+
+#[test]
+fn no_tenant_has_most_voters_of_the_catalog_where_that_is_possible() {
+    // A letter is a host of that tenant, and a dot is an unreserved host.
+    for (hosts, expected) in [
+        ("aaabbb.", "aabb."),
+        ("aaaaa...", "aa..."),
+        ("aaabbbccc", "aabbc"),
+        ("aaa..", "a.."),
+        ("aaabbb", "aaabb"),
+    ] {
+        let host = |(id, tenant): (u64, char)| Node {
+            reserved_for: (tenant != '.').then(|| format!("tenant={tenant}")),
+            ..node(id, "", NodeState::Live)
+        };
+        let nodes: Vec<_> = (1..).zip(hosts.chars()).map(host).collect();
+
+        let voters = catalog_members(&nodes, &[1, 2, 3].into()).voters;
+        let tenants = voters
+            .iter()
+            .filter_map(|id| hosts.chars().nth(*id as usize - 1));
+        assert_eq!(tenants.collect::<String>(), expected);
+        assert_eq!(catalog_members(&nodes, &voters).voters, voters, "{hosts}");
     }
 }

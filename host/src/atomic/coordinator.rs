@@ -153,6 +153,11 @@ impl TransactionScope {
 
         let mut record = None;
         if !awaiting.is_empty() {
+            if host.locator.is_purged(snapshot.location.class) {
+                // Its grid may be drained already, and would be deleted with the decision.
+                let detail = format!("class {} was purged", snapshot.class);
+                return Err(Problem::not_run(Code::NotFound, detail));
+            }
             participants.record = Some(decision(transaction, snapshot, &awaiting)?);
             record = Some(LockKey {
                 partition: transaction.coordinator,

@@ -1,4 +1,4 @@
-//! Drains the own grid of a removed class, so that a purge can delete it.
+//! Drains a grid before it is deleted: the own grid of a removed class, or a grid without classes.
 //!
 //! Branches take a deleted coordinator for "rolled back". So each partition must first reject new
 //! decisions, and finish the stored ones. It also delivers its messages to other classes.
@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use oprc_odgm::{Commit, CommitReply, Partition, Rejection};
+use oprc_types::catalog::Grid;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::ObjectId;
-use oprc_types::wire::{DrainPartition, Transaction};
+use oprc_types::id::{ClassId, ObjectId};
+use oprc_types::wire::{Consistency, DrainPartition, Transaction};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -21,6 +22,17 @@ use crate::commit::proposal::empty_commit;
 const CONCURRENT_MAX: usize = 16;
 /// Pause before a partition is checked again.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The requests that drain a grid. See [`DrainPartition`] for `class` and `revision`.
+pub(crate) fn drain_requests(grid: &Grid, class: ClassId, revision: u64) -> Vec<DrainPartition> {
+    let ids = grid.partitions.iter().map(|info| info.id);
+    ids.map(|partition| DrainPartition {
+        partition,
+        class,
+        revision,
+    })
+    .collect()
+}
 
 /// Has the leaders of these partitions drain them.
 ///
@@ -45,7 +57,7 @@ pub(crate) async fn drain_grid(
         .await
 }
 
-/// Returns when a partition stores no decision, and can get none until its class is deployed again.
+/// Returns when a partition stores no decision, and can get none until a class is deployed again.
 ///
 /// # Errors
 /// `deadline` if a decision or a message is left; those of [`Partition::commit`].
@@ -55,10 +67,32 @@ pub(crate) async fn drain_partition(
     deadline: Instant,
 ) -> Result<(), Problem> {
     let partition = host.locator.partition(request.partition)?;
-    fence(&partition, request).await?;
+    if request.class == NO_CLASS {
+        // A host that knows of a purge proposes no further decision for the class. Transactions
+        // that have passed this check are listed as running.
+        let may_decide = || {
+            Ok(host.locator.catalog().revision < request.revision
+                || host.running.has_coordinator(request.partition))
+        };
+        wait_while(&partition, deadline, may_decide).await?;
+        partition
+            .confirm_leadership(Consistency::Linearizable)
+            .await?;
+    } else {
+        fence(&partition, request).await?;
+    }
 
     // This replica has applied all decisions, so the result holds even if it no longer leads.
-    while has_decision(&partition) || partition.has_messages_for_other_grids()? {
+    let has_work = || Ok(has_decision(&partition) || partition.has_messages_for_other_grids()?);
+    wait_while(&partition, deadline, has_work).await
+}
+
+async fn wait_while(
+    partition: &Partition,
+    deadline: Instant,
+    is_busy: impl Fn() -> Result<bool, Problem>,
+) -> Result<(), Problem> {
+    while is_busy()? {
         if Instant::now() >= deadline {
             let detail = "a transaction or a message waits for another partition";
             return Err(Problem::new(Code::Deadline, detail));

@@ -1,7 +1,7 @@
 //! The state of transactions in memory: that of the host, and that of each run, with the branches
 //! that its calls have used.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -79,9 +79,12 @@ impl TransactionScope {
         let Some(method) = &self.method else {
             return;
         };
+        let Transaction {
+            id, coordinator, ..
+        } = &self.transaction;
         method
             .registration
-            .get_or_init(|| self.host.running.begin(&self.transaction.id));
+            .get_or_init(|| self.host.running.begin(id, *coordinator));
         // From now on, wait-die may abort the callers that wait for the object.
         let mailboxes = &self.host.durable.mailboxes;
         let guard = mailboxes.guard(method.class, &method.object);
@@ -264,10 +267,10 @@ pub(crate) fn step_op<S>(transaction: &Transaction, step: S) -> InTransaction<S>
     }
 }
 
-/// The ids of the transactions whose atomic methods run on this host. While one is listed, it may
-/// still commit.
+/// The ids of the transactions whose atomic methods run on this host, each with its coordinator.
+/// While one is listed, it may still commit.
 #[derive(Default)]
-pub(crate) struct RunningTransactions(Mutex<HashSet<String>>);
+pub(crate) struct RunningTransactions(Mutex<HashMap<String, PartitionId>>);
 
 /// Keeps a transaction in the list until it is dropped.
 pub(crate) struct RunningTransaction {
@@ -277,8 +280,12 @@ pub(crate) struct RunningTransaction {
 
 impl RunningTransactions {
     /// Adds a transaction. To be called before anything of it leaves the host.
-    pub(super) fn begin(self: &Arc<Self>, id: &str) -> Arc<RunningTransaction> {
-        self.0.lock().insert(id.to_owned());
+    pub(super) fn begin(
+        self: &Arc<Self>,
+        id: &str,
+        coordinator: PartitionId,
+    ) -> Arc<RunningTransaction> {
+        self.0.lock().insert(id.to_owned(), coordinator);
         Arc::new(RunningTransaction {
             all: self.clone(),
             id: id.to_owned(),
@@ -286,7 +293,11 @@ impl RunningTransactions {
     }
 
     pub(super) fn contains(&self, id: &str) -> bool {
-        self.0.lock().contains(id)
+        self.0.lock().contains_key(id)
+    }
+
+    pub(super) fn has_coordinator(&self, partition: PartitionId) -> bool {
+        self.0.lock().values().any(|other| *other == partition)
     }
 }
 
@@ -363,10 +374,11 @@ mod tests {
     #[test]
     fn transaction_runs_until_its_last_guard_is_dropped() {
         let all = Arc::<RunningTransactions>::default();
-        let method = all.begin("t");
+        let method = all.begin("t", PartitionId(1));
         let commit = method.clone();
         drop(method);
         assert!(all.contains("t"));
+        assert!(all.has_coordinator(PartitionId(1)) && !all.has_coordinator(PartitionId(2)));
         drop(commit);
         assert!(!all.contains("t"));
     }

@@ -7,19 +7,19 @@ use oprc_odgm::Odgm;
 use oprc_types::catalog::{ConfigValue, check_new_values, merge_config};
 use oprc_types::clock::now_ms;
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::{ClassName, NodeId};
+use oprc_types::id::{ClassId, ClassName, NodeId};
 use oprc_types::wire::{
-    Answer, AuditedOperation, ChangeConfig, ConfigRead, DrainPartition, Op, RemoveClass, Revision,
-    answer_to,
+    Answer, AuditedOperation, ChangeConfig, ChangeGrid, ConfigRead, GridChange, Op, RemoveClass,
+    RemoveGrid, Revision, answer_to,
 };
 use tokio::time::Instant;
 
-use crate::atomic::grid_drain::drain_grid;
+use crate::atomic::grid_drain::{drain_grid, drain_requests};
 use crate::components::class_registry::find_class;
 use crate::deploy::{self, DeployContext};
 use crate::executor::TurnExecutor;
 
-/// How long a purge waits for the partitions of a grid.
+/// How long the deletion of a grid waits for its partitions.
 const DRAIN_MAX: Duration = Duration::from_secs(10);
 /// Time before the deadline for the response that the grid is not drained.
 const RESPONSE_MARGIN: Duration = Duration::from_millis(250);
@@ -60,6 +60,9 @@ pub(crate) async fn change_catalog(
         Op::SplitGroup(split) => answer_to(&split)(Revision {
             revision: catalog.split_group(split, description).await?,
         }),
+        Op::ChangeGrid(change) => {
+            answer_to(&change)(change_grid(host, turns, change, description, deadline).await?)
+        }
         Op::ChangeKey(change) => answer_to(&change)(Revision {
             revision: catalog.change_key(change, description).await?,
         }),
@@ -126,6 +129,42 @@ pub(crate) fn read_config(odgm: &Odgm, class: &str) -> Result<ConfigRead, Proble
         }
     }
     Ok(ConfigRead { items })
+}
+
+/// Creates, updates or removes a grid. A removal drains it first, because its purged classes may
+/// have left decisions of atomic methods and messages that other grids wait for.
+///
+/// # Errors
+/// Those of the catalog; `conflict` if the grid is not drained.
+async fn change_grid(
+    host: &DeployContext,
+    turns: &TurnExecutor,
+    change: ChangeGrid,
+    operation: &AuditedOperation,
+    deadline: Instant,
+) -> Result<Revision, Problem> {
+    let catalog = host.odgm.catalog();
+    if change.change == Some(GridChange::Remove(RemoveGrid { force: false })) {
+        catalog.check_grid_change(change.clone())?;
+        let view = catalog.view();
+        let grid = view.grid(&change.name);
+        let partitions = grid.map(|grid| drain_requests(grid, ClassId::NONE, view.revision));
+        drop(view);
+
+        let until = (deadline - RESPONSE_MARGIN).min(Instant::now() + DRAIN_MAX);
+        drain_grid(&turns.transactions, partitions.unwrap_or_default(), until)
+            .await
+            .map_err(|cause| grid_not_drained(&cause))?;
+    }
+
+    let revision = catalog.change_grid(change, operation).await?;
+    Ok(Revision { revision })
+}
+
+fn grid_not_drained(cause: &Problem) -> Problem {
+    let detail = format!("the grid may have unfinished atomic methods or messages: {cause}");
+    Problem::new(Code::Conflict, detail)
+        .hint("try again when all partitions are available; if one is lost for good, add --force")
 }
 
 /// Removes a class. With `purge`, also removes its objects.
@@ -201,12 +240,7 @@ async fn remove_and_drain(
         return Ok(0);
     };
     let revision = view.revision;
-    let partitions = grid.partitions.iter().map(|info| DrainPartition {
-        partition: info.id,
-        class: id,
-        revision,
-    });
-    let partitions = partitions.collect();
+    let partitions = drain_requests(grid, id, revision);
     drop(view);
     let until = (deadline - RESPONSE_MARGIN).min(Instant::now() + DRAIN_MAX);
     drain_grid(&turns.transactions, partitions, until)

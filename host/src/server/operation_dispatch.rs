@@ -330,6 +330,7 @@ fn subject_of(op: &Op) -> (&'static str, String) {
             .map_or_else(|| ("change", "the catalog".to_owned()), subject_of),
         Op::RecordOperation(operation) => ("record", operation.name.clone()),
         Op::ReadAuditLog(_) => ("read", "the audit log".to_owned()),
+        Op::ChangeGrid(change) => ("change grid", change.name.clone()),
         Op::SplitGroup(split) => ("split", format!("log {}", split.group)),
         Op::ChangeKey(change) => ("change key", key_name(change).to_owned()),
         Op::Transaction(request) => ("end the transaction", request.transaction.id.clone()),

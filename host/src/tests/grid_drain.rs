@@ -5,8 +5,10 @@
 use std::time::Duration;
 
 use oprc_odgm::{Change, Commit, CommitReply, Rejection};
-use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::error::Code;
+use oprc_types::id::{ClassId, ClassName, ObjectId};
 use oprc_types::wire::DrainPartition;
+use tokio::time::Instant;
 
 use super::test_host::{TestHost, soon};
 use crate::atomic::grid_drain::drain_partition;
@@ -46,4 +48,26 @@ async fn drained_partition_rejects_commits_until_the_next_deployment() {
     ));
     let next = commit(removed_at + 1).await.unwrap();
     assert!(matches!(next, CommitReply::Committed(_)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn grid_without_classes_is_drained_only_by_a_leader_that_knows_of_their_purge() {
+    let host = TestHost::new().await;
+    let view = host.turns.locator.catalog();
+    let id = view.grids[0].partitions[0].id;
+    let partition = host.turns.locator.partition(id).unwrap();
+    while partition.leader_term().is_err() {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    let drain = |revision| {
+        let request = DrainPartition {
+            partition: id,
+            class: ClassId::NONE,
+            revision,
+        };
+        drain_partition(&host.turns.transactions, request, Instant::now())
+    };
+
+    assert_eq!(drain(u64::MAX).await.unwrap_err().kind(), Code::Deadline);
+    drain(view.revision).await.unwrap();
 }

@@ -67,16 +67,16 @@ pub enum TransactionStep {
     Drain(DrainPartition),
 }
 
-/// A partition in the own grid of a removed class.
+/// A partition of a grid that is about to be deleted.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct DrainPartition {
     /// The partition.
     #[prost(message, required, tag = "1")]
     pub partition: PartitionId,
-    /// The number of the class.
+    /// The class that owns the grid; [`ClassId::NONE`] if all its classes are purged.
     #[prost(message, required, tag = "2")]
     pub class: ClassId,
-    /// A revision of the catalog in which the class is removed.
+    /// A revision of the catalog in which the grid has no deployed class.
     #[prost(uint64, tag = "3")]
     pub revision: u64,
 }

@@ -217,9 +217,10 @@ impl Odgm {
         self.context.rpc.health().severity() != Severity::Unavailable
     }
 
-    /// Whether this host reaches another one whose conditions are less severe than `severity`.
+    /// Whether this host reaches another one of its grids whose conditions are less severe than
+    /// `severity`.
     pub fn has_healthier_host(&self, severity: Severity) -> bool {
-        self.context.rpc.health().has_healthier_host(severity)
+        self.health.has_healthier_partner(severity)
     }
 
     /// Checks that the disk has space for new data.

@@ -196,7 +196,7 @@ impl OpenedDataDir {
                 last_foreign_host: AtomicU64::new(0),
             },
             backup,
-            health: HealthMonitor::new(context.clone(), partitions.clone()),
+            health: HealthMonitor::new(context.clone(), shared_catalog, partitions.clone()),
             processor: Arc::default(),
             fault_outcome: watch::Sender::default(),
             is_ready: AtomicBool::new(false),

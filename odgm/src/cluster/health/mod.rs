@@ -20,7 +20,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use oprc_types::catalog::CATALOG_GROUP;
+use oprc_types::catalog::{CATALOG_GROUP, Grid};
+use oprc_types::id::NodeId;
 use oprc_types::wire::{ConditionKind, Health, Severity};
 use parking_lot::Mutex;
 use tokio::time::sleep;
@@ -28,6 +29,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::detector::{Detector, ROUND, Sample};
 use super::leadership_drain::{drain, led_groups};
+use crate::catalog::SharedCatalog;
 use crate::error::blocking;
 use crate::partition::local_partitions::LocalPartitions;
 use crate::raft::{Group, GroupContext, HealthReport};
@@ -40,6 +42,7 @@ const READ_PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// Determines the health of one host.
 pub(crate) struct HealthMonitor {
     context: GroupContext,
+    catalog: Arc<SharedCatalog>,
     local: Arc<LocalPartitions>,
     /// The last result of the detector.
     detected: Mutex<Health>,
@@ -47,9 +50,14 @@ pub(crate) struct HealthMonitor {
 }
 
 impl HealthMonitor {
-    pub(crate) fn new(context: GroupContext, local: Arc<LocalPartitions>) -> Arc<Self> {
+    pub(crate) fn new(
+        context: GroupContext,
+        catalog: Arc<SharedCatalog>,
+        local: Arc<LocalPartitions>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             context,
+            catalog,
             local,
             detected: Mutex::default(),
             read_probe: PendingIo::default(),
@@ -148,7 +156,7 @@ impl HealthMonitor {
             }
             self.context
                 .poison
-                .set_others_can_write(rpc.health().can_any_write());
+                .set_others_can_write(rpc.health().can_any_write(&self.partners()));
             let health = self.of_host();
             rpc.health().publish(HealthReport {
                 severity: health.severity(None) as i32,
@@ -186,15 +194,43 @@ impl HealthMonitor {
         }
     }
 
-    /// The reports of the hosts that have replicas of the same active partitions, or all if there
-    /// are none. Other hosts may be idle, and would make a busy disk look sick.
+    /// The hosts that serve a grid together with this one. Only they can take over its work, so the
+    /// hosts of another tenant say nothing about its health.
+    fn partners(&self) -> BTreeSet<u64> {
+        let view = self.catalog.view();
+        let is_own = |grid: &&Grid| view.serves_grid(self.context.node, grid);
+        let own: Vec<&Grid> = view.grids.iter().filter(is_own).collect();
+
+        // A host without a grid has only the catalog, which all hosts share.
+        let is_partner = |node: &u64| {
+            own.is_empty() || own.iter().any(|grid| view.serves_grid(NodeId(*node), grid))
+        };
+        view.nodes
+            .iter()
+            .map(|node| node.id)
+            .filter(is_partner)
+            .collect()
+    }
+
+    /// Whether a reachable partner reports less than `severity`.
+    pub(crate) fn has_healthier_partner(&self, severity: Severity) -> bool {
+        let reports = self.context.rpc.health().reachable();
+        self.partners()
+            .iter()
+            .filter_map(|node| reports.get(node))
+            .any(|report| report.severity() < severity)
+    }
+
+    /// The reports of the hosts that have replicas of the same active partitions, or of all
+    /// partners if there are none. Other hosts may be idle, and would make a busy disk look sick.
     fn with_same_load(&self, mut peers: BTreeMap<u64, HealthReport>) -> Vec<HealthReport> {
         let groups = self.local.running_groups().into_iter();
         let groups = groups.filter(|group| group.id() != CATALOG_GROUP && !group.is_hibernating());
-        let partners: BTreeSet<u64> = groups.flat_map(|group| group.members().voters).collect();
-        if peers.keys().any(|node| partners.contains(node)) {
-            peers.retain(|node, _| partners.contains(node));
+        let mut hosts: BTreeSet<u64> = groups.flat_map(|group| group.members().voters).collect();
+        if !peers.keys().any(|node| hosts.contains(node)) {
+            hosts = self.partners();
         }
+        peers.retain(|node, _| hosts.contains(node));
         peers.into_values().collect()
     }
 

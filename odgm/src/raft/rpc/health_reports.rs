@@ -2,7 +2,7 @@
 //!
 //! The reports only steer leaderships. Safety never depends on them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use oprc_types::wire::Severity;
@@ -193,15 +193,19 @@ impl HealthReports {
             .map_or(Duration::ZERO, |last| last.at.elapsed())
     }
 
-    /// Whether another host reports that it can write, even if it hears nothing from this one.
-    pub(crate) fn can_any_write(&self) -> bool {
+    /// Whether one of `hosts` reports that it can write, even if it hears nothing from this one.
+    pub(crate) fn can_any_write(&self, hosts: &BTreeSet<u64>) -> bool {
         let can_write =
             |last: &Received| last.is_recent() && last.report.severity() < Severity::ReadOnly;
-        self.received.lock().values().any(can_write)
+        let received = self.received.lock();
+        hosts
+            .iter()
+            .filter_map(|node| received.get(node))
+            .any(can_write)
     }
 
     /// Whether a reachable host reports less than `severity`.
-    pub(crate) fn has_healthier_host(&self, severity: Severity) -> bool {
+    fn has_healthier_host(&self, severity: Severity) -> bool {
         let is_healthier = |report: &HealthReport| report.severity() < severity;
         severity > Severity::Healthy && self.reachable().values().any(is_healthier)
     }

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::http::HeaderMap;
-use oprc_mesh::Mesh;
 use oprc_mesh::cluster_client::{ClusterClient, ClusterRequest, Idempotency, Target};
+use oprc_mesh::{Mesh, PeerNetwork as _};
 use oprc_telemetry::metrics::{MetricSource, MetricsPage};
 use oprc_types::catalog::CatalogView;
 use oprc_types::error::{Code, Execution};
@@ -89,6 +89,16 @@ impl GatewayState {
     /// The hosts that this gateway reaches, directly or through another host.
     pub(crate) fn live_hosts(&self) -> BTreeSet<NodeId> {
         self.mesh.directory().reachable_nodes()
+    }
+
+    /// The live hosts that may have records of a class's calls. Those outside its grid may have
+    /// some from before a move, but are asked only while they are healthy: no request should wait
+    /// for the host of another tenant.
+    pub(crate) fn hosts_to_ask_about(&self, class: &str) -> BTreeSet<NodeId> {
+        let catalog = self.catalog();
+        let mut hosts = self.live_hosts();
+        hosts.retain(|host| catalog.serves_class(*host, class) || self.mesh.is_healthy(*host));
+        hosts
     }
 
     /// As [`Self::live_hosts`], for a response that combines the answers of all hosts.

@@ -19,7 +19,8 @@ pub(super) fn newest_lines(class: &ClassName, object: Option<&ObjectId>, tail: u
     }
 }
 
-/// Reads lines from all live hosts. Each has up to `timeout`, within the request's deadline.
+/// Reads lines from all hosts that may have some. Each has up to `timeout`, within the request's
+/// deadline.
 pub(super) async fn read_hosts(
     context: &Context,
     read: &ReadLogs,
@@ -27,7 +28,8 @@ pub(super) async fn read_hosts(
 ) -> Vec<(NodeId, Option<LogPage>)> {
     let deadline = context.deadline.at.min(Instant::now() + timeout);
     let ask = |node| async move { (node, read_host(context, node, read.clone(), deadline).await) };
-    join_all(context.state.live_hosts().into_iter().map(ask)).await
+    let hosts = context.state.hosts_to_ask_about(&read.class);
+    join_all(hosts.into_iter().map(ask)).await
 }
 
 /// Reads lines from a host; `None` if the host does not return them before `deadline`.

@@ -184,7 +184,7 @@ fn check_signal(snapshot: &TurnSnapshot, signal: &Message) -> Result<(), Problem
 
 /// Addresses a message to the partition of its receiver. A message to a function stays in the
 /// sender's partition. So does one to a class that is not deployed: it fails there until the class
-/// is.
+/// is. Their delivery forwards both if the class is in another grid.
 fn address(
     catalog: &CatalogView,
     message: GuestMessage,

@@ -357,12 +357,21 @@ impl ClassRegistry {
     /// Fetches the components of a class and its canary before the first call, and compiles them if
     /// `compile` is set. It then also loads them if there is capacity. Returns whether that
     /// succeeded.
+    ///
+    /// A host outside the grid of the class loads nothing. It compiles while its disk has space,
+    /// so that no call waits for the compiler if the grid moves here.
     pub(crate) async fn preload(&self, class: &Class, compile: bool) -> bool {
+        let node = self.odgm.node_id();
+        let is_served = self.odgm.catalog().view().serves_class(node, &class.name);
+        if !is_served && self.odgm.check_disk_space().is_err() {
+            return false;
+        }
+
         let mut is_complete = true;
         for variant in class.variants() {
             let preload = async {
                 let name = ClassName::parse(&class.name)?;
-                if compile && self.runtime.has_capacity_to_preload() {
+                if compile && is_served && self.runtime.has_capacity_to_preload() {
                     return self.get_or_load(&name, variant).await.map(drop);
                 }
                 let digest = Digest::from_bytes(&variant.digest)?;

@@ -56,8 +56,8 @@ pub(crate) async fn receive(
     Ok(Empty {})
 }
 
-/// Makes the components of the `planned` versions durable, and waits until the healthy hosts have
-/// compiled them: that can take longer than a call may wait.
+/// Makes the components of the `planned` versions durable, and waits until the healthy hosts of
+/// their grids have compiled them: that can take longer than a call may wait.
 ///
 /// # Errors
 /// `no-quorum`.
@@ -77,8 +77,7 @@ pub(super) async fn distribute(
     let mut pending = BTreeSet::new();
     for (digest, class) in components {
         replicate(host, &Digest::from_bytes(digest)?, deadline).await?;
-        let live = host.peers.watch_live_nodes().borrow().clone();
-        for node in live
+        for node in hosts_that_run(host, planned, digest)
             .into_iter()
             .filter(|node| has_changes && *node != own_id)
         {
@@ -116,6 +115,18 @@ pub(super) async fn distribute(
         tracing::info!("a deployment goes on without the hosts that still compile");
     }
     Ok(())
+}
+
+/// The live hosts that will run the component with this digest.
+fn hosts_that_run(host: &DeployContext, planned: &[Deployed], digest: &Bytes) -> BTreeSet<NodeId> {
+    let view = host.odgm.catalog().view();
+    let mut live = host.peers.watch_live_nodes().borrow().clone();
+    live.retain(|node| {
+        planned.iter().any(|Deployed { class, .. }| {
+            class.digest == *digest && view.will_serve_class(*node, &class.name, &class.settings)
+        })
+    });
+    live
 }
 
 /// Waits until `node` has compiled a component, has failed, or is gone. One sick host must not

@@ -2,7 +2,8 @@
 //!
 //! 1. **Check.** The host compiles the components, and asks its copy of the catalog what the change
 //!    would do. A refusal has the reasons of all classes.
-//! 2. **Distribute.** The catalog's voters store the components, and all live hosts compile them.
+//! 2. **Distribute.** The catalog's voters store the components, and the hosts of the classes'
+//!    grids compile them.
 //! 3. **Index.** The partitions build the indexes that the new versions add.
 //! 4. **Commit.** One entry of the catalog checks the change again, and switches all classes.
 //!

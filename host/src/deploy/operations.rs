@@ -45,6 +45,8 @@ pub(crate) async fn deploy(
     operations: Vec<AuditedOperation>,
     deadline: Instant,
 ) -> Result<DeployAnswer, Problem> {
+    host.odgm.catalog().catch_up().await;
+
     let respond_async = deploy.respond_async;
     let deployment = NewDeployment::of(&deploy)?;
     let class = deployment.first_class().clone();
@@ -157,6 +159,7 @@ pub(crate) async fn preview(
     deploy: &Deploy,
     deadline: Instant,
 ) -> Result<Box<DeploymentPlan>, Problem> {
+    host.odgm.catalog().catch_up().await;
     let checked = check_deployment(host, deploy, deadline - RESPONSE_MARGIN).await?;
     // The plan also shows the changes that still need a consent.
     let with_consent = |revision| {

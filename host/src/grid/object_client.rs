@@ -14,7 +14,7 @@ use oprc_mesh::listings::{
 };
 use oprc_odgm::Odgm;
 use oprc_telemetry::trace::in_current_span;
-use oprc_types::catalog::{CallTarget, CatalogView, Class, NodeState};
+use oprc_types::catalog::{CallTarget, CatalogView, Class, ClassAccess, ClassUse, NodeState};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassId, ClassName, FieldKey, NodeId, ObjectId, PartitionId};
 use oprc_types::indexes::ObjectQuery;
@@ -124,8 +124,18 @@ impl ObjectClient {
             .record_size(&self.catalog(), class.as_str(), bytes as u64);
     }
 
+    /// Whether this host runs a call of the object, or without one of a function of the class.
+    pub(crate) fn runs_here(&self, class: &ClassName, object: Option<&ObjectId>) -> bool {
+        match object {
+            Some(object) => self.class_led_here(class, object).is_some(),
+            None => self
+                .catalog()
+                .serves_class(self.odgm.node_id(), class.as_str()),
+        }
+    }
+
     /// Sends an operation on an object to the leader of its partition, on this host or another.
-    /// This host runs a function itself.
+    /// This host runs a function itself, unless it is outside the grid of the class.
     ///
     /// # Errors
     /// What the operation fails with.
@@ -137,7 +147,12 @@ impl ObjectClient {
         until: Instant,
     ) -> Result<O::Answer, Problem> {
         let Some(object) = object else {
-            return self.mesh.request(self.odgm.node_id(), op, until).await;
+            if self.runs_here(class, None) {
+                return self.mesh.request(self.odgm.node_id(), op, until).await;
+            }
+            let target = Target::Function(class);
+            let answer = self.request(target, op.into_op(), Idempotency::None, until);
+            return O::parse_answer(Box::pin(answer).await?);
         };
         let op = op.into_op();
         let idempotency = match &op {
@@ -173,12 +188,26 @@ impl ObjectClient {
         self.mesh.directory().is_reachable(node)
     }
 
-    /// Whether no host of the cluster is missing.
-    pub(crate) fn are_all_alive(&self) -> bool {
-        let own = self.odgm.node_id().0;
-        self.catalog().nodes.iter().all(|node| {
-            node.id == own || node.state() == NodeState::Removed || self.is_alive(NodeId(node.id))
-        })
+    /// Whether no host is missing that serves the class `from`, or one that it may call or read.
+    pub(crate) fn are_all_alive(&self, from: &ClassName, access: &ClassAccess) -> bool {
+        let catalog = self.catalog();
+        let may_use = |to: ClassName| {
+            let is_allowed = |kind| catalog.check_use(from, access, &to, kind).is_ok();
+            is_allowed(ClassUse::Call) || is_allowed(ClassUse::Read)
+        };
+        let is_needed = |node| {
+            catalog.classes.iter().any(|class| {
+                catalog.serves_class(node, &class.name)
+                    && ClassName::parse(&class.name).is_ok_and(may_use)
+            })
+        };
+
+        catalog
+            .nodes
+            .iter()
+            .filter(|node| node.state() != NodeState::Removed)
+            .map(|node| NodeId(node.id))
+            .all(|node| node == self.odgm.node_id() || self.is_alive(node) || !is_needed(node))
     }
 
     /// The committed value of a field. `None` if the object or field does not exist.

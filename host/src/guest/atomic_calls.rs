@@ -76,8 +76,7 @@ async fn attempt(
     invoke: &Invoke,
     until: Instant,
 ) -> Result<CalledInTransaction, Problem> {
-    let is_led_here = |object| client.class_led_here(&callee.class, object).is_some();
-    if callee.object.as_ref().is_none_or(is_led_here)
+    if client.runs_here(&callee.class, callee.object.as_ref())
         && let Some(host) = scope.host.participant.get().and_then(Weak::upgrade)
     {
         let call = host.call(scope.transaction.clone(), invoke, until);

@@ -76,7 +76,7 @@ impl GuestRunner {
     ///
     /// A timeout in a nested call or read usually uses no attempt. The asynchronous call of an
     /// outside caller is the exception, because it blocks the queue of its object for other
-    /// callers. Its timeout counts if it had no effects and all hosts are alive.
+    /// callers. Its timeout counts if it had no effects and all hosts that it may need are alive.
     pub(crate) async fn attempt<A: ObjectAccess>(
         &self,
         class: &LoadedClass,
@@ -94,7 +94,7 @@ impl GuestRunner {
                 matches!(problem.kind(), Code::CallTimeout | Code::WallLimit)
                     && begun.elapsed() >= SLOW_RUN_MIN.min(wall / 2)
                     && !has_effects(&access)
-                    && self.objects.are_all_alive();
+                    && self.objects.are_all_alive(&class.name, &class.access);
         }
         (result, access)
     }

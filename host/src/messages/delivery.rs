@@ -133,6 +133,9 @@ async fn run_message(
     let name = ClassName::parse(&message.class)?;
     let method = MethodName::parse(&message.method)?;
     let object = receiver(message)?;
+    if let Some(other) = partition_in_other_grid(turns, partition, message)? {
+        return Ok(DeliveryOutcome::Moved(other));
+    }
     let invocation = message.invocation_id();
     let class = resolve_receiver(turns, message).await?;
     check_receiver(turns, message, class.class.id)?;
@@ -200,6 +203,33 @@ async fn run_message(
     let request = TurnRequest::method(&name, &object, call);
     turns.execute(&request, Some(class)).await?;
     Ok(DeliveryOutcome::Settled)
+}
+
+/// Where a message must go because its receiver is not in the grid of `partition`. Code runs only
+/// on the hosts of its own grid.
+///
+/// # Errors
+/// Those of [`check_receiver`].
+fn partition_in_other_grid(
+    turns: &TurnExecutor,
+    partition: PartitionId,
+    message: &Message,
+) -> Result<Option<PartitionId>, Problem> {
+    let catalog = turns.locator.catalog();
+    let (Some(class), Some(here)) = (catalog.class(&message.class), catalog.grid_of(partition))
+    else {
+        return Ok(None);
+    };
+    if class.grid == here.name {
+        return Ok(None);
+    }
+    check_receiver(turns, message, class.id)?;
+
+    // The messages of one sender to functions take the same way, so they arrive in order.
+    let name = ClassName::parse(&message.class)?;
+    let object = deciding_object(message)?;
+    let owner = catalog.locate_call(class, &name, object.as_ref(), &message.from_object);
+    Ok(owner.map(|info| info.id))
 }
 
 /// Loads the code that a message runs.

@@ -27,6 +27,8 @@ const QUORUM_CHECK_MS: u64 = 250;
 const RETRY_MS: u64 = 50;
 /// How long a command that may not be repeated waits for the successor of a sick leader.
 const SUCCESSION_MS: u64 = 2_000;
+/// How long a host waits for the changes that the leader has applied already.
+const CATCH_UP_MS: u64 = 2_000;
 
 impl Catalog {
     /// Runs a command on the leader. Returns when the change is visible in the local copy.
@@ -226,6 +228,21 @@ impl Catalog {
             check += Duration::from_millis(QUORUM_CHECK_MS);
         }
         tokio::time::sleep_until(deadline).await;
+    }
+
+    /// Waits briefly until the local copy has all changes that the leader has acknowledged, so that
+    /// a check against it sees what its client did before. Without a healthy leader, the copy may
+    /// stay older.
+    pub async fn catch_up(&self) {
+        let deadline = Instant::now() + Duration::from_millis(CATCH_UP_MS);
+        let known = self.view().revision;
+        if let Some(leader) = self.group.leader().map(NodeId)
+            && leader != self.peers.me()
+            && self.peers.is_healthy(leader)
+            && let Ok(revision) = self.peers.newest_revision(leader, known, deadline).await
+        {
+            self.wait_for_revision(revision, deadline).await;
+        }
     }
 
     /// Waits until the local copy has a revision. Returns `false` if it does not have it at the

@@ -7,7 +7,7 @@ use oprc_mesh::PeerNetwork;
 use oprc_mesh::cluster_client::Attempts;
 use oprc_types::error::Problem;
 use oprc_types::id::NodeId;
-use oprc_types::wire::{FetchComponent, Operation, PeerOperation, PeerRequest};
+use oprc_types::wire::{FetchComponent, Operation, PeerOperation, PeerRequest, ReadCatalog};
 use tokio::time::Instant;
 
 use crate::storage::cluster_identity::ClusterIdentity;
@@ -38,6 +38,21 @@ impl PeerClient {
             .copied()
             .filter(|node| *node != self.identity.node())
             .collect()
+    }
+
+    /// The revision of the catalog on `host`, or `known_revision` if that is higher.
+    pub(crate) async fn newest_revision(
+        &self,
+        host: NodeId,
+        known_revision: u64,
+        deadline: Instant,
+    ) -> Result<u64, Problem> {
+        let read = ReadCatalog {
+            known_revision,
+            accepts_changes: true,
+        };
+        let answer = Box::pin(self.peers.request(host, read, deadline)).await?;
+        Ok(answer.catalog.revision.max(known_revision))
     }
 
     /// See [`PeerNetwork::is_healthy`].

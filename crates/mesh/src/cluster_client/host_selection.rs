@@ -25,7 +25,7 @@ pub enum Target<'a> {
     ObjectReplica(&'a ClassName, &'a ObjectId),
     /// A stale read of a partition of the class's grid: any replica.
     PartitionReplica(&'a ClassName, PartitionId),
-    /// A function of the class: any host.
+    /// A function of the class: any host of its grid.
     Function(&'a ClassName),
     /// The catalog: its leader, or any host while the leader is not known.
     Catalog,
@@ -151,7 +151,12 @@ pub(super) fn candidates(
 ) -> Vec<NodeId> {
     match target {
         Target::Node(node) => vec![node],
-        Target::Function(_) | Target::Catalog => alive.iter().copied().collect(),
+        Target::Catalog => alive.iter().copied().collect(),
+        Target::Function(class) => alive
+            .iter()
+            .copied()
+            .filter(|node| catalog.serves_class(*node, class.as_str()))
+            .collect(),
         _ => find_partition(target, catalog)
             .into_iter()
             .flat_map(PartitionInfo::replica_hosts)
@@ -185,7 +190,7 @@ fn find_partition<'a>(target: Target<'_>, catalog: &'a CatalogView) -> Option<&'
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use oprc_types::catalog::{Class, Grid};
+    use oprc_types::catalog::{Class, Grid, Node};
 
     fn host(node: u64, partition: Option<PartitionId>) -> Route {
         Route::Host {
@@ -214,6 +219,7 @@ mod tests {
             slot_first,
             slot_last,
             desired_nodes: nodes.to_vec(),
+            current_nodes: nodes.to_vec(),
             ..PartitionInfo::default()
         };
         let partitions = vec![
@@ -290,6 +296,23 @@ mod tests {
             let target = Target::object_read(&class, &object, consistency);
             assert_eq!(routed(target, &alive, 0), host(3, Some(PartitionId(2))));
         }
+    }
+
+    #[test]
+    fn function_runs_where_its_grid_is_admitted_or_still_has_a_replica() {
+        let class = ClassName::parse("Counter").unwrap();
+        let node = |id, reserved_for: Option<&str>| Node {
+            id,
+            reserved_for: reserved_for.map(str::to_owned),
+            ..Node::default()
+        };
+        let mut catalog = catalog();
+        catalog.nodes = vec![node(3, Some("a=b")), node(4, Some("a=b")), node(5, None)];
+
+        // Host 3 has a replica, and host 6 has not reported its labels yet.
+        let alive = BTreeSet::from([3, 4, 5, 6].map(NodeId));
+        let hosts = candidates(Target::Function(&class), &catalog, &alive);
+        assert_eq!(hosts, [3, 5].map(NodeId));
     }
 
     #[test]

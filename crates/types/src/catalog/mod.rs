@@ -19,6 +19,7 @@ mod method_names;
 mod partition_groups;
 mod public_methods;
 mod redundancy;
+mod serving_hosts;
 mod settings;
 mod state_schema;
 mod state_shape;

@@ -173,7 +173,8 @@ pub(crate) async fn read(
     context.find_class(&class).await?;
     let class = class.to_string();
     let op = ReadStatistics { class };
-    let alive = context.state.require_live_hosts()?;
+    context.state.require_live_hosts()?;
+    let alive = context.state.hosts_to_ask_about(&op.class);
     let mut hosts = Vec::new();
     let mut missing = Vec::new();
     for (host, answer) in ask_hosts(&context, alive, &op, TIMEOUT).await {

@@ -84,10 +84,12 @@ pub(super) async fn deploy(
     };
     options.add_consents(&mut deploy.classes)?;
     let _permit = context.state.limits.admin_requests.take(1)?;
+    let hosts = unless_stopped(context, deploying_hosts(&upload, &deploy.classes[0])).await;
+    let hosts = hosts.map_err(|error| error.execution(Execution::NotRun))?;
 
     if options.dry_run {
         let op = Box::new(PreviewDeployment { deploy });
-        let (_, plan) = send_deployment(context, &upload, components, op).await?;
+        let (_, plan) = send_deployment(context, &upload, hosts, components, op).await?;
         let view = context.state.catalog();
         let preview =
             |class: &Class| DeploymentPreview::new(view.class(&class.name), class, &context.caller);
@@ -96,7 +98,8 @@ pub(super) async fn deploy(
             refusal: plan.refusal,
         });
     }
-    let (host, answer) = send_deployment(context, &upload, components, Box::new(deploy)).await?;
+    let (host, answer) =
+        send_deployment(context, &upload, hosts, components, Box::new(deploy)).await?;
 
     // the default deadline can have passed during the upload and the compilation
     let context = with_time(context, DEADLINE_MS_MAX);
@@ -152,30 +155,45 @@ fn with_time(context: &Context, ms: u64) -> Context {
     context.until(context.deadline.with_default_ms(ms))
 }
 
+/// The reachable hosts of the grid of `class`, the catalog's leader first. A deployment needs space
+/// on its host, and runs code of the class there. If the grid has no hosts at all, any host can say
+/// why the deployment is refused.
+async fn deploying_hosts(upload: &Context, class: &ClassDeployment) -> Result<Vec<NodeId>> {
+    let state = &upload.state;
+    let mut hosts = state.cluster.catalog_hosts(upload.deadline.at).await?;
+
+    let view = state.catalog();
+    let will_serve = |node| view.will_serve_class(node, &class.class, &class.settings);
+    if view.nodes.iter().any(|node| will_serve(NodeId(node.id))) {
+        hosts.retain(|host| will_serve(*host));
+    }
+    Ok(hosts)
+}
+
 /// Runs [`deploy_on_any_host`] with a description for the audit log, until the gateway stops.
 async fn send_deployment<O: Operation>(
     context: &Context,
     upload: &Context,
+    hosts: Vec<NodeId>,
     components: Vec<Component>,
     op: O,
 ) -> Result<(NodeId, O::Answer)> {
     let op = audited(context, op)?;
-    let deployment = Box::pin(deploy_on_any_host(context, upload, components, &op));
+    let deployment = Box::pin(deploy_on_any_host(context, upload, hosts, components, &op));
     unless_stopped(context, deployment).await
 }
 
-/// Sends the components and then `op` to the catalog's leader, or to another host if that fails.
+/// Sends the components and then `op` to the first of `hosts`, or to another one if that fails.
 /// Returns the host with its answer.
 ///
 /// `upload` is the request with the deadline for sending the components.
 async fn deploy_on_any_host<O: Operation>(
     context: &Context,
     upload: &Context,
+    mut hosts: Vec<NodeId>,
     components: Vec<Component>,
     op: &O,
 ) -> Result<(NodeId, O::Answer)> {
-    let cluster = &context.state.cluster;
-    let mut hosts = cluster.catalog_hosts(upload.deadline.at).await?;
     let mut attempts = Attempts::new(&context.state.mesh);
     let mut last_error = ApiError::from(no_host());
     for number in 1..=HOSTS_MAX {
@@ -225,7 +243,12 @@ async fn send_all(components: &[Component], upload: &Context, host: NodeId) -> R
 /// Whether the deployment had no effect, and failed for a reason that does not apply to other
 /// hosts.
 fn can_retry_elsewhere(problem: &Problem) -> bool {
-    let of_one_host = [Code::Unavailable, Code::NoQuorum, Code::NotLeader];
+    let of_one_host = [
+        Code::Unavailable,
+        Code::NoQuorum,
+        Code::NotLeader,
+        Code::DiskFull,
+    ];
     problem.execution() == Execution::NotRun && of_one_host.contains(&problem.kind())
 }
 

@@ -1,6 +1,8 @@
 //! The work that a request selects, and the partitions that can have it.
 
+use oprc_mesh::PeerNetwork as _;
 use oprc_mesh::cluster_client::Target;
+use oprc_types::catalog::{CatalogView, Grid, PartitionInfo};
 use oprc_types::error::Code;
 use oprc_types::id::{ClassName, ObjectId, PartitionId};
 use oprc_types::wire::{ListWork, Work, WorkFilter, WorkKind, WorkState};
@@ -92,15 +94,13 @@ impl Selection {
         };
         filter.revision = deployed.revision;
 
-        // A message to a function, or to a class that was not deployed, stays in the partition of
-        // its sender, which can be in any grid. So does its dead letter.
-        grid_of(&view, &deployed)?;
+        let grid = grid_of(&view, &deployed)?;
         let partitions = match object.filter(|_| !states.contains(&WorkState::DeadLetter)) {
             Some(object) => {
                 let owner = view.locate(&deployed, class, &object);
                 owner.iter().map(|partition| partition.id).collect()
             }
-            None => view.partitions().map(|partition| partition.id).collect(),
+            None => partitions_to_search(context, &view, grid),
         };
         Ok(Self {
             filter,
@@ -192,4 +192,23 @@ fn parse_names<T: Copy>(
         })
     };
     names.iter().map(parse).collect()
+}
+
+/// The partitions that can have work of a class in the grid `own`.
+///
+/// A message to a class that was not deployed stays in the partition of its sender, which can be in
+/// any grid. So does its dead letter. But a grid on other hosts is left out while it lacks a
+/// healthy majority: the loss of one tenant's hosts must not hide the work of another.
+fn partitions_to_search(context: &Context, view: &CatalogView, own: &Grid) -> Vec<PartitionId> {
+    let mesh = &context.state.mesh;
+    let has_majority = |info: &PartitionInfo| {
+        let healthy = info.replica_hosts().filter(|host| mesh.is_healthy(*host));
+        healthy.count() > info.replica_hosts().count() / 2
+    };
+    view.grids
+        .iter()
+        .filter(|grid| grid.selector == own.selector || grid.partitions.iter().all(has_majority))
+        .flat_map(|grid| &grid.partitions)
+        .map(|info| info.id)
+        .collect()
 }

@@ -94,7 +94,7 @@ impl Odgm {
     }
 
     async fn join(&self) -> Result<(), OdgmError> {
-        join_cluster(&self.bootstrap).await?;
+        join_cluster(&self.bootstrap, &self.partitions).await?;
         self.partitions.set_catalog_current();
         let view = self.catalog.view();
         self.partitions.reconcile().await?;

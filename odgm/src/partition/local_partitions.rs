@@ -38,7 +38,8 @@ pub(crate) struct LocalPartitions {
     running: RwLock<BTreeMap<PartitionId, Arc<Partition>>>,
     /// The running logs of these partitions.
     logs: RwLock<BTreeMap<GroupId, Arc<LocalLog>>>,
-    /// Notified when a group has other partitions than before, or when the data of one was deleted.
+    /// Notified when groups may start, when one has other partitions than before, or when the data
+    /// of one was deleted.
     changed: Arc<Notify>,
     leadership: Arc<HostLeaderships>,
     tasks: TaskTracker,
@@ -172,22 +173,28 @@ impl LocalPartitions {
         }
     }
 
-    /// Declares that the catalog has accepted this start of the host, and that the local copy of
+    /// Declares that the cluster has accepted this start of the host, and that the local copy of
     /// the catalog is at least as new as before this host's last stop. No partition starts before.
     ///
-    /// The catalog rejects a host that has started from a rolled-back data directory, which may
-    /// have forgotten what it acknowledged. And after a crash, the copy of the catalog on the disk
+    /// The cluster rejects a host that has started from a rolled-back data directory, which may
+    /// have forgotten what it acknowledged. And during a rebuild, the copy of the catalog
     /// may be older than the changes that this host has already acted on. By such a copy, a group
     /// may look as if it had yet to be founded.
     pub(crate) fn set_catalog_current(&self) {
         self.is_catalog_current.store(true, Ordering::Release);
+        self.changed.notify_one();
+    }
+
+    /// Whether [`Self::set_catalog_current`] was called.
+    pub(crate) fn is_catalog_current(&self) -> bool {
+        self.is_catalog_current.load(Ordering::Acquire)
     }
 
     /// Starts and stops groups, so that those run that the catalog assigns to this host, with their
     /// partitions.
     pub(crate) async fn reconcile(&self) -> Result<(), OdgmError> {
         let mut stopped = self.stopped.lock().await;
-        if stopped.is_closed || !self.is_catalog_current.load(Ordering::Acquire) {
+        if stopped.is_closed || !self.is_catalog_current() {
             return Ok(());
         }
         // Under the lock: an older view than that of the last call would start groups that were
@@ -412,9 +419,7 @@ impl LocalPartitions {
         let Some(info) = view.group(group) else {
             return false;
         };
-        if info.may_have_replica(self.context.node)
-            || !self.is_catalog_current.load(Ordering::Acquire)
-        {
+        if info.may_have_replica(self.context.node) || !self.is_catalog_current() {
             return false;
         }
         let deadline = Instant::now() + Duration::from_millis(LEAVE_MS);

@@ -147,6 +147,11 @@ impl LogDb {
         })
     }
 
+    /// The last entry of a group that is stored as committed.
+    pub(crate) fn committed(&self, group: GroupId) -> Result<Option<LogIdRecord>, OdgmError> {
+        self.get(&log_keys::log_committed(group), "a commit position")
+    }
+
     /// Reads a record. Its cluster version is that of the data directory, which was checked when it
     /// was opened.
     fn get<R: Message + Default>(&self, key: &[u8], what: &str) -> Result<Option<R>, OdgmError> {

@@ -4,6 +4,7 @@
 //! | key | value |
 //! | --- | --- |
 //! | `group, index` | a log entry; its index is below [`LOG_INDEX_END`] |
+//! | `group, u64::MAX - 3` | the last entry that is known to be committed; only for the catalog |
 //! | `group, u64::MAX - 2` | tombstone of a destroyed replica: the last entry that it had |
 //! | `group, u64::MAX - 1` | the last purged entry |
 //! | `group, u64::MAX` | the vote |
@@ -14,6 +15,7 @@ use super::key_encoding::take_number;
 
 /// The first index that no log entry can have; the keys from here on are reserved.
 pub(crate) const LOG_INDEX_END: u64 = u64::MAX - 16;
+const LOG_COMMITTED: u64 = u64::MAX - 3;
 const LOG_TOMBSTONE: u64 = u64::MAX - 2;
 const LOG_PURGED: u64 = u64::MAX - 1;
 const LOG_VOTE: u64 = u64::MAX;
@@ -29,6 +31,11 @@ pub(crate) fn log_entry(group: GroupId, index: u64) -> [u8; 16] {
 /// The key of a group's vote.
 pub(crate) fn log_vote(group: GroupId) -> [u8; 16] {
     log_entry(group, LOG_VOTE)
+}
+
+/// The key of a group's last committed entry. The deletion of all entries includes it.
+pub(crate) fn log_committed(group: GroupId) -> [u8; 16] {
+    log_entry(group, LOG_COMMITTED)
 }
 
 /// The key of a destroyed replica's tombstone.

@@ -23,7 +23,7 @@ use tokio::sync::{Notify, oneshot};
 
 use super::failure_latch::Poison;
 use super::log_db::{LogDb, StoredEntry};
-use super::log_keys::{log_entry, log_purged, log_tombstone, log_vote};
+use super::log_keys::{log_committed, log_entry, log_purged, log_tombstone, log_vote};
 use super::pending_io::{IoGuard, PendingIo};
 use crate::error::OdgmError;
 use crate::records::{LogIdRecord, TombstoneRecord, VoteRecord};
@@ -32,6 +32,8 @@ use crate::records::{LogIdRecord, TombstoneRecord, VoteRecord};
 pub(crate) enum LogOp {
     Append(Vec<StoredEntry>),
     Vote(VoteRecord),
+    /// Stores up to which entry a start applies the log without a leader.
+    Committed(LogIdRecord),
     /// Deletes these entries, which conflict with those of a new leader.
     Truncate(Range<u64>),
     /// Deletes these entries, which a snapshot covers, and stores the purge position.
@@ -44,9 +46,9 @@ pub(crate) enum LogOp {
 
 impl LogOp {
     /// Whether the operation must be durable before it is completed. A purge that a crash undoes is
-    /// simply repeated.
+    /// simply repeated. A commit position only has to be durable before later operations are.
     fn needs_sync(&self) -> bool {
-        !matches!(self, Self::Purge(..))
+        !matches!(self, Self::Purge(..) | Self::Committed(_))
     }
 
     pub(super) fn add_to(&self, group: GroupId, batch: &mut WriteBatch) {
@@ -57,6 +59,7 @@ impl LogOp {
                 }
             }
             Self::Vote(vote) => batch.put(log_vote(group), vote.encode_to_vec()),
+            Self::Committed(last) => batch.put(log_committed(group), last.encode_to_vec()),
             Self::Truncate(indexes) => delete_entries(batch, group, indexes.clone()),
             Self::Purge(indexes, last) => {
                 delete_entries(batch, group, indexes.clone());

@@ -18,6 +18,7 @@ use crate::catalog::{is_rolled_back, rollback_error};
 use crate::catalog_client::Catalog;
 use crate::config::{JoinConfig, OdgmConfig};
 use crate::error::OdgmError;
+use crate::partition::local_partitions::LocalPartitions;
 use crate::peers::PeerClient;
 use crate::raft::{Group, RaftRpc};
 use crate::storage::cluster_identity::ClusterIdentity;
@@ -47,13 +48,17 @@ pub(crate) struct Bootstrap {
     pub(crate) config: OdgmConfig,
 }
 
-/// Returns when this host is in the catalog, and its copy of the catalog is up to date.
+/// Returns when this host is in the catalog, and its copy of the catalog is up to date. While the
+/// catalog has no majority, it starts the `partitions` without waiting for that.
 ///
 /// # Errors
 /// This host was removed from its cluster, or has started from a rolled-back data directory; hosts
 /// of several clusters are on the mesh; storage fails.
-pub(crate) async fn join_cluster(bootstrap: &Bootstrap) -> Result<(), OdgmError> {
-    let joined = join(bootstrap).await;
+pub(crate) async fn join_cluster(
+    bootstrap: &Bootstrap,
+    partitions: &LocalPartitions,
+) -> Result<(), OdgmError> {
+    let joined = join(bootstrap, partitions).await;
     if let Err(OdgmError::Catalog(problem)) = &joined
         && problem.kind() == Code::Conflict
     {
@@ -67,7 +72,7 @@ pub(crate) async fn join_cluster(bootstrap: &Bootstrap) -> Result<(), OdgmError>
     joined
 }
 
-async fn join(bootstrap: &Bootstrap) -> Result<(), OdgmError> {
+async fn join(bootstrap: &Bootstrap, partitions: &LocalPartitions) -> Result<(), OdgmError> {
     let identity = &bootstrap.identity;
     if identity.cluster() == 0 {
         if bootstrap.config.joining == JoinConfig::Alone {
@@ -85,7 +90,7 @@ async fn join(bootstrap: &Bootstrap) -> Result<(), OdgmError> {
     if identity.is_founder() {
         bootstrap.found_catalog().await?;
     }
-    bootstrap.add_to_catalog().await
+    bootstrap.add_to_catalog(partitions).await
 }
 
 /// Returns when another host rejects this one, because it was removed from the cluster or has
@@ -326,7 +331,7 @@ impl Bootstrap {
     }
 
     /// Adds this host to the catalog, and waits until the local copy shows it.
-    async fn add_to_catalog(&self) -> Result<(), OdgmError> {
+    async fn add_to_catalog(&self, partitions: &LocalPartitions) -> Result<(), OdgmError> {
         let reserved_for = self.config.reserved_for.as_ref();
         let node = Node {
             id: self.identity.node().0,
@@ -363,8 +368,19 @@ impl Bootstrap {
                     // If only hosts of other clusters are reachable, this host is on the wrong
                     // mesh.
                     let replies = self.greet_all().await;
-                    if let Some(denial) = replies.denial.filter(|_| !replies.has_own_cluster) {
+                    if let Some(denial) =
+                        replies.denial.clone().filter(|_| !replies.has_own_cluster)
+                    {
                         return Err(OdgmError::Catalog(denial));
+                    }
+                    if problem.kind() == Code::NoQuorum
+                        && !partitions.is_catalog_current()
+                        && self.may_serve_unconfirmed(&replies).await
+                    {
+                        tracing::warn!(
+                            "the catalog has no majority: this host serves by its own copy"
+                        );
+                        partitions.set_catalog_current();
                     }
                     log.log(problem.to_string());
                 }
@@ -372,6 +388,40 @@ impl Bootstrap {
             self.check_running()?;
             tokio::time::sleep(ROUND).await;
         }
+    }
+
+    /// Whether this host may serve although the catalog cannot record its start. The partitions of
+    /// one tenant must survive restarts while another tenant's hosts, with most voters, are lost.
+    ///
+    /// It is then like a running host that has lost contact to the catalog's leader, provided that:
+    ///
+    /// - no other host takes its data directory for rolled back;
+    /// - its copy has all that it has acted on. The log store ensures that, except in a rebuild;
+    /// - no other host has a newer copy. As a leader it would refuse the calls of newer classes.
+    async fn may_serve_unconfirmed(&self, replies: &PeerReplies) -> bool {
+        let group = &self.catalog_group;
+        let applied = group.status().applied_index;
+        let is_rebuilding = group.check_quarantine().is_err()
+            || group
+                .log()
+                .last_destroyed
+                .is_some_and(|last| applied < last.index);
+        let is_member = self.catalog.view().node(self.identity.node()).is_some();
+        if is_rebuilding || !is_member || !replies.has_own_cluster || replies.rejection.is_some() {
+            return false;
+        }
+
+        let own = self.catalog.view().revision;
+        let deadline = Instant::now() + REQUEST;
+        for greeting in &replies.greetings {
+            let newest = self
+                .peers
+                .newest_revision(NodeId(greeting.node), own, deadline);
+            if greeting.cluster != 0 && newest.await != Ok(own) {
+                return false;
+            }
+        }
+        true
     }
 
     /// Fails if another host knows of writes that the log of this one lacks.

@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
+use oprc_types::catalog::CATALOG_GROUP;
 
 use super::group_log::GroupLog;
 use super::log_codec;
@@ -47,8 +48,25 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         Ok(())
     }
 
-    // `save_committed` keeps its default, which stores nothing. It would delay every commit, and
-    // the last applied entry is stored with the state anyway.
+    /// Stores the position of the catalog, which a host needs after a crash even if that group has
+    /// no leader. Other groups serve nothing without one, so they save the write.
+    ///
+    /// Nothing waits for it. openraft calls this before it applies the entries, and the writer
+    /// keeps the order across groups. So whatever the host writes to any log because of these
+    /// entries is durable only together with this position.
+    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
+        if let Some(last) = committed.filter(|_| self.0.group == CATALOG_GROUP) {
+            let op = LogOp::Committed(log_codec::log_id_record(&last));
+            self.0.writer.submit(self.0.group, op, Box::new(drop));
+        }
+        Ok(())
+    }
+
+    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
+        let stored = self.0.db.committed(self.0.group);
+        let stored = stored.map_err(|error| self.0.poison.latch(&error))?;
+        Ok(stored.map(log_codec::log_id))
+    }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
     where

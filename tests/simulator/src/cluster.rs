@@ -15,6 +15,7 @@ use oprc_types::wire::{Answer, Op};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
+use crate::grids::{self, NamedGrid};
 use crate::guest::Edition;
 use crate::host_process::{HostProcess, ProcessState};
 use crate::network::{MachineId, Session};
@@ -28,8 +29,10 @@ pub(crate) struct Cluster {
     pub(crate) world: World,
     pub(crate) hosts: BTreeMap<MachineId, HostMachine>,
     pub(crate) gateways: Vec<Gateway>,
-    /// The settings of new hosts. Their data directories are below this one's.
-    config: OdgmConfig,
+    /// The grid of the class, unless that is `default`.
+    pub(crate) grid: Option<NamedGrid>,
+    /// The data directories of the hosts are below this one.
+    dir: PathBuf,
     guest_dir: PathBuf,
     next_dir: u32,
 }
@@ -48,21 +51,41 @@ pub(crate) struct Gateway {
 
 impl Cluster {
     /// Founds a cluster with two gateways, and deploys the class in `guest_dir`.
-    pub(crate) fn start(world: World, hosts: u32, config: OdgmConfig, guest_dir: &Path) -> Self {
+    pub(crate) fn start(
+        world: World,
+        hosts: u32,
+        config: &OdgmConfig,
+        grid: Option<NamedGrid>,
+        guest_dir: &Path,
+    ) -> Self {
         let mut cluster = Self {
             world,
             hosts: BTreeMap::new(),
             gateways: Vec::new(),
-            config,
+            grid,
+            dir: config.data_dir.clone(),
             guest_dir: guest_dir.to_owned(),
             next_dir: 0,
         };
-        for _ in 0..hosts {
-            cluster.add_host(JoinConfig::Expect(hosts));
+        for number in 0..hosts {
+            let mut config = config.clone();
+            if let Some(grid) = &cluster.grid {
+                grid.label_host(number, &mut config);
+            }
+            cluster.add_host(JoinConfig::Expect(hosts), config);
         }
         cluster.add_gateway();
         cluster.add_gateway();
         cluster.wait_for_hosts();
+
+        if cluster.grid.is_some() {
+            let gateway = cluster.gateways[0].clone();
+            let created = cluster.complete(gateway.machine, START_MAX, async move {
+                gateway.insist(Target::Catalog, grids::creation()).await
+            });
+            created.expect("the grid is created");
+        }
+
         let host = cluster.hosts[&0].odgm().unwrap().node_id();
         let deployment = cluster.deployment(host, Edition::First);
         let deployed = cluster.complete(cluster.gateways[0].machine, START_MAX, deployment);
@@ -77,7 +100,8 @@ impl Cluster {
         edition: Edition,
     ) -> impl Future<Output = ()> + Send + use<> {
         let upload = guest::upload(&self.guest_dir, edition);
-        let deployment = Box::new(guest::deployment(&upload));
+        let mut deployment = Box::new(guest::deployment(&upload));
+        deployment.classes[0].settings.grid = self.grid.as_ref().map(|_| grids::NAME.to_owned());
         let gateway = self.gateways[0].clone();
         async move {
             let host = Target::Node(host);
@@ -86,14 +110,15 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn add_host(&mut self, joining: JoinConfig) {
+    /// Starts a host with the settings of `like`, and a new data directory.
+    pub(crate) fn add_host(&mut self, joining: JoinConfig, like: OdgmConfig) {
         let machine = self.world.add_machine();
         let data_dir = self.new_dir();
         disk::create_dir(&data_dir);
         let config = OdgmConfig {
             data_dir,
             joining,
-            ..self.config.clone()
+            ..like
         };
         self.hosts.insert(
             machine,
@@ -178,11 +203,44 @@ impl Cluster {
         terms
     }
 
+    /// The machines that run replicas of the named grid, each once for each partition.
+    pub(crate) fn grid_replicas(&self) -> Vec<MachineId> {
+        let catalog = self.catalog();
+        let mut replicas = Vec::new();
+        for info in catalog
+            .grid(grids::NAME)
+            .iter()
+            .flat_map(|grid| &grid.partitions)
+        {
+            for (machine, host) in &self.hosts {
+                if host
+                    .odgm()
+                    .is_some_and(|odgm| odgm.partition(info.id).is_some())
+                {
+                    replicas.push(*machine);
+                }
+            }
+        }
+        replicas
+    }
+
+    /// Requires that no replica is on a host that its grid has never selected.
+    fn check_placement(&self) {
+        let Some(grid) = &self.grid else { return };
+        for machine in self.grid_replicas() {
+            assert!(
+                grid.was_selected(&self.hosts[&machine].config),
+                "machine {machine} has a replica of a grid that has never selected it"
+            );
+        }
+    }
+
     pub(crate) fn run_for(&mut self, time: Duration) {
         let end = clock::now() + time;
         while clock::now() < end {
             self.step();
         }
+        self.check_placement();
     }
 
     /// Runs until `is_done`. Returns false if that takes longer than `limit`.
@@ -246,7 +304,7 @@ impl Cluster {
 
     fn new_dir(&mut self) -> PathBuf {
         self.next_dir += 1;
-        self.config.data_dir.join(self.next_dir.to_string())
+        self.dir.join(self.next_dir.to_string())
     }
 }
 

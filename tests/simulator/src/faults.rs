@@ -152,10 +152,11 @@ pub(crate) fn partition_network(cluster: &Cluster) {
     }
 }
 
-/// Adds a host, and moves the replicas of `old` away.
+/// Adds a host with the same labels, and moves the replicas of `old` away.
 pub(crate) fn replace_host(cluster: &mut Cluster, old: MachineId) {
     tracing::info!(old, "replacing a host");
-    cluster.add_host(JoinConfig::Join);
+    let like = cluster.hosts[&old].config.clone();
+    cluster.add_host(JoinConfig::Join, like);
     // Before the new host has joined, a drain would leave groups with two replicas, which cannot
     // lose one.
     let has_spare = |cluster: &Cluster| {
@@ -174,6 +175,15 @@ pub(crate) fn replace_host(cluster: &mut Cluster, old: MachineId) {
             state: NodeState::Draining as i32,
         };
         change_catalog(cluster, Op::SetHost(drain));
+    }
+}
+
+/// Begins to move the named grid to other hosts, if there is one.
+pub(crate) fn change_selector(cluster: &mut Cluster) {
+    if let Some(grid) = &mut cluster.grid {
+        let change = grid.next_change();
+        tracing::info!(?change, "changing the selector");
+        change_catalog(cluster, change);
     }
 }
 

@@ -14,6 +14,7 @@ mod clock;
 mod cluster;
 mod disk;
 mod faults;
+mod grids;
 mod guest;
 mod host_process;
 mod libc_overrides;
@@ -165,7 +166,7 @@ fn run_here(options: &Options, dir: &Path, guest_dir: &Path) -> ! {
         } = scenario::run(options.hosts, dir, guest_dir);
         let seconds = clock::now().as_secs();
         println!(
-            "{seconds} s, trace {trace:016x}, failover {failover:?}, {idle_messages} idle messages/s of the busiest host, workflows: {}",
+            "{seconds} s, trace {trace:016x}, failover {failover:?}, {idle_messages} idle messages/s of the busiest host, situations: {}",
             situations.join(" ")
         );
         libc_overrides::exit(0)

@@ -2,12 +2,12 @@
 //!
 //! 1. One host of a healthy cluster gets one fault. Writes must go on within [`FAILOVER_MAX`].
 //!    If its disk hangs, another host restarts, and must join within [`REJOIN_MAX`].
-//! 2. Any hosts get any faults, also all at once, while hosts are replaced, groups are split and
-//!    new code is deployed. Only safety is required.
+//! 2. Any hosts get any faults, also all at once, while hosts are replaced, groups are split, a
+//!    selector changes and new code is deployed. Only safety is required.
 //! 3. All hosts but one are healed. All calls must end within [`RECOVERY_MAX`], and have the right
 //!    effects. Nested calls must work again, and leaders must stay.
 //! 4. The last host is healed. All conditions must end, all replicas must become equal, and no call
-//!    may take effect again.
+//!    may take effect again. The replicas of a named grid must be on the hosts of its selector.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -24,6 +24,7 @@ use crate::clock;
 use crate::cluster::Cluster;
 use crate::disk::Disk;
 use crate::faults::{self, Fault, pick, random_time};
+use crate::grids::{self, NamedGrid};
 use crate::network::MachineId;
 use crate::workload::{Kind, Workload};
 use crate::world::World;
@@ -46,7 +47,7 @@ pub(crate) struct Summary {
     pub(crate) failover: Duration,
     /// The messages that the busiest host sends in a second without calls.
     pub(crate) idle_messages: u64,
-    /// What the workflows have gone through.
+    /// What the workflows and the grid have gone through.
     pub(crate) situations: Vec<String>,
 }
 
@@ -73,7 +74,8 @@ pub(crate) fn run(hosts: Option<u32>, dir: &Path, guest_dir: &Path) -> Summary {
     tracing::info!(hosts, ?latency, config.groups, config.checkpoint_entries, ?config.replace_after);
     let world = World::default();
     world.network.lock().latency = latency;
-    let cluster = Cluster::start(world, hosts, config, guest_dir);
+    let grid = (matches!(hosts, 4 | 5) && random_bool(0.7)).then(NamedGrid::random);
+    let cluster = Cluster::start(world, hosts, &config, grid, guest_dir);
     let mut scenario = Scenario {
         cluster,
         workload: Workload::default(),
@@ -95,16 +97,28 @@ pub(crate) fn run(hosts: Option<u32>, dir: &Path, guest_dir: &Path) -> Summary {
         if event == deployment {
             faults::deploy_new_code(&mut scenario.cluster);
         }
+        if random_bool(0.4) {
+            faults::change_selector(&mut scenario.cluster);
+        }
         scenario.random_event();
     }
     scenario.heal_majority();
     scenario.heal_all();
+
+    let mut situations = scenario.workload.workflows.situations();
+    let catalog = scenario.cluster.catalog();
+    if catalog
+        .grid(grids::NAME)
+        .is_some_and(|grid| grids::has_moved(&grid.selector))
+    {
+        situations.push("grid-moved".to_owned());
+    }
     let trace = scenario.cluster.world.network.lock().trace();
     Summary {
         trace,
         failover,
         idle_messages,
-        situations: scenario.workload.workflows.situations(),
+        situations,
     }
 }
 
@@ -151,6 +165,25 @@ impl Scenario {
             has_ended,
             "no progress: replicas still move: {:?}",
             self.cluster.catalog().grids
+        );
+    }
+
+    /// Waits until the named grid has all its replicas, and only on the hosts that it selects now.
+    fn wait_for_selected_hosts(&mut self) {
+        let is_placed = |cluster: &Cluster| {
+            cluster.catalog().grid(grids::NAME).is_none_or(|grid| {
+                let replicas = cluster.grid_replicas();
+                let mut hosts = replicas.iter().map(|machine| &cluster.hosts[machine]);
+                replicas.len() == grid.partitions.len() * grids::REPLICAS as usize
+                    && hosts.all(|host| grids::is_selected(&grid.selector, &host.config))
+            })
+        };
+        let has_ended = self.cluster.run_until(grids::MOVE_MAX, is_placed);
+        assert!(
+            has_ended,
+            "the machines {:?} have the replicas of {:?}",
+            self.cluster.grid_replicas(),
+            self.cluster.catalog().grid(grids::NAME)
         );
     }
 
@@ -334,6 +367,7 @@ impl Scenario {
     fn heal_all(&mut self) {
         faults::heal(&mut self.cluster, self.unlucky, None);
         self.cluster.wait_for_hosts();
+        self.wait_for_selected_hosts();
         self.wait_for_placement();
         self.compare_replicas();
         self.wait_for_health(None, Severity::Healthy);

@@ -4,9 +4,8 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
-/// What the workflows of some runs must go through. Those with a slash are the obstacle of an order
-/// and its result.
-const SITUATIONS: [&str; 10] = [
+/// What some runs must go through. Those with a slash are the obstacle of an order and its result.
+const SITUATIONS: [&str; 11] = [
     "nothing/shipped",
     "nothing/refunded:cancelled",
     "sold-out/refunded:function-error",
@@ -17,6 +16,7 @@ const SITUATIONS: [&str; 10] = [
     "redeployed",
     "patched",
     "looped",
+    "grid-moved",
 ];
 
 /// Returns the report of each run, which includes the hash of its trace. Fails if a run does.

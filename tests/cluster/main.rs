@@ -48,5 +48,6 @@ mod single_host;
 mod snapshot_transfer;
 mod soak;
 mod stale_reads;
+mod tenants;
 mod write_durability;
 mod wrong_cluster_id;

@@ -18,6 +18,14 @@ use crate::{Cli, Http, Ingress, PATIENCE, Process, STOP_PATIENCE, within};
 impl Plan {
     /// Starts the cluster, and waits until every partition has a leader and up-to-date replicas.
     pub async fn start(self) -> Cluster {
+        let cluster = self.start_without_grid().await;
+        cluster.settled(cluster.0.plan.hosts).await;
+        cluster
+    }
+
+    /// Starts the cluster, and waits only until all hosts have joined it. If all of them are
+    /// reserved, it has no partitions yet.
+    pub async fn start_without_grid(self) -> Cluster {
         let cluster = Cluster::prepare(self);
         if cluster.0.plan.router {
             cluster.start_router().await;
@@ -29,7 +37,12 @@ impl Plan {
             cluster.start_gateway(number).await;
         }
         cluster.ready().await;
-        cluster.settled(cluster.0.plan.hosts).await;
+        let hosts = cluster.0.plan.hosts;
+        cluster
+            .wait_for_status("all hosts have joined", |status| {
+                status.alive().len() == hosts
+            })
+            .await;
         for number in 0..cluster.0.plan.gateways {
             cluster.linked(number).await;
         }

@@ -15,11 +15,12 @@ pub use crate::admin::classes::statistics::{
     CallSummary, IntervalDocument, MethodStatisticsDocument, StatisticsDocument, StorageDocument,
 };
 pub use crate::admin::cluster::backup::{BackupDocument, LogStateDocument, RestorePointDocument};
+pub use crate::admin::cluster::grids::{CreateGridRequest, GridDocument, UpdateGridRequest};
 pub use crate::admin::cluster::hosts::NodeStateDocument;
 pub use crate::admin::cluster::resize::BegunSplitDocument;
 pub use crate::admin::cluster::status::{
-    ClusterDocument, GridDocument, GroupDocument, HostState, LogDocument, NodeCounters,
-    NodeDocument, PartitionDocument, ReplicaDocument,
+    ClusterDocument, GroupDocument, HostState, LogDocument, NodeCounters, NodeDocument,
+    PartitionDocument, ReplicaDocument,
 };
 pub use crate::admin::cluster::verify::{
     BegunVerification, BegunVerificationsDocument, VerificationDocument,

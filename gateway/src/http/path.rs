@@ -8,7 +8,7 @@ use std::borrow::Cow;
 
 use axum::extract::{FromRequestParts, MatchedPath};
 use axum::http::request::Parts;
-use oprc_types::id::{ClassName, FieldKey, KeyName, MethodName, NodeId, ObjectId};
+use oprc_types::id::{ClassName, FieldKey, GridName, KeyName, MethodName, NodeId, ObjectId};
 use oprc_types::path_segment::unescape;
 use percent_encoding::percent_decode_str;
 
@@ -71,6 +71,12 @@ impl<A: Segment, B: Segment, C: Segment> Segments for (A, B, C) {
 }
 
 impl Segment for ClassName {
+    fn from_text(text: &str) -> Result<Self> {
+        Ok(Self::parse(text)?)
+    }
+}
+
+impl Segment for GridName {
     fn from_text(text: &str) -> Result<Self> {
         Ok(Self::parse(text)?)
     }

@@ -19,6 +19,7 @@ pub(super) fn in_path(name: &str) -> Value {
             "The id of the item, as in the listing. Write a slash as %2F.",
         ),
         "name" => (NAME_PATTERN, "The key's name."),
+        "grid" => (NAME_PATTERN, "The grid's name."),
         "invocation" => (
             "^[A-Za-z0-9_-]+$",
             "The id of an asynchronous call, from `Location` or member `id` of its response.",

@@ -15,7 +15,7 @@ use utoipa_axum::routes;
 
 use self::table::{AppState, Table};
 use crate::admin::classes::{catalog, config, statistics, suspension};
-use crate::admin::cluster::{archive, backup, hosts, resize, status, verify};
+use crate::admin::cluster::{archive, backup, grids, hosts, resize, status, verify};
 use crate::admin::deploy::{self, project, versions};
 use crate::admin::work::handlers as work;
 use crate::admin::{api_keys, audit_log};
@@ -183,6 +183,10 @@ fn cluster(table: Table) -> Table {
         .route("change host", Admin, routes!(hosts::drain))
         .route("change host", Admin, routes!(hosts::undrain))
         .route("change host", Admin, routes!(hosts::remove))
+        .route("list grids of", Admin, routes!(grids::list))
+        .route("create grid", Admin, routes!(grids::create))
+        .route("update grid", Admin, routes!(grids::update))
+        .route("remove grid", Admin, routes!(grids::remove))
         .route("verify replicas of", Admin, routes!(verify::begin))
         .route("split partitions of", Admin, routes!(resize::split))
         .route("create backup of", Admin, routes!(backup::create))

@@ -29,7 +29,10 @@ async fn cluster_shows_leaders_and_lag() {
     );
     assert_eq!(
         cluster["grids"],
-        value!([{"name": "default", "partitions": PARTITIONS, "replicas": 1}])
+        value!([{
+            "name": "default", "partitions": PARTITIONS, "replicas": 1, "selector": [], "classes": [],
+            "deployed": 1, "hosts": [node], "leaving_hosts": []
+        }])
     );
     assert_eq!(
         cluster["logs"][1],

@@ -259,6 +259,7 @@ impl Server {
             log_bytes: log.bytes,
             commits: self.turns.metrics.committed.get(),
             catalog: Some(self.odgm.catalog_status()),
+            catalog_voters: self.odgm.catalog_voters().iter().map(|id| id.0).collect(),
             verifications: self.odgm.verifications(),
             stalled: self.odgm.stalled_replicas().borrow().clone(),
             rolled_back_hosts: self.odgm.rolled_back_hosts(),

@@ -83,6 +83,7 @@ async fn replies_are_as_documented(server: Server) {
     replies.extend(objects_and_fields(&class).await);
     replies.extend(class_management(&class).await);
     replies.extend(cluster_management(&web).await);
+    replies.extend(grid_management(&http).await);
     replies.extend([
         post("/rollback")
             .json(&json!({ "to": 1 }))
@@ -96,12 +97,8 @@ async fn replies_are_as_documented(server: Server) {
         http.get("/openapi.json").send().await.expect(200),
         http.delete(at("?purge=true")).send().await.expect(204),
     ]);
-    for reply in replies
-        .iter()
-        .chain(&configuration)
-        .chain(&suspensions)
-        .chain(&keys)
-    {
+    replies.extend(configuration.into_iter().chain(suspensions).chain(keys));
+    for reply in &replies {
         document.expect(reply);
     }
     // streams do not end, so the tests of events check their responses
@@ -157,6 +154,21 @@ async fn cluster_management(own_log: &Class) -> Vec<Reply> {
             .send()
             .await
             .expect(409),
+    ]
+}
+
+async fn grid_management(http: &Http) -> Vec<Reply> {
+    let grid = format!("/api/v1/cluster/grids/{}", unique("documented"));
+    let settings = json!({ "partitions": 1, "replicas": 1, "classes": ["*"] });
+    let update = |body: Value| http.patch(&grid).json(&body).send();
+    vec![
+        http.put(&grid).json(&settings).send().await.expect(200),
+        http.get("/api/v1/cluster/grids").send().await.expect(200),
+        update(json!({ "classes": [] })).await.expect(200),
+        update(json!({ "classes": ["*A"] })).await.expect(400),
+        update(json!({ "partitions": 2 })).await.expect(400),
+        http.delete(&grid).send().await.expect(204),
+        http.delete(&grid).send().await.expect(404),
     ]
 }
 

@@ -183,6 +183,9 @@ pub struct NodeStatus {
     /// Its replica of the catalog.
     #[prost(message, optional, tag = "21")]
     pub catalog: Option<ReplicaStatus>,
+    /// The hosts that vote in the catalog, according to this replica.
+    #[prost(uint64, repeated, tag = "30")]
+    pub catalog_voters: Vec<u64>,
     /// The last verification of each group that it leads.
     #[prost(message, repeated, tag = "24")]
     pub verifications: Vec<Verification>,

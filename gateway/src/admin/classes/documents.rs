@@ -96,6 +96,9 @@ pub struct ClassDocument {
     /// The grid that stores the objects.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub grid: String,
+    /// The labels that the hosts of this grid must have; absent if it uses all unreserved hosts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub grid_selector: Vec<String>,
     /// The component has a generic handler, which accepts every method name.
     pub generic: bool,
     /// The class has an HTTP handler or assets for requests to `/api/v1/classes/{class}/http`.
@@ -202,6 +205,9 @@ impl ClassDocument {
             digest: hex(&class.digest),
             deployed_at_ms: class.deployed_at_ms,
             grid: class.grid.clone(),
+            grid_selector: view
+                .grid(&class.grid)
+                .map_or_else(Vec::new, |grid| grid.selector.as_slice().to_vec()),
             generic: class.generic,
             serves_http: class.serves_http,
             public_paths: class.settings.public_paths().to_vec(),

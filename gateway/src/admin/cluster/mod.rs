@@ -1,10 +1,12 @@
-//! The cluster: its state, its hosts and logs, the verification of replicas, and backups.
+//! The cluster: its state, its hosts, grids and logs, the verification of replicas, and backups.
 
 pub(crate) mod archive;
 pub(crate) mod backup;
 mod broken_links;
+pub(crate) mod grids;
 pub(crate) mod hosts;
 mod join_faults;
+mod placement_warnings;
 pub(crate) mod resize;
 pub(crate) mod status;
 pub(crate) mod verify;

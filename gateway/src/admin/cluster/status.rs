@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use oprc_types::catalog::{
-    CATALOG_GROUP, CATALOG_PARTITION, CatalogView, Grid, Node, NodeState, Redundancy,
+    CATALOG_GROUP, CATALOG_PARTITION, CatalogView, Node, NodeState, Redundancy,
 };
 use oprc_types::error::{Code, Execution};
 use oprc_types::id::{GroupId, NodeId, PartitionId};
@@ -16,9 +16,10 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::broken_links::BrokenLinks;
+use super::grids::GridDocument;
 use super::hosts::{Reports, group_sizes, read_statuses};
-use super::join_faults;
 use super::verify::VerificationDocument;
+use super::{join_faults, placement_warnings};
 use crate::admin::text::non_empty;
 use crate::context::Context;
 use crate::error::{ApiError, Result};
@@ -50,6 +51,8 @@ pub struct ClusterDocument {
     pub spare_hosts: usize,
     /// Partitions that accept no writes or lose data if one more host is lost, or already now.
     pub warnings: Vec<String>,
+    /// Grids that too few hosts match, and reserved hosts that have the catalog's majority.
+    pub placement_warnings: Vec<String>,
     /// Read-only classes and quarantined methods, each with the command that ends this.
     pub suspended: Vec<String>,
     /// Classes that have reached their storage quota, or their limit of waiting messages or of
@@ -66,6 +69,12 @@ pub struct ClusterDocument {
 pub struct NodeDocument {
     pub id: String,
     pub zone: String,
+    /// What the selectors of grids match, such as `disk=ssd`; absent if it has none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub labels: Vec<String>,
+    /// The one of its labels that a selector must name; absent if the host is not reserved.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reserved_for: Option<String>,
     /// - `alive`
     /// - `draining`: alive, but its partitions move to other hosts
     /// - `lost`: does not respond, or is refused
@@ -132,17 +141,6 @@ pub struct NodeCounters {
     pub entries: u64,
     /// Bytes in these writes.
     pub bytes: u64,
-}
-
-/// A grid.
-#[derive(Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-#[schema(as = Grid)]
-pub struct GridDocument {
-    pub name: String,
-    /// The number of partitions.
-    pub partitions: usize,
-    /// The number of replicas of each partition.
-    pub replicas: u32,
 }
 
 /// A log, which orders the commits of one or more partitions.
@@ -305,11 +303,14 @@ fn cluster_document(
         let replicas = partition.current_nodes.iter().copied().map(NodeId);
         !keeps_up(&node) || broken_links.counts_as_lost(node, replicas.filter(keeps_up))
     });
+
+    let grids = GridDocument::all(view);
     ClusterDocument {
         id: view.founding.map(|first| format!("{:016x}", first.cluster)),
         revision: view.revision,
         nodes,
-        grids: view.grids.iter().map(grid_document).collect(),
+        placement_warnings: placement_warnings::describe(view, &grids, catalog_voters(reported)),
+        grids,
         catalog,
         logs: log_documents(view, &partitions, reported),
         partitions,
@@ -319,6 +320,13 @@ fn cluster_document(
         exceeded_quotas: exceeded_quotas(reported),
         join_faults: Vec::new(),
     }
+}
+
+/// The voters of the catalog, according to the host that has applied most of its log.
+fn catalog_voters(reported: &Reports) -> &[u64] {
+    let applied = |status: &&NodeStatus| status.catalog.as_ref().map(|it| it.applied_index);
+    let newest = reported.values().max_by_key(applied);
+    newest.map_or(&[][..], |status| &status.catalog_voters)
 }
 
 /// The partitions of all grids.
@@ -408,14 +416,6 @@ fn log_documents(
     logs.into_values().collect()
 }
 
-fn grid_document(grid: &Grid) -> GridDocument {
-    GridDocument {
-        name: grid.name.clone(),
-        partitions: grid.partitions.len(),
-        replicas: grid.replicas,
-    }
-}
-
 fn node_document(
     node: &Node,
     is_alive: bool,
@@ -447,6 +447,8 @@ fn node_document(
     NodeDocument {
         id,
         zone: node.zone.clone(),
+        labels: node.labels.as_slice().to_vec(),
+        reserved_for: node.reserved_for.clone(),
         state,
         leads: status.map(|_| leads),
         holds: status.map(|status| status.replicas.len()),

@@ -1,6 +1,6 @@
 //! Documents of the cluster, from reports of the hosts.
 
-use oprc_types::catalog::{CATALOG_PARTITION, PartitionInfo};
+use oprc_types::catalog::{CATALOG_PARTITION, Grid, PartitionInfo};
 use oprc_types::id::{GroupId, PartitionId};
 use oprc_types::wire::{Health, ReplicaChecksum, Verification};
 use serde_json::json;

@@ -371,6 +371,12 @@ fn cluster(at: &Attempt<'_>) -> Vec<Row> {
         at.rest(&format!(
             "GET API/cluster/archive?host={node}&log=0&first=1&last=1"
         )),
+        at.rest("GET API/cluster/grids"),
+        at.rest("PUT API/cluster/grids/{grid=spare}")
+            .json(&json!({ "partitions": 1, "replicas": 1, "classes": ["Spare"] })),
+        at.rest("PATCH API/cluster/grids/{grid=spare}")
+            .json(&json!({ "classes": ["Spare*"] })),
+        at.rest("DELETE API/cluster/grids/{grid=spare}"),
         at.rest("POST API/cluster/verify"),
         at.rest("POST API/cluster/split?partition=default/0"),
         host("drain").by(AdminOfLargerCluster),

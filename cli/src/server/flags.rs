@@ -9,11 +9,13 @@ use std::path::PathBuf;
 use clap::{Arg, Args};
 use oprc_gateway::{AllowedHosts, CorsOrigins, GatewayConfig, Sites, TrustedProxies};
 use oprc_types::access::ClassPattern;
+use oprc_types::id::Label;
 use oprc_types::limits::GRID_PARTITIONS_MAX;
 
 use super::authentication::{AccessArgs, TlsArgs};
 use super::default_data_dir::DEFAULT_DATA_DIR;
 use super::mesh_config::{LinkArgs, MeshArgs};
+use crate::arguments::class_pattern;
 use crate::arguments::consistency::DefaultConsistency;
 use crate::failure::{Failure, Result};
 use crate::settings::tuning::variable_of;
@@ -136,13 +138,19 @@ pub(crate) struct NodeArgs {
     /// and a host without it creates a cluster of its own.
     #[arg(long, value_name = "HOSTS", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) bootstrap_expect: Option<u32>,
-    /// Replicas of each partition of the shared grid; takes effect when the cluster is created
+    /// Replicas of each partition of the grid `default`; takes effect when the cluster is created
     #[arg(long, value_name = "COUNT", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=7))]
     pub(crate) replicas: u32,
     /// Failure zone of this host; replicas of a partition are placed in different zones
     #[arg(long, value_name = "ZONE", default_value = "")]
     pub(crate) zone: String,
-    /// Partitions of the shared grid; at most this many hosts can share its calls [default: 16]
+    /// Label by which grids select this host, such as `disk=ssd`; can be repeated
+    #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',')]
+    pub(crate) label: Vec<Label>,
+    /// Give this host a label, such as `tenant=acme`, and only the grids whose selectors name it
+    #[arg(long, value_name = "KEY=VALUE")]
+    pub(crate) reserved_for: Option<Label>,
+    /// Partitions of the grid `default`; at most this many hosts can share its calls [default: 16]
     ///
     /// The number is fixed when the cluster is created. A host that is given another number logs a
     /// warning.
@@ -157,7 +165,7 @@ pub(crate) struct NodeArgs {
     /// crashes its host
     ///
     /// Their calls fail, and their messages wait.
-    #[arg(long, value_name = "CLASS", value_delimiter = ',', value_parser = class_pattern)]
+    #[arg(long, value_name = "CLASS", value_delimiter = ',', value_parser = class_pattern::parse)]
     pub(crate) pause_classes: Vec<ClassPattern>,
 }
 
@@ -194,12 +202,6 @@ pub(crate) struct RequestArgs {
     /// Consistency of requests that name none
     #[arg(long, value_name = "CONSISTENCY", default_value = "lease")]
     pub(crate) default_consistency: DefaultConsistency,
-}
-
-/// Accepts `Order`, `Shop*` and `*`.
-fn class_pattern(text: &str) -> Result<ClassPattern, &'static str> {
-    ClassPattern::parse(text)
-        .ok_or("use the name of a class, or the beginning of names followed by *")
 }
 
 impl RequestArgs {

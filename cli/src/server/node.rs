@@ -184,6 +184,8 @@ impl NodeConfig {
                 None => JoinConfig::Join,
             },
             zone: args.zone,
+            labels: args.label,
+            reserved_for: args.reserved_for,
             replicas: args.replicas,
             partitions: args.partitions,
             ..tuning.store.clone()

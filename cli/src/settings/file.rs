@@ -18,7 +18,7 @@ use std::ffi::OsString;
 use std::fs;
 use std::path::PathBuf;
 
-use clap::{Arg, ArgAction, Command};
+use clap::{Arg, ArgAction, ArgGroup, Command};
 use toml::{Table, Value};
 
 use super::tuning::{Tuning, text_of};
@@ -113,11 +113,19 @@ fn find_flag<'c>(command: &'c Command, name: &str) -> Option<&'c Arg> {
 }
 
 /// Sets the default of the flag `key` in the command and its subcommands.
+///
+/// Flags among which the user must choose get none. Otherwise `replicas`, which is meant for hosts,
+/// would become a part of each `oprc cluster grid update`.
 fn with_default(command: Command, key: &str, values: &[&'static str]) -> Command {
+    let required = command.get_groups().filter(|group| group.is_required_set());
+    let choices: Vec<_> = required.flat_map(ArgGroup::get_args).cloned().collect();
+
     command
         .mut_subcommands(|inner| with_default(inner, key, values))
         .mut_args(|flag| match flag.get_long() {
-            Some(name) if name == key => flag.default_values(values),
+            Some(name) if name == key && !choices.contains(flag.get_id()) => {
+                flag.default_values(values)
+            }
             _ => flag,
         })
 }

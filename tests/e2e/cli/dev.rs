@@ -80,7 +80,7 @@ fn changes_are_deployed_and_the_state_is_kept() {
     run(async {
         let port = free_port();
         let manifest = "[class]\nname = \"Prober\"\ncomponent = \"target/prober.wasm\"\nbuild = \"sh build.sh\"\n\
-                        messages.attempts = 1\n";
+                        messages.attempts = 1\ngrid = \"acme\"\n";
         let project = Project::new(format!("http://127.0.0.1:{port}"), manifest);
         let folder = project.path("project").to_str().unwrap().to_owned();
         let args = ["dev", &folder, "--server", &project.server].map(str::to_owned);

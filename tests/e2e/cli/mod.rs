@@ -5,6 +5,7 @@ mod dev;
 mod doctor;
 mod export;
 mod generated_clients;
+mod grids;
 mod new_project;
 mod objects;
 mod session;

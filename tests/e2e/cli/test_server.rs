@@ -15,6 +15,7 @@ const HOUR_MS: u64 = 3_600_000;
 const MANIFEST: &str = r#"
 [[class]]
 name = "Mail"
+grid = "acme" # which the test server creates
 component = "target/mailer.wasm"
 build = "mkdir -p target && cp mailer.bin target/mailer.wasm"
 

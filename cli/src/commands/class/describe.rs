@@ -49,6 +49,7 @@ fn text(class: &ClassDocument, stored: Option<&StorageDocument>) -> String {
             suspension.and_then(|it| list(&it.quarantined)),
         ),
         ("grid", Some(class.grid.clone()).filter(|it| !it.is_empty())),
+        ("on hosts with", list(&class.grid_selector)),
         ("colocate", class.colocate.clone()),
         ("instances", class.instances.clone()),
         ("expire after", class.expire_after_hours.map(idle)),

@@ -1,7 +1,8 @@
-//! `oprc cluster` and `oprc status`: the hosts and replicas of a cluster.
+//! `oprc cluster` and `oprc status`: the hosts, grids and replicas of a cluster.
 
 mod audit;
 mod doctor;
+pub(crate) mod grid;
 mod recover;
 pub(crate) mod status;
 mod verify;
@@ -12,9 +13,10 @@ use oprc_gateway::documents::{BegunSplitDocument, NodeStateDocument};
 use self::audit::AuditArgs;
 use self::doctor::DoctorArgs;
 use self::doctor::upgrade::UpgradeArgs;
+use self::grid::GridCommand;
 use self::recover::RecoverArgs;
 use self::verify::VerifyArgs;
-use crate::client::{Client, Remote};
+use crate::client::{Client, Remote, RemoteGroup};
 use crate::failure::Result;
 use crate::server::command::ServerSettings;
 
@@ -35,6 +37,8 @@ pub(crate) enum ClusterCommand {
     ///
     /// Calls and writes of objects are not recorded. With `--output json`, each line is one record.
     Audit(Remote<AuditArgs>),
+    /// Manage grids, which decide on which hosts classes store their objects and run
+    Grid(RemoteGroup<GridCommand>),
     /// Move the partitions of a host to other hosts
     Drain(Remote<OfHost>),
     /// Let a drained host hold partitions again
@@ -69,6 +73,7 @@ pub(crate) async fn run(command: ClusterCommand, settings: &ServerSettings) -> R
         ClusterCommand::Verify(command) => command.run(verify::run).await,
         ClusterCommand::Recover(args) => recover::run(args).await,
         ClusterCommand::Audit(command) => command.run(audit::run).await,
+        ClusterCommand::Grid(group) => group.run(grid::run).await,
         ClusterCommand::Drain(command) => change_host(command, "drain").await,
         ClusterCommand::Undrain(command) => change_host(command, "undrain").await,
         ClusterCommand::Remove(command) => change_host(command, "remove").await,

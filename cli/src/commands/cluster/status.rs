@@ -1,4 +1,4 @@
-//! `oprc status`: shows nodes, logs with their partitions, leaders, load, size and replication lag.
+//! `oprc status`: shows nodes, grids, and logs with their partitions, leaders, load, size and lag.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,9 @@ use oprc_gateway::documents::{
     ClusterDocument, GroupDocument, LogDocument, NodeDocument, ReplicaDocument,
 };
 use oprc_types::limits::MIB_U64;
+use oprc_types::manifest::DEFAULT_GRID;
 
+use super::grid;
 use crate::client::Client;
 use crate::failure::Result;
 use crate::terminal::output::{self, cell, counted};
@@ -26,6 +28,7 @@ pub(crate) async fn run(client: &Client) -> Result<()> {
     client.print(&cluster, &text(&cluster))?;
     let warnings = [
         cluster.warnings,
+        cluster.placement_warnings,
         cluster.suspended,
         cluster.exceeded_quotas,
         cluster.join_faults,
@@ -102,7 +105,13 @@ impl RaftGroup<'_> {
 }
 
 fn text(cluster: &ClusterDocument) -> String {
-    let mut parts = vec![node_table(cluster), log_table(cluster)];
+    let mut parts = vec![node_table(cluster)];
+    let mut grids = cluster.grids.iter();
+    if grids.any(|grid| grid.name != DEFAULT_GRID || !grid.selector.is_empty()) {
+        parts.push(grid::table(&cluster.grids));
+    }
+    parts.push(log_table(cluster));
+
     // If no host can be lost, the warnings say that, unless the cluster is meant to have only one
     // host.
     if cluster.spare_hosts > 0 {
@@ -122,11 +131,23 @@ fn node_table(cluster: &ClusterDocument) -> String {
             cell(node.processor_percent),
             cell(node.leads),
             cell(node.holds),
+            labels(node),
             cell(node.reason.as_ref()),
         ]
     };
-    let header = ["node", "zone", "state", "cpu %", "leads", "holds", "reason"];
+    let header = [
+        "node", "zone", "state", "cpu %", "leads", "holds", "labels", "reason",
+    ];
     output::table(header, cluster.nodes.iter().map(row))
+}
+
+/// Such as `disk=ssd, tenant=acme (reserved)`.
+fn labels(node: &NodeDocument) -> String {
+    let text = |label: &String| match &node.reserved_for {
+        Some(reserved) if reserved == label => format!("{label} (reserved)"),
+        _ => label.clone(),
+    };
+    output::list_or(&node.labels.iter().map(text).collect::<Vec<_>>(), "-")
 }
 
 fn log_table(cluster: &ClusterDocument) -> String {

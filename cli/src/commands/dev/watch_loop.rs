@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use crate::client::Client;
+use crate::commands::cluster::grid;
 use crate::commands::deploy::{self, DEFAULT_MANIFEST, Purpose};
 use crate::failure::Result;
 use crate::project::{SourceFiles, build_for_dev};
@@ -57,10 +58,15 @@ pub(super) async fn run(
             .filter_map(|class| site_line(class, own_port))
             .collect();
         let result = async {
-            let built = build_for_dev(dir, &classes?).await;
+            let classes = classes?;
+            let built = build_for_dev(dir, &classes).await;
             // read after the build, which may write them and must not start itself again
             files.refresh_assets(dir, &assets);
             built?;
+
+            if own_port.is_some() {
+                grid::create_missing(client, &classes).await?;
+            }
             deploy::deploy_project(client, dir, Purpose::Development).await
         };
         match result.await {

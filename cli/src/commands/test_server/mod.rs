@@ -21,6 +21,7 @@ use tokio::sync::mpsc;
 
 use self::control_api::Request;
 use self::server_process::ServerProcess;
+use super::cluster::grid;
 use super::deploy::{self, DEFAULT_MANIFEST, Purpose};
 use crate::client::{Client, ClientArgs};
 use crate::failure::{Failure, Result, during};
@@ -68,6 +69,7 @@ async fn serve(dirs: &[PathBuf]) -> Result<()> {
     for dir in dirs {
         let (_, manifests) = deploy::read_manifest(&dir.join(DEFAULT_MANIFEST))?;
         build_if_changed(dir, &manifests).await?;
+        grid::create_missing(&client, &manifests).await?;
         classes.extend(deploy::deploy_project(&client, dir, Purpose::Tests).await?);
     }
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))

@@ -12,6 +12,7 @@ use crate::failure::{Failure, Result};
 const SERVER: &str = "server";
 const HOSTS: &str = "hosts";
 pub(super) const PARTITIONS: &str = "partitions";
+const GRIDS: &str = "grids";
 const MESH: &str = "mesh";
 const CLASSES: &str = "classes";
 const STOPPED_WORK: &str = "stopped work";
@@ -71,6 +72,9 @@ fn cluster_findings(cluster: &ClusterDocument) -> Vec<Finding> {
             _ => "all have a leader, and any host can be lost",
         };
         findings.push(Finding::ok(PARTITIONS, detail));
+    }
+    for warning in &cluster.placement_warnings {
+        findings.push(Finding::warning(GRIDS, warning));
     }
     for suspended in &cluster.suspended {
         findings.push(Finding::warning(CLASSES, suspended));
@@ -137,7 +141,13 @@ pub(super) fn partition_errors(cluster: &ClusterDocument) -> Vec<Finding> {
     let leaderless: Vec<_> = leaderless.map(|group| group.name()).collect();
     let mut findings = Vec::new();
     if !leaderless.is_empty() {
-        let remedy = "start the lost hosts again. If most of them are lost for good: oprc cluster recover --data-dir DIR on one that is left";
+        // A recovery keeps one host, and so would also discard the hosts of grids that work.
+        let has_selectors = cluster.grids.iter().any(|grid| !grid.selector.is_empty());
+        let remedy = if has_selectors && cluster.catalog.leader.is_some() {
+            "start the lost hosts again. If those of a grid are lost for good: purge its classes, oprc cluster grid remove GRID --force, and restore its objects from a backup"
+        } else {
+            "start the lost hosts again. If most of them are lost for good: oprc cluster recover --data-dir DIR on one that is left"
+        };
         let detail = format!("without a leader: {}", leaderless.join(", "));
         findings.push(Finding::error(PARTITIONS, detail).remedy(remedy));
     }
@@ -228,6 +238,18 @@ mod tests {
         ] {
             assert!(text.contains(part), "{part}: {text}");
         }
+    }
+
+    #[test]
+    fn loss_of_one_grid_is_no_reason_to_recover_the_cluster() {
+        let cluster = crate::testing::cluster_document(json!({
+            "grids": [{ "name": "acme", "partitions": 1, "replicas": 3, "selector": ["tenant=acme"],
+                        "classes": [], "deployed": 0, "hosts": [], "leaving_hosts": [] }],
+            "logs": [{ "group": 17, "grid": "acme", "partitions": [0], "commits_per_minute": 0 }],
+            "partitions": [{ "group": 17 }],
+        }));
+        let text = partition_errors(&cluster)[0].text();
+        assert!(text.contains("grid remove"), "{text}");
     }
 
     #[test]

@@ -10,6 +10,7 @@ export function alerts(cluster) {
   const found = [...ofHosts(cluster.nodes), ...ofLogs(cluster)];
   const warnings = [
     ...cluster.warnings,
+    ...cluster.placement_warnings,
     ...cluster.suspended,
     ...(cluster.exceeded_quotas ?? []),
     ...cluster.join_faults,

@@ -5,6 +5,7 @@ import { audit } from "./audit.js";
 import { classPage, classes } from "./classes.js";
 import { failure, h } from "./dom.js";
 import { failures } from "./failures.js";
+import { gridPage, grids } from "./grids.js";
 import { keys } from "./keys.js";
 import { object } from "./object.js";
 import { overview } from "./overview.js";
@@ -22,6 +23,7 @@ const SECTIONS = new Map([
   ["", overview],
   ["classes", classes],
   ["failures", failures],
+  ["grids", grids],
   ["keys", keys],
   ["audit", audit],
 ]);
@@ -38,6 +40,7 @@ function load(address, page) {
   }
   if (section === "classes" && part === "objects" && id) return object({ ...page, name, id });
   if (section === "classes" && name) return classPage({ ...page, name, part });
+  if (section === "grids" && name) return gridPage({ ...page, name });
   if (!SECTIONS.has(section)) throw new Error("The console has no such page.");
   return SECTIONS.get(section)(page);
 }

@@ -157,6 +157,7 @@ async function settings({ name, signal }) {
   return [
     panel([
       ["Grid", document.grid],
+      document.grid_selector && ["On hosts with", document.grid_selector.join(", ")],
       ["Component", digest(document.digest)],
       ["Deployed", time(document.deployed_at_ms)],
       ["Serves HTTP", document.serves_http ? "yes" : "no"],

@@ -115,6 +115,13 @@ export function table(label, columns, rows) {
   );
 }
 
+/** An input with its label, and a hint beside the label. */
+export const field = (label, hint, input) =>
+  h("label", {}, h("span", {}, label, " ", h("small", {}, hint)), input);
+
+/** The items of an input that spaces or commas separate. */
+export const words = (text) => text.split(/[\s,]+/).filter(Boolean);
+
 /** Names and their values. */
 export const facts = (entries) =>
   h(

@@ -1,7 +1,18 @@
 // API keys: who may do what.
 
 import { get, parse, path, send } from "./api.js";
-import { badge, button, confirmed, failure, h, notify, sequential, time } from "./dom.js";
+import {
+  badge,
+  button,
+  confirmed,
+  failure,
+  field,
+  h,
+  notify,
+  sequential,
+  time,
+  words,
+} from "./dom.js";
 
 const DAY_S = 24 * 3600;
 /** How long the previous token of a rotated key stays valid. */
@@ -154,8 +165,6 @@ function newKey(refresh, show) {
       result.replaceChildren(failure(error));
     }
   };
-  const field = (label, hint, input) =>
-    h("label", {}, h("span", {}, label, " ", h("small", {}, hint)), input);
   const form = h(
     "form",
     { onsubmit: create },
@@ -176,8 +185,6 @@ function newKey(refresh, show) {
   );
   return [h("h2", {}, "New key"), form];
 }
-
-const words = (text) => text.split(/[\s,]+/).filter(Boolean);
 
 /** `read:Counter` and `read:Shop*`, or `read` for all classes. `admin` always holds for all. */
 const scopesOf = (action, classes) =>

@@ -87,7 +87,14 @@ const short = (node) => h("code", { title: node }, node.slice(0, 4));
 
 const leader = (group) => (group.leader ? short(group.leader) : badge("none", "bad"));
 
-function host({ id, state, leads, holds, processor_percent: processor, reason, conditions = [] }) {
+function hostLabels({ labels, reserved_for: reserved }) {
+  const item = (label) =>
+    label === reserved ? badge(`reserved for ${label}`, "active") : badge(label);
+  return labels && h("p", { class: "labels" }, labels.map(item));
+}
+
+function host(node) {
+  const { id, state, leads, holds, processor_percent: processor, reason, conditions = [] } = node;
   return h(
     "li",
     {},
@@ -98,6 +105,7 @@ function host({ id, state, leads, holds, processor_percent: processor, reason, c
       badge(state, HOST_TONES[state]),
       conditions.filter((name) => name !== state).map((name) => badge(name, "bad")),
     ),
+    hostLabels(node),
     reason && h("p", {}, reason),
     leads != null && h("p", {}, `leads ${leads} of ${count(holds, "replica")}`),
     processor != null &&

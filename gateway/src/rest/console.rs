@@ -65,6 +65,7 @@ static FILES: &[ConsoleFile] = &[
     console_file!("failures.js", SCRIPT),
     console_file!("fields.js", SCRIPT),
     console_file!("form.js", SCRIPT),
+    console_file!("grids.js", SCRIPT),
     console_file!("indexes.js", SCRIPT),
     console_file!("keys.js", SCRIPT),
     console_file!("logs.js", SCRIPT),

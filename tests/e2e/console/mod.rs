@@ -2,6 +2,7 @@
 
 mod calls;
 mod forms;
+mod grids;
 mod objects;
 mod pages;
 mod screenshot;

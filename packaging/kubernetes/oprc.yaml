@@ -209,6 +209,7 @@ metadata:
     app.kubernetes.io/name: oprc
     app.kubernetes.io/instance: oprc
     app.kubernetes.io/component: host
+    oprc/pool: ""
 spec:
   serviceName: oprc-mesh
   replicas: 3
@@ -219,12 +220,14 @@ spec:
       app.kubernetes.io/name: oprc
       app.kubernetes.io/instance: oprc
       app.kubernetes.io/component: host
+      oprc/pool: ""
   template:
     metadata:
       labels:
         app.kubernetes.io/name: oprc
         app.kubernetes.io/instance: oprc
         app.kubernetes.io/component: host
+        oprc/pool: ""
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false # its variables would begin with OPRC_, like settings
@@ -245,6 +248,7 @@ spec:
               app.kubernetes.io/name: oprc
               app.kubernetes.io/instance: oprc
               app.kubernetes.io/component: host
+              oprc/pool: ""
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
@@ -253,6 +257,7 @@ spec:
               app.kubernetes.io/name: oprc
               app.kubernetes.io/instance: oprc
               app.kubernetes.io/component: host
+              oprc/pool: ""
       containers:
         - name: host
           image: oprc:0.1.0

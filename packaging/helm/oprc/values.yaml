@@ -32,6 +32,10 @@ hosts:
   replicas: 3
   # Number of hosts that create the cluster. Do not change it later.
   bootstrapExpect: 3
+  # Labels by which grids select these hosts, such as [disk=ssd].
+  labels: []
+  # A label such as tenant=acme: the hosts then take only the grids whose selectors name it.
+  reservedFor: ""
   storage:
     size: 20Gi
     className: "" # the default class of the Kubernetes cluster
@@ -48,6 +52,25 @@ hosts:
   tuning: {}
   # More fields of the pods, such as nodeSelector, tolerations or imagePullSecrets.
   podSpec: {}
+
+# More hosts, in one StatefulSet for each pool. A pool has its own `replicas`, `labels` and
+# `reservedFor`. It inherits the other keys of `hosts`, and can override them.
+#   acme: { replicas: 3, reservedFor: tenant=acme, storage: { size: 100Gi } }
+pools: {}
+
+# Grids that a Job creates or updates after each installation and upgrade. It removes none.
+#   acme: { selector: [tenant=acme], classes: ["Acme*"], partitions: 16, replicas: 3 }
+grids: {}
+
+# How this Job reaches the gateways.
+gridJob:
+  # An existing Secret whose key `token` has an API key with the scope admin. By default, the Job
+  # uses the root key.
+  keySecret: ""
+  # With gateways.tlsSecret: a URL of the gateways with a name that their certificate has.
+  server: ""
+  # An existing Secret with `ca.crt`, if a private authority has signed this certificate.
+  caSecret: ""
 
 gateways:
   replicas: 2

@@ -2,6 +2,9 @@
 app.kubernetes.io/name: oprc
 app.kubernetes.io/instance: {{ .root.Release.Name }}
 app.kubernetes.io/component: {{ .component }}
+{{- if hasKey . "pool" }}
+oprc/pool: {{ quote .pool }}
+{{- end }}
 {{- end }}
 
 {{- define "oprc.image" -}}

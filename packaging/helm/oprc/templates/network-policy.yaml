@@ -18,7 +18,8 @@ spec:
       from: {{- toYaml $members | nindent 8 }}
     - ports: [{ port: 8080 }, { port: 8081 }] # the API of gateways; health and metrics of hosts
       {{- with $policy.httpClients }}
-      from: {{- toYaml . | nindent 8 }}
+      {{- $gridJob := include "oprc.labels" (dict "root" $ "component" "grids") | fromYaml }}
+      from: {{- append . (dict "podSelector" (dict "matchLabels" $gridJob)) | toYaml | nindent 8 }}
       {{- end }}
   {{- if $policy.restrictMeshEgress }}
   egress:

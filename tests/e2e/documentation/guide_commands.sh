@@ -34,6 +34,21 @@ start_with_keys() {
   start --auth && export OPRC_KEY_FILE=$PWD/.oprc/root-key
 }
 
+# Starts a server, and three more hosts with these flags.
+start_with_hosts() {
+  local port
+  start --mesh-listen tcp/127.0.0.1:7447 || return
+  for port in 7448 7449 7450; do
+    oprc host --data-dir "host-$port" --secrets-key-file secrets-key \
+      --mesh-listen "tcp/127.0.0.1:$port" --join tcp/127.0.0.1:7447 "$@" &>"host-$port.log" &
+  done
+  eventually has_live_hosts 4
+}
+
+has_live_hosts() {
+  (($(oprc status | grep -c ' alive ') == $1))
+}
+
 stop() {
   kill "$server" && wait "$server"
 }

@@ -448,6 +448,8 @@ const fn default_hint(code: Code) -> &'static str {
         }
         Code::DiskFull => "delete data, give the host more space, or add a host",
         Code::Suspended => "retry when an administrator has ended this",
+        Code::NoWorker => "start a worker for the function, and retry",
+        Code::WorkerLost => "see the worker's log, and read the state before you retry",
         Code::NondeterministicReplay => {
             "let a method's calls depend only on its arguments and the object's state, not on time or random numbers"
         }

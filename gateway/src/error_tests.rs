@@ -88,6 +88,8 @@ async fn each_code_has_its_documented_status() {
         ("nondeterministic-replay", 500),
         ("disk-full", 507),
         ("suspended", 503),
+        ("no-worker", 503),
+        ("worker-lost", 502),
     ];
     for (text, status) in documented {
         let code = Code::ALL.iter().find(|code| code.as_str() == text).unwrap();

@@ -116,6 +116,10 @@ codes! {
     DiskFull = 32, "disk-full", 507, 8, "the disk is full";
     /// An administrator has made the class read-only, or has quarantined the method.
     Suspended = 33, "suspended", 503, 14, "suspended by an administrator";
+    /// The function is external, and no worker serves it.
+    NoWorker = 34, "no-worker", 503, 14, "no worker serves the function";
+    /// The worker of an external function stopped or lost its connection during the run.
+    WorkerLost = 35, "worker-lost", 502, 2, "the worker was lost";
 }
 
 /// Whether a failed operation may have taken effect.
@@ -281,6 +285,8 @@ impl Problem {
                 | Code::WallLimit
                 | Code::Yield
                 | Code::Suspended
+                | Code::NoWorker
+                | Code::WorkerLost
                 | Code::Internal
         )
     }

@@ -105,7 +105,7 @@ pub(super) fn retry_advice(error: &ApiError, repetition: &Repetition) -> Option<
             ));
         }
         _ if problem.execution() == Execution::Unknown => true,
-        Code::Overloaded | Code::Suspended => false,
+        Code::Overloaded | Code::Suspended | Code::NoWorker => false,
         Code::NoQuorum | Code::Unavailable | Code::Deadline | Code::CallTimeout => {
             problem.execution() != Execution::NotRun
         }

@@ -14,6 +14,7 @@ export type ErrorCode =
   | "invalid-component"
   | "memory-limit"
   | "no-quorum"
+  | "no-worker"
   | "nondeterministic-replay"
   | "not-found"
   | "object-too-large"
@@ -26,6 +27,7 @@ export type ErrorCode =
   | "unavailable"
   | "version-mismatch"
   | "wall-limit"
+  | "worker-lost"
   | "write-limit";
 
 /**

@@ -16,7 +16,12 @@ payload_kib = 64
 write_keys = 100";
 
 /// Error codes without a case, each with the reason.
-const REASONS: [(Code, &str); 12] = [
+const REASONS: [(Code, &str); 14] = [
+    (
+        Code::NoWorker,
+        "only external functions have it: see `workers`",
+    ),
+    (Code::WorkerLost, "as `no-worker`"),
     (
         Code::Internal,
         "a test cannot provoke a failure of the platform",

@@ -44,6 +44,7 @@ pub use error::MeshError;
 pub use mesh::Mesh;
 pub use mesh_secret::{MeshSecret, SecretError};
 pub use node::request_server::request_cancelled;
+pub use node::worker_directory::{ExternalFunction, Worker};
 pub use operation_handler::OperationHandler;
 pub use peer_network::{DatagramReceiver, PeerNetwork, Priority};
 pub use routing::router::Router;

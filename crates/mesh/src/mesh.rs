@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use parking_lot::RwLockReadGuard;
 use prost::Message as _;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -16,6 +17,7 @@ use crate::error::MeshError;
 use crate::node::mesh_node::{CatalogSource, MeshNode};
 use crate::node::reachability_logging;
 use crate::node::request_server::RequestServer;
+use crate::node::worker_directory::{WORKER_TOKENS, WorkerDirectory};
 use crate::node::{detours, directory_updates, join_check, reconnection};
 use crate::operation_handler::OperationHandler;
 use crate::peer_network::{DatagramReceiver, PeerNetwork, Priority};
@@ -102,6 +104,13 @@ impl Mesh {
             let log = reachability_logging::run(Arc::downgrade(&node));
             node.tasks
                 .spawn(node.shutdown.clone().run_until_cancelled_owned(log));
+        }
+        if let Some(session) = node.zenoh() {
+            let workers = node.workers.clone();
+            let changed = move |key: &str, is_present| workers.write().update(key, is_present);
+            session
+                .watch_tokens(WORKER_TOKENS, Arc::new(changed))
+                .await?;
         }
         Ok(Self { node })
     }
@@ -302,6 +311,10 @@ impl Mesh {
             calls: self.node.pending_calls.len(),
             queues,
         }
+    }
+
+    pub(crate) fn worker_directory(&self) -> RwLockReadGuard<'_, WorkerDirectory> {
+        self.node.workers.read()
     }
 
     /// The session; `None` for a process without a network connection.

@@ -15,6 +15,7 @@ use crate::cluster_directory::Directory;
 use crate::error::MeshError;
 use crate::node::lost_replies::LostReplies;
 use crate::node::pending_calls::{PendingCalls, decode_reply};
+use crate::node::worker_directory::WorkerDirectory;
 use crate::operation_handler::OperationHandler;
 use crate::peer_network::{DatagramReceiver, Priority};
 use crate::routing::peer_routes::{PeerRoute, PeerRoutes};
@@ -49,6 +50,7 @@ pub(crate) struct MeshNode {
     pub(crate) addresses: Arc<Mutex<AddressBook>>,
     /// The failing endpoints of this process, and of those to which it has a link.
     pub(crate) join_faults: Arc<Mutex<BTreeSet<JoinFault>>>,
+    pub(crate) workers: Arc<RwLock<WorkerDirectory>>,
     /// The route by which a token of another process with [`Self::id`] arrived last.
     pub(crate) route_to_same_id: RwLock<Option<PeerRoute>>,
     /// Runs the operations of this host.
@@ -82,6 +84,7 @@ impl MeshNode {
             peer_routes: PeerRoutes::default(),
             addresses: Arc::default(),
             join_faults: Arc::default(),
+            workers: Arc::default(),
             route_to_same_id: RwLock::new(None),
             handler: RwLock::new(None),
             datagram_receiver: RwLock::new(None),

@@ -13,3 +13,4 @@ pub(crate) mod reachability_logging;
 pub(crate) mod reconnection;
 mod reply_route;
 pub(crate) mod request_server;
+pub(crate) mod worker_directory;

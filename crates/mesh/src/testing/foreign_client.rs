@@ -104,6 +104,17 @@ impl ForeignClient {
         })
     }
 
+    /// Declares a liveliness token, which lasts until the result is dropped.
+    ///
+    /// # Errors
+    /// [`MeshError::Declare`].
+    pub async fn declare_token(&self, key: String) -> Result<Box<dyn Send + Sync>, MeshError> {
+        let token = self.session.liveliness().declare_token(key.clone()).await;
+        Ok(Box::new(
+            token.map_err(|source| MeshError::Declare { key, source })?,
+        ))
+    }
+
     /// The next publication: its key and payload. `None` once the session is closed.
     pub async fn next(&mut self) -> Option<(String, Bytes)> {
         self.publications.recv().await

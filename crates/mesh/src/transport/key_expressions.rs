@@ -15,9 +15,12 @@
 //! | `oprc/j/<process>/<endpoint>/<cause>` | liveliness token of a failing endpoint of `--join` |
 //! | `oprc/events/<class>/<id>` | events of an object, for Zenoh clients ([`crate::EventPublisher`]) |
 //! | `oprc/api/<class>/...` | queries of Zenoh clients ([`crate::QueryHandler`]) |
+//! | `oprc/workers/...`, `oprc/notices/...`, `oprc/runs/...` | tokens of workers, notices to them, and their queries |
 //!
-//! Tokens, events and queries have their own format, all others are [`frame`](super::frame)s. The
-//! cluster's name is a prefix of all keys, so that clusters on one network are separate.
+//! Tokens, events, notices and queries have their own format, all others are
+//! [`frame`](super::frame)s.
+//!
+//! The cluster's name is a prefix of all keys, so that clusters on one network are separate.
 
 use std::fmt;
 

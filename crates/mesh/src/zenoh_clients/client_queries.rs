@@ -93,11 +93,11 @@ impl Mesh {
     /// [`MeshError::Declare`] or [`MeshError::Closed`].
     pub async fn serve_queries(
         &self,
-        key: &'static str,
+        key: &str,
         handler: Arc<dyn QueryHandler>,
     ) -> Result<QueryServer, MeshError> {
         let receiver = Arc::new(QueryReceiver {
-            key,
+            key: key.to_owned(),
             handler: Arc::downgrade(&handler),
             permits: Arc::new(Semaphore::new(QUERIES_MAX)),
             rejection_permits: Arc::new(Semaphore::new(REJECTIONS_MAX)),
@@ -148,7 +148,7 @@ impl Drop for QueryServer {
 
 /// Receives the queries of the session.
 struct QueryReceiver {
-    key: &'static str,
+    key: String,
     handler: Weak<dyn QueryHandler>,
     permits: Arc<Semaphore>,
     rejection_permits: Arc<Semaphore>,
@@ -180,12 +180,12 @@ impl QueryReceiver {
             }
         };
         let queryable = session
-            .declare_queryable(self.key)
+            .declare_queryable(self.key.clone())
             .complete(true)
             .callback(receive)
             .await;
         let queryable = queryable.map_err(|source| MeshError::Declare {
-            key: self.key.to_owned(),
+            key: self.key.clone(),
             source,
         })?;
         let unused = match &mut *self.status.lock() {
@@ -217,7 +217,7 @@ impl QueryReceiver {
         let payload = query.payload().map_or(0, ZBytes::len);
         let attachment = query.attachment().map_or(0, ZBytes::len);
         let problem = if self.tasks.is_closed() {
-            Problem::new(Code::Unavailable, "the gateway is stopping")
+            Problem::new(Code::Unavailable, "the server is stopping")
         } else if payload > REQUEST_BYTES_MAX {
             let detail =
                 format!("the payload has {payload} bytes; the limit is {REQUEST_BYTES_MAX}");
@@ -273,7 +273,7 @@ impl Drop for UndeclareGuard {
 }
 
 fn panicked() -> Problem {
-    let problem = Problem::new(Code::Internal, "the gateway panicked; its log has details");
+    let problem = Problem::new(Code::Internal, "the server panicked; its log has details");
     problem.with_execution(Execution::Unknown)
 }
 

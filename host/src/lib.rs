@@ -32,6 +32,7 @@ mod server;
 #[cfg(test)]
 mod tests;
 mod turn;
+mod workers;
 mod workflows;
 
 pub use oprc_wasm::configuration::{SecretKeyError, SecretKeys};

@@ -55,6 +55,7 @@ use crate::turn::output_gate::is_current;
 use crate::turn::request::{MethodCall, TurnBody, TurnRequest, TurnSource, readonly_changed};
 use crate::turn::snapshot::TurnSnapshot;
 use crate::turn::span_attributes::partition;
+use crate::workers::Dispatcher;
 
 /// After this many attempts the caller has to retry.
 const ATTEMPTS_MAX: u32 = 16;
@@ -114,6 +115,7 @@ impl TurnExecutor {
         let mailboxes = Mailboxes::new();
         let durable = Arc::new(DurableTurns::new(mailboxes.clone(), tasks, metrics.clone()));
         let node = odgm.node_id();
+        let workers = Dispatcher::new(mesh.clone(), node);
         let locator = ObjectLocator::new(odgm, mesh);
         let transactions =
             Transactions::new(node, locator.clone(), objects.clone(), durable.clone());
@@ -121,7 +123,11 @@ impl TurnExecutor {
         Self {
             classes,
             locator,
-            guests: GuestRunner { objects, logs },
+            guests: GuestRunner {
+                objects,
+                logs,
+                workers,
+            },
             output_starts: OutputStarts::default(),
             metrics,
             mailboxes,

@@ -14,7 +14,7 @@ use oprc_types::catalog::MethodKind;
 use oprc_types::clock::now_ms;
 use oprc_types::error::Problem;
 use oprc_types::read_set::Dependency;
-use oprc_types::wire::Invoke;
+use oprc_types::wire::{Invoke, PayloadForm};
 use oprc_wasm::journal::EffectList;
 use oprc_wasm::{
     CallContext, CallOutcome, Callee, EffectPermission, InstanceReuse, KeyBasis, OutgoingContext,
@@ -102,6 +102,9 @@ pub(crate) struct ExternalAccess {
     pub(super) retried_since_ms: Option<u64>,
     /// Set if the run is one of a live method.
     pub(super) live: Option<LiveReads>,
+    /// The run is on a worker. That has no signatures to tell bytes from JSON, so its calls ask for
+    /// JSON.
+    pub(super) is_on_worker: bool,
     calls: u64,
     function_calls: FunctionCalls,
     /// Computed once, because the arguments can be large.
@@ -121,6 +124,7 @@ impl ExternalAccess {
             authorization: AuthorizationState::NotAsked,
             retried_since_ms: None,
             live: None,
+            is_on_worker: false,
             calls: 0,
             function_calls: FunctionCalls::default(),
             arguments_digest: OnceLock::new(),
@@ -194,6 +198,9 @@ impl ExternalAccess {
         if let Ok(CallPlan::Send(outgoing)) = &mut plan {
             outgoing.invoke.is_live = self.live.is_some();
             outgoing.live.clone_from(&self.live);
+            if self.is_on_worker {
+                outgoing.invoke.set_result_form(PayloadForm::Json);
+            }
         }
         if let Ok(CallPlan::Send(outgoing)) = &mut plan
             && from.is_outside_turns()

@@ -382,6 +382,7 @@ pub(super) fn is_visible_to_guest(problem: &Problem) -> bool {
         | Code::Invalid
         | Code::Unauthenticated
         | Code::Denied
+        | Code::NoWorker
         | Code::Suspended => true,
         Code::DiskFull => problem.execution() == Execution::NotRun,
         _ => is_outcome(problem),

@@ -27,6 +27,7 @@ use crate::components::class_registry::LoadedClass;
 use crate::grid::object_client::ObjectClient;
 use crate::problems::{checked, final_failure, is_unfinished};
 use crate::turn::request::{MethodCall, TurnSource};
+use crate::workers::{Dispatcher, run_on_worker};
 
 /// A timeout before this time uses no attempt, because a failover can cause it.
 const SLOW_RUN_MIN: Duration = Duration::from_millis(250);
@@ -41,6 +42,8 @@ pub(crate) struct GuestRunner {
     pub(crate) objects: Arc<ObjectClient>,
     /// What guests print.
     pub(crate) logs: Arc<GuestLogs>,
+    /// Runs what is external.
+    pub(crate) workers: Dispatcher,
 }
 
 impl GuestRunner {
@@ -48,18 +51,17 @@ impl GuestRunner {
     pub(crate) async fn call<A: ObjectAccess>(
         &self,
         class: &LoadedClass,
-        mut context: CallContext,
-        access: A,
+        context: CallContext,
+        mut access: A,
     ) -> (Result<CallOutput, Problem>, A) {
         if !context.only_authorizes()
             && let Err(problem) = check_kind(class, context.method.as_str(), context.kind)
         {
             return (Err(problem), access);
         }
-        if class.class.settings.is_external(context.method.as_str())
-            && let Err(problem) = external_calls::prepare(&mut context, access.object().is_some())
-        {
-            return (Err(problem), access);
+        if class.class.settings.is_external(context.method.as_str()) {
+            let result = Box::pin(self.call_external(context, &mut access)).await;
+            return (result, access);
         }
         if access.object().is_none()
             && let Err(problem) = external_calls::check_exported(class, &context.method)
@@ -70,6 +72,26 @@ impl GuestRunner {
         let component = Arc::clone(&class.component);
         let run = |context| async move { component.call(context, access).await };
         self.schedule(context, run).await
+    }
+
+    /// Runs a function or task on a worker, with its span and the host's logs.
+    async fn call_external(
+        &self,
+        mut context: CallContext,
+        access: &mut dyn ObjectAccess,
+    ) -> Result<CallOutput, Problem> {
+        external_calls::prepare(&mut context, access.object().is_some())?;
+
+        let span = Span::current().child(SpanKind::Client, || "worker".into());
+        if !span.is_none() {
+            replace_trace_headers(&mut context.headers, &span);
+        }
+        context.log = GuestLogContext {
+            logs: Some(self.logs.clone()),
+            span: span.clone(),
+        };
+        span.run(Box::pin(run_on_worker(&self.workers, &context, access)))
+            .await
     }
 
     /// Like [`Self::call`], for a call that can be that of a message.
@@ -259,6 +281,7 @@ pub(crate) async fn run_function(
     call.check_allowed(&guests.objects.catalog(), &class.name, None)?;
 
     let mut access = FunctionAccess::new(guests.objects.clone(), class.is_readonly(call.method));
+    access.external.is_on_worker = class.class.settings.is_external(call.method.as_str());
     let live = access.external.record_if_live(call.invoke);
     let mut context = call_context(class, call);
     let is_trusted_message = matches!(call.source, TurnSource::Message { .. })
@@ -328,7 +351,8 @@ pub(crate) async fn run_task(
         incarnation,
     });
 
-    let access = FunctionAccess::of_task(guests.objects.clone(), task);
+    let mut access = FunctionAccess::of_task(guests.objects.clone(), task);
+    access.external.is_on_worker = class.class.settings.is_external(call.method.as_str());
     let (result, access) = guests.call(class, context, access).await;
     result.map_err(|problem| {
         let problem = with_effects(problem, &access.listed_effects(), false);

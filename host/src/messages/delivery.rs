@@ -506,7 +506,7 @@ async fn run_invocation(
 }
 
 /// Whether the invocation was cancelled, or has a stored outcome.
-fn is_decided(partition: &Partition, key: &InvocationKey) -> Result<bool, Problem> {
+pub(super) fn is_decided(partition: &Partition, key: &InvocationKey) -> Result<bool, Problem> {
     let pending = key.pending(partition)?;
     if pending.is_some_and(|pending| pending.is_cancelled) {
         return Ok(true);

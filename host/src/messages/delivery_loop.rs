@@ -5,6 +5,7 @@
 //! | ready | [`DeliveryWindow`] gives it a slot | running, or blocked if an unfinished turn has locked its object |
 //! | blocked, without a slot | that turn ends | ready |
 //! | a task, without a slot | its class runs fewer than `tasks_max`, and this host is not handing over the partition | running |
+//! | external, without a slot | a worker is free for it | running |
 //! | running | its run ends | settled; or ready after a pause, if the failure was not its own |
 //!
 //! A log entry settles a message: it is consumed, forwarded, made a dead letter, or gets a new key
@@ -21,7 +22,7 @@ use oprc_odgm::{
 use oprc_telemetry::failpoint::failpoint;
 use oprc_types::catalog::CatalogView;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::ClassName;
+use oprc_types::id::{ClassName, MethodName};
 use oprc_wasm::limits::{ClassPool, KeyedSemaphores, Reservation};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
@@ -36,6 +37,7 @@ use super::delivery::{
 };
 use super::delivery_tasks::DeliveryTasks;
 use super::delivery_window::{DeliveryEnd, DeliveryWindow};
+use super::external_work::ExternalWork;
 use super::lost_runs::{self, ISOLATED_FROM, Isolation, LOST_RUNS_MAX};
 use super::purged_receivers::is_for_purged_class;
 use crate::durable::registry::UnfinishedTurn;
@@ -53,6 +55,9 @@ const HOST_RUNNING_MAX: usize = 512;
 /// Messages of one partition that wait in memory for unfinished turns or for other tasks. Half of
 /// them can be of one class. Further ones are postponed, and so wait on the disk.
 const PARTITION_BLOCKED_MAX: usize = 1_024;
+/// Messages of all partitions of this host that wait in memory for workers. Half of them can be of
+/// one class. Further ones are postponed.
+const HOST_EXTERNAL_MAX: usize = 32_768;
 /// Ready messages that one step of a search reads.
 const PAGE_MESSAGES: usize = 128;
 /// How long a task is postponed that has no slot to wait in memory.
@@ -68,6 +73,7 @@ pub(crate) async fn run(
     stop: CancellationToken,
 ) {
     let slots = ClassPool::new(HOST_RUNNING_MAX);
+    let external = ClassPool::new(HOST_EXTERNAL_MAX);
     let views = odgm.catalog().watch();
     let tracker = TaskTracker::new();
     let isolation = Arc::new(Isolation::new());
@@ -81,6 +87,7 @@ pub(crate) async fn run(
             term,
             slots: slots.clone(),
             blocked: ClassPool::new(PARTITION_BLOCKED_MAX),
+            external: external.clone(),
             views: views.clone(),
             isolation: isolation.clone(),
             tasks: tasks.clone(),
@@ -102,18 +109,24 @@ struct DeliveryLoop {
     slots: ClassPool,
     /// For the messages that wait for an unfinished turn or for other tasks.
     blocked: ClassPool,
+    /// For the messages that wait for workers.
+    external: ClassPool,
     /// Says which classes are read-only.
     views: watch::Receiver<Arc<CatalogView>>,
     /// The partition's time at the start of the term.
     leading_since_ms: u64,
     isolation: Arc<Isolation>,
-    /// Enforces `tasks_max` on this host. The limit is part of the key, so a deployment that
-    /// changes it starts a new count.
-    tasks: Arc<KeyedSemaphores<(ClassName, usize)>>,
+    /// Enforces `tasks_max` on this host.
+    tasks: Arc<KeyedSemaphores<TaskLimitKey>>,
     /// How often each message has stayed ready after its delivery. The delivery window limits their
     /// number.
     failures: Mutex<HashMap<ReadyKey, u32>>,
 }
+
+/// What shares one `tasks_max`. Each external function has its own, so that one without a worker
+/// starves no other. The limit is part of the key, so a deployment that changes it starts a new
+/// count.
+type TaskLimitKey = (ClassName, Option<MethodName>, usize);
 
 /// How far a delivery has come when it returns to the loop.
 enum Progress {
@@ -126,6 +139,8 @@ enum LongDelivery {
     Blocked(BlockedMessage),
     /// A task, with the limit of its class and its slot for waiting.
     Task(Arc<Semaphore>, Reservation),
+    /// The same for work that needs a worker.
+    External(Box<ExternalWork>, Arc<Semaphore>, Reservation),
 }
 
 /// A message that can only run after an unfinished turn.
@@ -203,15 +218,27 @@ impl DeliveryLoop {
     }
 
     async fn deliver_long(self: Arc<Self>, entry: ReadyEntry, delivery: LongDelivery) -> Progress {
-        let (limit, waiting_slot) = match delivery {
+        // The runs are boxed, so that a delivery needs little memory while it waits.
+        let result = match delivery {
             LongDelivery::Blocked(blocked) => return self.wait_for_turn(entry, blocked).await,
-            LongDelivery::Task(limit, waiting_slot) => (limit, waiting_slot),
+            LongDelivery::Task(limit, waiting_slot) => {
+                let _permit = limit.acquire().await;
+                let _running = self.partition.admit_task().await;
+                drop(waiting_slot);
+                Box::pin(self.run_task(entry.key)).await
+            }
+            LongDelivery::External(work, limit, waiting_slot) => {
+                let Some(_worker) = work.wait(&self.turns, &self.partition, &limit).await else {
+                    return self.end(entry);
+                };
+                drop(waiting_slot);
+                if work.is_task() {
+                    Box::pin(self.run_task(entry.key)).await
+                } else {
+                    Box::pin(self.run_external_function(entry.key)).await
+                }
+            }
         };
-        let _permit = limit.acquire().await;
-        let running = self.partition.admit_task().await;
-        drop(waiting_slot);
-        let result = self.run_task(entry.key).await;
-        drop(running);
         self.after_delivery(entry, result).await
     }
 
@@ -269,7 +296,7 @@ impl DeliveryLoop {
         Progress::Delivery(DeliveryEnd::Settled(key))
     }
 
-    /// Runs a message and settles it, unless it is a task or an unfinished turn blocks it.
+    /// Runs a message and settles it, unless it is a [`LongDelivery`].
     ///
     /// # Errors
     /// A failure that has nothing to do with the message. It stays ready.
@@ -285,8 +312,9 @@ impl DeliveryLoop {
             let blocked = self.block_or_postpone(&ready, &entry.class, turn).await?;
             return Ok(blocked.map(LongDelivery::Blocked));
         }
-        if ready.message.kind() == MessageKind::Task {
-            return self.queue_task(&ready, &entry.class).await;
+        let external = ExternalWork::of(&self.turns, &self.partition, &ready).map(Box::new);
+        if external.is_some() || ready.message.kind() == MessageKind::Task {
+            return self.queue_long(&ready, &entry.class, external).await;
         }
         failpoint("before-turn");
         // The code is loaded first, so that a crash during a long compilation does not count for
@@ -298,11 +326,27 @@ impl DeliveryLoop {
         } else {
             self.run_and_settle(&ready).await
         };
+        self.notify_waiting(&ready);
+        settled.map(|()| None)
+    }
+
+    /// Runs a message on the worker that is reserved for it. It cannot kill this host, so it is
+    /// never a suspect.
+    async fn run_external_function(&self, key: ReadyKey) -> Result<(), Problem> {
+        let Some(ready) = self.partition.messages().ready_message(key)? else {
+            return Ok(());
+        };
+        let settled = self.run_and_settle(&ready).await;
+        self.notify_waiting(&ready);
+        settled
+    }
+
+    /// Wakes the requests that wait for the outcome of an asynchronous call.
+    fn notify_waiting(&self, ready: &ReadyMessage) {
         if let Some(invocation) = &ready.message.async_invocation {
             let key = InvocationKey::of(&ready.message, invocation);
             self.invocations.notify(&key);
         }
-        settled.map(|()| None)
     }
 
     async fn run_and_settle(&self, ready: &ReadyMessage) -> Result<(), Problem> {
@@ -342,22 +386,36 @@ impl DeliveryLoop {
         settled
     }
 
-    /// Lets a task wait in memory until its class may run another one. Returns `None` if it was
-    /// postponed.
-    async fn queue_task(
+    /// Lets a task wait in memory until its class may run another one, and `external` work until a
+    /// worker is free. Returns `None` if it was postponed.
+    async fn queue_long(
         &self,
         ready: &ReadyMessage,
         class: &ClassName,
+        external: Option<Box<ExternalWork>>,
     ) -> Result<Option<LongDelivery>, Problem> {
-        if let Ok(waiting_slot) = self.blocked.take(class) {
+        let slots = if external.is_some() {
+            &self.external
+        } else {
+            &self.blocked
+        };
+        if let Ok(waiting_slot) = slots.take(class) {
             let catalog = self.turns.locator.catalog();
             let settings = receiver_settings(&catalog, &ready.message);
             let max = settings.map_or(1, |settings| settings.limits.tasks_max as usize);
-            let limit = self.tasks.with_permits(&(class.clone(), max), max);
-            return Ok(Some(LongDelivery::Task(limit, waiting_slot)));
+            let name = external.as_ref().map(|work| work.function.1.clone());
+            let limit = self.tasks.with_permits(&(class.clone(), name, max), max);
+            return Ok(Some(match external {
+                Some(work) => LongDelivery::External(work, limit, waiting_slot),
+                None => LongDelivery::Task(limit, waiting_slot),
+            }));
         }
+
+        let crowded = || Problem::not_run(Code::Overloaded, "too much work waits for workers");
         let postponement = SettleMessage {
             retry_at_ms: self.partition.now_ms() + TASK_POSTPONEMENT_MS,
+            // An asynchronous call needs a problem; see `block_or_postpone`.
+            problem: ready.message.async_invocation.is_some().then(crowded),
             ..settle(ready.key, SettleAction::Postpone)
         };
         self.turns.metrics.record_attempt(AttemptResult::Postponed);

@@ -9,6 +9,7 @@ mod delivery;
 pub(crate) mod delivery_loop;
 mod delivery_tasks;
 mod delivery_window;
+pub(crate) mod external_work;
 mod lost_runs;
 mod object_deletion;
 mod object_expiry;

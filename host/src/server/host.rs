@@ -33,6 +33,7 @@ use crate::executor::idle_upgrades::upgrade_in_background;
 use crate::messages::delivery_loop;
 use crate::recovery;
 use crate::requests::response_streams::ResponseStreams;
+use crate::workers::serve_declared_names;
 
 /// How long [`Host::shutdown`] waits for tasks.
 const SHUTDOWN_MAX: Duration = Duration::from_secs(5);
@@ -183,7 +184,14 @@ impl Host {
         mesh.announce_catalog(self.odgm.catalog().view());
         self.spawn(announce_catalog(mesh.clone(), odgm()));
         self.spawn(announce_stalled_replicas(mesh.clone(), odgm()));
-        self.spawn(announce_leaders(mesh, odgm()));
+        self.spawn(announce_leaders(mesh.clone(), odgm()));
+
+        let workers = server.turns.guests.workers.clone();
+        let servers = [workers.serve().await?, serve_declared_names(&mesh).await?];
+        self.spawn(async move {
+            workers.repeat_notices().await;
+            drop(servers);
+        });
         Ok(())
     }
 

@@ -40,6 +40,15 @@ impl MetricSource for HostMetrics {
         let attempts = labeled(AttemptResult::LABELS, &metrics.attempts, "result");
         let help = "Runs of messages and asynchronous calls, by result.";
         out.counters("oprc_host_message_attempts", help, attempts)?;
+        let workers = &self.turns.guests.workers;
+        let help = "Runs of external functions and tasks that wait for a worker.";
+        out.gauge(
+            "oprc_host_worker_runs_waiting",
+            help,
+            workers.waiting_runs(),
+        )?;
+        let help = "Runs that workers have taken, and that have not ended.";
+        out.gauge("oprc_host_worker_runs", help, workers.leased_runs())?;
         let help = "Requests that read events or wait for them.";
         out.gauge("oprc_host_event_readers", help, metrics.event_readers.len())
     }

@@ -2,7 +2,7 @@
 //!
 //! | A run ends with | Then |
 //! | --- | --- |
-//! | a failure of its own | it uses an attempt, and runs again after a [`backoff`] |
+//! | a failure of its own, or the loss of its worker | it uses an attempt, and runs again after a [`backoff`] |
 //! | a [slow request](is_slow_request) | it does not run again |
 //! | a timeout in a nested call | it runs again with the same call ids, until the [deadline](is_past_deadline) |
 //! | a failure of the cluster, or overload | it runs again; only an unfinished turn has the deadline for that |
@@ -178,7 +178,7 @@ pub(crate) fn decide_retry(
     match problem.kind() {
         Code::NotLeader | Code::NoQuorum | Code::Unavailable | Code::StaleClass => None,
         Code::Deadline if problem.execution() == Execution::NotRun => None,
-        Code::Overloaded => Some(retry(
+        Code::Overloaded | Code::NoWorker => Some(retry(
             SettleAction::Postpone,
             problem.retry_after_ms.max(BACKOFF_MS_MIN),
         )),
@@ -238,7 +238,12 @@ pub(crate) fn is_final(problem: &Problem, source: TurnSource) -> bool {
         | Code::Denied => true,
         // The call is not at fault, or its outcome is unknown.
         _ if is_transient(problem) => false,
-        Code::Suspended | Code::Yield | Code::Internal | Code::NondeterministicReplay => false,
+        Code::Suspended
+        | Code::NoWorker
+        | Code::WorkerLost
+        | Code::Yield
+        | Code::Internal
+        | Code::NondeterministicReplay => false,
         Code::CallTimeout => is_from_outside && problem.counts_as_attempt,
         _ => is_from_outside,
     }
@@ -322,6 +327,8 @@ mod tests {
         assert_eq!(action(Code::Overloaded, 99), Some(SettleAction::Postpone));
         assert_eq!(action(Code::DiskFull, 99), Some(SettleAction::Postpone));
         assert_eq!(action(Code::Suspended, 99), Some(SettleAction::Postpone));
+        assert_eq!(action(Code::NoWorker, 99), Some(SettleAction::Postpone));
+        assert_eq!(action(Code::WorkerLost, 99), Some(SettleAction::Dead));
         assert_eq!(
             action(Code::CallTimeout, 99),
             Some(SettleAction::Postpone),

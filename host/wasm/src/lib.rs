@@ -50,7 +50,10 @@ pub use compiler::{
     Compiler, CompilerConfig, CompilerProgram, ComponentStore, LoadPurpose, restore_component,
     run_as_compiler,
 };
-pub use instance::{is_queue_timeout, is_slow_request, log_failure};
+pub use imports::output_piece;
+pub use instance::{
+    GuestOutput, check_result_size, is_queue_timeout, is_slow_request, log_failure,
+};
 pub use limits::ScheduledCall;
 pub use runtime::{LoadedComponent, Runtime, RuntimeConfig, RuntimeUsage};
 pub use serve::{HttpRequest, ReceivedResponse, UploadBody, UploadPiece};

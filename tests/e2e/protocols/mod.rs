@@ -7,5 +7,6 @@ mod openapi;
 mod openapi_classes;
 mod parity;
 mod parity_rejections;
+mod workers;
 mod zenoh_clients;
 mod zenoh_writes;

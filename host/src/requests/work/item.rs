@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use oprc_odgm::{DeadLetterKey, JobAddress, Partition, ReadyKey, RecordPage};
+use oprc_odgm::{DeadLetterKey, JobAddress, Message, Partition, ReadyKey, RecordPage};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ClassName, ObjectId, PartitionId};
 use oprc_types::wire::{JobKind, WaitingCaller, Work, WorkFilter, WorkState, WorkVerb};
@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use crate::durable::registry::LockKey;
 use crate::executor::TurnExecutor;
 use crate::invocations::RunningInvocations;
+use crate::messages::external_work::external_function;
 use crate::requests::checks::{known_class, led_partition};
 
 /// A filter, in a partition that this host leads.
@@ -71,6 +72,25 @@ impl<'a> Selection<'a> {
             kind,
             object: work.object(),
             name: &work.id,
+        }
+    }
+
+    /// Shows whether a worker runs a message that is due, if its function is external. The log
+    /// does not record the wait for a worker.
+    pub(super) fn show_worker(&self, message: &Message, work: &mut Work) {
+        let Some(function) = external_function(self.turns, message) else {
+            return;
+        };
+        let workers = &self.turns.guests.workers;
+        if workers.is_reserved(&function, message.invocation_id()) {
+            work.set_state(WorkState::Running);
+            return;
+        }
+
+        work.set_state(WorkState::Pending);
+        work.due_ms = None;
+        if let Err(problem) = workers.check_served(&function) {
+            work.problem = Some(problem);
         }
     }
 

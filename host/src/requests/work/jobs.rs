@@ -24,8 +24,21 @@ pub(super) fn unfinished(
     let messages = selection.partition.messages();
     let page = messages.jobs(selection.class, kind, object, range)?;
     let now_ms = selection.partition.now_ms();
+    let catalog = selection.turns.locator.catalog();
+    let is_external = |name: &str| {
+        let class = catalog.class(selection.name.as_str());
+        class.is_some_and(|class| class.variants().any(|it| it.settings.is_external(name)))
+    };
+
     batch(page.items, page.more, |_, job| {
-        Ok(Some(unfinished_item(kind, &job, now_ms)))
+        let mut item = unfinished_item(kind, &job, now_ms);
+        if is_external(&job.method)
+            && let Some(key) = job.ready.filter(|key| key.at_ms <= now_ms)
+            && let Some(ready) = messages.ready_message(key)?
+        {
+            selection.show_worker(&ready.message, &mut item.work);
+        }
+        Ok(Some(item))
     })
 }
 

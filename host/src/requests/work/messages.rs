@@ -39,6 +39,9 @@ fn queued_item(selection: &Selection<'_>, message: Message) -> Result<Item, Prob
         work.due_ms = Some(failure.ready.at_ms);
         backoff = Some(failure.ready);
     }
+    if backoff.is_none_or(|key| key.at_ms <= partition.now_ms()) {
+        selection.show_worker(&message, &mut work);
+    }
     let Some(call) = message.async_invocation else {
         return Ok(Item::new(work, Record::Message { backoff }));
     };

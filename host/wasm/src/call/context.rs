@@ -189,7 +189,7 @@ impl CallContext {
     }
 
     /// Returns what precedes `wall_ms` and `cpu_ms` in the manifest's keys for this run.
-    pub(crate) fn limit_prefix(&self) -> &'static str {
+    pub fn limit_prefix(&self) -> &'static str {
         if self.kind == MethodKind::Task {
             "task_"
         } else {

@@ -1,6 +1,7 @@
 //! Implements `oprc:odgm/messages` and `oprc:odgm/events`. What a guest sends or emits leaves only
 //! if its turn commits.
 
+use oprc_types::error::Problem;
 use oprc_types::id::{FieldKey, IdError};
 use oprc_types::limits::FIELD_VALUE_BYTES_MAX;
 use oprc_types::wire::Emitted;
@@ -109,16 +110,20 @@ pub(super) fn due_ms(due: Due, now_ms: u64) -> u64 {
 }
 
 /// Checks the topic of an event, which has the syntax of a field key.
-pub(super) fn emitted(topic: String, payload: Vec<u8>, operation: &str) -> Result<Emitted> {
+pub(super) fn emitted(
+    topic: String,
+    payload: Vec<u8>,
+    operation: &str,
+) -> Result<Emitted, Problem> {
     if let Err(IdError { allowed, given, .. }) = FieldKey::parse(&topic) {
         let what = format!("a topic may be {allowed}, and {given:?} is not");
-        return Err(misuse(operation, what).into());
+        return Err(misuse(operation, what));
     }
     // Such an event looks private, but would reach all readers of the class and no connection.
     if let Some("socket" | "socket-binary" | "socket-close") = topic.split('/').next() {
         let problem = misuse(operation, format!("the topic {topic:?} is reserved"));
         let hint = "send to connections with the SDK's `socket`, or with `oprc:odgm/connections`";
-        return Err(problem.hint(hint).into());
+        return Err(problem.hint(hint));
     }
     Ok(Emitted {
         topic,

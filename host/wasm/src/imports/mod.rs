@@ -29,3 +29,4 @@ mod workflows;
 pub(crate) use context::identity;
 pub(crate) use linkers::Linkers;
 pub(crate) use spin::{is_spin_interface, missing_spin_imports, with_spin_imports};
+pub use tasks::output_piece;

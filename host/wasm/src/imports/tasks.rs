@@ -1,6 +1,8 @@
 //! Implements `oprc:odgm/tasks`.
 
+use oprc_types::error::Problem;
 use oprc_types::limits::OUTPUT_PIECE_BYTES_MAX;
+use oprc_types::wire::Emitted;
 use wasmtime::Result;
 
 use super::arguments::{callee, check_payload, field_key, method_name, optional_key};
@@ -60,8 +62,17 @@ impl Host for StoreData {
                 .hint("a method emits events, which leave with its commit")
                 .into());
         };
-        check_payload(&payload, OUTPUT_PIECE_BYTES_MAX, operation)?;
-        let sent = output.send(emitted(topic, payload, operation)?).await;
+        let sent = output.send(output_piece(topic, payload)?).await;
         Ok(sent.map_err(|_| internal("the task is being stopped"))?)
     }
+}
+
+/// Checks what a task publishes.
+///
+/// # Errors
+/// `invalid` for the topic, or `payload-too-large`.
+pub fn output_piece(topic: String, payload: Vec<u8>) -> Result<Emitted, Problem> {
+    let operation = "tasks.publish";
+    check_payload(&payload, OUTPUT_PIECE_BYTES_MAX, operation)?;
+    emitted(topic, payload, operation)
 }

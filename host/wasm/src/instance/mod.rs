@@ -15,11 +15,9 @@ pub(crate) use event_loop::EventLoop;
 pub(crate) use idle::{IDLE_INSTANCES_MAX, IDLE_TIME_MAX};
 pub(crate) use idle::{IdleInstance, IdleInstances, InstanceKey};
 pub(crate) use refusal::refusal;
-pub(crate) use run::{
-    InstanceRun, RunResources, RunResult, check_request, check_result_size, payload_bytes_max,
-};
-pub use run::{is_queue_timeout, is_slow_request};
-pub use stdio::log_failure;
+pub(crate) use run::{InstanceRun, RunResources, RunResult, check_request, payload_bytes_max};
+pub use run::{check_result_size, is_queue_timeout, is_slow_request};
+pub use stdio::{GuestOutput, log_failure};
 #[cfg(test)]
 pub(crate) use store_data::HANDLES_MAX;
 pub(crate) use store_data::{FreshInstanceNeeded, StoreData, arguments_bytes_max};

@@ -185,11 +185,7 @@ fn limit_error_size(problem: Problem, call: &CallContext) -> Problem {
 ///
 /// # Errors
 /// `payload-too-large` past the class's limit.
-pub(crate) fn check_result_size(
-    what: &str,
-    bytes: usize,
-    call: &CallContext,
-) -> Result<(), Problem> {
+pub fn check_result_size(what: &str, bytes: usize, call: &CallContext) -> Result<(), Problem> {
     let bytes_max = payload_bytes_max(call);
     if bytes <= bytes_max {
         return Ok(());

@@ -67,6 +67,7 @@ pub fn log_failure(problem: &Problem, call: &CallContext, access: &dyn ObjectAcc
         | Code::MemoryLimit
         | Code::WallLimit
         | Code::WriteLimit
+        | Code::WorkerLost
         | Code::CallTimeout
         | Code::Denied
         | Code::Invalid
@@ -119,7 +120,7 @@ fn log_fault(problem: &Problem, detail: &str, logger: &GuestLogger) {
 
 /// One output stream of one turn. Clones share it.
 #[derive(Clone)]
-pub(crate) struct GuestOutput(Arc<Mutex<LineWriter>>);
+pub struct GuestOutput(Arc<Mutex<LineWriter>>);
 
 struct LineWriter {
     logger: GuestLogger,
@@ -147,6 +148,18 @@ impl GuestOutput {
         Self(Arc::new(Mutex::new(LineWriter::new(
             logger, stream, workflow,
         ))))
+    }
+
+    /// Creates a stream for a run that has no instance.
+    pub fn of_run(call: &CallContext, access: &dyn ObjectAccess, stream: LogStream) -> Self {
+        Self::new(guest_logger(call, access), stream, None)
+    }
+
+    /// Logs a text, and ends its last line.
+    pub fn write_line(&self, text: &str) {
+        let mut writer = self.0.lock();
+        writer.append(text.as_bytes());
+        writer.end_line();
     }
 
     /// Logs the unfinished line, and gives the stream to the turn of `logger`.

@@ -12,8 +12,8 @@ use crate::{Call, Class, Ingress, Object, Reply, eventually, guests, unique};
 pub const MANIFEST: &str = r#"readonly = ["notes", "total"]
 tasks = ["work"]
 workflows = [
-    "approval", "changed", "checkout", "fan", "limited", "long", "parent", "refund", "relay",
-    "replayed", "rounds", "ship", "siblings", "wrong",
+    "approval", "changed", "checkout", "fan", "limited", "long", "outsourced", "parent", "refund",
+    "relay", "replayed", "rounds", "ship", "siblings", "wrong",
 ]
 "#;
 

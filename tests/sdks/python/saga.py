@@ -7,6 +7,7 @@ import urllib.request
 import uuid
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
+from typing import Protocol
 
 from oprc_sdk import (
     CallError,
@@ -20,6 +21,7 @@ from oprc_sdk import (
     context,
     current_task,
     emit,
+    external,
     message,
     readonly,
     remote,
@@ -33,6 +35,14 @@ EDITION = "v1"
 MOMENT = timedelta(milliseconds=1)
 DAY_MS = 86_400_000
 IS_NEW = EDITION.endswith("2")
+
+
+class Workers(Protocol):
+    def shout_now(self, text: str, times: int) -> str: ...
+    def shout_later(self, text: str, times: int) -> str: ...
+
+
+workers = external(Workers)
 
 
 @task
@@ -131,6 +141,12 @@ class Saga:
     def ask(self, peer: str, text: str) -> None:
         message(Saga, peer, reply=self.finished, key="ask").note(text)
 
+    def begin_external(self, text: str) -> None:
+        start_task(workers.shout_later, key="job", reply=self.finished)(text, 2)
+
+    def call_external(self, text: str) -> str:
+        return workers.shout_now(text, times=2)
+
     def finished(self, outcome: Outcome[str]) -> None:
         if outcome.error is None:
             self.log.append(f"{outcome.key}:ok:{outcome.value}")
@@ -222,6 +238,10 @@ class Saga:
     async def limited(self, flow: Flow, mode: str, attempts: int, timeout: int) -> str:
         charge = flow.task("charge", work, mode)
         return await charge.limit(attempts=attempts, timeout=timedelta(milliseconds=timeout))
+
+    @workflow
+    async def outsourced(self, flow: Flow, text: str) -> str:
+        return await flow.task("shout", workers.shout_later, text, 2)
 
     @workflow
     async def replayed(self, flow: Flow, peer: str) -> str:

@@ -5,6 +5,7 @@ import {
   config,
   context,
   emit,
+  external,
   message,
   MethodError,
   signal,
@@ -22,6 +23,13 @@ const stamp = () => `${Date.now()} ${Math.random()} ${crypto.randomUUID()}`;
 /** The tests deploy the class under several names. */
 const call = (flow: Flow, step: string, peer: string) =>
   flow.call<Saga>(step, context.self!.class, peer);
+
+interface Workers {
+  shoutNow(text: string, times: number): string;
+  shoutLater(text: string, times: number): string;
+}
+
+const workers = external<Workers>();
 
 export default class Saga {
   count = 0;
@@ -89,6 +97,14 @@ export default class Saga {
     message<Saga>(context.self!.class, peer, { key: "ask", reply: "finished" }).note(text);
   }
 
+  beginExternal(text: string): void {
+    task(workers.shoutLater, { key: "job", reply: "finished" })(text, 2);
+  }
+
+  callExternal(text: string): string {
+    return workers.shoutNow(text, 2);
+  }
+
   finished(outcome: Outcome<string>): void {
     if (outcome.ok) this.log.push(`${outcome.key}:ok:${outcome.value}`);
     else if (outcome.code === "function-error") {
@@ -139,6 +155,10 @@ export default class Saga {
 
   async limited(flow: Flow, mode: string, attempts: number, timeout: number): Promise<string> {
     return flow.task({ name: "charge", attempts, timeout }, Saga.work, mode);
+  }
+
+  async outsourced(flow: Flow, text: string): Promise<string> {
+    return flow.task("shout", workers.shoutLater, text, 2);
   }
 
   async replayed(flow: Flow, peer: string): Promise<string> {

@@ -5,6 +5,7 @@
 //! elections.
 
 mod cancellation;
+mod external;
 mod failures;
 mod fixture;
 mod pending;

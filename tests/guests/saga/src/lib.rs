@@ -7,13 +7,19 @@ use std::time::{Duration, UNIX_EPOCH};
 use oprc_sdk::http::Request;
 use oprc_sdk::task::{self, Running, Task};
 use oprc_sdk::workflow::{self, Flow, Step, StepError};
-use oprc_sdk::{Due, Field, FieldList, Object, Reply, config, context, emit};
+use oprc_sdk::{Due, Field, FieldList, Object, Reply, config, context, emit, functions};
 
 wit_bindgen::generate!({ path: ["../../../wit", "wit"], world: "test:saga/saga", generate_all });
 
 oprc_sdk::class! {
     struct Saga {
         fn work(mode: &str) -> Result<String, String>;
+    }
+
+    /// The deployment that has workers.
+    struct RustSaga {
+        fn shout_now(text: &str, times: u32) -> String;
+        fn shout_later(text: &str, times: u32) -> String;
     }
 }
 
@@ -98,6 +104,16 @@ impl Guest for Component {
 
     fn ask(peer: String, text: String) {
         saga(&peer).send(Reply::to("finished").key("ask"), "note", (text,));
+    }
+
+    fn begin_external(text: String) {
+        let task = Task::new().key("job").reply("finished");
+        task.start::<RustSaga>().shout_later(&text, 2);
+    }
+
+    fn call_external(text: String) -> String {
+        let result = functions::<RustSaga>().shout_now(&text, 2);
+        result.expect("the worker returns a text")
     }
 
     fn finished(outcome: Outcome) {
@@ -229,6 +245,10 @@ impl Guest for Component {
             let charge = flow.task::<Saga>("charge").work(&mode);
             charge.attempts(attempts).timeout(timeout).wait()
         })
+    }
+
+    fn outsourced(text: String) -> String {
+        workflow::run(|flow| flow.task::<RustSaga>("shout").shout_later(&text, 2).wait())
     }
 
     fn replayed(peer: String) -> String {

@@ -14,6 +14,7 @@ export function alerts(cluster) {
     ...cluster.suspended,
     ...(cluster.exceeded_quotas ?? []),
     ...cluster.join_faults,
+    ...cluster.worker_warnings,
   ];
   found.push(...warnings.map((text) => ["warning", text]));
   if (!found.length) {

@@ -3,6 +3,7 @@
 import { alerts } from "./alerts.js";
 import { get, path } from "./api.js";
 import { badge, count, facts, h, refresh, table, update } from "./dom.js";
+import { workers } from "./workers.js";
 
 const REFRESH_MS = 2000;
 const HOST_TONES = {
@@ -76,6 +77,7 @@ function describe(cluster) {
         ]),
       ],
     ),
+    ...workers(cluster),
   ];
 }
 

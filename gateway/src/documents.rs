@@ -25,6 +25,7 @@ pub use crate::admin::cluster::status::{
 pub use crate::admin::cluster::verify::{
     BegunVerification, BegunVerificationsDocument, VerificationDocument,
 };
+pub use crate::admin::cluster::workers::WorkerDocument;
 pub use crate::admin::deploy::preview::{DeploymentPreview, ProjectPlan, SettingChange};
 pub use crate::admin::deploy::result::{DeployResult, ProjectResult};
 pub use crate::admin::deploy::status::DeploymentDocument;

@@ -79,6 +79,7 @@ static FILES: &[ConsoleFile] = &[
     console_file!("timeline.js", SCRIPT),
     console_file!("work-item.js", SCRIPT),
     console_file!("work.js", SCRIPT),
+    console_file!("workers.js", SCRIPT),
 ];
 
 /// Serves a file of the console.

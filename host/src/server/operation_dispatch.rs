@@ -13,7 +13,7 @@ use oprc_types::id::{ClassName, NodeId};
 use oprc_types::wire::{
     Answer, BeginUpload, CatalogRead, ClassStatistics, ClassVersions, CountObjects, Empty,
     Initiator, Invoke, LogPage, NodeStatus, Op, Operation as _, ReadCatalog, ReadLogs,
-    ReadResponseHead, ReadStatistics, TransactionRequest, TransactionStep, answer_to,
+    ReadResponseHead, ReadStatistics, TransactionRequest, TransactionStep, WorkerStatus, answer_to,
 };
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -265,10 +265,22 @@ impl Server {
             rolled_back_hosts: self.odgm.rolled_back_hosts(),
             unheard: self.odgm.unheard_hosts(),
             join_faults: self.mesh.join_faults(),
+            workers: self.mesh.workers().into_iter().map(worker_status).collect(),
             reached_limits: self.odgm.reached_limits(),
             processor_percent: self.odgm.processor_percent(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
         }
+    }
+}
+
+fn worker_status(worker: oprc_mesh::Worker) -> WorkerStatus {
+    let functions = worker.functions.iter();
+    WorkerStatus {
+        serves: functions
+            .map(|(class, name)| format!("{class}.{name}"))
+            .collect(),
+        id: worker.id,
+        capacity: worker.capacity,
     }
 }
 

@@ -13,3 +13,4 @@ mod shell_completion;
 mod terminal_escaping;
 mod test_server;
 mod upgrade;
+mod worker_status;

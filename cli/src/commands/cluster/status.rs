@@ -32,6 +32,7 @@ pub(crate) async fn run(client: &Client) -> Result<()> {
         cluster.suspended,
         cluster.exceeded_quotas,
         cluster.join_faults,
+        cluster.worker_warnings,
     ];
     for warning in warnings.concat() {
         client.note(&format!("warning: {warning}"));
@@ -111,6 +112,9 @@ fn text(cluster: &ClusterDocument) -> String {
         parts.push(grid::table(&cluster.grids));
     }
     parts.push(log_table(cluster));
+    if !cluster.workers.is_empty() {
+        parts.push(worker_table(cluster));
+    }
 
     // If no host can be lost, the warnings say that, unless the cluster is meant to have only one
     // host.
@@ -179,6 +183,17 @@ fn log_table(cluster: &ClusterDocument) -> String {
         "lag by replica",
     ];
     output::table(header, rows)
+}
+
+fn worker_table(cluster: &ClusterDocument) -> String {
+    let rows = cluster.workers.iter().map(|worker| {
+        [
+            worker.id.clone(),
+            worker.capacity.to_string(),
+            worker.serves.join(", "),
+        ]
+    });
+    output::table(["worker", "capacity", "serves"], rows)
 }
 
 /// The number of leading digits that distinguish all node ids.

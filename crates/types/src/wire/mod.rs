@@ -83,7 +83,7 @@ pub use invocations::{FINGERPRINT_BYTES, Invocation, InvocationState, ReadInvoca
 pub use jobs::{Failure, JobKind, Outcome, OutcomeKind, StepKind, TaskRun};
 pub use nodes::{
     CatalogRead, JoinFault, LeaderAnnouncement, Leadership, NodeStatus, ReadCatalog, ReadStatus,
-    ReplicaStatus, SetHost, SplitGroup, StalledReplica,
+    ReplicaStatus, SetHost, SplitGroup, StalledReplica, WorkerStatus,
 };
 pub use objects::{
     AwaitedWorkflow, Field, FieldPage, FieldRead, FieldWrite, ListFields, ListObjects, Object,

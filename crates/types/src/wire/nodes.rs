@@ -212,6 +212,23 @@ pub struct NodeStatus {
     /// The failing endpoints in its `--join`, and in that of each process to which it has a link.
     #[prost(message, repeated, tag = "47")]
     pub join_faults: Vec<JoinFault>,
+    /// The workers whose announcements it receives.
+    #[prost(message, repeated, tag = "52")]
+    pub workers: Vec<WorkerStatus>,
+}
+
+/// A process that runs external functions and tasks.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct WorkerStatus {
+    /// The id that it has chosen at its start.
+    #[prost(string, tag = "1")]
+    pub id: String,
+    /// The number of runs that it can have at once.
+    #[prost(uint32, tag = "2")]
+    pub capacity: u32,
+    /// Its functions and tasks, each as `Class.name`.
+    #[prost(string, repeated, tag = "3")]
+    pub serves: Vec<String>,
 }
 
 /// An endpoint in the `--join` of a process, to which that process cannot connect.

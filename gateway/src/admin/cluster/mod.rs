@@ -10,3 +10,4 @@ mod placement_warnings;
 pub(crate) mod resize;
 pub(crate) mod status;
 pub(crate) mod verify;
+pub(crate) mod workers;

@@ -19,6 +19,7 @@ use super::broken_links::BrokenLinks;
 use super::grids::GridDocument;
 use super::hosts::{Reports, group_sizes, read_statuses};
 use super::verify::VerificationDocument;
+use super::workers::{self, WorkerDocument};
 use super::{join_faults, placement_warnings};
 use crate::admin::text::non_empty;
 use crate::context::Context;
@@ -61,6 +62,11 @@ pub struct ClusterDocument {
     /// Endpoints in the `--join` of hosts and gateways to which these cannot connect, with the
     /// cause. The addresses of the hosts in `nodes` are left out.
     pub join_faults: Vec<String>,
+    /// The processes that run external functions and tasks.
+    pub workers: Vec<WorkerDocument>,
+    /// External functions and tasks that lack a worker, and served names that no class declares,
+    /// each with the remedy.
+    pub worker_warnings: Vec<String>,
 }
 
 /// A host.
@@ -319,6 +325,8 @@ fn cluster_document(
         suspended: view.suspension_warnings(),
         exceeded_quotas: exceeded_quotas(reported),
         join_faults: Vec::new(),
+        workers: workers::list(reported),
+        worker_warnings: workers::warnings(view, reported),
     }
 }
 

@@ -15,6 +15,7 @@ pub(super) const PARTITIONS: &str = "partitions";
 const GRIDS: &str = "grids";
 const MESH: &str = "mesh";
 const CLASSES: &str = "classes";
+const WORKERS: &str = "workers";
 const STOPPED_WORK: &str = "stopped work";
 
 /// If `is_expected` is false, a server that does not answer is only a warning.
@@ -82,6 +83,9 @@ fn cluster_findings(cluster: &ClusterDocument) -> Vec<Finding> {
     for fault in &cluster.join_faults {
         let remedy = "name current hosts in --join: a process may need them at its next start";
         findings.push(Finding::warning(MESH, fault).remedy(remedy));
+    }
+    for warning in &cluster.worker_warnings {
+        findings.push(Finding::warning(WORKERS, warning));
     }
     let hosts = host_findings(cluster, Severity::Warning);
     hosts.into_iter().chain(findings).collect()

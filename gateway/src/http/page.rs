@@ -10,7 +10,7 @@ use super::page_token::{self, ListingKind};
 use crate::error::{ApiError, Result};
 
 /// The query parameters of a listing.
-#[derive(Deserialize, IntoParams)]
+#[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct PageParams {
     /// The maximum number of items on the page.
@@ -25,6 +25,10 @@ pub(crate) struct PageParams {
 const _: () = assert!(PAGE_ITEMS_MAX == 1_000 && PAGE_ITEMS_DEFAULT == 100);
 
 impl PageParams {
+    pub(crate) fn new(limit: Option<usize>, cursor: Option<String>) -> Self {
+        Self { limit, cursor }
+    }
+
     /// Selects the first `limit` items.
     pub(crate) fn first(limit: usize) -> Self {
         Self {

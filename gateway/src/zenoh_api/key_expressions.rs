@@ -23,7 +23,7 @@ const ROOT: &str = "oprc/api/";
 const SEGMENTS_MAX: usize = 6;
 /// The hint for an unknown key.
 const SUPPORTED_KEYS: &str = "after oprc/api/CLASS/, use [put/|patch/|delete/]objects/ID, \
-     [put/|delete/]objects/ID/fields/KEY, [async/]objects/ID/invokes/METHOD, \
+     objects/ID/fields, [put/|delete/]objects/ID/fields/KEY, [async/]objects/ID/invokes/METHOD, \
      [async/]invokes/FUNCTION or [cancel/]invocations/CALL";
 
 /// What the key of a query asks for.
@@ -40,6 +40,7 @@ pub(super) enum Operation {
     ReplaceObject(ObjectId),
     ChangeObject(ObjectId),
     DeleteObject(ObjectId),
+    ListFields(ObjectId),
     ReadField(ObjectId, FieldKey),
     WriteField(ObjectId, FieldKey),
     DeleteField(ObjectId, FieldKey),
@@ -94,6 +95,10 @@ impl Operation {
                 options: &["idempotency-key", "if-match", "if-none-match", "erase"],
                 ..write("delete object", 0)
             },
+            Self::ListFields(_) => Rules {
+                options: &["consistency", "prefix", "limit", "cursor"],
+                ..read("list fields")
+            },
             Self::ReadField(..) => read("read field"),
             Self::WriteField(..) => write("write field", FIELD_VALUE_BYTES_MAX),
             Self::DeleteField(..) => write("delete field", 0),
@@ -125,7 +130,8 @@ impl fmt::Display for Request {
             Operation::ReadObject(object)
             | Operation::ReplaceObject(object)
             | Operation::ChangeObject(object)
-            | Operation::DeleteObject(object) => write!(f, "{class}/{object}"),
+            | Operation::DeleteObject(object)
+            | Operation::ListFields(object) => write!(f, "{class}/{object}"),
             Operation::ReadField(object, key)
             | Operation::WriteField(object, key)
             | Operation::DeleteField(object, key) => write!(f, "{class}/{object}.{key}"),
@@ -159,6 +165,7 @@ pub(super) fn parse(key: &str) -> Result<Request> {
         ["put", "objects", id] => Operation::ReplaceObject(path::parse(id)?),
         ["patch", "objects", id] => Operation::ChangeObject(path::parse(id)?),
         ["delete", "objects", id] => Operation::DeleteObject(path::parse(id)?),
+        ["objects", id, "fields"] => Operation::ListFields(path::parse(id)?),
         ["objects", id, "fields", key] => Operation::ReadField(path::parse(id)?, path::parse(key)?),
         ["put", "objects", id, "fields", key] => {
             Operation::WriteField(path::parse(id)?, path::parse(key)?)
@@ -265,7 +272,7 @@ mod tests {
             "oprc/api",
             "oprc/api/A",
             "oprc/api/A/objects",
-            "oprc/api/A/objects/b/fields",
+            "oprc/api/A/objects/b/invokes",
             "oprc/api/A/objects/b/invokes/m/x",
             "oprc/api/A/objects/b/delete",
             "oprc/api/A/delete/objects/b/fields",

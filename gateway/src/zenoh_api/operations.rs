@@ -11,13 +11,15 @@ use super::reply;
 use crate::context::Context;
 use crate::error::{ApiError, Result};
 use crate::http::media_type::expect_json;
-use crate::http::{IdempotencyKey, JSON, OCTETS, accepted_form, body_form, etag, json_text};
+use crate::http::{
+    IdempotencyKey, JSON, ListingKind, OCTETS, Page, accepted_form, body_form, etag, json_text,
+};
 use crate::metrics::Protocol;
 use crate::rest::calls::asynchronous;
 use crate::rest::calls::guest_headers::guest_headers;
 use crate::rest::calls::request::{InvocationRequest, MethodAddress};
-use crate::rest::objects::fields;
-use crate::rest::objects::json::{ObjectDocument, WriteKind};
+use crate::rest::objects::fields::{self, FieldListing};
+use crate::rest::objects::json::{FieldValue, ObjectDocument, WriteKind};
 use crate::rest::objects::whole::{self, DeferredDeletion, ObjectWrite};
 
 /// A query that has passed the access control and the limits.
@@ -52,6 +54,7 @@ impl AdmittedQuery<'_> {
                 let write = ObjectWrite::of_deletion(options.erase);
                 self.write(object, write).await
             }
+            Operation::ListFields(object) => self.list_fields(object).await,
             Operation::ReadField(object, key) => {
                 let field = fields::fetch(context, class, object, key, options.consistency).await?;
                 reply::read(field.value, OCTETS, field.tag, field.stale_ms)
@@ -78,6 +81,18 @@ impl AdmittedQuery<'_> {
                 reply::invocation(id, &asynchronous::cancel_call(context, id).await?)
             }
         }
+    }
+
+    async fn list_fields(&self, object: &ObjectId) -> Result<ClientReply> {
+        let wanted = Page {
+            prefix: self.options.prefix.clone(),
+            consistency: self.options.consistency,
+            ..self.options.page.page(ListingKind::Field)?
+        };
+
+        let page = fields::fetch_page(self.context, self.class, object, &wanted).await?;
+        let text = reply::to_json(&FieldListing::new(&page, FieldValue::new)?)?;
+        reply::read(text.into(), JSON, page.tag, page.stale_ms)
     }
 
     async fn write_document(&self, object: &ObjectId, kind: WriteKind) -> Result<ClientReply> {

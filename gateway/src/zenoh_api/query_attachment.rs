@@ -14,6 +14,7 @@ use serde::Deserialize;
 
 use crate::deadline::TIMEOUT_HEADER;
 use crate::error::{ApiError, Result};
+use crate::http::PageParams;
 
 /// The options that apply to every query.
 const COMMON_OPTIONS: &[&str] = &["key", "timeout-ms", "traceparent"];
@@ -34,6 +35,9 @@ struct AttachmentDocument {
     if_none_match: Option<String>,
     erase: Option<bool>,
     wait_ms: Option<u64>,
+    prefix: Option<String>,
+    limit: Option<usize>,
+    cursor: Option<String>,
 }
 
 /// The parsed options.
@@ -46,6 +50,9 @@ pub(super) struct QueryAttachment {
     pub(super) erase: bool,
     /// How long to wait for the end of an asynchronous call.
     pub(super) wait: Duration,
+    /// A listing has only the keys that begin with this text.
+    pub(super) prefix: String,
+    pub(super) page: PageParams,
     /// The names of the options that the client has set.
     given: Vec<&'static str>,
 }
@@ -62,6 +69,9 @@ impl QueryAttachment {
         given.extend(attachment.consistency.is_some().then_some("consistency"));
         given.extend(attachment.erase.is_some().then_some("erase"));
         given.extend(attachment.wait_ms.is_some().then_some("wait-ms"));
+        given.extend(attachment.prefix.is_some().then_some("prefix"));
+        given.extend(attachment.limit.is_some().then_some("limit"));
+        given.extend(attachment.cursor.is_some().then_some("cursor"));
 
         let mut headers = HeaderMap::new();
         let authorization = attachment.key.map(|key| format!("Bearer {key}"));
@@ -125,6 +135,8 @@ impl QueryAttachment {
             consistency,
             erase: attachment.erase.unwrap_or(false),
             wait: Duration::from_millis(wait_ms),
+            prefix: attachment.prefix.unwrap_or_default(),
+            page: PageParams::new(attachment.limit, attachment.cursor),
             given,
         })
     }
@@ -174,8 +186,8 @@ fn reason(error: &serde_json::Error) -> String {
 fn malformed(reason: &str) -> ApiError {
     ApiError::invalid(format!("invalid attachment: {reason}")).hint(
         "send a JSON object with any of the texts key, idempotency-key, traceparent, consistency, \
-         accept, if-match (the etag of a reply) and if-none-match, the numbers timeout-ms and \
-         wait-ms, and the boolean erase",
+         accept, if-match (the etag of a reply), if-none-match, prefix and cursor, the numbers \
+         timeout-ms, wait-ms and limit, and the boolean erase",
     )
 }
 

@@ -63,6 +63,7 @@ async fn writes_and_asynchronous_calls_are_those_of_rest(kind: Kind) {
     };
 
     fields_and_objects_are_written(&api).await;
+    fields_are_listed(&api).await;
     retry_takes_effect_once(&api).await;
     asynchronous_call_has_a_result(&api).await;
 
@@ -119,10 +120,28 @@ async fn fields_and_objects_are_written(api: &Api) {
         .await;
 }
 
+async fn fields_are_listed(api: &Api) {
+    let fields = r#"{"fields": {"a": 0, "b1": 1, "b2": 2}}"#;
+    let written = api.write("put/objects/listed", fields, json!({})).await;
+
+    let key = "objects/listed/fields";
+    let first = api
+        .document(key, "", json!({ "prefix": "b", "limit": 1 }))
+        .await;
+    assert_eq!(first["items"], json!([{ "key": "b1", "value": 1 }]));
+    let rest = api
+        .document(key, "", json!({ "cursor": first["next"] }))
+        .await;
+    assert_eq!(rest["items"], json!([{ "key": "b2", "value": 2 }]));
+
+    let empty = api.query(key, "", json!({ "prefix": "c" })).await.unwrap();
+    assert_eq!(empty.about["etag"], written["etag"]);
+}
+
 async fn retry_takes_effect_once(api: &Api) {
     let object = api.class.object("retried");
     let field = "put/objects/retried/fields/n";
-    let options = json!({ "idempotency-key": "k" });
+    let options = json!({ "idempotency-key": "k", "if-none-match": "*" });
     let first = api.write(field, "1", options.clone()).await;
     api.write(field, "2", json!({})).await;
 
@@ -130,7 +149,10 @@ async fn retry_takes_effect_once(api: &Api) {
     assert_eq!(retry["replayed"], true);
     assert_eq!(retry["etag"], first["etag"]);
 
-    let over_rest = object.field("PUT", "n").octets("1");
+    let over_rest = object
+        .field("PUT", "n")
+        .octets("1")
+        .header("if-none-match", "*");
     let reply = over_rest.header("idempotency-key", "k").send().await.ok();
     assert_eq!(reply.header("idempotency-replayed"), Some("true"));
     assert_eq!(object.fields().await, json!({ "n": 2 }));

@@ -142,6 +142,29 @@ pub struct FieldListing {
     pub object_expires_at_ms: Option<u64>,
 }
 
+impl FieldListing {
+    /// # Errors
+    /// Those of `to_json`, which converts each value.
+    pub(crate) fn new(page: &FieldPage, to_json: fn(&[u8]) -> Result<FieldValue>) -> Result<Self> {
+        let items = page.items.iter().map(|field| {
+            to_json(&field.value).map(|value| FieldDocument {
+                expires_at_ms: page.expires_at_ms.get(&field.key).copied(),
+                key: field.key.clone(),
+                value,
+            })
+        });
+        let items = items.collect::<Result<_, _>>()?;
+
+        let position = |last: &FieldDocument| last.key.clone();
+        let Listing { items, next } = Listing::page(ListingKind::Field, items, page.more, position);
+        Ok(Self {
+            items,
+            next,
+            object_expires_at_ms: page.object_expires_at_ms,
+        })
+    }
+}
+
 /// List the fields of an object, ordered by key
 #[utoipa::path(get, path = "/api/v1/classes/{class}/objects/{id}/fields", operation_id = "listFields",
     params(FieldListParams, PageParams, ConsistencyParam, ReadConditions),
@@ -167,22 +190,7 @@ pub(crate) async fn list(
     } else {
         FieldValue::new
     };
-    let items = page.items.into_iter().map(|field| {
-        to_json(&field.value).map(|value| FieldDocument {
-            expires_at_ms: page.expires_at_ms.get(&field.key).copied(),
-            key: field.key,
-            value,
-        })
-    });
-    let items = items.collect::<Result<_, _>>()?;
-    let Listing { items, next } = Listing::page(ListingKind::Field, items, page.more, |last| {
-        last.key.clone()
-    });
-    let listing = FieldListing {
-        items,
-        next,
-        object_expires_at_ms: page.object_expires_at_ms,
-    };
+    let listing = FieldListing::new(&page, to_json)?;
     conditional(&headers, page.tag, page.stale_ms, Json(listing))
 }
 

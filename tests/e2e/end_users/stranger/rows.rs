@@ -298,6 +298,7 @@ fn zenoh_reads_and_calls(at: &Attempt<'_>) -> Vec<Row> {
     let cancel = format!("cancel/invocations/{}", at.scene.workflow);
     vec![
         query("ReadObject", "OBJECT").shows(SECRET),
+        query("ListFields", "OBJECT/fields").shows(SECRET),
         query("ReadField", "OBJECT/fields/text").shows(SECRET),
         query("Invoke", "OBJECT/invokes/recall")
             .by(Owner)

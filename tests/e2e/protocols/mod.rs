@@ -1,5 +1,6 @@
 //! HTTP, OpenAPI, MCP and Zenoh, and what all protocols have in common.
 
+mod external_class;
 mod fuzz;
 mod http;
 pub(crate) mod mcp;
@@ -7,6 +8,6 @@ mod openapi;
 mod openapi_classes;
 mod parity;
 mod parity_rejections;
-mod workers;
+pub(crate) mod workers;
 mod zenoh_clients;
 mod zenoh_writes;

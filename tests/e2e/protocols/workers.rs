@@ -12,7 +12,7 @@ limits.tasks_max = 1
 limits.payload_kib = 1
 limits.wall_ms = 60000";
 
-struct Worker {
+pub(crate) struct Worker {
     client: ForeignClient,
     id: String,
     /// The key of its present run, without the verb.
@@ -21,7 +21,7 @@ struct Worker {
 }
 
 impl Worker {
-    async fn join(server: &Server, class: &Class, name: &str) -> Self {
+    pub(crate) async fn join(server: &Server, class: &Class, name: &str) -> Self {
         let client = server.zenoh_client(None).await.stranger;
         let id = unique("worker");
         client
@@ -40,7 +40,7 @@ impl Worker {
         // The query follows the token, so the host knows the worker afterwards.
         let key = format!("oprc/declared/{}", class.name);
         let declared = worker.get(&key, &Value::Null).await;
-        assert_eq!(declared["names"], json!(["predict", "train", "unserved"]));
+        assert!(declared["names"].as_array().unwrap().contains(&json!(name)));
         worker
     }
 
@@ -73,7 +73,7 @@ impl Worker {
     }
 
     /// Takes a run and ends it. Returns its arguments.
-    async fn answer(&mut self, end: Value) -> Value {
+    pub(crate) async fn answer(&mut self, end: Value) -> Value {
         let mut run = self.take().await;
         assert_eq!(
             self.send("report", json!({"seq": 1, "end": end})).await,

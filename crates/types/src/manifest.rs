@@ -36,8 +36,6 @@ use crate::web_socket_methods::SocketTable;
 const PARSER_STACK_BYTES: usize = 16 * MIB;
 /// The value of `component` with which a class does not inherit that of the first one.
 pub const NO_COMPONENT: &str = "none";
-/// The grid of the classes whose manifests name none.
-pub const DEFAULT_GRID: &str = "default";
 
 /// What a manifest says about one class.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,9 +1,8 @@
 //! The grid of a class. Its first deployment chooses it, and all later versions keep it.
 
 use oprc_types::access::{ClassPattern, ClassPatterns};
-use oprc_types::catalog::{Class, ClassSettings, Grid, Labels, OwnGrid};
+use oprc_types::catalog::{Class, ClassSettings, DEFAULT_GRID, Grid, Labels, OwnGrid};
 use oprc_types::error::{Code, Problem};
-use oprc_types::manifest::DEFAULT_GRID;
 use oprc_types::wire::CreateGrid;
 
 use super::change_set::ChangeSet;
@@ -24,7 +23,7 @@ pub(super) fn choose_grid(
         check_not_listed(state, class)?;
     }
 
-    let name = grid_name(class, settings);
+    let name = settings.grid_name(class);
     match settings.own_grid {
         Some(shape) => add_own_grid(state, changes, class, shape)?,
         None => check_access(state, class, name)?,
@@ -45,7 +44,7 @@ pub(super) fn keep_grid(before: &Class, settings: &ClassSettings) -> Result<Stri
     }
 
     let Class { name, grid, .. } = before;
-    if before.settings.own_grid == settings.own_grid && grid_name(name, settings) == grid.as_str() {
+    if before.settings.own_grid == settings.own_grid && settings.grid_name(name) == grid.as_str() {
         return Ok(grid.clone());
     }
     let setting = match before.settings.own_grid {
@@ -59,14 +58,6 @@ pub(super) fn keep_grid(before: &Class, settings: &ClassSettings) -> Result<Stri
     Err(Problem::new(Code::Conflict, detail).hint(format!(
         "keep `grid = {setting}` in the manifest, or first remove the class with its objects (purge); `oprc cluster grid update` changes the hosts and replicas of a grid"
     )))
-}
-
-/// The name of the grid that a manifest asks for.
-fn grid_name<'a>(class: &'a str, settings: &'a ClassSettings) -> &'a str {
-    match settings.own_grid {
-        Some(_) => class,
-        None => settings.grid.as_deref().unwrap_or(DEFAULT_GRID),
-    }
 }
 
 /// Checks that no grid is meant for a class whose manifest names none. The objects would be stored

@@ -4,11 +4,10 @@
 
 use std::collections::HashSet;
 
-use oprc_types::catalog::{CATALOG_PARTITION, Node, OwnGrid};
+use oprc_types::catalog::{CATALOG_PARTITION, DEFAULT_GRID, Node, OwnGrid};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, PartitionId};
 use oprc_types::limits::SLOTS;
-use oprc_types::manifest::DEFAULT_GRID;
 
 use super::change_set::CatalogReply;
 use super::classes::VERSIONS_MAX;

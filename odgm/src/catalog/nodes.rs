@@ -3,10 +3,9 @@
 use std::cmp::Ordering;
 
 use oprc_types::access::{ClassPattern, ClassPatterns};
-use oprc_types::catalog::{Founding, Grid, Node, NodeState, PartitionInfo};
+use oprc_types::catalog::{DEFAULT_GRID, Founding, Grid, Node, NodeState, PartitionInfo};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::NodeId;
-use oprc_types::manifest::DEFAULT_GRID;
 
 use super::change_set::{Accepted, ChangeSet, CommandResult, put, unchanged};
 use super::data_rollback::check_start;

@@ -2,11 +2,12 @@
 
 #![allow(clippy::unwrap_used)]
 
-use oprc_types::catalog::{Founding, HostStart, Node, NodeState, OwnGrid, PartitionInfo};
+use oprc_types::catalog::{
+    DEFAULT_GRID, Founding, HostStart, Node, NodeState, OwnGrid, PartitionInfo,
+};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{GroupId, PartitionId};
 use oprc_types::limits::SLOTS;
-use oprc_types::manifest::DEFAULT_GRID;
 
 use super::change_set::CatalogReply;
 use super::test_catalog::{TestCatalog, node};

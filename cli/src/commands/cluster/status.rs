@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use oprc_gateway::documents::{
     ClusterDocument, GroupDocument, LogDocument, NodeDocument, ReplicaDocument,
 };
+use oprc_types::catalog::DEFAULT_GRID;
 use oprc_types::limits::MIB_U64;
-use oprc_types::manifest::DEFAULT_GRID;
 
 use super::grid;
 use crate::client::Client;

@@ -1,7 +1,7 @@
 //! The hosts that may run the code of a class, and so see its arguments, results and secrets.
 
 use super::settings::ClassSettings;
-use super::view::{CatalogView, Grid};
+use super::view::{CatalogView, DEFAULT_GRID, Grid};
 use crate::id::NodeId;
 
 impl CatalogView {
@@ -19,12 +19,17 @@ impl CatalogView {
     /// Whether a host would run `class` after a deployment with these settings. A new grid of the
     /// class's own gets the unreserved hosts.
     pub fn will_serve_class(&self, node: NodeId, class: &str, settings: &ClassSettings) -> bool {
-        let name = match (self.class(class), &settings.grid) {
-            (Some(deployed), _) => deployed.grid.as_str(),
-            (None, Some(named)) => named.as_str(),
-            (None, None) if settings.own_grid.is_some() => class,
-            (None, None) => "default",
-        };
+        let name = settings.grid_name(class);
         self.serves_grid(node, self.grid(name).unwrap_or(&Grid::default()))
+    }
+}
+
+impl ClassSettings {
+    /// The name of the grid that these settings of `class` ask for.
+    pub fn grid_name<'a>(&'a self, class: &'a str) -> &'a str {
+        match self.own_grid {
+            Some(_) => class,
+            None => self.grid.as_deref().unwrap_or(DEFAULT_GRID),
+        }
     }
 }

@@ -20,6 +20,9 @@ pub const CATALOG_GROUP: GroupId = GroupId(0);
 /// Stands for the catalog where leaders and replicas are listed by partition. No grid has it.
 pub const CATALOG_PARTITION: PartitionId = PartitionId(0);
 
+/// The grid of the classes whose manifests name none.
+pub const DEFAULT_GRID: &str = "default";
+
 /// One revision of the catalog. `view_encoding.rs` has the tags of its fields.
 ///
 /// A request must not keep a view while it waits. The view keeps all classes that were replaced

@@ -70,6 +70,8 @@ def more_general(value: Any) -> list[Any]:
         return [float(value)]
     if isinstance(value, bytes | bytearray | memoryview):
         return [bytes(value)]
+    if (builtin := as_builtin(value)) is not value:
+        return [builtin, *more_general(builtin)]
     if isinstance(value, abc.Mapping):
         return [dict(value.items())]
     if isinstance(value, set | frozenset):
@@ -82,6 +84,16 @@ def more_general(value: Any) -> list[Any]:
         for base in type(value).__mro__[1:]
         if dataclasses.is_dataclass(base) and not inspect.isabstract(base)
     ]
+
+
+def as_builtin(value: Any) -> Any:
+    """Converts a value of numpy or pydantic 2, which a worker can have, and leaves any other."""
+    cls = type(value)
+    if hasattr(cls, "__array__") and hasattr(cls, "tolist"):
+        return value.tolist()
+    if hasattr(cls, "__pydantic_serializer__") and hasattr(cls, "model_dump"):
+        return value.model_dump(mode="json", by_alias=True)
+    return value
 
 
 def _as_base(value: Any, base: Any) -> Any:

@@ -19,7 +19,7 @@ from datetime import datetime, time
 from typing import Any
 
 from . import json_text
-from .codec import DEPTH_MAX, Codec, each
+from .codec import DEPTH_MAX, Codec, as_builtin, each
 from .composite_codecs import (
     AnyCodec,
     ItemsCodec,
@@ -96,6 +96,8 @@ _ABSTRACT: dict[object, type] = {
     abc.Generator: list,
 }
 _records: dict[type, RecordCodec] = {}
+#: Each returns the codec of an annotation that only a worker can have, or None.
+further_codecs: list[abc.Callable[[Any], Codec | None]] = []
 
 
 def unaliased(hint: Any) -> Any:
@@ -167,6 +169,9 @@ def _codec_of(hint: Any, field: Any = None) -> Codec:
             return TupleCodec(cls, [_codec_of(hints.get(name, Any)) for name in cls._fields])
         if dataclasses.is_dataclass(cls) or typing.is_typeddict(cls):
             return _record(cls)
+    for further in further_codecs:
+        if codec := further(hint):
+            return codec
     raise ValueMismatch(
         f"values of the type {getattr(hint, '__name__', hint)} cannot be stored or passed"
     )
@@ -233,6 +238,8 @@ def plain(value: Any, depth: int = 0) -> Any:
     for cls in type(value).__mro__:
         if cls in SCALARS:
             return SCALARS[cls]._encode(value, depth)
+    if (builtin := as_builtin(value)) is not value:
+        return plain(builtin, depth + 1)
     if isinstance(value, abc.Collection):
         return (
             base64_text(value)

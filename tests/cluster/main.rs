@@ -39,6 +39,7 @@ mod nested_calls;
 mod no_quorum;
 mod output_gate;
 mod placement;
+mod python_workers;
 mod quorum_loss_recovery;
 mod redundancy;
 mod replica_verification;

@@ -430,6 +430,20 @@ impl Cluster {
         Cli::run(args, self.0.dir.path(), &env, None).await
     }
 
+    /// The environment of a worker that joins `party`, with the token of the plan.
+    pub fn worker_env(&self, party: Party) -> Vec<(&'static str, String)> {
+        let plan = &self.0.plan;
+        let [_, secret_file] = self.0.secret.args();
+        let mut env = vec![
+            ("OPRC_JOIN", self.0.links.mesh(party)),
+            ("OPRC_MESH_SECRET_FILE", secret_file),
+        ];
+
+        env.extend(plan.token.clone().map(|token| ("OPRC_KEY", token)));
+        env.extend(plan.env.iter().map(|&(name, text)| (name, text.to_owned())));
+        env
+    }
+
     /// Where a host keeps its data.
     pub fn data_dir(&self, host: usize) -> PathBuf {
         self.0.dir.path().join(format!("h{host}"))

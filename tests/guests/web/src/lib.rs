@@ -84,6 +84,7 @@ impl Guest for Web {
 
     fn finished(reply: Any) {
         fields::set("reply", reply.json_text.as_bytes());
+        fields::increment("replies", 1);
     }
 
     fn stumble(mut wish: Wish) {

@@ -3,10 +3,22 @@
 from dataclasses import dataclass, field
 from datetime import timedelta
 from enum import StrEnum, auto
+from typing import Protocol
 
-from oprc_sdk import FieldMap, MethodError, context, message, readonly, timer
+from oprc_sdk import (
+    FieldMap,
+    Flow,
+    MethodError,
+    context,
+    external,
+    message,
+    readonly,
+    timer,
+    workflow,
+)
 
 ABSOLUTE_ZERO = -273.15
+READINGS_MAX = 100
 
 
 class State(StrEnum):
@@ -18,10 +30,27 @@ class State(StrEnum):
 
 
 @dataclass
+class Analysis:
+    mean: float
+    trend: float
+    """The change from one reading to the next."""
+
+
+class Workers(Protocol):
+    """What analysis.py runs, because numpy has no WebAssembly build."""
+
+    def analyse(self) -> Analysis: ...
+
+
+workers = external(Workers)
+
+
+@dataclass
 class Sensor:
     """The twin of a sensor. Its id begins with the plant, such as `north:oven`."""
 
-    celsius: float | None = None
+    readings: list[float] = field(default_factory=list)
+    analysis: Analysis | None = None
     current: State = State.NEW
     lowest: float = 0.0
     highest: float = 80.0
@@ -31,16 +60,8 @@ class Sensor:
         """Stores a reading."""
         if not celsius >= ABSOLUTE_ZERO:
             raise MethodError(f"{celsius} is below absolute zero")
-        self.celsius = celsius
-        # replaces the timer of the last reading
-        timer(self, "silence", delay=timedelta(seconds=self.silent_after_s)).miss()
-        if celsius < self.lowest:
-            self._change(State.COLD)
-        elif celsius > self.highest:
-            self._change(State.HOT)
-        else:
-            self._change(State.NORMAL)
-        return self.current
+        self.readings = [*self.readings, celsius][-READINGS_MAX:]
+        return self._assess(celsius)
 
     def configure(self, lowest: float, highest: float, silent_after_s: int) -> State:
         """Sets the normal range, and the time without a reading after which it counts as silent."""
@@ -49,7 +70,13 @@ class Sensor:
         self.lowest = lowest
         self.highest = highest
         self.silent_after_s = silent_after_s
-        return self.current if self.celsius is None else self.report(self.celsius)
+        return self._assess(self.readings[-1]) if self.readings else self.current
+
+    @workflow
+    async def inspect(self, flow: Flow) -> Analysis:
+        """Has a worker analyse the readings, and stores the result."""
+        self.analysis = await flow.task("analyse", workers.analyse)
+        return self.analysis
 
     def miss(self) -> None:
         """A timer calls it if there was no reading for too long."""
@@ -57,6 +84,17 @@ class Sensor:
 
     @readonly
     def state(self) -> State:
+        return self.current
+
+    def _assess(self, celsius: float) -> State:
+        # replaces the timer of the last reading
+        timer(self, "silence", delay=timedelta(seconds=self.silent_after_s)).miss()
+        if celsius < self.lowest:
+            self._change(State.COLD)
+        elif celsius > self.highest:
+            self._change(State.HOT)
+        else:
+            self._change(State.NORMAL)
         return self.current
 
     def _change(self, state: State) -> None:

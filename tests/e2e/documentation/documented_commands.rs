@@ -19,6 +19,12 @@ const COPIED: [&str; 5] = ["Makefile", "guest-examples", "scripts", "sdk", "wit"
 /// A session ends after this time, whatever it is doing. The test runner would stop all tests a
 /// minute later.
 const SESSION_SECONDS_MAX: &str = "840";
+/// The commands that start a server with its data in `.oprc`.
+const LOCAL_SERVERS: [&str; 3] = [
+    "oprc dev &",
+    "oprc up &",
+    "oprc up --mesh-listen tcp/127.0.0.1:7447 &",
+];
 /// A function of bash that lets the next server in this folder share its compiled code with other
 /// tests.
 const SHARE_COMPILED_CODE: &str = r#"share_compiled_code() {
@@ -44,8 +50,8 @@ fn shop_works_as_printed() {
 pub(crate) enum Network {
     /// Its own. Port 8080 is free, and no other machine can be reached.
     Isolated,
-    /// That of this machine, for package registries. The server listens on a free port, which
-    /// replaces `localhost:8080` in the commands.
+    /// That of this machine, for package registries. The server listens on free ports, which
+    /// replace `localhost:8080` and `127.0.0.1:7447` in the commands.
     Shared,
 }
 
@@ -131,7 +137,7 @@ impl Session {
         let mut script = SHARE_COMPILED_CODE.to_owned();
         let results = self.dir.path().display();
         for (n, Step { command, output }) in steps.iter().enumerate() {
-            if matches!(command.as_str(), "oprc up &" | "oprc dev &") {
+            if LOCAL_SERVERS.contains(&command.as_str()) {
                 script.push_str("share_compiled_code\n");
             }
             let result = format!("{results}/{n}");
@@ -147,6 +153,7 @@ impl Session {
         let address = format!("127.0.0.1:{}", free_port());
         if network == Network::Shared {
             script = script.replace("localhost:8080", &address);
+            script = script.replace("127.0.0.1:7447", &format!("127.0.0.1:{}", free_port()));
         }
         let mut shell = isolated(&script, network);
         shell.current_dir(self.repository()).stdin(Stdio::null());

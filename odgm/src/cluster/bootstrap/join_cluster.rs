@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use oprc_types::catalog::{CLUSTER_VERSION, Founding, Node};
+use oprc_types::catalog::{CLUSTER_VERSION, CatalogView, Founding, Node, PartitionInfo};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::NodeId;
 use oprc_types::limits::DEFAULT_GRID_PARTITIONS;
@@ -149,6 +149,16 @@ struct PeerReplies {
     denial: Option<Problem>,
     /// The error of a host that rejects this one; see [`wait_for_rejection`].
     rejection: Option<Problem>,
+}
+
+impl PeerReplies {
+    /// Whether each other host that shares a partition with `me` has greeted it.
+    fn has_all_partners(&self, view: &CatalogView, me: NodeId) -> bool {
+        view.partitions()
+            .filter(|info| info.may_have_replica(me))
+            .flat_map(PartitionInfo::replica_hosts)
+            .all(|host| host == me || self.greetings.iter().any(|it| it.node == host.0))
+    }
 }
 
 impl Bootstrap {
@@ -365,9 +375,12 @@ impl Bootstrap {
                     return Err(OdgmError::Catalog(problem));
                 }
                 Err(problem) => {
+                    let replies = self.greet_all().await;
+                    if let Some(rejection) = replies.rejection {
+                        return Err(OdgmError::Catalog(rejection));
+                    }
                     // If only hosts of other clusters are reachable, this host is on the wrong
                     // mesh.
-                    let replies = self.greet_all().await;
                     if let Some(denial) =
                         replies.denial.clone().filter(|_| !replies.has_own_cluster)
                     {
@@ -395,7 +408,8 @@ impl Bootstrap {
     ///
     /// It is then like a running host that has lost contact to the catalog's leader, provided that:
     ///
-    /// - no other host takes its data directory for rolled back;
+    /// - all hosts that share a partition with it accept it. One that is absent may be the only one
+    ///   to know that its data directory is rolled back;
     /// - its copy has all that it has acted on. The log store ensures that, except in a rebuild;
     /// - no other host has a newer copy. As a leader it would refuse the calls of newer classes.
     async fn may_serve_unconfirmed(&self, replies: &PeerReplies) -> bool {
@@ -406,8 +420,10 @@ impl Bootstrap {
                 .log()
                 .last_destroyed
                 .is_some_and(|last| applied < last.index);
-        let is_member = self.catalog.view().node(self.identity.node()).is_some();
-        if is_rebuilding || !is_member || !replies.has_own_cluster || replies.rejection.is_some() {
+        let me = self.identity.node();
+        let is_member = self.catalog.view().node(me).is_some();
+        let is_accepted = replies.has_all_partners(&self.catalog.view(), me);
+        if is_rebuilding || !is_member || !replies.has_own_cluster || !is_accepted {
             return false;
         }
 
@@ -435,5 +451,40 @@ impl Bootstrap {
     fn check_running(&self) -> Result<(), OdgmError> {
         self.check_writes().map_err(OdgmError::Catalog)?;
         self.catalog.check_running().map_err(OdgmError::Catalog)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use oprc_types::catalog::Grid;
+
+    use super::*;
+
+    #[test]
+    fn start_without_the_catalog_needs_all_partners_but_no_other_tenant() {
+        let partitions = [[1, 2, 3], [4, 5, 6]].map(|hosts| PartitionInfo {
+            desired_nodes: hosts.to_vec(),
+            current_nodes: hosts.to_vec(),
+            ..PartitionInfo::default()
+        });
+        let view = CatalogView {
+            grids: vec![Grid {
+                partitions: partitions.to_vec(),
+                ..Grid::default()
+            }],
+            ..CatalogView::default()
+        };
+
+        for (hosts, expected) in [([2, 3], true), ([2, 4], false)] {
+            let greetings = hosts.map(|node| Greeting {
+                node,
+                ..Greeting::default()
+            });
+            let replies = PeerReplies {
+                greetings: greetings.to_vec(),
+                ..PeerReplies::default()
+            };
+            assert_eq!(replies.has_all_partners(&view, NodeId(1)), expected);
+        }
     }
 }

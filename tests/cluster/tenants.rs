@@ -78,7 +78,8 @@ fn tenants_share_neither_disks_nor_faults() {
 
 /// Runs Blue's code without an object in each possible way, also from Red's hosts.
 async fn code_runs_only_in_its_grid(cluster: &Cluster, red: &Class, blue: &Class) {
-    let site = BLUE.deploy(cluster, guests::web(), "").await;
+    let external = "external.functions = ['predict']";
+    let site = BLUE.deploy(cluster, guests::web(), external).await;
     // The gateway asks its candidates in turn.
     for _ in 0..HOSTS {
         succeed(site.http.get(format!("{}/http/plain", site.path()))).await;
@@ -102,6 +103,19 @@ async fn code_runs_only_in_its_grid(cluster: &Cluster, red: &Class, blue: &Class
     }
     eventually("the function has run for each sender", || async {
         (blue.object("shared").fields().await["n"] == 3).then_some(())
+    })
+    .await;
+
+    // Blue's workers need not reach Red's hosts.
+    let send = mailer.object("sender").method("send-to-function");
+    succeed(send.json(&json!([site.name, "predict", "[]"]))).await;
+    eventually("the message waits for a worker in Blue's grid", || async {
+        let mut waiting = 0;
+        for host in BLUE.hosts {
+            let metrics = Metrics::of(&cluster.health(host)).await;
+            waiting += metrics.sum("oprc_host_worker_runs_waiting", &[]);
+        }
+        (waiting > 0).then_some(())
     })
     .await;
 

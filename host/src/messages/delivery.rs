@@ -210,7 +210,7 @@ async fn run_message(
 ///
 /// # Errors
 /// Those of [`check_receiver`].
-fn partition_in_other_grid(
+pub(super) fn partition_in_other_grid(
     turns: &TurnExecutor,
     partition: PartitionId,
     message: &Message,

@@ -32,8 +32,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::delivery::{
-    BlockingTurn, DeliveryOutcome, blocking_turn, deliver, receiver_settings, resolve_receiver,
-    retry_decision,
+    BlockingTurn, DeliveryOutcome, blocking_turn, deliver, partition_in_other_grid,
+    receiver_settings, resolve_receiver, retry_decision,
 };
 use super::delivery_tasks::DeliveryTasks;
 use super::delivery_window::{DeliveryEnd, DeliveryWindow};
@@ -312,14 +312,21 @@ impl DeliveryLoop {
             let blocked = self.block_or_postpone(&ready, &entry.class, turn).await?;
             return Ok(blocked.map(LongDelivery::Blocked));
         }
-        let external = ExternalWork::of(&self.turns, &self.partition, &ready).map(Box::new);
+
+        // A message that is only forwarded needs neither a worker nor the code of another grid.
+        let runs_here = !partition_in_other_grid(&self.turns, self.partition.id(), &ready.message)
+            .is_ok_and(|other| other.is_some());
+        let external = ExternalWork::of(&self.turns, &self.partition, &ready)
+            .filter(|_| runs_here)
+            .map(Box::new);
         if external.is_some() || ready.message.kind() == MessageKind::Task {
             return self.queue_long(&ready, &entry.class, external).await;
         }
         failpoint("before-turn");
         // The code is loaded first, so that a crash during a long compilation does not count for
         // the message.
-        let settled = if lost_runs::is_suspect(&ready, self.leading_since_ms)
+        let settled = if runs_here
+            && lost_runs::is_suspect(&ready, self.leading_since_ms)
             && resolve_receiver(&self.turns, &ready.message).await.is_ok()
         {
             Box::pin(self.run_suspect(&ready, &entry.class)).await

@@ -51,6 +51,26 @@ def read(value, etag):
     return Reply(json.dumps(value).encode(), {"etag": etag})
 
 
+class StoredField:
+    """Answers like a gateway for one field, which no one else writes."""
+
+    def __init__(self):
+        self.value = b""
+        self.used_keys = set()
+
+    def __call__(self, key, payload=b"", options=None):
+        if options is None:
+            return ACCEPTED
+        if "idempotency-key" not in options:
+            return Reply(self.value, {"etag": "etag"}, "" if self.value else "not-found")
+        if options["idempotency-key"] in self.used_keys:
+            return Reply(code="idempotency-mismatch")
+
+        self.used_keys.add(options["idempotency-key"])
+        self.value = payload
+        return ACCEPTED
+
+
 class FunctionTest(unittest.TestCase):
     def test_arguments_are_bound_by_position_or_by_any_spelling(self):
         def year(first_day: date, *later: int) -> int:
@@ -144,6 +164,22 @@ class RunTest(unittest.TestCase):
 
         self.assertEqual(len(keys(1)), 2)
         self.assertEqual(keys(1), keys(3))
+
+    def test_write_that_a_later_attempt_erases_is_made_again(self):
+        def recount():
+            COUNT.delete()
+            COUNT.update(lambda count: count + 7, default=0)
+
+        def progress():
+            COUNT.set(next(stamps))
+            COUNT.set(7)
+
+        stamps = iter(range(3))
+        for task in (recount, progress):
+            field = StoredField()
+            for _ in range(3):
+                self.assertEqual(end_of(task, field), {"value": None})
+                self.assertEqual(field.value, b"7")
 
     def test_unsafe_writes_are_refused(self):
         send = mock.Mock(return_value=read(1, "etag"))

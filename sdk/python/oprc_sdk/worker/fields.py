@@ -9,12 +9,16 @@ A gateway knows nothing of runs, so each write has three steps:
 So even a write that is delayed for long applies only to the state that the object had while the run
 held its lease. Its idempotency key is the same in all attempts. Only a write that takes effect uses
 up its key, so `idempotency-mismatch` means that an earlier attempt has made it.
+
+A new `set` or `delete` erases what earlier attempts wrote to the field. So the writes that follow
+it are made again, under keys of this attempt.
 """
 
 import hashlib
 import json
 import random
 import time
+import uuid
 from collections.abc import Callable
 from typing import Any, Generic, TypeVar, overload
 from urllib.parse import quote
@@ -126,6 +130,8 @@ class Field(Generic[T]):
 
         path = f"{verb}/{self._path}"
         key = _idempotency_key(run, f"{self._class_key}/{path} ".encode() + identity)
+        own_key = uuid.uuid4().hex
+        is_replaced = self._title in run.replaced_fields
         expected = ("version-mismatch", "idempotency-mismatch")
 
         def send(payload: bytes, condition: dict[str, str]) -> Reply:
@@ -138,13 +144,19 @@ class Field(Generic[T]):
                 payload = payload_for(read)
             except Exception:
                 # It may have failed on the result of its own earlier attempt.
-                if send(b"null", _NEVER).code == "idempotency-mismatch":
+                if not is_replaced and send(b"null", _NEVER).code == "idempotency-mismatch":
                     return
                 raise
 
             if verb == "delete" and read.code:
                 return
             written = send(payload, condition)
+            if is_replaced and written.code == "idempotency-mismatch" and key != own_key:
+                key = own_key
+                written = send(payload, condition)
+
+            if not written.code and (identity or verb == "delete"):
+                run.replaced_fields.add(self._title)
             if written.code != "version-mismatch":
                 return
             time.sleep(random.SystemRandom().uniform(0, 0.005 * conflicts))

@@ -83,6 +83,8 @@ class Run:
         self.interrupt: Callable[[], object] = lambda: None
         #: the fields that the function has read
         self.read_fields: set[str] = set()
+        #: the fields that this attempt itself has set or deleted
+        self.replaced_fields: set[str] = set()
 
         # Held from taking a number for a report until its reply.
         self._reporting = threading.RLock()

@@ -9,6 +9,7 @@ use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::access::Action;
 use oprc_types::id::{ClassName, NodeId};
 use oprc_types::wire::{AssetRest, HttpResponse, ReadChunk};
+use tokio::task::yield_now;
 use tokio::time::Instant;
 
 use super::guard::HandlerGuard;
@@ -44,13 +45,23 @@ impl StreamedResponse {
                 }
                 pieces.poll_next_unpin(cx)
             });
-            Body::from_stream(pieces.map_err(|error| {
-                tracing::debug!(problem = %error.problem(), "a response of an HTTP handler is incomplete");
-                error.problem().to_string()
-            }))
+            body_of(pieces)
         });
         Self { head, body }
     }
+}
+
+/// Makes a body that breaks off at the first error.
+fn body_of(pieces: impl Stream<Item = Result<Bytes>> + Send + 'static) -> Body {
+    Body::from_stream(pieces.or_else(|error| async move {
+        let problem = error.problem().to_string();
+        tracing::debug!(%problem, "a response of an HTTP handler is incomplete");
+
+        // Hyper flushes its buffer when the body waits, and discards it at an error. A client that
+        // gets not even the head may assume a stale connection, and send its request again.
+        yield_now().await;
+        Err(problem)
+    }))
 }
 
 /// Reads the rest of an asset from its component. No guest runs meanwhile, so each chunk has a
@@ -90,4 +101,35 @@ pub(super) fn read_rest(handler: HandlerGuard) -> impl Stream<Item = Result<Byte
         let piece = handler.read_piece().await;
         piece.map(|piece| piece.map(|data| (data, handler)))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use hyper::Response;
+    use hyper::server::conn::http1::Builder;
+    use hyper::service::service_fn;
+    use hyper_util::rt::TokioIo;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn client_gets_what_precedes_an_immediate_error() {
+        let service = service_fn(|_| async {
+            let pieces = [Ok(Bytes::from("begun")), Err(ApiError::malformed_answer())];
+            Response::builder().body(body_of(stream::iter(pieces)))
+        });
+        let (mut client, server) = duplex(1_024);
+        let request = b"GET / HTTP/1.1\r\nHost: a\r\n\r\n";
+        client.write_all(request).await.unwrap();
+
+        let connection = Builder::new().serve_connection(TokioIo::new(server), service);
+        connection.await.unwrap_err();
+
+        let mut received = String::new();
+        client.read_to_string(&mut received).await.unwrap();
+        assert!(received.starts_with("HTTP/1.1 200 OK"), "{received}");
+        assert!(received.ends_with("begun\r\n"), "{received}");
+    }
 }

@@ -1,7 +1,7 @@
 // Compares the cryptography of a component with that of Node.js, for generated inputs. Both have
 // the same result, or both fail. What is randomised is made on each side and checked on both.
 //
-// `OPRC_TEST_SEED` repeats the inputs, except for key pairs. So a failure prints its whole input.
+// The seed determines the inputs, except for key pairs. So a failure prints its whole input.
 import assert from "node:assert/strict";
 import {
   constants,
@@ -9,13 +9,12 @@ import {
   createHash,
   createPublicKey,
   generateKeyPairSync,
-  randomInt,
 } from "node:crypto";
 import { test } from "node:test";
 
 import { outcomesOf, pack, unpack } from "../src/crypto_cases.js";
+import { seed } from "./support.js";
 
-const seed = process.env.OPRC_TEST_SEED ?? randomInt(2 ** 32);
 let draws = 0;
 const bytes = (outputLength) =>
   createHash("shake128", { outputLength }).update(`${seed} ${draws++}`).digest();

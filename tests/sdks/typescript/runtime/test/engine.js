@@ -1,12 +1,12 @@
-// Compares dates, sorting, compression and the stack with Node.js. `SEED=1 npm test` repeats a run.
+// Compares dates, sorting, compression and the stack with Node.js.
 import assert from "node:assert/strict";
-import { createHash, hash, randomInt } from "node:crypto";
+import { createHash, hash } from "node:crypto";
 import { test } from "node:test";
 import zlib from "node:zlib";
 
 import { engineCases } from "../src/engine_cases.js";
+import { seed } from "./support.js";
 
-const seed = process.env.SEED ?? randomInt(2 ** 32);
 let draws = 0;
 const below = (limit) => hash("sha256", `${seed} ${draws++}`, "buffer").readUInt32LE() % limit;
 const pick = (items) => items[below(items.length)];

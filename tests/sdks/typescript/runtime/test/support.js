@@ -9,6 +9,9 @@ import { brotliCompressSync, gzipSync } from "node:zlib";
 
 import { TestServer } from "oprc-sdk/testing";
 
+/** Determines the generated inputs. `OPRC_TEST_SEED=2 npm test` tries others. */
+export const seed = process.env.OPRC_TEST_SEED ?? 1;
+
 export const build = (source, component) =>
   promisify(execFile)("node_modules/.bin/oprc-sdk", ["build", source, component]);
 
@@ -86,6 +89,8 @@ export async function startApi() {
     };
     routes[pathname]();
   });
+  // Otherwise it could close an idle connection just as a client sends the next request on it.
+  server.keepAliveTimeout = 0;
   server.on("connection", (socket) => socket.unref());
   await once(server.listen(0, "127.0.0.1").unref(), "listening");
   return `http://127.0.0.1:${server.address().port}`;

@@ -181,6 +181,12 @@ class RunTest(unittest.TestCase):
                 self.assertEqual(end_of(task, field), {"value": None})
                 self.assertEqual(field.value, b"7")
 
+    def test_last_attempt_decides_the_value(self):
+        field = StoredField()
+        for value in (1, 2, 1):
+            end_of(lambda value: COUNT.set(value), field, arguments=[value])
+            self.assertEqual(json.loads(field.value), value)
+
     def test_unsafe_writes_are_refused(self):
         send = mock.Mock(return_value=read(1, "etag"))
         self.assertIn("use update", crash_of(lambda: COUNT.set(COUNT.get() + 1), send))

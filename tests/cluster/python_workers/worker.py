@@ -77,8 +77,7 @@ def flaky() -> int:
         return balance - 7
 
     task = current_task()
-    Field(CLASS, task.owner, "balance", int).set(10)
-    Field(CLASS, task.owner, "balance", int).update(spend)
+    Field(CLASS, task.owner, "balance", int).update(spend, default=10)
     remote(Web, task.owner).add(numpy.int32(5))
     emit("attempt", task.attempt)
     logging.warning("logged in attempt %d", task.attempt)

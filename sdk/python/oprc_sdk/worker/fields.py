@@ -7,11 +7,11 @@ A gateway knows nothing of runs, so each write has three steps:
 3. It writes, on the condition that the ETag still holds.
 
 So even a write that is delayed for long applies only to the state that the object had while the run
-held its lease. Its idempotency key is the same in all attempts. Only a write that takes effect uses
-up its key, so `idempotency-mismatch` means that an earlier attempt has made it.
+held its lease.
 
-A new `set` or `delete` erases what earlier attempts wrote to the field. So the writes that follow
-it are made again, under keys of this attempt.
+`set` and `delete` are idempotent, so each attempt makes them. An update has the same idempotency
+key in all attempts, unless its attempt has replaced the field, and so erased the earlier updates.
+Only a write that takes effect uses up its key, so `idempotency-mismatch` means that it was made.
 """
 
 import hashlib
@@ -56,8 +56,9 @@ class Field(Generic[T]):
     Field("Sensor", "roof", "analyses", int).update(lambda count: count + 1, default=0)
     ```
 
-    Each write is a turn of its own, which stands if the function fails later. It takes effect once,
-    also if the task runs again, and not after the run has ended. The methods raise `CallError`.
+    Each write is a turn of its own, which stands if the function fails later. None is made after
+    the run has ended, and an update counts once even if its task runs again. The methods raise
+    `CallError`.
     """
 
     @overload
@@ -98,8 +99,7 @@ class Field(Generic[T]):
                 "or be applied twice; use update(lambda old: new)"
             )
 
-        text = self._text(value)
-        self._write("put", text, lambda _: text)
+        self._replace("put", self._text(value))
 
     def update(self, change: Callable[[T], T], default: T = _NO_DEFAULT) -> None:
         """Stores `change(value)`, or `change(default)` if the field is missing.
@@ -113,14 +113,25 @@ class Field(Generic[T]):
             found = Reply(default_text) if read.code and default_text else read
             return self._text(change(self._value(found, _NO_DEFAULT)))
 
-        self._write("put", b"", changed)
+        self._write("put", self._key_of_update(current_run()), changed)
 
     def delete(self) -> None:
         """Deletes the field, if it exists."""
-        self._write("delete", b"", lambda _: b"")
+        self._replace("delete", b"")
 
-    def _write(self, verb: str, identity: bytes, payload_for: Callable[[Reply], bytes]) -> None:
-        """`identity` tells this write from others of the same field, in all attempts."""
+    def _replace(self, verb: str, payload: bytes) -> None:
+        self._write(verb, uuid.uuid4().hex, lambda _: payload)
+        current_run().replaced_fields.add(self._title)
+
+    def _key_of_update(self, run: Run) -> str:
+        if self._title in run.replaced_fields:
+            return uuid.uuid4().hex
+
+        field = f"{self._class_key}/{self._path}"
+        digest = hashlib.sha256(run.identity + field.encode())
+        return f"{digest.hexdigest()}-{run.count_update(field)}"
+
+    def _write(self, verb: str, key: str, payload_for: Callable[[Reply], bytes]) -> None:
         run = current_run()
         if not run.document["may_write"]:
             raise RuntimeError(
@@ -129,9 +140,6 @@ class Field(Generic[T]):
             )
 
         path = f"{verb}/{self._path}"
-        key = _idempotency_key(run, f"{self._class_key}/{path} ".encode() + identity)
-        own_key = uuid.uuid4().hex
-        is_replaced = self._title in run.replaced_fields
         expected = ("version-mismatch", "idempotency-mismatch")
 
         def send(payload: bytes, condition: dict[str, str]) -> Reply:
@@ -144,19 +152,13 @@ class Field(Generic[T]):
                 payload = payload_for(read)
             except Exception:
                 # It may have failed on the result of its own earlier attempt.
-                if not is_replaced and send(b"null", _NEVER).code == "idempotency-mismatch":
+                if send(b"null", _NEVER).code == "idempotency-mismatch":
                     return
                 raise
 
             if verb == "delete" and read.code:
                 return
             written = send(payload, condition)
-            if is_replaced and written.code == "idempotency-mismatch" and key != own_key:
-                key = own_key
-                written = send(payload, condition)
-
-            if not written.code and (identity or verb == "delete"):
-                run.replaced_fields.add(self._title)
             if written.code != "version-mismatch":
                 return
             time.sleep(random.SystemRandom().uniform(0, 0.005 * conflicts))
@@ -225,9 +227,3 @@ class Field(Generic[T]):
 
     def _error(self, reply: Reply) -> CallError:
         return CallError(self._title, reply.code, reply.detail + _REMEDIES.get(reply.code, ""))
-
-
-def _idempotency_key(run: Run, write: bytes) -> str:
-    """The same for the nth equal write in each attempt of a task, or in each retry of a call."""
-    digest = hashlib.sha256(run.identity + write)
-    return f"{digest.hexdigest()}-{run.count_write(digest.digest())}"

@@ -96,7 +96,7 @@ class Run:
         self._unsent: dict[str, list[object]] = {}
         self._unsent_bytes = 0
         self._partial_lines = {"stdout": "", "stderr": ""}
-        self._writes = Counter[bytes]()
+        self._updates = Counter[str]()
 
     @functools.cached_property
     def identity(self) -> bytes:
@@ -162,11 +162,11 @@ class Run:
             self.lease.end("its function has returned")
             self._wake.set()
 
-    def count_write(self, identity: bytes) -> int:
-        """Returns how many equal writes the run has begun, with this one."""
+    def count_update(self, field: str) -> int:
+        """Returns how many updates of a field the run has begun, with this one."""
         with self._lock:
-            self._writes[identity] += 1
-            return self._writes[identity]
+            self._updates[field] += 1
+            return self._updates[field]
 
     def _add(self, member: str, item: object) -> None:
         self.lease.check()

@@ -21,9 +21,13 @@ export function alerts(cluster) {
     return h(
       "p",
       { class: "answer good" },
-      "No alerts about hosts and replicas. For calls, see ",
-      link("Failures", "failures"),
-      ".",
+      h(
+        "span",
+        {},
+        "No alerts about hosts and replicas. For calls, see ",
+        link("Failures", "failures"),
+        ".",
+      ),
     );
   }
   const tones = ["bad", "warning"];

@@ -72,12 +72,12 @@ async fn check_refusals(server: &Server) {
 
 async fn update(server: &Server) {
     let upsert = "cluster grid create acme --or-update --replicas 1 --selector tenant=acme";
-    shows(server, &format!("{upsert} --classes B,Acme*"), "Acme*, B").await;
+    shows(server, &format!("{upsert} --classes B,Acme*"), "Acme*,B").await;
 
     // what the command line does not name stays, also if the settings file has a value for hosts
     fs::write(server.scratch().join("host.toml"), "replicas = 5").unwrap();
     let line = "cluster grid update acme --selector tenant=acme,disk=ssd --config host.toml";
-    shows(server, line, "acme 16 1 disk=ssd, tenant=acme Acme*, B 1 1").await;
+    shows(server, line, "acme 16 1 disk=ssd,tenant=acme Acme*,B 1 1").await;
 }
 
 /// The only host no longer matches the selector, so the replicas have nowhere to go.

@@ -68,6 +68,9 @@ pub(crate) struct UpdateArgs {
     /// Replicas of each partition: 1, 3, 5 or 7
     #[arg(long, value_name = "COUNT")]
     replicas: Option<u32>,
+    /// Confirm a selector that moves it from reserved hosts to unreserved ones
+    #[arg(long, requires = "selector")]
+    allow_shared: bool,
 }
 
 #[derive(Debug, Args)]
@@ -116,6 +119,7 @@ async fn create(client: &Client, args: CreateArgs) -> Result<()> {
             classes: Some(args.classes),
             selector: Some(selector),
             replicas: Some(args.replicas),
+            allow_shared: false,
         };
         return update(client, settings).await;
     }
@@ -139,6 +143,7 @@ async fn update(client: &Client, args: UpdateArgs) -> Result<()> {
         replicas: args.replicas,
         selector: args.selector.map(|labels| labels.as_slice().to_vec()),
         classes: args.classes.map(|list| ClassPatterns::new(list).patterns),
+        allow_shared: args.allow_shared,
     };
     let request = client.request(Method::PATCH, &path(args.name.as_str()));
     request.json(&body).show(|grid| table(&[grid])).await
@@ -171,6 +176,14 @@ pub(crate) async fn create_missing(client: &Client, manifests: &[Manifest]) -> R
     Ok(())
 }
 
+/// A list in the form that `--selector` and `--classes` take.
+fn as_argument(items: &[String]) -> String {
+    if items.is_empty() {
+        return "-".to_owned();
+    }
+    items.join(",")
+}
+
 pub(super) fn table(grids: &[GridDocument]) -> String {
     let row = |grid: &GridDocument| {
         let hosts = grid.hosts.len();
@@ -178,8 +191,8 @@ pub(super) fn table(grids: &[GridDocument]) -> String {
             grid.name.clone(),
             grid.partitions.to_string(),
             grid.replicas.to_string(),
-            output::list_or(&grid.selector, "-"),
-            output::list_or(&grid.classes, "-"),
+            as_argument(&grid.selector),
+            as_argument(&grid.classes),
             grid.deployed.to_string(),
             match grid.leaving_hosts.len() as u64 {
                 0 => hosts.to_string(),

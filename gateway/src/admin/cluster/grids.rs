@@ -1,6 +1,7 @@
 //! `/cluster/grids`: lists, creates, updates and removes grids.
 //!
-//! The gateway only parses the settings. The catalog checks them against its hosts and classes.
+//! The gateway parses the settings, and asks for a confirmation where a slip cannot be undone. The
+//! catalog checks them against its hosts and classes.
 
 use axum::http::StatusCode;
 use oprc_mesh::cluster_client::Idempotency;
@@ -95,6 +96,9 @@ pub struct UpdateGridRequest {
     pub selector: Option<Vec<String>>,
     /// The classes that may be deployed to it. They must include those that it has.
     pub classes: Option<Vec<String>>,
+    /// Confirms a selector that moves the grid from reserved hosts to unreserved ones.
+    #[serde(default)]
+    pub allow_shared: bool,
 }
 
 // the attributes above take only literals
@@ -154,8 +158,40 @@ pub(crate) async fn update(
         classes: wanted.classes.as_deref().map(parse_classes).transpose()?,
     };
 
+    if let Some(selector) = &settings.selector
+        && !wanted.allow_shared
+    {
+        let view = context.load_catalog().await?;
+        check_stays_reserved(&view, &name, selector)?;
+    }
+
     change(&context, &name, GridChange::Update(settings)).await?;
     changed_grid(&context, &name)
+}
+
+/// Checks that a grid that uses only reserved hosts gets no other host by its new `selector`.
+fn check_stays_reserved(view: &CatalogView, name: &GridName, selector: &Labels) -> Result<()> {
+    let Some(before) = view.grid(name.as_str()) else {
+        return Ok(());
+    };
+    let after = Grid {
+        selector: selector.clone(),
+        ..Grid::default()
+    };
+    let is_member = |node: &&Node| node.state() != NodeState::Removed;
+    let members = view.nodes.iter().filter(is_member);
+    let (reserved, shared): (Vec<_>, Vec<_>) =
+        members.partition(|node| node.reserved_for.is_some());
+    let uses = |grid: &Grid, nodes: &[&Node]| nodes.iter().any(|node| grid.admits(node));
+
+    let is_isolated = uses(before, &reserved) && !uses(before, &shared);
+    if !is_isolated || !uses(&after, &shared) {
+        return Ok(());
+    }
+    let detail = format!("the selector would move the grid {name} from reserved to shared hosts");
+    Err(ApiError::new(Code::Conflict, detail).hint(
+        "name the reservation in the selector, or use `oprc cluster grid update --allow-shared`",
+    ))
 }
 
 /// Remove a grid whose classes have all been purged
@@ -210,4 +246,39 @@ fn parse_classes(patterns: &[String]) -> Result<ClassPatterns> {
     };
     let parsed: Vec<_> = patterns.iter().map(parse).collect::<Result<_>>()?;
     Ok(ClassPatterns::new(parsed))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_move_from_reserved_to_shared_hosts_is_refused() {
+        let node = |labels: &str, reserved_for: Option<&str>| Node {
+            labels: labels.parse().unwrap(),
+            reserved_for: reserved_for.map(str::to_owned),
+            ..Node::default()
+        };
+        for (before, after, is_allowed) in [
+            ("t=a", "", false),
+            ("t=a", "disk=ssd", false),
+            ("t=a", "t=a,disk=ssd", true),
+            ("disk=ssd", "", true),
+            ("", "t=a", true),
+        ] {
+            let view = CatalogView {
+                nodes: vec![node("t=a,disk=ssd", Some("t=a")), node("disk=ssd", None)],
+                grids: vec![Grid {
+                    name: "a".into(),
+                    selector: before.parse().unwrap(),
+                    ..Grid::default()
+                }],
+                ..CatalogView::default()
+            };
+            let name = GridName::parse("a").unwrap();
+            let checked = check_stays_reserved(&view, &name, &after.parse().unwrap());
+            assert_eq!(checked.is_ok(), is_allowed, "from {before} to {after}");
+        }
+    }
 }

@@ -2,14 +2,39 @@
 
 use std::collections::BTreeSet;
 
-use oprc_types::catalog::{CatalogView, Node, NodeState};
+use oprc_types::access::ClassPattern;
+use oprc_types::catalog::{CatalogView, Class, DEFAULT_GRID, Node, NodeState};
 
 use super::grids::GridDocument;
 
 /// One sentence for each risk, with what to do. `voters` are those of the catalog.
 pub(super) fn describe(view: &CatalogView, grids: &[GridDocument], voters: &[u64]) -> Vec<String> {
     let of_grids = grids.iter().filter_map(too_few_hosts);
-    of_grids.chain(reserved_majority(view, voters)).collect()
+    let classes = view.classes.iter();
+    let of_classes = classes.filter_map(|class| left_in_default_grid(class, grids));
+    of_grids
+        .chain(of_classes)
+        .chain(reserved_majority(view, voters))
+        .collect()
+}
+
+/// A class keeps its grid, so a grid that is created for it later does not get its objects.
+fn left_in_default_grid(class: &Class, grids: &[GridDocument]) -> Option<String> {
+    if class.grid != DEFAULT_GRID || class.settings.grid.is_some() {
+        return None;
+    }
+    let name = &class.name;
+    let lists_class = |grid: &&GridDocument| {
+        let texts = grid.classes.iter();
+        let mut patterns = texts.filter_map(|text| ClassPattern::parse(text));
+        grid.name != DEFAULT_GRID && patterns.any(|it| !it.is_all() && it.matches(name))
+    };
+    let grid = &grids.iter().find(lists_class)?.name;
+    Some(format!(
+        "grid {grid} lists class {name}, whose objects are still in the grid {DEFAULT_GRID}: export \
+         and purge it, deploy it to {grid} and import it, or set `grid = \"{DEFAULT_GRID}\"` in its \
+         manifest"
+    ))
 }
 
 /// A grid without a selector adapts to the size of the cluster, so one host is enough for it.
@@ -87,6 +112,30 @@ mod tests {
         assert_eq!(reserved_majority(&shared, &[1, 2, 4, 5, 7]), None);
         assert_eq!(reserved_majority(&shared, &[]), None);
         assert_eq!(reserved_majority(&view(&["t=a"; 3]), &[1, 2, 3]), None);
+    }
+
+    #[test]
+    fn class_that_is_older_than_its_grid_is_reported() {
+        let is_reported = |pattern: &str, in_manifest: Option<&str>| {
+            let mut grid = Grid::default();
+            grid.classes.patterns.push(pattern.to_owned());
+            let mut class = Class {
+                name: "AcmeOrder".into(),
+                grid: DEFAULT_GRID.into(),
+                ..Class::default()
+            };
+            class.settings.grid = in_manifest.map(str::to_owned);
+            let view = CatalogView {
+                grids: vec![grid],
+                classes: [class].into(),
+                ..view(&[""])
+            };
+            !describe(&view, &GridDocument::all(&view), &[]).is_empty()
+        };
+        assert!(is_reported("Acme*", None));
+        assert!(!is_reported("Acme*", Some(DEFAULT_GRID)));
+        assert!(!is_reported("Shop*", None));
+        assert!(!is_reported("*", None));
     }
 
     #[test]

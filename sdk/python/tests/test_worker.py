@@ -80,7 +80,7 @@ class FunctionTest(unittest.TestCase):
         self.assertEqual(end_of(year, arguments={"first-day": "2026-01-01"}), {"value": 2026})
         for arguments, text in [
             ([], "missing a required argument"),
-            ([5], "the argument first_day of year: expected date, found 5"),
+            ([5], "the argument first_day: expected date, found 5"),
             ({"firstDay": "2026-01-01", "first_day": "2026-01-01"}, "given twice"),
         ]:
             self.assertIn(text, end_of(year, arguments=arguments)["invalid"])
@@ -186,6 +186,12 @@ class RunTest(unittest.TestCase):
         for value in (1, 2, 1):
             end_of(lambda value: COUNT.set(value), field, arguments=[value])
             self.assertEqual(json.loads(field.value), value)
+
+    def test_default_stands_for_a_missing_field_but_not_for_a_missing_class(self):
+        no_class = mock.Mock(return_value=Reply(code="not-found", detail="not deployed"))
+        self.assertIn("not deployed", crash_of(lambda: COUNT.get(0), no_class))
+        self.assertEqual(end_of(lambda: COUNT.get(0), StoredField()), {"value": 0})
+        self.assertIn("pass a `default`", crash_of(lambda: COUNT.get(), StoredField()))
 
     def test_unsafe_writes_are_refused(self):
         send = mock.Mock(return_value=read(1, "etag"))

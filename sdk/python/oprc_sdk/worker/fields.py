@@ -72,10 +72,11 @@ class Field(Generic[T]):
         if not (class_name and id and name):
             raise ValueError("a field needs a class, an id and a name that are not empty")
 
+        self._class_name = quote(class_name, safe="")
         self._name = name
         self._title = f"the field {name} of {class_name}/{id}"
         self._codec = codec_of(kind)
-        self._class_key = f"oprc/api/{quote(class_name, safe='')}"
+        self._class_key = f"oprc/api/{self._class_name}"
         self._listing = f"objects/{quote(id, safe='')}/fields"
         self._path = f"{self._listing}/{quote(name, safe='')}"
 
@@ -200,6 +201,11 @@ class Field(Generic[T]):
                 run.lease.request("heartbeat")
 
             reply = run.lease.send(f"{self._class_key}/{path}", payload, options)
+            if reply.code == "not-found":
+                # A missing class has the same code, and must not count as a missing field.
+                declared = run.lease.send(f"oprc/declared/{self._class_name}")
+                if declared.code == "not-found":
+                    raise self._error(reply)
             if not reply.code or reply.code in expected:
                 return reply
             if not reply.is_transient and reply.code not in ("no-quorum", "deadline"):
@@ -211,7 +217,7 @@ class Field(Generic[T]):
         if not read.code:
             return value_of(self._name, self._codec, read.payload)
         if default is _NO_DEFAULT:
-            raise self._error(read)
+            raise CallError(self._title, read.code, "it does not exist; pass a `default`")
         return default
 
     def _text(self, value: Any) -> bytes:

@@ -98,7 +98,7 @@ class Function:
                 tree = list(tree) if isinstance(tree, tuple) else tree
                 bound.arguments[name] = passing(self._arguments[name].decode, tree)
             except ValueMismatch as error:
-                raise error.within(f"the argument {name} of {self.name}") from None
+                raise error.within(f"the argument {name}") from None
         return bound
 
     def _parameter(self, given: str) -> str:

@@ -80,12 +80,16 @@ class _NumpyCodec(Codec):
         try:
             found = self._numpy.array(numbers)
             array = self._numpy.array(numbers, self._dtype)
-        except (ValueError, TypeError, OverflowError):
-            raise self.mismatch(tree) from None
+        except (ValueError, TypeError, OverflowError) as error:
+            cause = "its rows differ in length" if "inhomogeneous" in str(error) else error
+            raise ValueMismatch(f"expected {self.name}: {cause!s:.200}") from None
+
+        if bool(array.ndim) != self._is_array:
+            raise self.mismatch(tree)
 
         # numpy would also parse texts, and cut off fractions.
-        is_numeric = found.dtype.kind in "biuf"
-        is_exact = is_numeric and (array.dtype.kind == "f" or (array == found).all())
-        if not is_exact or bool(array.ndim) != self._is_array:
-            raise self.mismatch(tree)
+        if found.dtype.kind not in "biuf":
+            raise ValueMismatch(f"expected {self.name}, found an item that is no number")
+        if array.dtype.kind != "f" and (changed := found[array != found]).size:
+            raise ValueMismatch(f"expected {self.name}, found the item {changed[0]}")
         return array[()]

@@ -368,7 +368,9 @@ impl<'a> ProblemDocument<'a> {
             StatusCode::UNSUPPORTED_MEDIA_TYPE => "the media type is not supported",
             StatusCode::URI_TOO_LONG => "the path is too long",
             StatusCode::MISDIRECTED_REQUEST => "the gateway does not serve this host",
-            StatusCode::BAD_GATEWAY => "the response of the class is not allowed",
+            StatusCode::BAD_GATEWAY if code != Code::WorkerLost => {
+                "the response of the class is not allowed"
+            }
             _ => code.title(),
         };
         let outcome = match Execution::try_from(problem.execution) {

@@ -83,7 +83,7 @@ impl Redundancy {
         }
         if self.without_majority > 0 {
             warnings.push(format!(
-                "{} accept no writes, because most of their hosts are lost or unhealthy: start or repair these hosts, or see `oprc cluster recover` if their disks are lost",
+                "{} accept no writes, because most of their hosts are lost or unhealthy: start or repair these hosts, or see `oprc cluster doctor` if their disks are lost",
                 of_all(self.without_majority)
             ));
         }

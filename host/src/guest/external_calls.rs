@@ -62,7 +62,7 @@ pub(crate) fn arguments(
 }
 
 /// Checks that the component has the method of a call. The component's own error would not list
-/// the external functions, one of which the caller may mean.
+/// the external functions, since the caller may mean one of them.
 pub(super) fn check_exported(class: &LoadedClass, method: &MethodName) -> Result<(), Problem> {
     let external = &class.class.settings.external;
     if external.is_empty() || class.component.has_method(&class.name, method.as_str()) {

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use oprc_mesh::ExternalFunction;
 
-/// Who waits for a run. Earlier variants go first.
+/// What waits for a run. Earlier variants go first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Urgency {
     /// A caller with a deadline.
     Caller,
-    /// Nobody: it is a task, a message or an asynchronous call.
+    /// A task, a message or an asynchronous call.
     Background,
 }
 

@@ -109,7 +109,7 @@ impl Run<'_> {
     /// unknown.
     async fn apply(&mut self, payload: &[u8]) -> Result<Next, Problem> {
         let report: Report = serde_json::from_slice(payload).map_err(malformed)?;
-        // Nobody waits for the reply to a report before the last one.
+        // The worker waits only for the reply to its last report.
         if (1..=self.last_seq).contains(&report.seq) {
             return Ok(Next::Reply(self.last_reply.clone()));
         }

@@ -129,7 +129,7 @@ fn check_reservation(state: &CatalogState, node: &Node) -> Result<(), Problem> {
     Ok(())
 }
 
-/// The grids of which a host may have a replica.
+/// The grids that may have a replica on a host.
 fn grids_on(state: &CatalogState, node: NodeId) -> impl Iterator<Item = &Grid> {
     state
         .grids

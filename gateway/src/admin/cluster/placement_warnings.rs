@@ -58,8 +58,8 @@ fn too_few_hosts(grid: &GridDocument) -> Option<String> {
     })
 }
 
-/// Warns if the catalog has no majority without the hosts of one reservation. That concerns nobody
-/// else if the cluster has only these hosts.
+/// Warns if the catalog has no majority without the hosts of one reservation. That harms no other
+/// tenant if the cluster has only these hosts.
 fn reserved_majority(view: &CatalogView, voters: &[u64]) -> Option<String> {
     let is_member = |node: &&Node| node.state() != NodeState::Removed;
     let members = view.nodes.iter().filter(is_member);

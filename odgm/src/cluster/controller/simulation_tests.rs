@@ -256,7 +256,7 @@ impl World {
                     let lost =
                         leaving(&view, group.voters.iter()) + usize::from(voters.len() % 2 == 1);
                     let remaining = group.voters.len().saturating_sub(lost);
-                    // It prefers three voters to five of which a tenant has most.
+                    // It prefers three voters to five with a majority of one tenant.
                     if view.nodes.iter().any(|node| node.reserved_for.is_some()) {
                         remaining.min(3)
                     } else {

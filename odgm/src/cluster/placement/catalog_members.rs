@@ -59,7 +59,7 @@ fn independent_voters(nodes: &[Node], current: &BTreeSet<u64>) -> Option<BTreeSe
     choose_voters(&live, current, VOTERS_MAX).or_else(|| choose_voters(&live, current, 3))
 }
 
-/// Chooses `count` hosts, of which each reservation has a minority. It prefers further zones, and
+/// Chooses `count` hosts so that each reservation has a minority. It prefers further zones, and
 /// then the current voters. So a valid choice changes only for more zones, and cannot oscillate.
 fn choose_voters(live: &[&Node], current: &BTreeSet<u64>, count: usize) -> Option<BTreeSet<u64>> {
     let mut chosen: Vec<&Node> = Vec::new();

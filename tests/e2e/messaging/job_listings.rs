@@ -254,16 +254,16 @@ async fn other_protocols_start_workflows_only_asynchronously(server: &Server, cl
     assert!(started["invocation"]["id"].is_string(), "{started}");
     workflow_at(&class.object("over-socket"), "waiting", "s1").await;
 
-    for protocol in [Protocol::Grpc, Protocol::Mesh] {
+    for (protocol, explanation) in [
+        (Protocol::Grpc, "`relay` is a workflow"),
+        (Protocol::Mesh, "use the key oprc/api/CLASS/async/"),
+    ] {
         let refusal = protocols
             .ask(protocol, &synchronous)
             .await
             .answer
             .unwrap_err();
-        assert!(
-            refusal.to_string().contains("`relay` is a workflow"),
-            "{refusal}"
-        );
+        assert!(refusal.to_string().contains(explanation), "{refusal}");
     }
     let call = Some(call(class, Some("p"), "relay", &arguments));
     let mut invocations = Grpc::to(server).await.invocations;

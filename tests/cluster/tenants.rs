@@ -292,7 +292,7 @@ async fn succeed(call: Call) {
     assert!(reply.status < 300, "{reply:?}");
 }
 
-/// Keeps calling a method and a function, each of which adds 1 to an object. It retries nothing.
+/// Keeps calling a method and a function, without retries. Each call adds 1 to an object.
 struct Client {
     load: BackgroundLoad,
     counter: Object,

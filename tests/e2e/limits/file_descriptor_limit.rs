@@ -1,5 +1,6 @@
 //! A server that can open few files keeps some for its databases. With too few, it does not start.
 
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -66,10 +67,12 @@ fn idle_connections_leave_files_for_the_databases() {
 fn silent_connections_to_the_mesh_get_a_sixteenth_of_the_files() {
     run(async {
         let (_server, _logs_on_panic, address) = launch_apart().await;
-        // The reset of a closed connection can arrive before `connect` returns.
+        // The reset of a closed connection can arrive before `connect` returns. Linux reports it
+        // as a broken pipe if it follows a FIN.
+        let resets = [ErrorKind::ConnectionReset, ErrorKind::BrokenPipe];
         let connect = || async {
             match TcpStream::connect(&address).await {
-                Err(error) if error.kind() == std::io::ErrorKind::ConnectionReset => None,
+                Err(error) if resets.contains(&error.kind()) => None,
                 connected => Some(connected.expect("it listens")),
             }
         };

@@ -25,10 +25,11 @@ use crate::guest::external_calls::not_atomic;
 use crate::guest::function_access::FunctionAccess;
 use crate::guest::method_access::MethodAccess;
 use crate::guest::runner::{call_context, reply};
+use crate::mailbox::turn_queue::TransactionRole;
 use crate::mailbox::wait_die::name_busy_object;
 use crate::metrics::CallSource;
 use crate::problems::check_deadline;
-use crate::turn::object_location::check_class;
+use crate::turn::object_location::{ObjectLocation, check_class};
 use crate::turn::request::{MethodCall, TurnRequest, TurnSource};
 use crate::turn::snapshot::TurnSnapshot;
 
@@ -175,7 +176,7 @@ async fn call_object(
 
     let locked = match known {
         Some(locked) => *locked,
-        None => match lock(turns, class, object, &call).await {
+        None => match lock(turns, class, object, location, &call).await {
             Ok(locked) => locked,
             Err(problem) => {
                 running.end(None);
@@ -259,12 +260,16 @@ async fn lock(
     turns: &TurnExecutor,
     name: &ClassName,
     object: &ObjectId,
+    location: ObjectLocation,
     call: &MethodCall<'_>,
 ) -> Result<LockedObject, Problem> {
+    check_class(call.invoke.class_id, location.class)?;
+    location.partition.leader_term()?; // otherwise the call would wait for nothing
+
     let request = &TurnRequest::in_transaction(name, object, *call);
-    let queued = turns.queue(request, None).await?;
-    let mut ticket = queued.ticket;
-    let location = queued.location;
+    let mut queued = request.queued_call();
+    queued.role = TransactionRole::Participant;
+    let mut ticket = turns.mailboxes.ticket(location.class, object, queued)?;
     loop {
         let speculative = turns
             .wait_for_object(request, &mut ticket, &location)

@@ -42,6 +42,7 @@ use crate::guest::external_access::RunMode;
 use crate::guest::method_access::MethodAccess;
 use crate::guest::runner::{GuestRunner, call_context};
 use crate::mailbox::commit_pipeline::SpeculativeState;
+use crate::mailbox::turn_queue::{QueuePosition, TransactionRole};
 use crate::mailbox::wait_die::name_busy_object;
 use crate::mailbox::{MailboxTicket, Mailboxes};
 use crate::metrics::{CallSource, Metrics};
@@ -198,7 +199,14 @@ impl TurnExecutor {
         };
         check_class(request.class_id, location.class)?;
         location.partition.leader_term()?; // otherwise the call would wait for nothing
-        let call = request.queued_call();
+
+        let mut call = request.queued_call();
+        if let (Some(class), TurnBody::Method(MethodCall { method, .. })) = (&class, request.body)
+            && call.position == QueuePosition::Outermost
+            && class.class.settings.is_atomic(method.as_str())
+        {
+            call.role = TransactionRole::Beginning;
+        }
         Ok(QueuedTurn {
             ticket: self.mailboxes.ticket(location.class, object, call)?,
             location,

@@ -106,6 +106,23 @@ impl LocalBranches {
         branch.clone()
     }
 
+    /// Lets wait-die abort the callers that wait for the objects of these branches, as far as they
+    /// are on this host. An object on which a call runs is left to that call.
+    pub(crate) fn mark_waiting(&self, transaction: &str, branches: &[Branch]) {
+        for branch in branches {
+            let key = (transaction.to_owned(), branch.partition);
+            let local = self.by_key.lock().get(&key).cloned();
+            if let Some(local) = local
+                && let BranchState::Open { objects, .. } = &*local.state.lock()
+            {
+                for locked in objects.values().flatten() {
+                    let turn = &locked.ticket.pipeline().calling_turn;
+                    turn.set_for_transaction(local.transaction.age);
+                }
+            }
+        }
+    }
+
     /// Adds the objects of a branch that wait for the decision.
     pub(super) fn add_prepared(
         &self,

@@ -1,6 +1,7 @@
 //! Serves the steps of transactions. A call runs on an object that then stays locked until its
 //! transaction ends.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -46,7 +47,11 @@ pub(crate) async fn run_step(
     let host = &turns.transactions;
     let result = match step {
         Some(TransactionStep::Call(invoke)) => {
-            CallInTransaction::wrap_answer(call(turns, transaction, &invoke, deadline).await?)
+            let id = transaction.id.clone();
+            let called = call(turns, transaction, &invoke, deadline).await?;
+            // This host does not see when the caller waits.
+            host.branches.mark_waiting(&id, &called.branches);
+            CallInTransaction::wrap_answer(called)
         }
         Some(TransactionStep::Prepare(branch)) => {
             // If the caller is lost meanwhile, this host still has to know what it has prepared.
@@ -149,7 +154,8 @@ async fn call_function(
 
     let access = FunctionAccess::in_transaction(turns.guests.objects.clone(), scope.clone());
     let context = call_context(&class, &call);
-    let (result, _) = turns.guests.call(&class, context, access).await;
+    let guest = pin!(turns.guests.call(&class, context, access));
+    let (result, _) = scope.run(None, guest).await;
     let result = result.map(|output| reply(&class, output));
     Ok(called(scope, result, false))
 }
@@ -310,13 +316,8 @@ async fn lock(
             snapshot,
             changes,
             events: Vec::new(),
-            call,
-        };
-
-        if let Some(age) = locked.call.age {
-            // The transaction may wait for others while the object is locked.
-            locked.ticket.pipeline().calling_turn.set(0, age, true);
-        }
+            call: Box::new(call),
+        });
         return Ok(locked);
     }
 }
@@ -336,7 +337,11 @@ async fn run(
     access.changes = locked.changes.clone();
 
     let context = call_context(class, &call);
-    let (result, ended) = turns.guests.call(class, context, access).await;
+    let (result, ended) = {
+        let own = &locked.ticket.pipeline().calling_turn;
+        let guest = pin!(turns.guests.call(class, context, access));
+        scope.run(Some(own), guest).await
+    };
     locked.snapshot = ended.snapshot;
     // Like any nested call, this one counts whatever becomes of its caller.
     if result.is_ok() {

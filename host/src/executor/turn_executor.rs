@@ -486,7 +486,10 @@ impl TurnExecutor {
                 let mode = if call.is_read() {
                     RunMode::Plain
                 } else if class.class.settings.is_atomic(call.method.as_str()) {
-                    RunMode::Atomic(self.transactions.begin(&snapshot, request.age))
+                    let scope = self.transactions.begin(&snapshot, request.age);
+                    let mode = RunMode::Atomic(scope.clone());
+                    let run = pin!(self.run_method(class, request, call, snapshot, mode));
+                    return scope.run(None, run).await;
                 } else {
                     RunMode::Durable(LazyTurn::new(&self.durable, class, request))
                 };

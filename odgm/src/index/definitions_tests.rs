@@ -536,3 +536,35 @@ fn definition_raises_the_revision_also_if_it_was_cached() {
     define(&state, 1, 7, &[index("by-status", &["status"])]);
     assert_eq!(state.class_revision(ClassId(1)).unwrap(), 7);
 }
+
+#[test]
+fn first_lists_of_a_built_index_are_noticed() {
+    let long = format!("{:?}", (0..=INDEX_ELEMENTS_MAX).collect::<Vec<_>>());
+    for second in ["x", "-x"] {
+        let dir = TestDataDir::new();
+        let state = dir.state(PartitionId(1));
+        let by_x = index("by-x", &["n", second]);
+        let list_bits = || state.indexes(ClassId(1)).unwrap().items[0].list_bits;
+        define(&state, 1, 1, std::slice::from_ref(&by_x));
+        build(&state, 2, rows(&state).0, &[], true);
+        create(&state, 3, "a", &[("n", "1"), ("x", "1")]);
+        assert_eq!(list_bits(), 0);
+
+        let tag = create(&state, 4, "b", &[("n", "1"), ("x", "[1]")]);
+        assert_eq!(list_bits(), 0b0100);
+        let whole = QueryObjects {
+            index: by_x.clone(),
+            conditions: ["n=1", "x=1"]
+                .map(|text| parse_condition(text).unwrap())
+                .to_vec(),
+            ..QueryObjects::default()
+        };
+        let counted = QueryReader::snapshot(&state, &[]).count(ClassId(1), &whole);
+        assert!(matches!(counted, Err(OdgmError::Query(_))));
+
+        let longer = commit("b", tag, Change::Merge, &[("x", Some(long.as_str()))]);
+        applied(&state, 5, longer);
+        assert_eq!(list_bits(), 0b1100);
+        assert_eq!(find(&state, &by_x, &["n=1", "x@=2"], false).unwrap(), ["b"]);
+    }
+}

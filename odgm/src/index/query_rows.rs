@@ -64,6 +64,25 @@ enum PartitionRows<'r> {
     Computed(VecDeque<ScannedRow>),
 }
 
+/// The ranges of an index that a query reads, without the prefix of the index. They are the same
+/// in all partitions.
+struct IndexRanges {
+    /// See [`remaining_rows`].
+    matching: Vec<Range<Vec<u8>>>,
+    /// See [`undecided_rows`].
+    undecided: Vec<(u32, Range<Vec<u8>>)>,
+}
+
+impl IndexRanges {
+    fn of(query: &QueryObjects) -> Self {
+        let section = section(&query.index, &query.conditions);
+        Self {
+            matching: remaining_rows(&[section], query),
+            undecided: undecided_rows(vec![section], &query.index, &query.conditions),
+        }
+    }
+}
+
 /// The row that an object would have in an index.
 struct ScannedRow {
     key: Vec<u8>,
@@ -78,13 +97,13 @@ impl<'r> RowMerge<'r> {
         class: ClassId,
         query: &QueryObjects,
     ) -> Result<Option<Self>, OdgmError> {
+        let in_index = (!query.is_scan).then(|| IndexRanges::of(query));
         let mut ranges = Vec::with_capacity(readers.len());
         let mut current = BinaryHeap::with_capacity(readers.len());
         for (partition, reader) in readers.iter().enumerate() {
-            let rows = if query.is_scan {
-                reader.scan_rows(class, query)?.map(|rows| vec![rows])
-            } else {
-                reader.index_rows(class, query)?
+            let rows = match &in_index {
+                Some(wanted) => reader.index_rows(class, query, wanted)?,
+                None => reader.scan_rows(class, query)?.map(|rows| vec![rows]),
             };
             let Some(rows) = rows else { return Ok(None) };
             for mut rows in rows {
@@ -167,6 +186,7 @@ impl Reader {
         &self,
         class: ClassId,
         query: &QueryObjects,
+        wanted: &IndexRanges,
     ) -> Result<Option<Vec<PartitionRows<'_>>>, OdgmError> {
         let space = self.space();
         let state = self.scan_source();
@@ -175,13 +195,20 @@ impl Reader {
         let Some(index) = built.find(|index| index.definition == query.index) else {
             return Ok(None);
         };
-        let mut prefix = space.index_rows_prefix(class, index.number);
-        prefix.push(section(&query.index, &query.conditions));
-        let computed = self.rows_of_undecided(class, query, &prefix)?;
 
-        let prefix_bytes = prefix.len();
-        let ranges = remaining_rows(&prefix, query).into_iter().map(|range| {
-            let mut rows = state.range(range);
+        let prefix = space.index_rows_prefix(class, index.number);
+        let key = |rest: &[u8]| [&prefix, rest].concat();
+        let stored = |range: &Range<Vec<u8>>| state.range(key(&range.start)..key(&range.end));
+        let undecided = wanted
+            .undecided
+            .iter()
+            .filter(|(bit, _)| index.list_bits & bit != 0);
+        let computed =
+            self.rows_of_undecided(class, query, undecided.map(|(_, range)| stored(range)))?;
+
+        let prefix_bytes = prefix.len() + 1; // with the section
+        let ranges = wanted.matching.iter().map(|range| {
+            let mut rows = stored(range);
             if query.is_reversed {
                 rows = rows.reversed();
             }
@@ -192,16 +219,14 @@ impl Reader {
 
     /// Computes the rows that a query finds among the objects of its [`undecided_rows`]. `None` if
     /// there are no such objects.
-    fn rows_of_undecided(
+    fn rows_of_undecided<'u>(
         &self,
         class: ClassId,
         query: &QueryObjects,
-        prefix: &[u8],
+        undecided: impl Iterator<Item = Records<'u>>,
     ) -> Result<Option<PartitionRows<'_>>, OdgmError> {
-        let state = self.scan_source();
         let mut objects = BTreeSet::new();
-        for range in undecided_rows(prefix.to_vec(), &query.index, &query.conditions) {
-            let mut rows = state.range(range);
+        for mut rows in undecided {
             while objects.len() <= SCAN_OBJECTS_MAX
                 && let Some((_, value)) = rows.next_record()?
             {

@@ -281,6 +281,8 @@ impl ReplicaState {
 
     /// Reads another generation from now on. The database must name it as the current one.
     pub(crate) fn use_generation(&self, generation: u64) -> Result<(), OdgmError> {
+        // A query must not find the cached indexes of the old generation beside the new one.
+        self.cached.stage_index_change();
         self.generation.store(generation, Ordering::Release);
         self.cached.reset();
         self.load_quarantine()?; // The mark belongs to the generation that was replaced.

@@ -125,12 +125,17 @@ impl ClientCall {
         self.urgent.wait().await;
     }
 
+    /// The time since the arrival of the call.
+    pub(crate) fn delay(&self, now: Instant) -> Duration {
+        now - self.arrived
+    }
+
     /// Checks the delay so far. A call that has started before always passes.
     ///
     /// # Errors
     /// `overloaded` if its class sheds the call.
     pub(crate) fn check_delay(&self, now: Instant) -> Result<(), Problem> {
-        self.check(now - self.arrived, now)
+        self.check(self.delay(now), now)
     }
 
     fn check(&self, delay: Duration, now: Instant) -> Result<(), Problem> {
@@ -148,7 +153,7 @@ impl ClientCall {
 
     /// Notes that a run of the call starts.
     pub(crate) fn start(&self, now: Instant) {
-        let delay = now - self.arrived;
+        let delay = self.delay(now);
         let is_standing = delay >= STANDING_DELAY
             && self.waiting_at_arrival >= STANDING_CALLS
             && self.load.waiting.load(Relaxed) > STANDING_CALLS;

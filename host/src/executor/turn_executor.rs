@@ -755,9 +755,9 @@ fn check_not_cancelled(
     if !call.invoke.chain.iter().any(|caller| caller.is_replay) {
         return Ok(());
     }
-    let reader = location.partition.reader();
-    let stored =
-        reader.outcome_for_replay(location.class, request.object, &call.invoke.invocation)?;
+    let partition = &location.partition;
+    let object = request.object.as_str();
+    let stored = partition.outcome_for_replay(location.class, object, &call.invoke.invocation)?;
     match stored.map(TurnOutcome::replay) {
         Some(Err(problem)) if problem.kind() == Code::CallTimeout => Err(problem),
         _ => Ok(()),

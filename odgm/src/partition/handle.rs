@@ -66,7 +66,7 @@ impl Partition {
     ) -> impl Future<Output = ()> + Send + use<> {
         leadership.follow(
             self.id,
-            self.log.group.watch_leader().of_partition(self.id),
+            self.log.group.watch_leader_of(self.id),
             self.leader.clone(),
             self.is_serving.subscribe(),
             self.left.clone(),

@@ -376,7 +376,7 @@ pub(crate) struct LockedObject {
     pub(crate) ticket: MailboxTicket,
     /// The code that all calls of the transaction run.
     pub(crate) class: LoadedClass,
-    pub(crate) snapshot: TurnSnapshot,
+    pub(crate) snapshot: Box<TurnSnapshot>,
     pub(crate) changes: BufferedChanges,
     /// Events of the methods that ran, for triggers.
     pub(crate) events: Vec<TriggeringEvent>,

@@ -228,7 +228,7 @@ fn participant_turns(
         turns.push(object.into_turn(has_failed, &mut budget)?);
     }
 
-    let participants = turns.iter().map(|turn| (&turn.snapshot, &turn.write_set));
+    let participants = turns.iter().map(|turn| (&*turn.snapshot, &turn.write_set));
     let all = participants.chain([(snapshot, write_set)]);
     // Counting reads the database. These objects have no stored lock, so the entry sends none of
     // their other timers.

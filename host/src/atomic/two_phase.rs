@@ -58,7 +58,7 @@ pub(crate) async fn prepare(
             }
         }
     } else {
-        check_timers(objects.iter().map(|(turn, _)| &turn.snapshot))?;
+        check_timers(objects.iter().map(|(turn, _)| &*turn.snapshot))?;
         let prepared = store(host, &transaction, objects).await?;
         host.branches
             .add_prepared(transaction, branch.partition, prepared);

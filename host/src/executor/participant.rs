@@ -154,7 +154,7 @@ async fn call_function(
 
     let access = FunctionAccess::in_transaction(turns.guests.objects.clone(), scope.clone());
     let context = call_context(&class, &call);
-    let guest = pin!(turns.guests.call(&class, context, access));
+    let guest = pin!(turns.guests.call(&class, context.into(), Box::new(access)));
     let (result, _) = scope.run(None, guest).await;
     let result = result.map(|output| reply(&class, output));
     Ok(called(scope, result, false))
@@ -339,7 +339,7 @@ async fn run(
     let context = call_context(class, &call);
     let (result, ended) = {
         let own = &locked.ticket.pipeline().calling_turn;
-        let guest = pin!(turns.guests.call(class, context, access));
+        let guest = pin!(turns.guests.call(class, context.into(), access));
         scope.run(Some(own), guest).await
     };
     locked.snapshot = ended.snapshot;

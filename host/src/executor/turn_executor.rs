@@ -442,7 +442,7 @@ impl TurnExecutor {
     pub(super) async fn upgrade(
         &self,
         class: &LoadedClass,
-        snapshot: TurnSnapshot,
+        snapshot: Box<TurnSnapshot>,
         ticket: &mut MailboxTicket,
         request: &TurnRequest<'_>,
     ) -> Result<(), Problem> {
@@ -462,7 +462,7 @@ impl TurnExecutor {
         &self,
         request: &TurnRequest<'_>,
         body: ResolvedBody<'_>,
-        snapshot: TurnSnapshot,
+        snapshot: Box<TurnSnapshot>,
     ) -> RunOutcome {
         if let Some(call) = request.connection() {
             match Box::pin(connection_turn::has_ended(&snapshot, call)).await {
@@ -514,10 +514,10 @@ impl TurnExecutor {
         class: &LoadedClass,
         request: &TurnRequest<'_>,
         call: &MethodCall<'_>,
-        snapshot: TurnSnapshot,
+        snapshot: Box<TurnSnapshot>,
         mode: RunMode,
     ) -> RunOutcome {
-        let context = call_context(class, call).replay_if(mode.state().is_replay());
+        let context = Arc::new(call_context(class, call).replay_if(mode.state().is_replay()));
         let can_be_refused = context.authorization.is_some() && !context.is_replay;
         let run = MethodAccess::new(self.guests.objects.clone(), snapshot, mode, call.is_read());
         let is_locked = |run: &MethodAccess| run.external.mode.state().lock().is_some();
@@ -527,9 +527,9 @@ impl TurnExecutor {
             .await;
         let outcome = match result {
             Err(problem) if can_be_refused && !run.is_admitted() => {
-                RunOutcome::of_unadmitted(run, problem)
+                RunOutcome::of_unadmitted(*run, problem)
             }
-            result => RunOutcome::of_method(class, request, call, run, result),
+            result => RunOutcome::of_method(class, request, call, *run, result),
         };
         if request.is_message() {
             failpoint("before-commit");
@@ -548,7 +548,7 @@ impl TurnExecutor {
         &self,
         request: &TurnRequest<'_>,
         ticket: &mut MailboxTicket,
-        mut run: CompletedRun,
+        mut run: Box<CompletedRun>,
     ) -> Result<Result<TurnOutcome, Rejection>, Problem> {
         let mut committed = None;
         if run.mode.scope().is_some_and(|scope| scope.has_branches()) {

@@ -14,7 +14,8 @@ use super::object_location::ObjectLocation;
 use crate::changes::write_buffer::Lookup;
 use crate::mailbox::commit_pipeline::SpeculativeState;
 
-/// An object as an attempt of a turn, or a read-only method, found it.
+/// An object as an attempt of a turn, or a read-only method, found it. It is boxed, because it
+/// passes through many futures, and each of them would copy it.
 pub(crate) struct TurnSnapshot {
     pub(crate) class: ClassName,
     pub(crate) object: ObjectId,
@@ -51,7 +52,7 @@ impl TurnSnapshot {
         object: &ObjectId,
         location: ObjectLocation,
         speculative: Option<SpeculativeState>,
-    ) -> Result<Self, Problem> {
+    ) -> Result<Box<Self>, Problem> {
         // Before any state is read: then a commit carries the term in which its state was read, or
         // an earlier one.
         let term = location.partition.leader_term()?;
@@ -71,12 +72,12 @@ impl TurnSnapshot {
         term: u64,
         reader: Reader,
         speculative: Option<SpeculativeState>,
-    ) -> Result<Self, Problem> {
+    ) -> Result<Box<Self>, Problem> {
         let head = match &speculative {
             Some(state) => Some(state.head),
             None => reader.head(location.class, object)?,
         };
-        Ok(Self {
+        Ok(Box::new(Self {
             _awake: location.partition.keep_awake(),
             start_ms: location.partition.now_ms(),
             class: class.clone(),
@@ -87,7 +88,7 @@ impl TurnSnapshot {
             head,
             speculative,
             processor_time: None,
-        })
+        }))
     }
 
     /// Counts the attempt as load of its partition. To be called once it has succeeded, with its

@@ -22,7 +22,7 @@ use crate::routing::peer_routes::{PeerRoute, PeerRoutes};
 use crate::transport::address_book::AddressBook;
 use crate::transport::connection::Connection;
 use crate::transport::frame::FrameSender;
-use crate::transport::key_expressions::Route;
+use crate::transport::key_expressions::{Inbox, Route, random_id};
 use crate::transport::session::MeshSession;
 use crate::transport::traffic_class::TrafficClass;
 use oprc_telemetry::trace::{KeyValue, Span, SpanKind};
@@ -44,8 +44,7 @@ pub(crate) struct MeshNode {
     pub(crate) shutdown: CancellationToken,
     pub(crate) pending_calls: PendingCalls,
     pub(crate) lost_replies: LostReplies,
-    /// The random name under which this process receives replies.
-    pub(crate) inbox: String,
+    pub(crate) inbox: Inbox,
     pub(crate) peer_routes: PeerRoutes,
     pub(crate) addresses: Arc<Mutex<AddressBook>>,
     /// The failing endpoints of this process, and of those to which it has a link.
@@ -80,7 +79,7 @@ impl MeshNode {
             shutdown: CancellationToken::new(),
             pending_calls: PendingCalls::default(),
             lost_replies: LostReplies::default(),
-            inbox: uuid::Uuid::new_v4().simple().to_string(),
+            inbox: Inbox(random_id()),
             peer_routes: PeerRoutes::default(),
             addresses: Arc::default(),
             join_faults: Arc::default(),
@@ -102,7 +101,7 @@ impl MeshNode {
         self: &Arc<Self>,
         session: &Connection,
     ) -> Result<(), MeshError> {
-        let key = Route::Replies(self.inbox.clone()).key();
+        let key = Route::Replies(self.inbox).key();
         let node = Arc::downgrade(self);
         let receive = move |_, message| {
             let Some(node) = node.upgrade() else { return };
@@ -318,7 +317,7 @@ impl MeshNode {
         let request = Request {
             version: VERSION,
             correlation: call.correlation,
-            reply_to: self.inbox.clone(),
+            reply_to: self.inbox.0,
             timeout_ms: (deadline - Instant::now()).as_millis() as u64,
             trace: Span::current().to_wire(),
             op,
@@ -363,7 +362,7 @@ impl Drop for CancelGuard<'_> {
         };
         let cancellation = Request {
             correlation: self.correlation,
-            reply_to: self.node.inbox.clone(),
+            reply_to: self.node.inbox.0,
             cancelled: true,
             ..Request::default()
         };

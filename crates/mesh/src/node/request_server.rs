@@ -20,6 +20,7 @@ use crate::node::reply_route::ReplyRoute;
 use crate::operation_handler::OperationHandler;
 use crate::routing::peer_routes::PeerRoute;
 use crate::transport::frame::FrameSender;
+use crate::transport::key_expressions::Inbox;
 use crate::transport::traffic_class::TrafficClass;
 use oprc_telemetry::trace::Span;
 use oprc_types::error::{Code, Execution, Problem};
@@ -94,7 +95,7 @@ impl RequestPermits {
 }
 
 /// The caller's inbox and the correlation id.
-type RequestKey = (String, u64);
+type RequestKey = (Inbox, u64);
 type RunningRequests = Mutex<HashMap<RequestKey, CancellationToken>>;
 
 /// Registers a running request for cancellation.
@@ -107,7 +108,7 @@ struct RequestGuard {
 impl RequestGuard {
     fn register(running: &Arc<RunningRequests>, key: RequestKey) -> Self {
         let cancellation = CancellationToken::new();
-        running.lock().insert(key.clone(), cancellation.clone());
+        running.lock().insert(key, cancellation.clone());
         Self {
             running: running.clone(),
             key,
@@ -163,7 +164,7 @@ impl RequestServer {
         let bytes = message.len();
         let request = match Request::decode(message) {
             Ok(request) if request.cancelled => {
-                return self.cancel(&(request.reply_to, request.correlation));
+                return self.cancel(&(Inbox(request.reply_to), request.correlation));
             }
             Ok(request) => request,
             Err(error) => return tracing::warn!(%error, bytes, "dropped a malformed request"),
@@ -171,7 +172,7 @@ impl RequestServer {
         let reply_route = ReplyRoute {
             class: TrafficClass::of(request.op.as_ref()),
             peer_route: PeerRoute::from_router(sender.router),
-            inbox: request.reply_to,
+            inbox: Inbox(request.reply_to),
             correlation: request.correlation,
         };
         if node.shutdown.is_cancelled() {
@@ -187,7 +188,7 @@ impl RequestServer {
             reply_route.reply(&node, Err(problem));
             return;
         };
-        let key = (reply_route.inbox.clone(), reply_route.correlation);
+        let key = (reply_route.inbox, reply_route.correlation);
         let guard = Arc::new(RequestGuard::register(&self.running, key));
         let handler = self.handler.clone();
         let span = Span::from_wire(request.trace.as_ref());
@@ -271,8 +272,8 @@ mod tests {
     #[test]
     fn request_can_be_cancelled_after_its_reply_while_a_future_waits_for_that() {
         let running = Arc::<RunningRequests>::default();
-        let key = ("inbox".to_owned(), 1);
-        let guard = Arc::new(RequestGuard::register(&running, key.clone()));
+        let key = (Inbox(7), 1);
+        let guard = Arc::new(RequestGuard::register(&running, key));
         let mut cancelled = Box::pin(CURRENT_REQUEST.sync_scope(guard, request_cancelled));
         assert!(cancelled.as_mut().now_or_never().is_none());
         running.lock()[&key].cancel();

@@ -299,17 +299,17 @@ impl LocalBranch {
         }
     }
 
-    /// Takes the locked objects. No call can begin any longer.
+    /// Moves the locked objects to `taken`. No call can begin any longer.
     ///
     /// # Errors
     /// `unavailable` if a call still runs, or the branch has ended.
-    pub(super) fn take_objects(&self) -> Result<Vec<LockedObject>, Problem> {
+    pub(super) fn take_objects(&self, taken: &mut Vec<LockedObject>) -> Result<(), Problem> {
         match self.end() {
             BranchState::Open { objects, .. } => {
-                let objects = objects.into_values();
-                objects
-                    .map(|locked| locked.map(|locked| *locked).ok_or_else(lost_branch))
-                    .collect()
+                for locked in objects.into_values() {
+                    taken.push(*locked.ok_or_else(lost_branch)?);
+                }
+                Ok(())
             }
             BranchState::Prepared { .. } | BranchState::Ended => Err(lost_branch()),
         }
@@ -382,7 +382,7 @@ pub(crate) struct LockedObject {
     pub(crate) events: Vec<TriggeringEvent>,
     /// The call that locked the object, without its payload. Operators see it while the object is
     /// prepared.
-    pub(crate) call: Invoke,
+    pub(crate) call: Box<Invoke>,
 }
 
 impl LockedObject {

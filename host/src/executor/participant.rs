@@ -47,6 +47,12 @@ pub(crate) async fn run_step(
     let host = &turns.transactions;
     let result = match step {
         Some(TransactionStep::Call(invoke)) => {
+            let class = ClassName::parse(&invoke.class)?;
+            turns
+                .classes
+                .wait_for_class(&class, invoke.revision, deadline)
+                .await?;
+
             let id = transaction.id.clone();
             let called = call(turns, transaction, &invoke, deadline).await?;
             // This host does not see when the caller waits.
@@ -95,7 +101,8 @@ impl Participant for TurnExecutor {
     }
 }
 
-/// Runs a call within a transaction. Nothing of it is committed yet.
+/// Runs a call within a transaction. Nothing of it is committed yet. This host must know the
+/// revision of the class that the caller has seen.
 ///
 /// # Errors
 /// Why the call has not run. The failure of a call that ran is part of the result.
@@ -106,11 +113,6 @@ pub(crate) async fn call(
     deadline: Instant,
 ) -> Result<CalledInTransaction, Problem> {
     let (class, object, method) = invoke.names()?;
-    turns
-        .classes
-        .wait_for_class(&class, invoke.revision, deadline)
-        .await?;
-
     let call = MethodCall {
         method: &method,
         invoke,
@@ -122,7 +124,7 @@ pub(crate) async fn call(
     let begun = Instant::now();
     let called = match &object {
         Some(object) => call_object(turns, &scope, &class, object, call).await,
-        None => call_function(turns, &scope, &class, call).await,
+        None => Box::pin(call_function(turns, &scope, &class, call)).await,
     };
 
     let error = match &called {
@@ -181,7 +183,7 @@ async fn call_object(
     };
 
     let locked = match known {
-        Some(locked) => *locked,
+        Some(locked) => locked,
         None => match lock(turns, class, object, location, &call).await {
             Ok(locked) => locked,
             Err(problem) => {
@@ -198,7 +200,7 @@ async fn call_object(
     // A read-only method can add initial values.
     let has_written = result.is_ok() && (!reads_only || locked.changes.bytes() != bytes_before);
     let too_large = check_bytes(branch.bytes() + locked.bytes()).err();
-    running.end(Some(Box::new(locked)));
+    running.end(Some(locked));
 
     let is_too_large = too_large.is_some();
     let mut called = called(scope, too_large.map_or(result, Err), has_written);
@@ -268,7 +270,7 @@ async fn lock(
     object: &ObjectId,
     location: ObjectLocation,
     call: &MethodCall<'_>,
-) -> Result<LockedObject, Problem> {
+) -> Result<Box<LockedObject>, Problem> {
     check_class(call.invoke.class_id, location.class)?;
     location.partition.leader_term()?; // otherwise the call would wait for nothing
 
@@ -310,7 +312,7 @@ async fn lock(
             ..call.invoke.clone()
         };
         let changes = BufferedChanges::default();
-        let locked = LockedObject {
+        let locked = Box::new(LockedObject {
             ticket,
             class,
             snapshot,
@@ -326,9 +328,9 @@ async fn lock(
 async fn run(
     turns: &TurnExecutor,
     scope: &Arc<TransactionScope>,
-    mut locked: LockedObject,
+    mut locked: Box<LockedObject>,
     call: MethodCall<'_>,
-) -> (LockedObject, Result<Invoked, Problem>) {
+) -> (Box<LockedObject>, Result<Invoked, Problem>) {
     let class = &locked.class;
     let reads_only = class.is_readonly(call.method);
     let client = turns.guests.objects.clone();

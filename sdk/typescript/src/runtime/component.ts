@@ -1,11 +1,6 @@
 import { complete, failIfUnhandled, whenIdle } from "oprc-sdk:mode";
 import * as context from "oprc:odgm/context@0.1.0";
-import * as events from "oprc:odgm/events@0.1.0";
 import * as fields from "oprc:odgm/fields@0.1.0";
-import * as messages from "oprc:odgm/messages@0.1.0";
-import * as objects from "oprc:odgm/objects@0.1.0";
-import * as tasks from "oprc:odgm/tasks@0.1.0";
-import * as workflows from "oprc:odgm/workflows@0.1.0";
 import * as config from "wasi:config/store@0.2.0-rc.1";
 
 import { setDeclaration } from "../calls.js";
@@ -18,15 +13,11 @@ import { fail } from "./failure.js";
 import { locate } from "./stack.js";
 import { StateModel, type GuestClass } from "../state.js";
 
+// The build adds the other interfaces if the project uses them.
 setHost({
   config,
   context,
-  events,
   fields,
-  messages,
-  objects,
-  tasks,
-  workflows,
   runtime: { complete, fail, failIfUnhandled, locate, whenIdle },
 });
 

@@ -7,7 +7,7 @@ import { setDeclaration } from "../calls.js";
 import { Declaration, type Declared } from "../declaration.js";
 import { phase, setHost } from "../host.js";
 import { setModels } from "../query.js";
-import { run, upgrade } from "../run.js";
+import { exportOf, upgrade } from "../run.js";
 import type { ValueClasses } from "../values.js";
 import { fail } from "./failure.js";
 import { locate } from "./stack.js";
@@ -43,6 +43,7 @@ export function connect(constructors: Record<string, GuestClass>, declared: Decl
     ]),
   );
   setModels(models);
+  for (const model of models.values()) model.prepare(fields);
   // the only class of a component can be deployed under any name
   const declaredName = (name: string) => (names.length === 1 ? names[0] : name);
   const modelOf = (name: string) => models.get(declaredName(name))!;
@@ -54,7 +55,9 @@ export function connect(constructors: Record<string, GuestClass>, declared: Decl
       const model = models.get(className)!;
       const signature = declaration.exported(className, name);
       const marks = declared.classes[className].methods[name];
-      return (...args: unknown[]) => run(model, name, args, signature, marks);
+      if (signature) return exportOf(model, name, signature, marks);
+      // The host tells the signature of a hand-written world only in a call.
+      return (...args: unknown[]) => exportOf(model, name, undefined, marks)(...args);
     },
     /** Returns the object whose `fetch` serves a class. `application` is the default export. */
     handlerOwner(name: string, application?: object) {

@@ -122,7 +122,8 @@ function plugin(options: PassOptions): Plugin {
   const { entry, classes, prelude, nodePackages, usesPromises, stepTypes } = options;
   const knownNodePackages = new Set(nodePackages);
   const generated = new Map(prelude.map((code, index) => [`${GENERATED}${index}.js`, code]));
-  const first = [sdkModule("runtime/globals"), "oprc-sdk:mode", ...generated.keys()];
+  const runtime = ["runtime/builtins", "runtime/globals"].map((name) => sdkModule(name));
+  const first = [...runtime, "oprc-sdk:mode", ...generated.keys()];
   generated.set(
     ENTRY,
     [...first.map((path) => `import ${JSON.stringify(path)};`), entry].join("\n"),

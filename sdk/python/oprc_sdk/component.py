@@ -3,6 +3,7 @@
 import functools
 import gc
 import importlib
+import sys
 from collections.abc import Callable
 from dataclasses import dataclass
 from types import SimpleNamespace
@@ -325,4 +326,6 @@ def _prepare_snapshot() -> None:
     )
     for _ in range(_WARM_UP_CALLS):
         method.run(stored, (1,))
+    if event_loop := sys.modules.get(f"{runtime.__name__}.event_loop"):
+        event_loop.prepare(_WARM_UP_CALLS)
     gc.freeze()

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use oprc_telemetry::trace::{Span, SpanKind, TRACEPARENT, TRACESTATE};
 use oprc_types::catalog::{Class, MethodKind};
 use oprc_types::error::{Code, Problem};
+use oprc_types::future::pin_in_place;
 use oprc_types::id::ClassName;
 use oprc_types::wire::{Header, Invoke, Invoked, Tag, TaskOwner};
 use oprc_wasm::logs::{GuestLogContext, GuestLogs};
@@ -147,7 +148,7 @@ impl GuestRunner {
         let call = ScheduledCall::new(&context);
         let span = Span::current().child(SpanKind::Internal, || "guest".into());
         if span.is_none() {
-            return scheduler.run(call, Box::pin(run(context))).await;
+            return scheduler.run(call, pin_in_place(|| run(context))).await;
         }
 
         let traced = Arc::make_mut(&mut context);

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use oprc_types::catalog::CallTarget;
 use oprc_types::error::{Code, Problem};
+use oprc_types::future::pin_in_place;
 use oprc_types::id::{ClassId, ClassName, ObjectId};
 use oprc_types::wire::{
     CallInTransaction, CalledInTransaction, Empty, Invoke, Invoked, Operation as _, Transaction,
@@ -97,7 +98,7 @@ impl Participant for TurnExecutor {
         invoke: &'a Invoke,
         deadline: Instant,
     ) -> BoxFuture<'a, Result<CalledInTransaction, Problem>> {
-        Box::pin(call(self, transaction, invoke, deadline))
+        pin_in_place(move || call(self, transaction, invoke, deadline))
     }
 }
 
@@ -124,7 +125,7 @@ pub(crate) async fn call(
     let begun = Instant::now();
     let called = match &object {
         Some(object) => call_object(turns, &scope, &class, object, call).await,
-        None => Box::pin(call_function(turns, &scope, &class, call)).await,
+        None => pin_in_place(|| call_function(turns, &scope, &class, call)).await,
     };
 
     let error = match &called {
@@ -301,7 +302,7 @@ async fn lock(
         }
 
         if snapshot.is_outdated(&class.class)? {
-            Box::pin(turns.upgrade(&class, snapshot, &mut ticket, request)).await?;
+            pin_in_place(|| turns.upgrade(&class, snapshot, &mut ticket, request)).await?;
             continue;
         }
 

@@ -20,6 +20,7 @@ use oprc_telemetry::failpoint::failpoint;
 use oprc_telemetry::trace::Span;
 use oprc_types::catalog::{CallTarget, Class, MethodKind};
 use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::future::pin_in_place;
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
 use oprc_types::wire::{AwaitObject, Invoke, WriteObject};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -555,7 +556,7 @@ impl TurnExecutor {
     ) -> Result<Result<TurnOutcome, Rejection>, Problem> {
         let mut committed = None;
         if run.mode.scope().is_some_and(|scope| scope.has_branches()) {
-            committed = Box::pin(self.commit_atomic(request, ticket, &mut run)).await?;
+            committed = pin_in_place(|| self.commit_atomic(request, ticket, &mut run)).await?;
         }
 
         // The wait for the commit needs neither the class nor its component.

@@ -7,6 +7,7 @@ use std::sync::{Arc, Weak};
 use futures::future::poll_immediate;
 use oprc_mesh::cluster_client::{Idempotency, is_retriable};
 use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::future::pin_in_place;
 use oprc_types::wire::{CallInTransaction, CalledInTransaction, Invoke};
 use oprc_wasm::{CallOutcome, Callee};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -89,7 +90,7 @@ async fn attempt(
     }
 
     // boxed, because a request makes the future large
-    Box::pin(send(client, scope, callee, invoke, until)).await
+    pin_in_place(|| send(client, scope, callee, invoke, until)).await
 }
 
 /// Sends the call to the host that leads the callee.

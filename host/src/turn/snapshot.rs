@@ -1,5 +1,6 @@
 //! What an attempt of a turn starts from: the object, and everything that its commit is fenced by.
 
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -35,6 +36,9 @@ pub(crate) struct TurnSnapshot {
     pub(crate) start_ms: u64,
     /// What guests have used in the attempt. `None` if none has run.
     pub(crate) processor_time: Option<Duration>,
+    /// The field with the state version, once [`Self::is_outdated`] has read it. The runtime asks
+    /// for it again, and in a large object each read goes to the database.
+    state_version: OnceLock<Option<Bytes>>,
     /// Keeps the leader ready to commit, however long the attempt takes.
     _awake: AwakeGuard,
 }
@@ -88,6 +92,7 @@ impl TurnSnapshot {
             head,
             speculative,
             processor_time: None,
+            state_version: OnceLock::new(),
         }))
     }
 
@@ -147,6 +152,12 @@ impl TurnSnapshot {
     /// # Errors
     /// The database cannot be read.
     pub(crate) fn field(&self, key: &FieldKey) -> Result<Option<Bytes>, Problem> {
+        if let Some(value) = self.state_version.get()
+            && key.as_str() == STATE_VERSION_FIELD
+        {
+            return Ok(value.clone());
+        }
+
         // commits in flight first: one that is applied in between is seen there or in the committed
         // state
         if let Some(state) = &self.speculative
@@ -173,6 +184,7 @@ impl TurnSnapshot {
             return Ok(false);
         }
         let stored = self.field(&FieldKey::parse(STATE_VERSION_FIELD)?)?;
+        let stored = self.state_version.get_or_init(|| stored);
         let stored = stored_state_version(stored.as_deref())?;
         if stored > current && self.location.partition.class_revision(class.id)? > class.revision {
             let detail = "a deployment has upgraded the object";

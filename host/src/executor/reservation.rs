@@ -15,7 +15,6 @@ use tokio::time::timeout;
 
 use super::TurnExecutor;
 use crate::durable::registry::LockKey;
-use crate::mailbox::turn_queue::TransactionRole;
 use crate::mailbox::wait_die::WAIT_MAX;
 use crate::mailbox::{MailboxTicket, QueuedCall};
 
@@ -49,10 +48,7 @@ pub(crate) async fn await_object(
         }
     }
 
-    let call = QueuedCall {
-        role: TransactionRole::Beginning,
-        ..QueuedCall::by_age(request.age)
-    };
+    let call = QueuedCall::by_age(request.age);
     let entering = turns.mailboxes.enter(location.class, &object, call);
     let ticket = location.while_serving(entering).await??;
     if let Some(time) = reservation_time(request.yields) {
@@ -95,7 +91,7 @@ mod tests {
             age,
             position: QueuePosition::ByAge,
             may_yield: true,
-            ..QueuedCall::default()
+            description: None,
         }
     }
 

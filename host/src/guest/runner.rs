@@ -12,7 +12,6 @@ use std::time::{Duration, Instant};
 use oprc_telemetry::trace::{Span, SpanKind, TRACEPARENT, TRACESTATE};
 use oprc_types::catalog::{Class, MethodKind};
 use oprc_types::error::{Code, Problem};
-use oprc_types::future::pin_in_place;
 use oprc_types::id::ClassName;
 use oprc_types::wire::{Header, Invoke, Invoked, Tag, TaskOwner};
 use oprc_wasm::logs::{GuestLogContext, GuestLogs};
@@ -52,17 +51,16 @@ impl GuestRunner {
     pub(crate) async fn call<A: ObjectAccess>(
         &self,
         class: &LoadedClass,
-        context: Arc<CallContext>,
-        mut access: Box<A>,
-    ) -> (Result<CallOutput, Problem>, Box<A>) {
+        context: CallContext,
+        mut access: A,
+    ) -> (Result<CallOutput, Problem>, A) {
         if !context.only_authorizes()
             && let Err(problem) = check_kind(class, context.method.as_str(), context.kind)
         {
             return (Err(problem), access);
         }
         if class.class.settings.is_external(context.method.as_str()) {
-            let context = Arc::unwrap_or_clone(context);
-            let result = Box::pin(self.call_external(context, &mut *access)).await;
+            let result = Box::pin(self.call_external(context, &mut access)).await;
             return (result, access);
         }
         if access.object().is_none()
@@ -105,10 +103,10 @@ impl GuestRunner {
         &self,
         class: &LoadedClass,
         call: &MethodCall<'_>,
-        context: Arc<CallContext>,
-        access: Box<A>,
+        context: CallContext,
+        access: A,
         has_effects: fn(&A) -> bool,
-    ) -> (Result<CallOutput, Problem>, Box<A>) {
+    ) -> (Result<CallOutput, Problem>, A) {
         let is_invocation = matches!(call.source, TurnSource::AsyncInvocation { .. });
         let begun = (is_invocation && call.invoke.is_from_outside).then(Instant::now);
         let wall = Duration::from_millis(context.limits.wall_ms);
@@ -137,23 +135,22 @@ impl GuestRunner {
     /// Drives a run to its end, with its span and the host's logs.
     async fn schedule<T: Send + 'static, A: ObjectAccess, F>(
         &self,
-        mut context: Arc<CallContext>,
-        run: impl FnOnce(Arc<CallContext>) -> F,
+        mut context: CallContext,
+        run: impl FnOnce(CallContext) -> F,
     ) -> F::Output
     where
-        F: Future<Output = (Result<T, Problem>, Box<A>)> + Send + 'static,
+        F: Future<Output = (Result<T, Problem>, A)> + Send + 'static,
     {
-        Arc::make_mut(&mut context).log.logs = Some(self.logs.clone());
+        context.log.logs = Some(self.logs.clone());
         let scheduler = self.objects.runtime.scheduler();
         let call = ScheduledCall::new(&context);
         let span = Span::current().child(SpanKind::Internal, || "guest".into());
         if span.is_none() {
-            return scheduler.run(call, pin_in_place(|| run(context))).await;
+            return scheduler.run(call, Box::pin(run(context))).await;
         }
 
-        let traced = Arc::make_mut(&mut context);
-        replace_trace_headers(&mut traced.headers, &span);
-        traced.log.span = span.clone();
+        replace_trace_headers(&mut context.headers, &span);
+        context.log.span = span.clone();
         // The span is part of the run, because that can move to another task.
         let inner = span.clone();
         let run = Box::pin(run(context));
@@ -283,8 +280,7 @@ pub(crate) async fn run_function(
     }
     call.check_allowed(&guests.objects.catalog(), &class.name, None)?;
 
-    let reads_only = class.is_readonly(call.method);
-    let mut access = Box::new(FunctionAccess::new(guests.objects.clone(), reads_only));
+    let mut access = FunctionAccess::new(guests.objects.clone(), class.is_readonly(call.method));
     access.external.is_on_worker = class.class.settings.is_external(call.method.as_str());
     let live = access.external.record_if_live(call.invoke);
     let mut context = call_context(class, call);
@@ -299,7 +295,7 @@ pub(crate) async fn run_function(
 
     let has_effects = |access: &FunctionAccess| access.effects().any();
     let (result, access) = guests
-        .attempt(class, call, context.into(), access, has_effects)
+        .attempt(class, call, context, access, has_effects)
         .await;
 
     if let Some(live) = live {
@@ -357,7 +353,7 @@ pub(crate) async fn run_task(
 
     let mut access = FunctionAccess::of_task(guests.objects.clone(), task);
     access.external.is_on_worker = class.class.settings.is_external(call.method.as_str());
-    let (result, access) = guests.call(class, context.into(), Box::new(access)).await;
+    let (result, access) = guests.call(class, context, access).await;
     result.map_err(|problem| {
         let problem = with_effects(problem, &access.listed_effects(), false);
         // Each run repeats the requests of the task. So a run that has sent some uses an attempt,
@@ -435,10 +431,10 @@ pub(crate) async fn run_http_handler(
         .catalog()
         .check_method(&class.name, &context.method)?;
 
-    let access = Box::new(FunctionAccess::new(guests.objects.clone(), false));
+    let access = FunctionAccess::new(guests.objects.clone(), false);
     let component = Arc::clone(&class.component);
     let run = |context| async move { component.serve(context, access, request).await };
-    let (result, access) = guests.schedule(context.into(), run).await;
+    let (result, access) = guests.schedule(context, run).await;
     result
         .map_err(|problem| final_failure(access.effects(), problem))
         .map_err(|problem| with_effects(problem, &access.listed_effects(), false))

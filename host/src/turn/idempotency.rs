@@ -264,9 +264,9 @@ fn stored_outcome(
     let object = &snapshot.object;
     let id = key.invocation;
     let stored = if key.is_for_replay {
-        partition.outcome_for_replay(class, object.as_str(), id)?
+        partition.reader().outcome_for_replay(class, object, id)?
     } else {
-        partition.stored_outcome(class, object.as_str(), id)?
+        partition.reader().stored_outcome(class, object, id)?
     };
     if let Some(stored) = stored {
         key.check(&stored)?;

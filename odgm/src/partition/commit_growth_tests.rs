@@ -63,7 +63,7 @@ fn settling(action: SettleAction, problem: Option<Problem>) -> Commit {
         ..SettleMessage::default()
     };
     Commit {
-        settle: Some(Box::new(settle)),
+        settle: Some(settle),
         ..unchanged()
     }
 }

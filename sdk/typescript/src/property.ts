@@ -31,8 +31,9 @@ export class Property {
   /** That of the value when it was parsed. */
   #summary: unknown;
 
-  constructor(name: string, type: TextCodec, fields: CountedFields) {
+  constructor(name: string, type: TextCodec, fields: CountedFields, initial: unknown) {
     this.name = name;
+    this.value = initial;
     this.#type = type;
     this.#fields = fields;
   }

@@ -113,11 +113,9 @@ pub(super) fn route(
     leader: impl Fn(PartitionId) -> Option<NodeId>,
     choose: impl FnOnce() -> Option<NodeId>,
 ) -> Route {
-    let partition = find_partition(target, catalog);
-    if partition.is_none()
-        && target
-            .class()
-            .is_some_and(|name| catalog.class(name.as_str()).is_none())
+    if target
+        .class()
+        .is_some_and(|name| catalog.class(name.as_str()).is_none())
     {
         return Route::UnknownClass;
     }
@@ -128,7 +126,7 @@ pub(super) fn route(
         })
     };
     let to_any = |partition| choose().map_or(Route::NoHost, |node| Route::Host { node, partition });
-    match (target, partition) {
+    match (target, find_partition(target, catalog)) {
         (Target::Node(node), _) => Route::Host {
             node,
             partition: None,

@@ -397,7 +397,6 @@ fn declare_publisher(session: &Session, route: &Route) -> zenoh::Result<Publishe
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::transport::key_expressions::Inbox;
 
     /// A UDP port is free only when all its connections have ended, and a publisher of the old
     /// session must not keep one.
@@ -411,7 +410,7 @@ mod tests {
             ..config
         };
         let peer = MeshSession::open(&config).await.unwrap();
-        let route = Route::Replies(Inbox(7));
+        let route = Route::Replies("peer".into());
         let (received, last) = tokio::sync::watch::channel(Bytes::new());
         let receive = move |_, message| drop(received.send_replace(message));
         peer.subscribe(route.key(), receive).await.unwrap();

@@ -26,10 +26,7 @@ use crate::http::{
     AsyncRequests, GeneratedUuids, HttpClient, HttpState, OpenRequest, OutgoingRequests,
 };
 use crate::journal::{EventOrder, MonotonicClock, WallClock, WorkflowEnvironment};
-use crate::limits::{
-    CallPermit, ExecutionTime, MemoryLimiter, Scheduler, TICK, mark_preempted,
-    set_hook_and_trim_stack,
-};
+use crate::limits::{CallPermit, ExecutionTime, MemoryLimiter, Scheduler, TICK, mark_preempted};
 use crate::sockets::Sockets;
 
 /// Handles of resources that the instances of one turn may hold at the same time. The memory
@@ -144,7 +141,7 @@ pub(crate) fn new_store(engine: &Engine, data: StoreData) -> Store<StoreData> {
     if let Some(items) = store.concurrent_resource_table() {
         items.set_max_capacity(ASYNC_ITEMS_MAX);
     }
-    set_hook_and_trim_stack(&mut store, StoreData::on_transition);
+    store.call_hook(|mut store, hook| store.data_mut().on_transition(hook));
     store.epoch_deadline_callback(|mut store| {
         store.data_mut().on_interrupt()?;
         Ok(UpdateDeadline::Yield(1))

@@ -68,9 +68,6 @@ def run(coroutine: Coroutine[Any, Any, T]) -> T:
 
     Cancels the tasks that remain.
     """
-    # Importing asyncio loads `event_loop` as its adapter, so it must come first.
-    import asyncio  # noqa: F401
+    import asyncio
 
-    from . import event_loop
-
-    return event_loop.run(coroutine)
+    return asyncio.run(coroutine)

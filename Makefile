@@ -17,8 +17,8 @@ help:
 	@echo 'make build          build target/oprc'
 	@echo 'make dist           build a release in target/dist: archive, npm packages, wheels, crate, content of the container image'
 	@echo 'make guests         build the guest examples into target/guests/'
-	@echo 'make bench          measure a new server against a bare HTTP handler'
-	@echo 'make bench-compare  compare it with etcd, workerd, Restate and PostgreSQL, if they are installed'
+	@echo 'make bench          print the processor time of each stage of a call, beside the least that it can be'
+	@echo 'make bench-compare  compare oprc with etcd, workerd, Restate, Rivet and PostgreSQL, if they are installed'
 	@echo 'make lint           check the format, lints and types of all languages'
 	@echo 'make fmt            format all languages'
 	@echo 'make docs           build the documentation site, with the API references of the SDKs, in target/site'
@@ -76,9 +76,9 @@ fmt:
 dist: setup
 	@scripts/dist
 
-bench: ARGS = calls
+bench: ARGS = ladder
 bench bench-compare: setup guests
-	@scripts/build --config scripts/optimised.toml --bin bare-handler --bin oprc-bench
+	@scripts/build --config scripts/optimised.toml --bin floor --bin oprc-bench
 	@tests/bench/compare $(ARGS)
 
 docs:

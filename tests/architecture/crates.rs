@@ -84,12 +84,13 @@ const LAYERS: &[(&str, &[&str])] = &[
 /// Dependencies that only some crates may name.
 const OWNERS: &[(&str, &[&str])] = &[
     ("openraft", &["oprc-odgm"]),
-    ("rocksdb", &["oprc-odgm"]),
-    ("wasmtime", &["oprc-wasm"]),
+    // the floor of benchmarks uses these two without the product
+    ("rocksdb", &["oprc-odgm", "oprc-bench"]),
+    ("wasmtime", &["oprc-wasm", "oprc-bench"]),
     ("wasmtime-wasi", &["oprc-wasm"]),
     ("wasmtime-wasi-http", &["oprc-wasm"]),
     ("zenoh", &["oprc-mesh"]),
-    // the gateway's server, the host's health port, the test server, the baseline of benchmarks
+    // the gateway's server, the host's health port, the test server, the floor of benchmarks
     ("axum", &["oprc-gateway", "oprc-host", "oprc", "oprc-bench"]),
     // the tests have a client of their own
     ("tonic", &["oprc-gateway", "oprc-tests"]),

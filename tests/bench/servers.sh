@@ -9,6 +9,8 @@ oprc=$(realpath "${OPRC_BINARY:-$out/oprc}")
 place=$(mktemp -d /var/tmp/oprc-bench.XXXXXX)
 chmod 711 "$place"
 pids=()
+# Begins the names of logs and data directories, so that two builds can run side by side.
+prefix=
 stop_servers() {
   local pid
   if [[ ${#pids[@]} -gt 0 ]]; then kill "${pids[@]}" 2>/dev/null || true; fi
@@ -21,10 +23,10 @@ trap 'stop_servers; rm -rf "$place"' EXIT
 # Many shells allow a process 1,024 open files, which is too few for 1,024 connections.
 ulimit -Sn "$(ulimit -Hn)"
 
-# Starts a program in the background. $1 names its log, "$place/$1.log"; the other arguments are the
-# command.
+# Starts a program in the background. $1 names its log, "$place/$prefix$1.log"; the other arguments
+# are the command.
 launch() {
-  local log=$place/$1.log
+  local log=$place/$prefix$1.log
   shift
   "$@" </dev/null >"$log" 2>&1 &
   pids+=($!)
@@ -39,7 +41,7 @@ pids_after() {
 
 # Starts host number $1 of those whose addresses are in `mesh` and `gateways`.
 start_host() {
-  launch "host$1" "$oprc" up --data-dir "$place/host$1" --listen "${gateways[$1]}" \
+  launch "host$1" "$oprc" up --data-dir "$place/${prefix}host$1" --listen "${gateways[$1]}" \
     --mesh-listen "${mesh[$1]}" "${mesh[@]/#/--join=}" --bootstrap-expect "${#mesh[@]}"
 }
 
@@ -57,8 +59,8 @@ start_oprc() {
   local earlier=${#pids[@]} host
   if [[ $1 -eq 0 ]]; then
     new_address
-    launch oprc "$oprc" up --listen "$address" --data-dir "$place/oprc"
-    await_ready "$address" "${pids[-1]}" "$place/oprc.log"
+    launch oprc "$oprc" up --listen "$address" --data-dir "$place/${prefix}oprc"
+    await_ready "$address" "${pids[-1]}" "$place/${prefix}oprc.log"
     server=http://$address
   else
     mesh=() gateways=() server=
@@ -69,7 +71,7 @@ start_oprc() {
     done
     for host in "${!mesh[@]}"; do start_host "$host"; done
     for host in "${!mesh[@]}"; do
-      await_ready "${gateways[host]}" "${pids[earlier + host]}" "$place/host$host.log"
+      await_ready "${gateways[host]}" "${pids[earlier + host]}" "$place/${prefix}host$host.log"
     done
   fi
   server_pids=$(pids_after "$earlier")
@@ -79,7 +81,7 @@ start_oprc() {
 start_gateway() {
   new_address
   launch gateway "$oprc" gateway --listen "$address" "${mesh[@]/#/--join=}"
-  await_ready "$address" "${pids[-1]}" "$place/gateway.log"
+  await_ready "$address" "${pids[-1]}" "$place/${prefix}gateway.log"
   server=http://$address
   server_pids+=,${pids[-1]}
 }

@@ -7,7 +7,7 @@
 //! Hosts of another cluster may be on the same mesh. Their partitions have the same numbers, so the
 //! directory ignores them.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,8 +40,8 @@ pub struct Directory {
     catalog: watch::Sender<Arc<CatalogView>>,
     /// See [`Self::last_known_catalog`].
     unconfirmed_catalog: RwLock<Arc<CatalogView>>,
-    leaders: RwLock<HashMap<PartitionId, Leadership>>,
-    stalled: RwLock<HashMap<PartitionId, StalledHosts>>,
+    leaders: RwLock<BTreeMap<PartitionId, Leadership>>,
+    stalled: RwLock<BTreeMap<PartitionId, StalledHosts>>,
     nodes: watch::Sender<BTreeSet<NodeId>>,
     /// The live hosts that can commit nothing.
     unavailable: RwLock<BTreeSet<NodeId>>,

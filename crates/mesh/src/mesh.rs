@@ -156,7 +156,7 @@ impl Mesh {
                 .subscribe(Route::Requests(node).key(), accept)
                 .await?;
             session
-                .declare_alive(alive_key(node, &self.node.inbox))
+                .declare_alive(alive_key(node, &self.node.inbox.to_string()))
                 .await?;
         }
         self.node.directory.add_live_node(node);

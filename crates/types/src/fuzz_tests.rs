@@ -132,7 +132,7 @@ fn requests() -> Vec<Vec<u8>> {
     let request = |op| Request {
         version: VERSION,
         correlation: 300,
-        reply_to: "inbox".into(),
+        reply_to: 7,
         timeout_ms: 10_000,
         trace: Some(Trace {
             id_high: 1,

@@ -20,6 +20,7 @@ pub mod egress;
 pub mod error;
 pub mod events;
 pub mod float;
+pub mod future;
 #[cfg(test)]
 mod fuzz_tests;
 mod http_table;

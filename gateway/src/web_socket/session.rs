@@ -2,12 +2,16 @@
 //! shuts down.
 
 use std::convert::Infallible;
+use std::future::poll_fn;
+use std::iter::{from_fn, once};
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 
 use axum::extract::ws::{Message, close_code};
 use futures::StreamExt as _;
 use oprc_types::error::Code;
-use tokio::task::JoinSet;
+use tokio::task::{JoinError, JoinSet};
 
 use super::client_message::{ClientMessage, ClientRequest};
 use super::client_socket::{ClientSocket, Ending};
@@ -63,24 +67,49 @@ impl Session {
     async fn exchange(&mut self, socket: &mut ClientSocket) -> Result<Infallible, Ending> {
         let client = self.client.clone();
         let mut pings = heartbeat_interval();
+        let mut shutdown = pin!(client.context.state.shutdown.cancelled());
         loop {
             let is_reading = self.requests.len() + self.connections.pending.len() < REQUESTS_MAX;
             let reply = tokio::select! {
                 message = socket.receive(), if is_reading => self.begin(&message?),
-                // an error means that the task has panicked
-                Some(reply) = self.requests.join_next() => Some(reply.map_err(|_| Ending::Disconnected)?),
+                Some(first) = self.requests.join_next() => {
+                    socket.send(self.ready_replies(first).await?).await?;
+                    None
+                }
                 message = self.streams.next() => message,
                 Some(_) = self.connections.pending.next() => None,
                 _ = pings.tick() => {
                     socket.ping(&client.context, is_reading).await?;
                     None
                 }
-                () = client.context.state.shutdown.cancelled() => {
+                () = &mut shutdown => {
                     return Err(Ending::close(close_code::AWAY, "the gateway is shutting down"));
                 }
             };
-            socket.send(reply.map(Message::text)).await?;
+            if let Some(reply) = reply {
+                socket.send([Message::text(reply)]).await?;
+            }
         }
+    }
+
+    /// Returns the `first` reply and all others that are ready, for one write.
+    ///
+    /// Calls that commit together end in a row, and the scheduler runs this task right after the
+    /// first of them. So it lets the others end too. It waits for no call that is still at work.
+    async fn ready_replies(
+        &mut self,
+        first: Result<String, JoinError>,
+    ) -> Result<Vec<Message>, Ending> {
+        if !self.requests.is_empty() {
+            yield_to_ready_tasks().await;
+        }
+
+        let others = from_fn(|| self.requests.try_join_next());
+        // an error means that the task has panicked
+        once(first)
+            .chain(others)
+            .map(|reply| reply.map(Message::text).map_err(|_| Ending::Disconnected))
+            .collect()
     }
 
     /// Begins the request in a message. Returns the reply if there already is one.
@@ -160,9 +189,25 @@ impl Session {
 
     /// Runs a request that has a single reply.
     fn answer(&mut self, id: String, reply: impl Future<Output = Result<String>> + Send + 'static) {
+        // boxed, because the task would contain the future twice, and be copied several times
+        let reply = Box::pin(reply);
         self.requests.spawn(async move {
             let failed = |error| server_message::error(Some(&id), &error);
             reply.await.unwrap_or_else(failed)
         });
     }
+}
+
+/// Moves the task to the end of its thread's queue. Unlike [`tokio::task::yield_now`], it does not
+/// wait for tasks that become ready later.
+async fn yield_to_ready_tasks() {
+    let mut has_yielded = false;
+    poll_fn(|cx| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }

@@ -106,6 +106,23 @@ impl LocalBranches {
         branch.clone()
     }
 
+    /// Lets wait-die abort the callers that wait for the objects of these branches, as far as they
+    /// are on this host. An object on which a call runs is left to that call.
+    pub(crate) fn mark_waiting(&self, transaction: &str, branches: &[Branch]) {
+        for branch in branches {
+            let key = (transaction.to_owned(), branch.partition);
+            let local = self.by_key.lock().get(&key).cloned();
+            if let Some(local) = local
+                && let BranchState::Open { objects, .. } = &*local.state.lock()
+            {
+                for locked in objects.values().flatten() {
+                    let turn = &locked.ticket.pipeline().calling_turn;
+                    turn.set_for_transaction(local.transaction.age);
+                }
+            }
+        }
+    }
+
     /// Adds the objects of a branch that wait for the decision.
     pub(super) fn add_prepared(
         &self,
@@ -282,17 +299,17 @@ impl LocalBranch {
         }
     }
 
-    /// Takes the locked objects. No call can begin any longer.
+    /// Moves the locked objects to `taken`. No call can begin any longer.
     ///
     /// # Errors
     /// `unavailable` if a call still runs, or the branch has ended.
-    pub(super) fn take_objects(&self) -> Result<Vec<LockedObject>, Problem> {
+    pub(super) fn take_objects(&self, taken: &mut Vec<LockedObject>) -> Result<(), Problem> {
         match self.end() {
             BranchState::Open { objects, .. } => {
-                let objects = objects.into_values();
-                objects
-                    .map(|locked| locked.map(|locked| *locked).ok_or_else(lost_branch))
-                    .collect()
+                for locked in objects.into_values() {
+                    taken.push(*locked.ok_or_else(lost_branch)?);
+                }
+                Ok(())
             }
             BranchState::Prepared { .. } | BranchState::Ended => Err(lost_branch()),
         }
@@ -359,13 +376,13 @@ pub(crate) struct LockedObject {
     pub(crate) ticket: MailboxTicket,
     /// The code that all calls of the transaction run.
     pub(crate) class: LoadedClass,
-    pub(crate) snapshot: TurnSnapshot,
+    pub(crate) snapshot: Box<TurnSnapshot>,
     pub(crate) changes: BufferedChanges,
     /// Events of the methods that ran, for triggers.
     pub(crate) events: Vec<TriggeringEvent>,
     /// The call that locked the object, without its payload. Operators see it while the object is
     /// prepared.
-    pub(crate) call: Invoke,
+    pub(crate) call: Box<Invoke>,
 }
 
 impl LockedObject {

@@ -98,7 +98,7 @@ impl TransactionScope {
         let reads_only = has_failed || (write_set.is_empty() && !self.has_written());
 
         let mut participants = Participants::default();
-        let mut objects = Vec::new();
+        let mut objects = Vec::with_capacity(1);
         let mut awaiting = Vec::new();
         let mut is_cross_partition = false;
         for branch in self.branches() {
@@ -120,7 +120,7 @@ impl TransactionScope {
             let Some(local) = local.filter(|local| local.id == branch.id) else {
                 return Ok(run_again(snapshot));
             };
-            objects.extend(local.take_objects()?);
+            local.take_objects(&mut objects)?;
         }
 
         // A split can have moved the method's own partition to another group before one of its
@@ -141,14 +141,14 @@ impl TransactionScope {
             turns => participants.turns = turns?,
         }
 
-        let awaiting = match self
-            .prepare_all(awaiting, reads_only, request.deadline)
-            .await
-        {
-            Ok(awaiting) => awaiting,
-            Err(problem) if may_run_again(&problem) => return Ok(run_again(snapshot)),
-            Err(problem) => return Err(problem),
-        };
+        if !awaiting.is_empty() {
+            let prepared = Box::pin(self.prepare_all(awaiting, reads_only, request.deadline));
+            awaiting = match prepared.await {
+                Ok(awaiting) => awaiting,
+                Err(problem) if may_run_again(&problem) => return Ok(run_again(snapshot)),
+                Err(problem) => return Err(problem),
+            };
+        }
         failpoint("after-prepare");
 
         let mut record = None;
@@ -228,7 +228,7 @@ fn participant_turns(
         turns.push(object.into_turn(has_failed, &mut budget)?);
     }
 
-    let participants = turns.iter().map(|turn| (&turn.snapshot, &turn.write_set));
+    let participants = turns.iter().map(|turn| (&*turn.snapshot, &turn.write_set));
     let all = participants.chain([(snapshot, write_set)]);
     // Counting reads the database. These objects have no stored lock, so the entry sends none of
     // their other timers.

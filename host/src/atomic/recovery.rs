@@ -150,16 +150,18 @@ fn undecided() -> Problem {
 pub(crate) async fn watch_branches(host: Arc<Transactions>) {
     let is_alive = |node| node == host.node || host.objects.is_alive(node);
     loop {
-        host.branches.added.notified().await;
-        while !host.branches.is_empty() {
-            tokio::time::sleep(CHECK_INTERVAL).await;
-            for branch in host.branches.remove_overdue(is_alive) {
-                leave_to_recovery(&host, branch.take_prepared());
-            }
-            for (transaction, partition) in host.branches.take_unconfirmed() {
-                let confirm = confirm(host.clone(), transaction, partition);
-                host.durable.tasks.spawn(confirm);
-            }
+        if host.branches.is_empty() {
+            host.branches.added.notified().await;
+        }
+        // Also if that branch has ended already. Otherwise each transaction would wake this task.
+        tokio::time::sleep(CHECK_INTERVAL).await;
+
+        for branch in host.branches.remove_overdue(is_alive) {
+            leave_to_recovery(&host, branch.take_prepared());
+        }
+        for (transaction, partition) in host.branches.take_unconfirmed() {
+            let confirm = confirm(host.clone(), transaction, partition);
+            host.durable.tasks.spawn(confirm);
         }
     }
 }

@@ -2,6 +2,8 @@
 //! that its calls have used.
 
 use std::collections::{BTreeMap, HashMap};
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -18,6 +20,7 @@ use tokio::time::Instant;
 use super::branch::{LocalBranches, check_items, lost_branch, too_many_objects};
 use crate::durable::registry::DurableTurns;
 use crate::grid::object_client::ObjectClient;
+use crate::mailbox::wait_die::CallingTurn;
 use crate::turn::object_location::ObjectLocator;
 
 /// The timeout of a rollback on another host. A branch that misses it asks for the decision itself.
@@ -85,13 +88,44 @@ impl TransactionScope {
         method
             .registration
             .get_or_init(|| self.host.running.begin(id, *coordinator));
-        // From now on, wait-die may abort the callers that wait for the object.
-        let mailboxes = &self.host.durable.mailboxes;
-        let guard = mailboxes.guard(method.class, &method.object);
-        guard
-            .pipeline()
-            .calling_turn
-            .set(0, self.transaction.age, true);
+    }
+
+    /// Drives the `run` of this scope. `own` is the turn of its object, if it is a called method.
+    ///
+    /// A transaction that does not wait cannot be part of a deadlock, and most end within one poll.
+    /// So only when the run waits, wait-die begins to abort the callers that wait for its objects.
+    /// The runs that have called it wait then too, and do the same.
+    pub(crate) async fn run<F: Future>(
+        &self,
+        own: Option<&CallingTurn>,
+        mut run: Pin<&mut F>,
+    ) -> F::Output {
+        poll_fn(|cx| {
+            let polled = run.as_mut().poll(cx);
+            if polled.is_pending() {
+                self.mark_waiting(own);
+            }
+            polled
+        })
+        .await
+    }
+
+    fn mark_waiting(&self, own: Option<&CallingTurn>) {
+        let age = self.transaction.age;
+        if let Some(turn) = own {
+            turn.set_for_transaction(age);
+        }
+        // Until its first call, an atomic method is like any other turn.
+        if let Some(method) = &self.method
+            && method.registration.get().is_some()
+        {
+            let mailboxes = &self.host.durable.mailboxes;
+            let mailbox = mailboxes.guard(method.class, &method.object);
+            mailbox.pipeline().calling_turn.set_for_transaction(age);
+        }
+        self.host
+            .branches
+            .mark_waiting(&self.transaction.id, &self.branches());
     }
 
     /// Keeps the transaction running until the result of its commit is certain.

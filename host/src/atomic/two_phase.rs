@@ -43,11 +43,13 @@ pub(crate) async fn prepare(
     let PrepareBranch { branch, reads_only } = request;
     let local = host.branches.remove(&transaction.id, branch.partition);
     let local = local.filter(|local| local.id == branch.id);
+    let mut locked = Vec::new();
+    local.ok_or_else(lost_branch)?.take_objects(&mut locked)?;
 
     let mut objects = Vec::new();
     let mut budget = EntryBudget::default();
-    for object in local.ok_or_else(lost_branch)?.take_objects()? {
-        let call = object.call.clone();
+    for object in locked {
+        let call = Invoke::clone(&object.call);
         objects.push((object.into_turn(reads_only, &mut budget)?, call));
     }
 
@@ -58,7 +60,7 @@ pub(crate) async fn prepare(
             }
         }
     } else {
-        check_timers(objects.iter().map(|(turn, _)| &turn.snapshot))?;
+        check_timers(objects.iter().map(|(turn, _)| &*turn.snapshot))?;
         let prepared = store(host, &transaction, objects).await?;
         host.branches
             .add_prepared(transaction, branch.partition, prepared);

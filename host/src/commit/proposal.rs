@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use oprc_odgm::{
-    Change, Commit, CommitReply, Erasure, Head, OtherCommit, PendingCommit, Rejection,
+    Change, Commit, CommitReply, Erasure, Head, OtherCommit, Partition, PendingCommit, Rejection,
     StoredOutcome,
 };
 use oprc_telemetry::trace::{KeyValue, Span, SpanKind};
@@ -54,7 +54,7 @@ pub(crate) struct Participants {
 /// One of [`Participants`].
 pub(crate) struct ParticipantTurn {
     pub(crate) ticket: MailboxTicket,
-    pub(crate) snapshot: TurnSnapshot,
+    pub(crate) snapshot: Box<TurnSnapshot>,
     pub(crate) write_set: WriteSet,
 }
 
@@ -104,14 +104,14 @@ pub(crate) fn commit_of(
 /// # Errors
 /// `not-leader`, `no-quorum` or `unavailable`, each with whether the commit may have taken effect;
 /// `idempotency-mismatch`.
-pub(crate) async fn commit_together(
+pub(crate) fn commit_together(
     tasks: &TaskTracker,
     ticket: &mut MailboxTicket,
     snapshot: &TurnSnapshot,
     mut write_set: WriteSet,
     key: Option<&IdempotencyKey<'_>>,
     participants: Participants,
-) -> Result<CommitResult, Problem> {
+) -> impl Future<Output = Result<CommitResult, Problem>> {
     let span = Span::current().child(SpanKind::Internal, || "commit".into());
     let replica = &snapshot.location.partition;
     if !span.is_none() {
@@ -121,14 +121,25 @@ pub(crate) async fn commit_together(
         span.set(|| [KeyValue::new("oprc.fields", fields)]);
     }
 
-    let proposal = propose(tasks, ticket, snapshot, write_set, key, participants);
-    let proposal = Box::pin(proposal);
-    if span.is_none() {
-        return proposal.await;
-    }
+    assert_only_turn(ticket, snapshot);
+    let key = key.filter(|_| write_set.outcome.is_some());
+    // Outside the future, which would otherwise contain the large write set and be copied with it.
+    let planned = PlannedEntry::new(snapshot, write_set, key, participants);
 
-    let result = span.within(proposal).await;
-    match &result {
+    async move {
+        let result = match planned {
+            Ok(entry) => propose(tasks, ticket, snapshot, entry, key).await,
+            Err(problem) => Err(problem),
+        };
+        if !span.is_none() {
+            end_span(&span, replica, &result);
+        }
+        result
+    }
+}
+
+fn end_span(span: &Span, replica: &Partition, result: &Result<CommitResult, Problem>) {
+    match result {
         Ok(CommitResult::Committed(tag)) => {
             // the index of the commit's own entry, or of one soon after it
             let applied = replica.status().applied_index.cast_signed();
@@ -141,53 +152,79 @@ pub(crate) async fn commit_together(
         Err(problem) => span.fail(problem),
     }
     span.end();
-    result
+}
+
+/// The commits of a turn and its participants, ready to be proposed.
+struct PlannedEntry {
+    commit: Commit,
+    visible: VisibleChange,
+    other_commits: Vec<OtherCommit>,
+    other_turns: Vec<(MailboxTicket, Box<TurnSnapshot>, VisibleChange)>,
+    until_decided: Option<Box<dyn Any + Send>>,
+}
+
+impl PlannedEntry {
+    fn new(
+        snapshot: &TurnSnapshot,
+        write_set: WriteSet,
+        key: Option<&IdempotencyKey<'_>>,
+        participants: Participants,
+    ) -> Result<Box<Self>, Problem> {
+        let mut other_turns = Vec::with_capacity(participants.turns.len());
+        let mut other_commits = Vec::with_capacity(participants.turns.len());
+        if let Some(commit) = participants.record {
+            let partition = snapshot.location.partition.clone();
+            other_commits.push(OtherCommit { partition, commit });
+        }
+        for turn in participants.turns {
+            assert_only_turn(&turn.ticket, &turn.snapshot);
+            let visible = VisibleChange::of(&turn.write_set, &turn.snapshot)?;
+            other_commits.push(OtherCommit {
+                partition: turn.snapshot.location.partition.clone(),
+                commit: commit_of(&turn.snapshot, turn.write_set, ""),
+            });
+            other_turns.push((turn.ticket, turn.snapshot, visible));
+        }
+
+        let visible = VisibleChange::of(&write_set, snapshot)?;
+        let invocation = key.map_or("", IdempotencyKey::invocation);
+        Ok(Box::new(Self {
+            commit: commit_of(snapshot, write_set, invocation),
+            visible,
+            other_commits,
+            other_turns,
+            until_decided: participants.until_decided,
+        }))
+    }
+
+    /// Whether one of the commits builds on a failed one. `snapshot` is that of the first. A turn
+    /// that has locked its object is certain of the state that it started from.
+    fn is_aborted(&self, snapshot: &TurnSnapshot) -> bool {
+        let mut others = self.other_turns.iter();
+        (self.commit.lock_change.is_none() && snapshot.is_aborted())
+            || others.any(|(_, other, _)| other.is_aborted())
+    }
 }
 
 async fn propose(
     tasks: &TaskTracker,
     ticket: &mut MailboxTicket,
     snapshot: &TurnSnapshot,
-    write_set: WriteSet,
+    entry: Box<PlannedEntry>,
     key: Option<&IdempotencyKey<'_>>,
-    participants: Participants,
 ) -> Result<CommitResult, Problem> {
-    assert_only_turn(ticket, snapshot);
-
-    let partition = &snapshot.location.partition;
-    let visible = VisibleChange::of(&write_set, snapshot)?;
-    let key = key.filter(|_| write_set.outcome.is_some());
-    let invocation = key.map_or("", IdempotencyKey::invocation);
-    let commit = commit_of(snapshot, write_set, invocation);
-
-    // A turn that has locked its object is certain of the state that it started from.
-    let mut is_aborted = commit.lock_change.is_none() && snapshot.is_aborted();
-    let mut others = Vec::new();
-    let mut other_commits = Vec::new();
-    if let Some(commit) = participants.record {
-        let partition = partition.clone();
-        other_commits.push(OtherCommit { partition, commit });
-    }
-    for turn in participants.turns {
-        assert_only_turn(&turn.ticket, &turn.snapshot);
-        is_aborted |= turn.snapshot.is_aborted();
-        let visible = VisibleChange::of(&turn.write_set, &turn.snapshot)?;
-        other_commits.push(OtherCommit {
-            partition: turn.snapshot.location.partition.clone(),
-            commit: commit_of(&turn.snapshot, turn.write_set, ""),
-        });
-        others.push((turn.ticket, turn.snapshot, visible));
-    }
-
-    if is_aborted {
+    if entry.is_aborted(snapshot) {
         return Ok(CommitResult::Rejected(snapshot.outdated()));
     }
 
-    let mut proposal = Proposal::new(partition.submit_together(commit, other_commits).await?);
-    proposal.until_decided = participants.until_decided;
-    proposal.foreseen = visible.next_head.map(|head| head.tag);
-    proposal.add(ticket, snapshot, visible, invocation);
-    for (ticket, snapshot, visible) in others {
+    let partition = &snapshot.location.partition;
+    let submitted = partition.submit_together(entry.commit, entry.other_commits);
+    let mut proposal = Proposal::new(submitted.await?);
+    proposal.until_decided = entry.until_decided;
+    proposal.foreseen = entry.visible.next_head.map(|head| head.tag);
+    let invocation = key.map_or("", IdempotencyKey::invocation);
+    proposal.add(ticket, snapshot, entry.visible, invocation);
+    for (ticket, snapshot, visible) in entry.other_turns {
         proposal.add(&ticket, &snapshot, visible, "");
     }
     if proposal.foreseen.is_some() {

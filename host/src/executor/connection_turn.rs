@@ -41,31 +41,31 @@ pub(super) async fn has_ended(
 
 /// The outcome of a call that does not run. The end of a connection is no error: its gateway learns
 /// of it from the events, after the last messages.
-pub(super) fn skipped(snapshot: TurnSnapshot, result: Result<(), Problem>) -> RunOutcome {
-    RunOutcome::Completed(CompletedRun {
+pub(super) fn skipped(snapshot: Box<TurnSnapshot>, result: Result<(), Problem>) -> RunOutcome {
+    RunOutcome::Completed(Box::new(CompletedRun {
         snapshot,
         reply: result.map(|()| StoredResult::Invoked(Invoked::default())),
         write_set: None,
         mode: RunMode::Plain,
         lease: None,
-    })
+    }))
 }
 
 /// The outcome of a turn that only adds or removes its connection.
 pub(super) fn without_method(
     request: &TurnRequest<'_>,
-    snapshot: TurnSnapshot,
+    snapshot: Box<TurnSnapshot>,
     invoke: &Invoke,
 ) -> RunOutcome {
     let reply = Ok(StoredResult::Invoked(Invoked::default()));
     let mut write_set = WriteSet::unchanged();
     write_set.change_connection(&snapshot, invoke);
     write_set.store_outcome(request, &snapshot, reply.as_ref());
-    RunOutcome::Completed(CompletedRun {
+    RunOutcome::Completed(Box::new(CompletedRun {
         snapshot,
         reply,
         write_set: Some(write_set),
         mode: RunMode::Plain,
         lease: None,
-    })
+    }))
 }

@@ -221,8 +221,8 @@ async fn upgrade_partition(
         let outdated = turns
             .locator
             .partition(partition)?
-            .query_reader(&[], Consistency::Stale)
-            .outdated_objects(class.id, class.state_version(), after, CONCURRENT_UPGRADES)?;
+            .query_reader(class.id, &[], Consistency::Stale)
+            .outdated_objects(class.state_version(), after, CONCURRENT_UPGRADES)?;
         let Some(outdated) = outdated else {
             return Ok(false);
         };

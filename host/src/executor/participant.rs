@@ -1,12 +1,14 @@
 //! Serves the steps of transactions. A call runs on an object that then stays locked until its
 //! transaction ends.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use oprc_types::catalog::CallTarget;
 use oprc_types::error::{Code, Problem};
+use oprc_types::future::pin_in_place;
 use oprc_types::id::{ClassId, ClassName, ObjectId};
 use oprc_types::wire::{
     CallInTransaction, CalledInTransaction, Empty, Invoke, Invoked, Operation as _, Transaction,
@@ -25,10 +27,11 @@ use crate::guest::external_calls::not_atomic;
 use crate::guest::function_access::FunctionAccess;
 use crate::guest::method_access::MethodAccess;
 use crate::guest::runner::{call_context, reply};
+use crate::mailbox::turn_queue::TransactionRole;
 use crate::mailbox::wait_die::name_busy_object;
 use crate::metrics::CallSource;
 use crate::problems::check_deadline;
-use crate::turn::object_location::check_class;
+use crate::turn::object_location::{ObjectLocation, check_class};
 use crate::turn::request::{MethodCall, TurnRequest, TurnSource};
 use crate::turn::snapshot::TurnSnapshot;
 
@@ -45,7 +48,17 @@ pub(crate) async fn run_step(
     let host = &turns.transactions;
     let result = match step {
         Some(TransactionStep::Call(invoke)) => {
-            CallInTransaction::wrap_answer(call(turns, transaction, &invoke, deadline).await?)
+            let class = ClassName::parse(&invoke.class)?;
+            turns
+                .classes
+                .wait_for_class(&class, invoke.revision, deadline)
+                .await?;
+
+            let id = transaction.id.clone();
+            let called = call(turns, transaction, &invoke, deadline).await?;
+            // This host does not see when the caller waits.
+            host.branches.mark_waiting(&id, &called.branches);
+            CallInTransaction::wrap_answer(called)
         }
         Some(TransactionStep::Prepare(branch)) => {
             // If the caller is lost meanwhile, this host still has to know what it has prepared.
@@ -85,11 +98,12 @@ impl Participant for TurnExecutor {
         invoke: &'a Invoke,
         deadline: Instant,
     ) -> BoxFuture<'a, Result<CalledInTransaction, Problem>> {
-        Box::pin(call(self, transaction, invoke, deadline))
+        pin_in_place(move || call(self, transaction, invoke, deadline))
     }
 }
 
-/// Runs a call within a transaction. Nothing of it is committed yet.
+/// Runs a call within a transaction. Nothing of it is committed yet. This host must know the
+/// revision of the class that the caller has seen.
 ///
 /// # Errors
 /// Why the call has not run. The failure of a call that ran is part of the result.
@@ -100,11 +114,6 @@ pub(crate) async fn call(
     deadline: Instant,
 ) -> Result<CalledInTransaction, Problem> {
     let (class, object, method) = invoke.names()?;
-    turns
-        .classes
-        .wait_for_class(&class, invoke.revision, deadline)
-        .await?;
-
     let call = MethodCall {
         method: &method,
         invoke,
@@ -116,7 +125,7 @@ pub(crate) async fn call(
     let begun = Instant::now();
     let called = match &object {
         Some(object) => call_object(turns, &scope, &class, object, call).await,
-        None => call_function(turns, &scope, &class, call).await,
+        None => pin_in_place(|| call_function(turns, &scope, &class, call)).await,
     };
 
     let error = match &called {
@@ -148,7 +157,8 @@ async fn call_function(
 
     let access = FunctionAccess::in_transaction(turns.guests.objects.clone(), scope.clone());
     let context = call_context(&class, &call);
-    let (result, _) = turns.guests.call(&class, context, access).await;
+    let guest = pin!(turns.guests.call(&class, context.into(), Box::new(access)));
+    let (result, _) = scope.run(None, guest).await;
     let result = result.map(|output| reply(&class, output));
     Ok(called(scope, result, false))
 }
@@ -174,8 +184,8 @@ async fn call_object(
     };
 
     let locked = match known {
-        Some(locked) => *locked,
-        None => match lock(turns, class, object, &call).await {
+        Some(locked) => locked,
+        None => match lock(turns, class, object, location, &call).await {
             Ok(locked) => locked,
             Err(problem) => {
                 running.end(None);
@@ -191,7 +201,7 @@ async fn call_object(
     // A read-only method can add initial values.
     let has_written = result.is_ok() && (!reads_only || locked.changes.bytes() != bytes_before);
     let too_large = check_bytes(branch.bytes() + locked.bytes()).err();
-    running.end(Some(Box::new(locked)));
+    running.end(Some(locked));
 
     let is_too_large = too_large.is_some();
     let mut called = called(scope, too_large.map_or(result, Err), has_written);
@@ -259,12 +269,16 @@ async fn lock(
     turns: &TurnExecutor,
     name: &ClassName,
     object: &ObjectId,
+    location: ObjectLocation,
     call: &MethodCall<'_>,
-) -> Result<LockedObject, Problem> {
+) -> Result<Box<LockedObject>, Problem> {
+    check_class(call.invoke.class_id, location.class)?;
+    location.partition.leader_term()?; // otherwise the call would wait for nothing
+
     let request = &TurnRequest::in_transaction(name, object, *call);
-    let queued = turns.queue(request, None).await?;
-    let mut ticket = queued.ticket;
-    let location = queued.location;
+    let mut queued = request.queued_call();
+    queued.role = TransactionRole::Participant;
+    let mut ticket = turns.mailboxes.ticket(location.class, object, queued)?;
     loop {
         let speculative = turns
             .wait_for_object(request, &mut ticket, &location)
@@ -288,7 +302,7 @@ async fn lock(
         }
 
         if snapshot.is_outdated(&class.class)? {
-            Box::pin(turns.upgrade(&class, snapshot, &mut ticket, request)).await?;
+            pin_in_place(|| turns.upgrade(&class, snapshot, &mut ticket, request)).await?;
             continue;
         }
 
@@ -299,19 +313,14 @@ async fn lock(
             ..call.invoke.clone()
         };
         let changes = BufferedChanges::default();
-        let locked = LockedObject {
+        let locked = Box::new(LockedObject {
             ticket,
             class,
             snapshot,
             changes,
             events: Vec::new(),
-            call,
-        };
-
-        if let Some(age) = locked.call.age {
-            // The transaction may wait for others while the object is locked.
-            locked.ticket.pipeline().calling_turn.set(0, age, true);
-        }
+            call: Box::new(call),
+        });
         return Ok(locked);
     }
 }
@@ -320,9 +329,9 @@ async fn lock(
 async fn run(
     turns: &TurnExecutor,
     scope: &Arc<TransactionScope>,
-    mut locked: LockedObject,
+    mut locked: Box<LockedObject>,
     call: MethodCall<'_>,
-) -> (LockedObject, Result<Invoked, Problem>) {
+) -> (Box<LockedObject>, Result<Invoked, Problem>) {
     let class = &locked.class;
     let reads_only = class.is_readonly(call.method);
     let client = turns.guests.objects.clone();
@@ -331,7 +340,11 @@ async fn run(
     access.changes = locked.changes.clone();
 
     let context = call_context(class, &call);
-    let (result, ended) = turns.guests.call(class, context, access).await;
+    let (result, ended) = {
+        let own = &locked.ticket.pipeline().calling_turn;
+        let guest = pin!(turns.guests.call(class, context.into(), access));
+        scope.run(Some(own), guest).await
+    };
     locked.snapshot = ended.snapshot;
     // Like any nested call, this one counts whatever becomes of its caller.
     if result.is_ok() {

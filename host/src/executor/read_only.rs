@@ -44,7 +44,7 @@ pub(crate) async fn run_read_only(
     let live = run.external.record_if_live(call.invoke);
     // also for a message: nested calls only read, so they need no ids that differ between attempts
     let source = TurnSource::Caller;
-    let context = call_context(class, &MethodCall { source, ..*call });
+    let context = call_context(class, &MethodCall { source, ..*call }).into();
     let (result, run) = guests.attempt(class, call, context, run, |_| false).await;
     let mut outcome = if run.has_initialized && result.is_ok() && !only_authorizes {
         drop(run);
@@ -73,7 +73,7 @@ async fn read_snapshot(
     class: &LoadedClass,
     object: &ObjectId,
     call: &MethodCall<'_>,
-) -> Result<(TurnSnapshot, ReadPermission), Problem> {
+) -> Result<(Box<TurnSnapshot>, ReadPermission), Problem> {
     let location = turns
         .locator
         .locate_for(&class.class, &class.name, object)?;
@@ -103,7 +103,7 @@ async fn read_snapshot(
 /// run of the method then begins with the upgrade hook, and its writes are dropped.
 async fn upgrade_if_writable(
     turns: &TurnExecutor,
-    snapshot: TurnSnapshot,
+    snapshot: Box<TurnSnapshot>,
     call: &MethodCall<'_>,
 ) -> Result<(), Problem> {
     let location = &snapshot.location;

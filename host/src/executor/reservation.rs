@@ -15,6 +15,7 @@ use tokio::time::timeout;
 
 use super::TurnExecutor;
 use crate::durable::registry::LockKey;
+use crate::mailbox::turn_queue::TransactionRole;
 use crate::mailbox::wait_die::WAIT_MAX;
 use crate::mailbox::{MailboxTicket, QueuedCall};
 
@@ -48,7 +49,10 @@ pub(crate) async fn await_object(
         }
     }
 
-    let call = QueuedCall::by_age(request.age);
+    let call = QueuedCall {
+        role: TransactionRole::Beginning,
+        ..QueuedCall::by_age(request.age)
+    };
     let entering = turns.mailboxes.enter(location.class, &object, call);
     let ticket = location.while_serving(entering).await??;
     if let Some(time) = reservation_time(request.yields) {
@@ -91,7 +95,7 @@ mod tests {
             age,
             position: QueuePosition::ByAge,
             may_yield: true,
-            description: None,
+            ..QueuedCall::default()
         }
     }
 

@@ -22,10 +22,9 @@ use crate::turn::retry_policy::RetryPolicy;
 use crate::turn::snapshot::TurnSnapshot;
 
 /// How a run of a turn has ended. Nothing of it is committed yet.
-#[allow(clippy::large_enum_variant, reason = "almost every run completes")]
 pub(crate) enum RunOutcome {
     /// The run has a result or a failure for its caller.
-    Completed(CompletedRun),
+    Completed(Box<CompletedRun>),
     /// The run started from a state that is out of date. The turn runs again from a new snapshot.
     Retry { cause: Rejection, has_effects: bool },
     /// The run must not wait for an object that it has called: see [`crate::mailbox::wait_die`].
@@ -39,7 +38,7 @@ pub(crate) enum RunOutcome {
 /// A run that only needs its commit.
 pub(crate) struct CompletedRun {
     /// The object as the run found it.
-    pub(crate) snapshot: TurnSnapshot,
+    pub(crate) snapshot: Box<TurnSnapshot>,
     /// What the caller gets once the turn is committed, or its snapshot is known to be current.
     pub(super) reply: Result<StoredResult, Problem>,
     /// `None` if there is nothing to commit.
@@ -177,26 +176,26 @@ impl RunOutcome {
             "a method that has failed commits fields or events"
         );
 
-        Self::of_transaction(CompletedRun {
+        Self::of_transaction(Box::new(CompletedRun {
             snapshot,
             reply,
             write_set,
             mode,
             lease: run.lease,
-        })
+        }))
     }
 
     /// The outcome of a run that has ended before `authorize` agreed. It commits nothing, so such a
     /// caller can neither store an outcome nor fire a trigger. The problem can depend on the state,
     /// so it passes the output gate like any reply.
     pub(super) fn of_unadmitted(run: MethodAccess, problem: Problem) -> Self {
-        Self::of_transaction(CompletedRun {
+        Self::of_transaction(Box::new(CompletedRun {
             snapshot: run.snapshot,
             reply: Err(problem),
             write_set: None,
             mode: run.external.mode,
             lease: None,
-        })
+        }))
     }
 
     /// The outcome of a failed run of a durable turn, unless the failure ends that turn.
@@ -227,7 +226,7 @@ impl RunOutcome {
 
     /// Rolls back what an atomic method has called, if its run cannot commit that. Other runs are
     /// complete.
-    fn of_transaction(mut run: CompletedRun) -> Self {
+    fn of_transaction(mut run: Box<CompletedRun>) -> Self {
         let Some(scope) = run.mode.scope() else {
             return Self::Completed(run);
         };
@@ -261,7 +260,7 @@ impl RunOutcome {
     /// The outcome of a turn without a guest: a write from outside, or the expiry of a field.
     pub(super) fn of_write(
         request: &TurnRequest<'_>,
-        snapshot: TurnSnapshot,
+        snapshot: Box<TurnSnapshot>,
         planned: Result<Option<WriteSet>, Problem>,
     ) -> Self {
         let mut sends = planned.iter().flatten().flat_map(|set| &set.messages.sends);
@@ -279,13 +278,13 @@ impl RunOutcome {
         if let Some(write_set) = &mut write_set {
             write_set.store_outcome(request, &snapshot, reply.as_ref());
         }
-        Self::Completed(CompletedRun {
+        Self::Completed(Box::new(CompletedRun {
             snapshot,
             reply,
             write_set,
             mode: RunMode::Plain,
             lease: None,
-        })
+        }))
     }
 }
 

@@ -47,7 +47,7 @@ pub(super) async fn upgrade_state(
     guests: &GuestRunner,
     tasks: &TaskTracker,
     class: LoadedClass,
-    snapshot: TurnSnapshot,
+    snapshot: Box<TurnSnapshot>,
     ticket: &mut MailboxTicket,
     client: Option<Arc<ClientCall>>,
 ) -> Result<Option<Rejection>, Problem> {
@@ -84,9 +84,9 @@ pub(super) async fn upgrade_state(
 async fn run_hook(
     guests: &GuestRunner,
     class: &LoadedClass,
-    mut snapshot: TurnSnapshot,
+    mut snapshot: Box<TurnSnapshot>,
     client: Option<&Arc<ClientCall>>,
-) -> Result<(TurnSnapshot, WriteSet), Problem> {
+) -> Result<(Box<TurnSnapshot>, WriteSet), Problem> {
     let limits = upgrade_limits(&snapshot.location.limits);
     snapshot.location.limits = limits;
     // An upgrade is no use of the object, so it does not postpone the object's expiry.
@@ -110,7 +110,7 @@ async fn run_hook(
     context.reuse = None;
 
     let access = MethodAccess::new(Arc::clone(&guests.objects), snapshot, RunMode::Plain, true);
-    let (result, access) = guests.call(class, context, access).await;
+    let (result, access) = guests.call(class, context.into(), access).await;
     result?;
 
     let builder = WriteSetBuilder::new(&class.class, &access.snapshot, TurnSource::Caller);

@@ -20,6 +20,7 @@ use oprc_telemetry::failpoint::failpoint;
 use oprc_telemetry::trace::Span;
 use oprc_types::catalog::{CallTarget, Class, MethodKind};
 use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::future::pin_in_place;
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
 use oprc_types::wire::{AwaitObject, Invoke, WriteObject};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -42,6 +43,7 @@ use crate::guest::external_access::RunMode;
 use crate::guest::method_access::MethodAccess;
 use crate::guest::runner::{GuestRunner, call_context};
 use crate::mailbox::commit_pipeline::SpeculativeState;
+use crate::mailbox::turn_queue::{QueuePosition, TransactionRole};
 use crate::mailbox::wait_die::name_busy_object;
 use crate::mailbox::{MailboxTicket, Mailboxes};
 use crate::metrics::{CallSource, Metrics};
@@ -198,7 +200,17 @@ impl TurnExecutor {
         };
         check_class(request.class_id, location.class)?;
         location.partition.leader_term()?; // otherwise the call would wait for nothing
-        let call = request.queued_call();
+
+        let mut call = request.queued_call();
+        if let (Some(class), TurnBody::Method(MethodCall { method, .. })) = (&class, request.body)
+            && call.position == QueuePosition::Outermost
+            && class.class.settings.is_atomic(method.as_str())
+        {
+            call.role = TransactionRole::Beginning;
+            if let Some(client) = request.client() {
+                client.mark_atomic();
+            }
+        }
         Ok(QueuedTurn {
             ticket: self.mailboxes.ticket(location.class, object, call)?,
             location,
@@ -434,7 +446,7 @@ impl TurnExecutor {
     pub(super) async fn upgrade(
         &self,
         class: &LoadedClass,
-        snapshot: TurnSnapshot,
+        snapshot: Box<TurnSnapshot>,
         ticket: &mut MailboxTicket,
         request: &TurnRequest<'_>,
     ) -> Result<(), Problem> {
@@ -454,7 +466,7 @@ impl TurnExecutor {
         &self,
         request: &TurnRequest<'_>,
         body: ResolvedBody<'_>,
-        snapshot: TurnSnapshot,
+        snapshot: Box<TurnSnapshot>,
     ) -> RunOutcome {
         if let Some(call) = request.connection() {
             match Box::pin(connection_turn::has_ended(&snapshot, call)).await {
@@ -478,7 +490,10 @@ impl TurnExecutor {
                 let mode = if call.is_read() {
                     RunMode::Plain
                 } else if class.class.settings.is_atomic(call.method.as_str()) {
-                    RunMode::Atomic(self.transactions.begin(&snapshot, request.age))
+                    let scope = self.transactions.begin(&snapshot, request.age);
+                    let mode = RunMode::Atomic(scope.clone());
+                    let run = pin!(self.run_method(class, request, call, snapshot, mode));
+                    return scope.run(None, run).await;
                 } else {
                     RunMode::Durable(LazyTurn::new(&self.durable, class, request))
                 };
@@ -503,10 +518,10 @@ impl TurnExecutor {
         class: &LoadedClass,
         request: &TurnRequest<'_>,
         call: &MethodCall<'_>,
-        snapshot: TurnSnapshot,
+        snapshot: Box<TurnSnapshot>,
         mode: RunMode,
     ) -> RunOutcome {
-        let context = call_context(class, call).replay_if(mode.state().is_replay());
+        let context = Arc::new(call_context(class, call).replay_if(mode.state().is_replay()));
         let can_be_refused = context.authorization.is_some() && !context.is_replay;
         let run = MethodAccess::new(self.guests.objects.clone(), snapshot, mode, call.is_read());
         let is_locked = |run: &MethodAccess| run.external.mode.state().lock().is_some();
@@ -516,9 +531,9 @@ impl TurnExecutor {
             .await;
         let outcome = match result {
             Err(problem) if can_be_refused && !run.is_admitted() => {
-                RunOutcome::of_unadmitted(run, problem)
+                RunOutcome::of_unadmitted(*run, problem)
             }
-            result => RunOutcome::of_method(class, request, call, run, result),
+            result => RunOutcome::of_method(class, request, call, *run, result),
         };
         if request.is_message() {
             failpoint("before-commit");
@@ -537,11 +552,11 @@ impl TurnExecutor {
         &self,
         request: &TurnRequest<'_>,
         ticket: &mut MailboxTicket,
-        mut run: CompletedRun,
+        mut run: Box<CompletedRun>,
     ) -> Result<Result<TurnOutcome, Rejection>, Problem> {
         let mut committed = None;
         if run.mode.scope().is_some_and(|scope| scope.has_branches()) {
-            committed = Box::pin(self.commit_atomic(request, ticket, &mut run)).await?;
+            committed = pin_in_place(|| self.commit_atomic(request, ticket, &mut run)).await?;
         }
 
         // The wait for the commit needs neither the class nor its component.
@@ -744,9 +759,9 @@ fn check_not_cancelled(
     if !call.invoke.chain.iter().any(|caller| caller.is_replay) {
         return Ok(());
     }
-    let reader = location.partition.reader();
-    let stored =
-        reader.outcome_for_replay(location.class, request.object, &call.invoke.invocation)?;
+    let partition = &location.partition;
+    let object = request.object.as_str();
+    let stored = partition.outcome_for_replay(location.class, object, &call.invoke.invocation)?;
     match stored.map(TurnOutcome::replay) {
         Some(Err(problem)) if problem.kind() == Code::CallTimeout => Err(problem),
         _ => Ok(()),

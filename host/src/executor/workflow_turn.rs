@@ -35,7 +35,7 @@ pub(super) async fn run_workflow(
     class: &LoadedClass,
     request: &TurnRequest<'_>,
     call: &MethodCall<'_>,
-    snapshot: TurnSnapshot,
+    snapshot: Box<TurnSnapshot>,
 ) -> RunOutcome {
     let replay = match read_workflow(class, call, &snapshot) {
         Ok(replay) => replay,
@@ -55,20 +55,23 @@ pub(super) async fn run_workflow(
             }),
             ..call_context(class, call)
         };
-        run = match guests.attempt(class, call, question, run, |_| false).await {
+        run = match guests
+            .attempt(class, call, question.into(), run, |_| false)
+            .await
+        {
             (Ok(_), run) => run,
-            (Err(problem), run) => return RunOutcome::of_unadmitted(run, problem),
+            (Err(problem), run) => return RunOutcome::of_unadmitted(*run, problem),
         };
     }
 
     let mut result = Ok(CallOutput::NONE);
     if !run.workflow.insert(Box::new(replay)).is_over() {
-        (result, run) = guests.call(class, context, run).await;
+        (result, run) = guests.call(class, context.into(), run).await;
     }
     failpoint("before-commit");
 
     let Some(replay) = run.workflow.take() else {
-        return RunOutcome::of_method(class, request, call, run, result);
+        return RunOutcome::of_method(class, request, call, *run, result);
     };
     let is_logged = result.is_err();
     let changes = std::mem::take(&mut run.changes);
@@ -86,18 +89,18 @@ pub(super) async fn run_workflow(
     if let Err(problem) = &result
         && !is_logged
     {
-        guests.log_failure(problem, call_context(class, call), &run);
+        guests.log_failure(problem, call_context(class, call), &*run);
     }
 
     let stored = result.map(|output| StoredResult::Invoked(reply(class, output)));
     write_set.store_outcome(request, &run.snapshot, stored.as_ref());
-    RunOutcome::Completed(CompletedRun {
+    RunOutcome::Completed(Box::new(CompletedRun {
         snapshot: run.snapshot,
         reply: stored,
         write_set: (!write_set.is_empty()).then_some(write_set),
         mode: RunMode::Plain,
         lease: None,
-    })
+    }))
 }
 
 /// Reads the journal of the workflow whose message `call` delivers. It is complete, because the

@@ -4,8 +4,10 @@
 
 use std::sync::{Arc, Weak};
 
+use futures::future::poll_immediate;
 use oprc_mesh::cluster_client::{Idempotency, is_retriable};
 use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::future::pin_in_place;
 use oprc_types::wire::{CallInTransaction, CalledInTransaction, Invoke};
 use oprc_wasm::{CallOutcome, Callee};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -20,23 +22,20 @@ use crate::grid::object_client::{ObjectClient, no_answer, receive_until};
 /// What ends the run: the outcome is not known, the transaction must abort for another one, or it
 /// can no longer commit.
 pub(super) async fn call(
-    client: Arc<ObjectClient>,
-    outgoing: OutgoingCall,
+    client: &Arc<ObjectClient>,
+    outgoing: &mut OutgoingCall,
     until: Instant,
     scope: &TransactionScope,
 ) -> Result<CallOutcome, Problem> {
     scope.before_call();
     let until = until.min(outgoing.caller_limit); // a timeout ends the run
     let OutgoingCall { callee, invoke, .. } = outgoing;
-    let invoke = Invoke {
-        age: Some(scope.transaction.age),
-        may_yield: true,
-        ..invoke
-    };
+    invoke.age = Some(scope.transaction.age);
+    invoke.may_yield = true;
 
     loop {
         scope.await_answer();
-        let answer = attempt(&client, scope, &callee, &invoke, until).await;
+        let answer = attempt(client, scope, callee, invoke, until).await;
         if matches!(&answer, Err(problem) if has_not_run(problem)) {
             scope.add_refused_call();
         }
@@ -79,13 +78,29 @@ async fn attempt(
     if client.runs_here(&callee.class, callee.object.as_ref())
         && let Some(host) = scope.host.participant.get().and_then(Weak::upgrade)
     {
-        let call = host.call(scope.transaction.clone(), invoke, until);
-        match timeout_at(until, call).await.map_err(|_| no_answer())? {
+        let mut call = host.call(scope.transaction.clone(), invoke, until);
+        let answer = match poll_immediate(&mut call).await {
+            Some(answer) => answer,
+            None => timeout_at(until, call).await.map_err(|_| no_answer())?,
+        };
+        match answer {
             Err(problem) if is_retriable(&problem, Idempotency::None) => {} // the request finds the new leader
             answer => return answer.map_err(|problem| problem.on("invoke", callee.to_string())),
         }
     }
 
+    // boxed, because a request makes the future large
+    pin_in_place(|| send(client, scope, callee, invoke, until)).await
+}
+
+/// Sends the call to the host that leads the callee.
+async fn send(
+    client: &Arc<ObjectClient>,
+    scope: &TransactionScope,
+    callee: &Callee,
+    invoke: &Invoke,
+    until: Instant,
+) -> Result<CalledInTransaction, Problem> {
     let op = step_op(&scope.transaction, CallInTransaction(invoke.clone()));
     let client = client.clone();
     let to = callee.clone();

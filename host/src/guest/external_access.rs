@@ -230,16 +230,23 @@ impl ExternalAccess {
             _ => None,
         };
 
-        // The futures with requests are large, and boxed so that a local call of a transaction does
-        // not copy them.
+        // The futures with requests are large, so a call within a transaction has one of its own.
+        let plan = match (plan, scope) {
+            (Ok(CallPlan::Send(mut outgoing)), Some(scope)) => {
+                return Box::pin(async move {
+                    let outcome = atomic_calls::call(&client, &mut outgoing, until, &scope).await;
+                    failpoint("after-call");
+                    outcome
+                });
+            }
+            (plan, _) => plan,
+        };
+
         Box::pin(async move {
-            let outcome = match (plan?, durable, scope) {
-                (plan, Some(durable), _) => Box::pin(durable.run(plan)).await,
-                (CallPlan::Reject(problem), ..) => Ok(CallOutcome::Failed(problem)),
-                (CallPlan::Send(outgoing), _, Some(scope)) => {
-                    atomic_calls::call(client, outgoing, until, &scope).await
-                }
-                (CallPlan::Send(outgoing), ..) => Box::pin(send(client, outgoing, until)).await,
+            let outcome = match (plan?, durable) {
+                (plan, Some(durable)) => Box::pin(durable.run(plan)).await,
+                (CallPlan::Reject(problem), None) => Ok(CallOutcome::Failed(problem)),
+                (CallPlan::Send(outgoing), None) => Box::pin(send(client, outgoing, until)).await,
             };
             if let (Some(listed), Ok(outcome)) = (listed, &outcome) {
                 listed.set_state(state_of(outcome));

@@ -29,7 +29,7 @@ use crate::workflows::replay::Replay;
 /// A method's run on its object.
 pub(crate) struct MethodAccess {
     /// The object as the run found it.
-    pub(crate) snapshot: TurnSnapshot,
+    pub(crate) snapshot: Box<TurnSnapshot>,
     pub(crate) changes: BufferedChanges,
     pub(crate) external: ExternalAccess,
     /// The lease of the instance after the run, if it may run further turns.
@@ -50,11 +50,11 @@ impl MethodAccess {
     /// A run without changes so far. With `reads_only`, a write is an error.
     pub(crate) fn new(
         client: Arc<ObjectClient>,
-        snapshot: TurnSnapshot,
+        snapshot: Box<TurnSnapshot>,
         mode: RunMode,
         reads_only: bool,
-    ) -> Self {
-        Self {
+    ) -> Box<Self> {
+        Box::new(Self {
             snapshot,
             changes: BufferedChanges::default(),
             external: ExternalAccess::new(client, mode, reads_only),
@@ -63,7 +63,7 @@ impl MethodAccess {
             has_initialized: false,
             tentative: None,
             is_upgrading: false,
-        }
+        })
     }
 
     /// Whether `authorize` was asked, and has agreed.
@@ -255,7 +255,7 @@ impl ObjectAccess for MethodAccess {
     fn connections(&mut self, call: &CallContext) -> Result<Vec<(ConnectionId, String)>, Problem> {
         self.note_read("connections.list", "");
         if let Some(live) = &self.external.live {
-            let TurnSnapshot { class, object, .. } = &self.snapshot;
+            let TurnSnapshot { class, object, .. } = &*self.snapshot;
             live.add(Dependency::on_connections(class, object.as_str()));
         }
 

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use oprc_telemetry::trace::{Span, SpanKind, TRACEPARENT, TRACESTATE};
 use oprc_types::catalog::{Class, MethodKind};
 use oprc_types::error::{Code, Problem};
+use oprc_types::future::pin_in_place;
 use oprc_types::id::ClassName;
 use oprc_types::wire::{Header, Invoke, Invoked, Tag, TaskOwner};
 use oprc_wasm::logs::{GuestLogContext, GuestLogs};
@@ -51,16 +52,17 @@ impl GuestRunner {
     pub(crate) async fn call<A: ObjectAccess>(
         &self,
         class: &LoadedClass,
-        context: CallContext,
-        mut access: A,
-    ) -> (Result<CallOutput, Problem>, A) {
+        context: Arc<CallContext>,
+        mut access: Box<A>,
+    ) -> (Result<CallOutput, Problem>, Box<A>) {
         if !context.only_authorizes()
             && let Err(problem) = check_kind(class, context.method.as_str(), context.kind)
         {
             return (Err(problem), access);
         }
         if class.class.settings.is_external(context.method.as_str()) {
-            let result = Box::pin(self.call_external(context, &mut access)).await;
+            let context = Arc::unwrap_or_clone(context);
+            let result = Box::pin(self.call_external(context, &mut *access)).await;
             return (result, access);
         }
         if access.object().is_none()
@@ -103,10 +105,10 @@ impl GuestRunner {
         &self,
         class: &LoadedClass,
         call: &MethodCall<'_>,
-        context: CallContext,
-        access: A,
+        context: Arc<CallContext>,
+        access: Box<A>,
         has_effects: fn(&A) -> bool,
-    ) -> (Result<CallOutput, Problem>, A) {
+    ) -> (Result<CallOutput, Problem>, Box<A>) {
         let is_invocation = matches!(call.source, TurnSource::AsyncInvocation { .. });
         let begun = (is_invocation && call.invoke.is_from_outside).then(Instant::now);
         let wall = Duration::from_millis(context.limits.wall_ms);
@@ -135,22 +137,23 @@ impl GuestRunner {
     /// Drives a run to its end, with its span and the host's logs.
     async fn schedule<T: Send + 'static, A: ObjectAccess, F>(
         &self,
-        mut context: CallContext,
-        run: impl FnOnce(CallContext) -> F,
+        mut context: Arc<CallContext>,
+        run: impl FnOnce(Arc<CallContext>) -> F,
     ) -> F::Output
     where
-        F: Future<Output = (Result<T, Problem>, A)> + Send + 'static,
+        F: Future<Output = (Result<T, Problem>, Box<A>)> + Send + 'static,
     {
-        context.log.logs = Some(self.logs.clone());
+        Arc::make_mut(&mut context).log.logs = Some(self.logs.clone());
         let scheduler = self.objects.runtime.scheduler();
         let call = ScheduledCall::new(&context);
         let span = Span::current().child(SpanKind::Internal, || "guest".into());
         if span.is_none() {
-            return scheduler.run(call, Box::pin(run(context))).await;
+            return scheduler.run(call, pin_in_place(|| run(context))).await;
         }
 
-        replace_trace_headers(&mut context.headers, &span);
-        context.log.span = span.clone();
+        let traced = Arc::make_mut(&mut context);
+        replace_trace_headers(&mut traced.headers, &span);
+        traced.log.span = span.clone();
         // The span is part of the run, because that can move to another task.
         let inner = span.clone();
         let run = Box::pin(run(context));
@@ -280,7 +283,8 @@ pub(crate) async fn run_function(
     }
     call.check_allowed(&guests.objects.catalog(), &class.name, None)?;
 
-    let mut access = FunctionAccess::new(guests.objects.clone(), class.is_readonly(call.method));
+    let reads_only = class.is_readonly(call.method);
+    let mut access = Box::new(FunctionAccess::new(guests.objects.clone(), reads_only));
     access.external.is_on_worker = class.class.settings.is_external(call.method.as_str());
     let live = access.external.record_if_live(call.invoke);
     let mut context = call_context(class, call);
@@ -295,7 +299,7 @@ pub(crate) async fn run_function(
 
     let has_effects = |access: &FunctionAccess| access.effects().any();
     let (result, access) = guests
-        .attempt(class, call, context, access, has_effects)
+        .attempt(class, call, context.into(), access, has_effects)
         .await;
 
     if let Some(live) = live {
@@ -353,7 +357,7 @@ pub(crate) async fn run_task(
 
     let mut access = FunctionAccess::of_task(guests.objects.clone(), task);
     access.external.is_on_worker = class.class.settings.is_external(call.method.as_str());
-    let (result, access) = guests.call(class, context, access).await;
+    let (result, access) = guests.call(class, context.into(), Box::new(access)).await;
     result.map_err(|problem| {
         let problem = with_effects(problem, &access.listed_effects(), false);
         // Each run repeats the requests of the task. So a run that has sent some uses an attempt,
@@ -431,10 +435,10 @@ pub(crate) async fn run_http_handler(
         .catalog()
         .check_method(&class.name, &context.method)?;
 
-    let access = FunctionAccess::new(guests.objects.clone(), false);
+    let access = Box::new(FunctionAccess::new(guests.objects.clone(), false));
     let component = Arc::clone(&class.component);
     let run = |context| async move { component.serve(context, access, request).await };
-    let (result, access) = guests.schedule(context, run).await;
+    let (result, access) = guests.schedule(context.into(), run).await;
     result
         .map_err(|problem| final_failure(access.effects(), problem))
         .map_err(|problem| with_effects(problem, &access.listed_effects(), false))

@@ -23,7 +23,7 @@ use oprc_wasm::ClientCall;
 use parking_lot::Mutex;
 
 use super::commit_pipeline::CommitPipeline;
-use super::turn_queue::{QueuePosition, TurnPermit, TurnQueue};
+use super::turn_queue::{QueuePosition, TransactionRole, TurnPermit, TurnQueue};
 
 const SHARDS: usize = 64;
 /// The `Retry-After` of a call that a full mailbox rejects.
@@ -46,6 +46,7 @@ pub(crate) struct QueuedCall {
     /// The age of the outermost turn that it belongs to.
     pub(crate) age: TurnAge,
     pub(crate) position: QueuePosition,
+    pub(crate) role: TransactionRole,
     /// It must not wait for a turn that may wait for it: see [`super::wait_die`].
     pub(crate) may_yield: bool,
     /// What listings show. `None` for the host's own work, such as a reservation.
@@ -276,9 +277,10 @@ impl MailboxTicket {
         }
         if self.permit.is_none() {
             let position = std::mem::replace(&mut self.call.position, QueuePosition::ByAge);
-            let turn = self.mailbox.queue.clone().acquire(self.call.age, position);
+            let queue = self.mailbox.queue.clone();
+            let turn = queue.acquire(self.call.age, position, self.call.role);
             let calling_turn = &self.mailbox.pipeline.calling_turn;
-            self.permit = calling_turn.wait_behind(self.yields(), turn).await?;
+            self.permit = Some(calling_turn.wait_behind(self.yields(), turn).await?);
             self.describe_turn();
         }
         Ok(())

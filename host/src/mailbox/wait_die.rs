@@ -8,6 +8,9 @@
 //! Rosenkrantz, Stearns and Lewis 1978). If that caller is called itself, so does its own caller,
 //! up to the root: all of them keep objects. A caller that cannot abort always waits.
 //!
+//! A transaction counts as calling others only from its first wait on: see
+//! [`crate::atomic::transaction_scope::TransactionScope::run`].
+//!
 //! The turn before may have become unable to abort without this host's knowledge, because a call of
 //! it has had effects. Therefore no call that can abort waits for one turn longer than
 //! [`WAIT_MAX`].
@@ -76,6 +79,14 @@ impl CallingTurn {
         drop(caller);
         self.has_called.store(true, Ordering::Relaxed);
         self.changed.notify_waiters();
+    }
+
+    /// The transaction that has locked the object waits for something. Only the first call wakes
+    /// those that wait for the object.
+    pub(crate) fn set_for_transaction(&self, age: TurnAge) {
+        if !self.is_calling() {
+            self.set(0, age, true);
+        }
     }
 
     /// The turn of the object has ended.

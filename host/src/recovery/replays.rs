@@ -493,7 +493,7 @@ impl<'a> StoredTurn<'a> {
     }
 
     /// The locked object, for a commit at the revision of `class`.
-    fn snapshot(&self, class: &Class) -> Result<TurnSnapshot, Problem> {
+    fn snapshot(&self, class: &Class) -> Result<Box<TurnSnapshot>, Problem> {
         let locator = &self.turns.locator;
         let key = self.key;
         let partition = self.partition.clone();

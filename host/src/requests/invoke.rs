@@ -4,6 +4,7 @@
 use oprc_telemetry::trace::{Span, SpanKind};
 use oprc_types::catalog::CallTarget;
 use oprc_types::error::{Code, Problem};
+use oprc_types::future::pin_in_place;
 use oprc_types::id::{ClassName, MethodName, ObjectId};
 use oprc_types::wire::{Consistency, Invoke, Invoked};
 use oprc_wasm::ClientGuard;
@@ -149,7 +150,7 @@ async fn dispatch(
         return Err(not_readonly(method));
     }
     let request = TurnRequest::method(name, object, call);
-    Box::pin(turns.execute(&request, Some(class)))
+    pin_in_place(|| turns.execute(&request, Some(class)))
         .await?
         .into_invoked()
 }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use oprc_odgm::{OdgmError, Partition, QueryReader};
 use oprc_system::spawn_blocking;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassId, ClassName, ObjectId, PartitionId};
+use oprc_types::id::{ClassName, ObjectId, PartitionId};
 use oprc_types::wire::{QueryCount, QueryObjects, QueryPage};
 use oprc_wasm::call_deadline;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -51,8 +51,7 @@ pub(crate) async fn query_objects(
         0 => 0,
         limit => page_limit(limit)?,
     };
-    let page =
-        move |reader: &QueryReader, class, query: &QueryObjects| reader.query(class, query, limit);
+    let page = move |reader: &QueryReader, query: &QueryObjects| reader.query(query, limit);
     let read = read_when_built(turns, query, deadline, page).await?;
     let is_built = read.found.is_some();
     let (items, more) = read.found.unwrap_or_default();
@@ -91,10 +90,7 @@ async fn read_when_built<T: Send + 'static>(
     turns: &TurnExecutor,
     query: QueryObjects,
     deadline: Instant,
-    read: impl Fn(&QueryReader, ClassId, &QueryObjects) -> Result<Option<T>, OdgmError>
-    + Copy
-    + Send
-    + 'static,
+    read: impl Fn(&QueryReader, &QueryObjects) -> Result<Option<T>, OdgmError> + Copy + Send + 'static,
 ) -> Result<LogRead<T>, Problem> {
     let until = call_deadline(deadline).min(Instant::now() + INDEX_WAIT);
     let may_wait = !query.is_scan && query.limit > 0;
@@ -108,7 +104,7 @@ async fn read_when_built<T: Send + 'static>(
 }
 
 /// Calls `read` with a snapshot of the query's first partition, and of the others that share its
-/// group. `read` also gets the number of the class.
+/// group.
 ///
 /// # Errors
 /// Those of [`class_number`], and of [`confirm_read`] for the first partition; `overloaded` if a
@@ -117,7 +113,7 @@ async fn read_group<T: Send + 'static>(
     turns: &TurnExecutor,
     query: QueryObjects,
     deadline: Instant,
-    read: impl Fn(&QueryReader, ClassId, &QueryObjects) -> Result<Option<T>, OdgmError> + Send + 'static,
+    read: impl Fn(&QueryReader, &QueryObjects) -> Result<Option<T>, OdgmError> + Send + 'static,
 ) -> Result<LogRead<T>, Problem> {
     let Some((first, others)) = query.partitions.split_first() else {
         return Err(Problem::not_run(
@@ -134,7 +130,7 @@ async fn read_group<T: Send + 'static>(
         .filter(|_| !query.is_scan)
         .filter_map(|partition_id| turns.locator.partition(*partition_id).ok())
         .collect();
-    let snapshot = || partition.query_reader(&local, query.consistency());
+    let snapshot = || partition.query_reader(class, &local, query.consistency());
     let reader = if query.limit == 0 {
         snapshot()
     } else {
@@ -146,9 +142,9 @@ async fn read_group<T: Send + 'static>(
     let mut skipped = others.to_vec();
     skipped.retain(|partition_id| !reader.includes(*partition_id));
     let found = if query.is_scan {
-        scan(turns, &name, deadline, move || read(&reader, class, &query)).await?
+        scan(turns, &name, deadline, move || read(&reader, &query)).await?
     } else {
-        let found = read(&reader, class, &query)?;
+        let found = read(&reader, &query)?;
         if found.is_none() && query.limit == 0 {
             // The build does not advance without space, so a deployment must not wait for it.
             partition.check_class_space(class)?;
@@ -178,7 +174,7 @@ async fn upgraded_snapshot(
             let catalog = turns.locator.catalog();
             let class = find_class(&catalog, name)?;
             let current = class.state_version();
-            match reader.outdated_objects(class.id, current, Bytes::new(), CONCURRENT_UPGRADES)? {
+            match reader.outdated_objects(current, Bytes::new(), CONCURRENT_UPGRADES)? {
                 Some(outdated) if outdated.is_empty() => return Ok(reader),
                 outdated => outdated,
             }

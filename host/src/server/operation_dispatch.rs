@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use futures::TryFutureExt as _;
 use futures::future::BoxFuture;
-use futures::{FutureExt as _, TryFutureExt as _};
 use oprc_mesh::{Mesh, OperationHandler};
 use oprc_odgm::Odgm;
 use oprc_types::access::{ChangeKey, KeyChange};
 use oprc_types::audit::describe;
 use oprc_types::error::{Code, Problem};
+use oprc_types::future::pin_in_place;
 use oprc_types::id::{ClassName, NodeId};
 use oprc_types::wire::{
     Answer, BeginUpload, CatalogRead, ClassStatistics, ClassVersions, CountObjects, Empty,
@@ -58,14 +59,14 @@ pub(crate) struct Server {
 impl OperationHandler for Server {
     fn handle(&self, op: Op, deadline: Instant) -> BoxFuture<'_, Result<Answer, Problem>> {
         if let Op::Invoke(call) = op {
-            return invoke(&self.turns, call, deadline)
-                .map_ok(Invoke::wrap_answer)
-                .boxed();
+            let run = || invoke(&self.turns, call, deadline).map_ok(Invoke::wrap_answer);
+            return pin_in_place(run);
         }
+
         let (operation, subject) = subject_of(&op);
-        self.answer(op, deadline)
-            .map_err(move |problem| problem.on(operation, subject))
-            .boxed()
+        let describe = move |problem: Problem| problem.on(operation, subject);
+        let run = || self.answer(op, deadline).map_err(describe);
+        pin_in_place(run)
     }
 
     fn is_available(&self) -> bool {

@@ -20,6 +20,7 @@ mod silent_callees;
 #[path = "../../wasm/src/tests/support.rs"]
 pub(crate) mod support;
 pub(crate) mod test_host;
+mod transaction_conflicts;
 
 use std::collections::BTreeSet;
 use std::path::Path;

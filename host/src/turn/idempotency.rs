@@ -264,9 +264,9 @@ fn stored_outcome(
     let object = &snapshot.object;
     let id = key.invocation;
     let stored = if key.is_for_replay {
-        partition.reader().outcome_for_replay(class, object, id)?
+        partition.outcome_for_replay(class, object.as_str(), id)?
     } else {
-        partition.reader().stored_outcome(class, object, id)?
+        partition.stored_outcome(class, object.as_str(), id)?
     };
     if let Some(stored) = stored {
         key.check(&stored)?;

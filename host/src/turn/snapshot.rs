@@ -1,5 +1,6 @@
 //! What an attempt of a turn starts from: the object, and everything that its commit is fenced by.
 
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,7 +15,8 @@ use super::object_location::ObjectLocation;
 use crate::changes::write_buffer::Lookup;
 use crate::mailbox::commit_pipeline::SpeculativeState;
 
-/// An object as an attempt of a turn, or a read-only method, found it.
+/// An object as an attempt of a turn, or a read-only method, found it. It is boxed, because it
+/// passes through many futures, and each of them would copy it.
 pub(crate) struct TurnSnapshot {
     pub(crate) class: ClassName,
     pub(crate) object: ObjectId,
@@ -34,6 +36,9 @@ pub(crate) struct TurnSnapshot {
     pub(crate) start_ms: u64,
     /// What guests have used in the attempt. `None` if none has run.
     pub(crate) processor_time: Option<Duration>,
+    /// The field with the state version, once [`Self::is_outdated`] has read it. The runtime asks
+    /// for it again, and in a large object each read goes to the database.
+    state_version: OnceLock<Option<Bytes>>,
     /// Keeps the leader ready to commit, however long the attempt takes.
     _awake: AwakeGuard,
 }
@@ -51,7 +56,7 @@ impl TurnSnapshot {
         object: &ObjectId,
         location: ObjectLocation,
         speculative: Option<SpeculativeState>,
-    ) -> Result<Self, Problem> {
+    ) -> Result<Box<Self>, Problem> {
         // Before any state is read: then a commit carries the term in which its state was read, or
         // an earlier one.
         let term = location.partition.leader_term()?;
@@ -71,12 +76,12 @@ impl TurnSnapshot {
         term: u64,
         reader: Reader,
         speculative: Option<SpeculativeState>,
-    ) -> Result<Self, Problem> {
+    ) -> Result<Box<Self>, Problem> {
         let head = match &speculative {
             Some(state) => Some(state.head),
             None => reader.head(location.class, object)?,
         };
-        Ok(Self {
+        Ok(Box::new(Self {
             _awake: location.partition.keep_awake(),
             start_ms: location.partition.now_ms(),
             class: class.clone(),
@@ -87,7 +92,8 @@ impl TurnSnapshot {
             head,
             speculative,
             processor_time: None,
-        })
+            state_version: OnceLock::new(),
+        }))
     }
 
     /// Counts the attempt as load of its partition. To be called once it has succeeded, with its
@@ -146,6 +152,12 @@ impl TurnSnapshot {
     /// # Errors
     /// The database cannot be read.
     pub(crate) fn field(&self, key: &FieldKey) -> Result<Option<Bytes>, Problem> {
+        if let Some(value) = self.state_version.get()
+            && key.as_str() == STATE_VERSION_FIELD
+        {
+            return Ok(value.clone());
+        }
+
         // commits in flight first: one that is applied in between is seen there or in the committed
         // state
         if let Some(state) = &self.speculative
@@ -172,6 +184,7 @@ impl TurnSnapshot {
             return Ok(false);
         }
         let stored = self.field(&FieldKey::parse(STATE_VERSION_FIELD)?)?;
+        let stored = self.state_version.get_or_init(|| stored);
         let stored = stored_state_version(stored.as_deref())?;
         if stored > current && self.location.partition.class_revision(class.id)? > class.revision {
             let detail = "a deployment has upgraded the object";

@@ -91,7 +91,7 @@ fn measure(
         criterion.bench_function(name, |bencher| {
             bencher.iter(|| {
                 runtime
-                    .block_on(component.call(call.clone(), object.clone()))
+                    .block_on(component.call(call.clone().into(), Box::new(object.clone())))
                     .0
                     .unwrap()
             });

@@ -49,11 +49,11 @@ const TABLES_PER_SLOT: u32 = 4;
 const ASYNC_STACKS_PER_SLOT: u32 = 2;
 /// What a stack has beyond the limit of the guest, for the functions of the host that it calls.
 const HOST_STACK_BYTES: usize = 1_536 * KIB;
-/// Bytes of a stack that stay resident in a free slot. Overwriting them for the next turn is
-/// cheaper than returning them to the system and faulting them in again. No permit counts them, and
-/// each slot that was ever used keeps them.
+/// Bytes of a stack that stay resident in a free slot of the async engine. Overwriting them for the
+/// next turn is cheaper than returning them to the system and faulting them in again. No permit
+/// counts them, and each slot that was ever used keeps them.
 const STACK_RESIDENT_BYTES: usize = 32 * KIB;
-/// The same for a table.
+/// The same for a table, in both engines.
 const TABLE_RESIDENT_BYTES: usize = 128 * KIB;
 /// With this many free slots, a component takes over the slot of another one instead of an unused
 /// slot. This frees no memory.
@@ -106,7 +106,11 @@ pub(crate) fn new_compiler_engine(
 pub(crate) fn new_async_engine(slots: u32, memory: TotalMemory) -> wasmtime::Result<Engine> {
     let mut pool = pool(slots, memory);
     pool.total_stacks(slots.saturating_mul(ASYNC_STACKS_PER_SLOT));
-    Engine::new(host_config(pool).concurrency_support(true))
+
+    let mut config = host_config(pool);
+    // otherwise the pool never returns the pages of a stack
+    config.async_stack_zeroing(true);
+    Engine::new(config.concurrency_support(true))
 }
 
 fn host_config(pool: PoolingAllocationConfig) -> Config {
@@ -114,9 +118,7 @@ fn host_config(pool: PoolingAllocationConfig) -> Config {
     config
         .allocation_strategy(InstanceAllocationStrategy::Pooling(pool))
         .max_wasm_stack(GUEST_STACK_BYTES)
-        .async_stack_size(GUEST_STACK_BYTES + HOST_STACK_BYTES)
-        // otherwise the pool never returns the pages of a stack
-        .async_stack_zeroing(true);
+        .async_stack_size(GUEST_STACK_BYTES + HOST_STACK_BYTES);
     config
 }
 
@@ -194,25 +196,31 @@ fn pool(slots: u32, memory: TotalMemory) -> PoolingAllocationConfig {
 
 #[cfg(test)]
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+#[allow(clippy::unwrap_used)]
 mod tests {
     use std::fs::File;
     use std::os::unix::fs::FileExt as _;
 
+    use futures::FutureExt as _;
     use wasmtime::{Caller, Func, Instance, Module, Store};
 
     use super::*;
+    use crate::limits::set_hook_and_trim_stack;
 
-    /// Its start function writes to its memory, and calls the host from a deep recursion.
+    /// Its function `descend` calls the host from a recursion, and traps if that returns 1.
     const DEEP_GUEST: &str = r#"(module
-        (import "" "bottom" (func $bottom))
-        (memory (export "memory") 1)
-        (func $descend (param $n i32)
+        (import "" "bottom" (func $bottom (result i32)))
+        (func $descend (export "descend") (param $n i32)
             (if (local.get $n)
                 (then (call $descend (i32.sub (local.get $n) (i32.const 1))))
-                (else (call $bottom)))
-            (i32.store (i32.const 0) (local.get $n)))
-        (func $start (call $descend (i32.const 4000)))
-        (start $start))"#;
+                (else (if (call $bottom) (then unreachable))))))"#;
+
+    #[derive(Debug, Clone, Copy, PartialEq)]
+    enum End {
+        Return,
+        Trap,
+        Cancellation,
+    }
 
     /// Reads the bit "present" of a page; see `proc_pid_pagemap(5)`.
     fn is_resident(address: usize) -> bool {
@@ -223,22 +231,46 @@ mod tests {
         u64::from_le_bytes(entry) >> 63 == 1
     }
 
-    #[tokio::test]
-    async fn free_slot_does_not_keep_a_deep_stack() {
-        let engine = new_engine(1, TotalMemory::new(None)).unwrap();
-        let module = Module::new(&engine, wat::parse_str(DEEP_GUEST).unwrap()).unwrap();
-        let mut store = Store::new(&engine, 0_usize);
+    /// Runs the guest in a new store. Returns an address at the bottom of its recursion.
+    fn descend(module: &Module, levels: u32, end: End) -> usize {
+        let mut store = Store::new(module.engine(), 0_usize);
         store.set_epoch_deadline(1);
-        let bottom = Func::wrap(&mut store, |mut caller: Caller<'_, usize>| {
+        set_hook_and_trim_stack(&mut store, |_, _| Ok(()));
+        let bottom = Func::wrap_async(&mut store, move |mut caller: Caller<'_, usize>, (): ()| {
             let on_stack = std::hint::black_box(1_u8);
             *caller.data_mut() = std::ptr::from_ref(&on_stack).addr();
+            assert!(is_resident(*caller.data()));
+            Box::new(async move {
+                if end == End::Cancellation {
+                    std::future::pending::<()>().await;
+                }
+                u32::from(end == End::Trap)
+            })
         });
-        Instance::new_async(&mut store, &module, &[bottom.into()])
-            .await
-            .unwrap();
-        let address = *store.data();
-        assert!(is_resident(address));
-        drop(store);
-        assert!(!is_resident(address));
+
+        let run = async {
+            let instance = Instance::new_async(&mut store, module, &[bottom.into()]).await?;
+            let descend = instance.get_typed_func::<u32, ()>(&mut store, "descend")?;
+            descend.call_async(&mut store, levels).await
+        };
+        let ended = match run.now_or_never() {
+            Some(Ok(())) => End::Return,
+            Some(Err(_)) => End::Trap,
+            None => End::Cancellation,
+        };
+        assert_eq!(ended, end);
+        store.into_data()
+    }
+
+    #[test]
+    fn free_slot_does_not_keep_a_deep_stack() {
+        for new in [new_engine, new_async_engine] {
+            let engine = new(1, TotalMemory::new(None)).unwrap();
+            let module = Module::new(&engine, wat::parse_str(DEEP_GUEST).unwrap()).unwrap();
+            for end in [End::Return, End::Trap, End::Cancellation] {
+                assert!(is_resident(descend(&module, 1, end)), "{end:?}");
+                assert!(!is_resident(descend(&module, 10_000, end)), "{end:?}");
+            }
+        }
     }
 }

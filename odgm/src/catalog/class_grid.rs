@@ -63,12 +63,7 @@ pub(super) fn keep_grid(before: &Class, settings: &ClassSettings) -> Result<Stri
 /// Checks that no grid is meant for a class whose manifest names none. The objects would be stored
 /// on shared hosts, and could not move later.
 fn check_not_listed(state: &CatalogState, class: &str) -> Result<(), Problem> {
-    let lists_class = |grid: &&Grid| {
-        let texts = grid.classes.patterns.iter();
-        let mut patterns = texts.filter_map(|text| ClassPattern::parse(text));
-        grid.name != DEFAULT_GRID && patterns.any(|it| !it.is_all() && it.matches(class))
-    };
-    let Some(Grid { name, .. }) = state.grids.values().find(lists_class) else {
+    let Some(Grid { name, .. }) = state.grids.values().find(|grid| grid.is_meant_for(class)) else {
         return Ok(());
     };
     let detail =

@@ -1,9 +1,13 @@
 //! Stored outcomes, with which a repeated call takes effect once.
 //!
-//! A commit stores the outcome of its call as one record, with the time at which it expires.
+//! A commit stores the outcome of its call, together with the time at which it expires.
 //! Nothing deletes it: it is absent once the partition's clock has passed this time, and a
 //! compaction drops it later (`storage/expiry.rs`). The clock is replicated. Leaders propose their
 //! time with each entry, and the clock follows it in steps of a second.
+//!
+//! Most outcomes are small, and serve only the retries of a gateway. Those of one entry share a
+//! record, a *pack*, which an index in memory finds (`storage/group/pack_index.rs`). Each other
+//! outcome has a record of its own.
 //!
 //! Large and long-lived outcomes count for the limits of their class. Those that expire at about
 //! the same time share a *bucket* with their sum, which is subtracted when the clock reaches its
@@ -12,11 +16,12 @@
 //! The erasure of an object stores one more outcome, under a reserved id, which outlasts all
 //! earlier ones. Readers get those without their results.
 //!
-//! `apply` decides, and `stored` reads and writes the database.
+//! `apply` decides, and `stored` and `packs` read and write the database.
 
 mod apply;
 #[cfg(test)]
 mod apply_tests;
+mod packs;
 mod stored;
 #[cfg(test)]
 pub(crate) mod stored_tests;

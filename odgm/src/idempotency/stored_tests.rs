@@ -9,7 +9,7 @@ use oprc_types::wire::{Invoked, Tag};
 use super::RetainedOutcomes as _;
 use super::stored::outcome_page;
 use crate::records::{Change, Commit, CommitOutcome, CommitReply, StoredResult};
-use crate::storage::PageRange;
+use crate::storage::{PageRange, ReplicaState};
 use crate::testing::{TestDataDir, apply_timed, commit};
 
 pub(crate) const HOUR: u64 = 3_600_000;
@@ -72,4 +72,111 @@ fn outcomes_share_a_bucket_and_stop_counting_after_a_restart() {
     assert_eq!(state.usage().of(ClassId(1)).outcomes, 1);
     apply_timed(&state, 5, 3 * HOUR, &[]);
     assert!(state.usage().of(ClassId(1)).is_zero());
+}
+
+/// A call whose outcome is packed, and expires after a second.
+pub(crate) fn short_call(invocation: &str) -> Commit {
+    Commit {
+        outcome: Some(CommitOutcome {
+            retention_ms: 1_000,
+            ..CommitOutcome::default()
+        }),
+        ..call(invocation)
+    }
+}
+
+/// Applies an entry, and returns which of its commits are duplicates.
+fn duplicates(state: &ReplicaState, index: u64, now_ms: u64, commits: &[Commit]) -> Vec<bool> {
+    let replies = apply_timed(state, index, now_ms, commits);
+    let is_duplicate = |reply| matches!(reply, CommitReply::Duplicate(_));
+    replies.into_iter().map(is_duplicate).collect()
+}
+
+#[test]
+fn outcome_is_found_after_a_restart_whatever_the_retention_of_the_retry() {
+    let dir = TestDataDir::new();
+    let state = dir.state(PartitionId(1));
+    apply_timed(&state, 1, 0, &[short_call("a"), call("b")]);
+    let retries = [call("a"), short_call("b"), short_call("c")];
+    assert_eq!(duplicates(&state, 2, 0, &retries), [true, true, false]);
+
+    let state = dir.state(PartitionId(1));
+    let of_other_object = Commit {
+        object: "other".into(),
+        ..short_call("a")
+    };
+    assert_eq!(duplicates(&state, 3, 0, &[of_other_object]), [false]);
+    assert_eq!(duplicates(&state, 4, 0, &retries), [true; 3]);
+}
+
+#[test]
+fn packed_outcome_expires_at_its_own_time_and_can_be_stored_again() {
+    let dir = TestDataDir::new();
+    let state = dir.state(PartitionId(1));
+    let calls = [short_call("a")];
+    // A commit is checked by the clock before its entry.
+    let steps = [
+        (0, false),
+        (1_000, true),
+        (2_000, true),
+        (2_000, false),
+        (HOUR, true),
+    ];
+    for (index, (now_ms, is_duplicate)) in (1..).zip(steps) {
+        assert_eq!(duplicates(&state, index, now_ms, &calls), [is_duplicate]);
+    }
+
+    for state in [state, dir.state(PartitionId(1))] {
+        assert!(
+            state
+                .packs
+                .find(state.space(), ClassId(1), "o", "a")
+                .is_empty()
+        );
+    }
+}
+
+#[test]
+fn outcome_in_a_full_window_gets_a_record_of_its_own() {
+    let dir = TestDataDir::new();
+    let state = dir.state(PartitionId(1));
+    let many: Vec<_> = (0..500).map(|nth| short_call(&format!("c{nth}"))).collect();
+    apply_timed(&state, 1, 0, &many);
+    apply_timed(&state, 2, 0, &[short_call("a")]);
+
+    assert!(
+        state
+            .packs
+            .find(state.space(), ClassId(1), "o", "a")
+            .is_empty()
+    );
+    assert_eq!(
+        duplicates(&state, 3, 0, &["a", "c7"].map(short_call)),
+        [true; 2]
+    );
+}
+
+#[test]
+fn pages_have_packed_and_single_outcomes_in_order() {
+    let dir = TestDataDir::new();
+    let state = dir.state(PartitionId(1));
+    apply_timed(&state, 1, 0, &["g", "d", "a", "e"].map(short_call));
+    apply_timed(&state, 2, 0, &["b", "c", "f"].map(call));
+
+    for (items, bytes) in [(2, usize::MAX), (9, 1), (9, 500)] {
+        let mut listed: Vec<u8> = Vec::new();
+        let mut has_more = true;
+        while has_more {
+            let after = &listed[listed.len().saturating_sub(1)..];
+            let range = PageRange {
+                after,
+                items,
+                bytes,
+            };
+            let page = outcome_page(&state, ClassId(1), "o", range).unwrap();
+            has_more = page.more;
+            listed.extend(page.items.iter().map(|(id, _)| id[0]));
+        }
+        assert_eq!(listed, b"abcdefg");
+    }
 }

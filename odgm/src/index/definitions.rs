@@ -4,6 +4,7 @@
 //! have to reach each object once, in any state, and a new leader can continue where the last one
 //! ended.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use oprc_types::id::ClassId;
@@ -11,7 +12,7 @@ use prost::Message as _;
 use rocksdb::WriteBatch;
 
 use super::keys::row_key;
-use super::rows::row_tag;
+use super::rows::{RowWrite, row_tag};
 use super::values::IndexValues;
 use crate::error::OdgmError;
 use crate::objects::CommittedState as _;
@@ -39,6 +40,30 @@ pub(crate) fn put_index_change(
             "this build does not know it",
         )),
     }
+}
+
+/// Adds the [`StoredIndex::list_bits`] that the `rows` of an entry need to its batch. Only the
+/// first list in a field causes a write.
+pub(crate) fn put_list_bits<'a>(
+    state: &ReplicaState,
+    batch: &mut WriteBatch,
+    rows: impl Iterator<Item = &'a RowWrite<'a>>,
+) -> Result<(), OdgmError> {
+    let mut added: BTreeMap<ClassId, BTreeMap<u64, u32>> = BTreeMap::new();
+    for row in rows.filter(|row| row.list_bits != 0) {
+        let of_class = added.entry(row.class).or_default();
+        *of_class.entry(row.index).or_default() |= row.list_bits;
+    }
+
+    for (class, bits) in added {
+        let mut indexes = Arc::unwrap_or_clone(state.indexes(class)?);
+        for index in &mut indexes.items {
+            index.list_bits |= bits.get(&index.number).unwrap_or(&0);
+        }
+        state.cached.begin_write().indexes.remove(&class);
+        batch.put(state.space().class_indexes(class), indexes.encode_to_vec());
+    }
+    Ok(())
 }
 
 fn define_indexes(
@@ -102,6 +127,7 @@ fn build_index(
             continue;
         };
         values.read(state, class, object, record.head)?;
+        index.list_bits |= values.list_bits(&index.definition);
         let rows = space.index_rows_prefix(class, index.number);
         for row in values.element_rows(&index.definition) {
             batch.put(row_key(rows.clone(), &row, object), row_value(object, None));

@@ -108,15 +108,15 @@ fn find(
     let mut found = Vec::new();
     let mut last = Bytes::new();
     loop {
-        let (page, more) = QueryReader::snapshot(state, &[])
-            .query(ClassId(1), &query, PAGE_ITEMS)
+        let (page, more) = QueryReader::snapshot(ClassId(1), state, &[])
+            .query(&query, PAGE_ITEMS)
             .unwrap()?;
         let scan = QueryObjects {
             is_scan: true,
             ..query.clone()
         };
-        let scanned = QueryReader::snapshot(state, &[])
-            .query(ClassId(1), &scan, PAGE_ITEMS)
+        let scanned = QueryReader::snapshot(ClassId(1), state, &[])
+            .query(&scan, PAGE_ITEMS)
             .unwrap();
         assert_eq!(
             scanned,
@@ -273,8 +273,8 @@ fn query_returns_the_requested_fields_up_to_their_limit() {
         ..QueryObjects::default()
     };
     let page = |query: &QueryObjects| {
-        let (page, more) = QueryReader::snapshot(&state, &[])
-            .query(ClassId(1), query, 10)
+        let (page, more) = QueryReader::snapshot(ClassId(1), &state, &[])
+            .query(query, 10)
             .unwrap()
             .unwrap();
         let found = page.into_iter().map(|found| {
@@ -304,8 +304,8 @@ fn query_returns_the_requested_fields_up_to_their_limit() {
     );
     query.is_reversed = true;
     assert_eq!(page(&query), (vec![object("b", "x", "y")], true));
-    let last = QueryReader::snapshot(&state, &[])
-        .query(ClassId(1), &query, 1)
+    let last = QueryReader::snapshot(ClassId(1), &state, &[])
+        .query(&query, 1)
         .unwrap();
     assert_eq!(last.unwrap().0[0].omitted_bytes as usize, large.len());
 }
@@ -333,8 +333,8 @@ fn page_of_several_partitions_has_a_limited_size_of_values() {
         for state in &states[1..partitions as usize] {
             others.push(state);
         }
-        let reader = QueryReader::snapshot(&states[0], &others);
-        let (page, more) = reader.query(ClassId(1), &query, 100).unwrap().unwrap();
+        let reader = QueryReader::snapshot(ClassId(1), &states[0], &others);
+        let (page, more) = reader.query(&query, 100).unwrap().unwrap();
         assert_eq!((page.len() as u64, more), (items, true), "{partitions}");
     }
 }
@@ -351,8 +351,8 @@ fn count_ends_at_its_limit() {
         ..QueryObjects::default()
     };
     assert_eq!(
-        QueryReader::snapshot(&state, &[])
-            .count(ClassId(1), &query)
+        QueryReader::snapshot(ClassId(1), &state, &[])
+            .count(&query)
             .unwrap(),
         None,
         "it is not built"
@@ -373,8 +373,8 @@ fn count_ends_at_its_limit() {
     }
     write(&state, 3, batch);
     let count = |query: &QueryObjects| {
-        QueryReader::snapshot(&state, &[])
-            .count(ClassId(1), query)
+        QueryReader::snapshot(ClassId(1), &state, &[])
+            .count(query)
             .unwrap()
             .unwrap()
     };
@@ -411,8 +411,8 @@ fn scanned(state: &ReplicaState) -> Option<u64> {
         limit: u32::MAX,
         ..QueryObjects::default()
     };
-    QueryReader::snapshot(state, &[])
-        .count(ClassId(1), &query)
+    QueryReader::snapshot(ClassId(1), state, &[])
+        .count(&query)
         .unwrap()
         .map(|(count, _)| count)
 }
@@ -535,4 +535,60 @@ fn definition_raises_the_revision_also_if_it_was_cached() {
     assert_eq!(state.class_revision(ClassId(1)).unwrap(), 0);
     define(&state, 1, 7, &[index("by-status", &["status"])]);
     assert_eq!(state.class_revision(ClassId(1)).unwrap(), 7);
+}
+
+#[test]
+fn first_lists_of_a_built_index_are_noticed() {
+    let long = format!("{:?}", (0..=INDEX_ELEMENTS_MAX).collect::<Vec<_>>());
+    for second in ["x", "-x"] {
+        let dir = TestDataDir::new();
+        let state = dir.state(PartitionId(1));
+        let by_x = index("by-x", &["n", second]);
+        let list_bits = || state.indexes(ClassId(1)).unwrap().items[0].list_bits;
+        define(&state, 1, 1, std::slice::from_ref(&by_x));
+        build(&state, 2, rows(&state).0, &[], true);
+        create(&state, 3, "a", &[("n", "1"), ("x", "1")]);
+        assert_eq!(list_bits(), 0);
+
+        let tag = create(&state, 4, "b", &[("n", "1"), ("x", "[1]")]);
+        assert_eq!(list_bits(), 0b0100);
+        let whole = QueryObjects {
+            index: by_x.clone(),
+            conditions: ["n=1", "x=1"]
+                .map(|text| parse_condition(text).unwrap())
+                .to_vec(),
+            ..QueryObjects::default()
+        };
+        let counted = QueryReader::snapshot(ClassId(1), &state, &[]).count(&whole);
+        assert!(matches!(counted, Err(OdgmError::Query(_))));
+
+        let longer = commit("b", tag, Change::Merge, &[("x", Some(long.as_str()))]);
+        applied(&state, 5, longer);
+        assert_eq!(list_bits(), 0b1100);
+        assert_eq!(find(&state, &by_x, &["n=1", "x@=2"], false).unwrap(), ["b"]);
+    }
+}
+
+#[test]
+fn query_sees_the_indexes_of_its_snapshot() {
+    let dir = TestDataDir::new();
+    let state = dir.state(PartitionId(1));
+    let query = QueryObjects {
+        index: index("by-x", &["x"]),
+        ..QueryObjects::default()
+    };
+    let reader = || QueryReader::snapshot(ClassId(1), &state, &[]);
+    create(&state, 1, "a", &[("x", "1")]);
+    define(&state, 2, 1, std::slice::from_ref(&query.index));
+
+    let defined = reader();
+    build(&state, 3, rows(&state).0, &["a"], true);
+    let built = reader();
+    state.cached.stage_index_change();
+    let uncached = reader();
+    define(&state, 4, 2, &[]);
+
+    let counts = [defined, built, uncached, reader()]
+        .map(|reader| reader.count(&query).unwrap().map(|(count, _)| count));
+    assert_eq!(counts, [None, Some(1), Some(1), None]);
 }

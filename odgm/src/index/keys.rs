@@ -212,16 +212,40 @@ pub(super) fn needs_single_value(condition: &Condition) -> bool {
     condition.operator() != Has && condition.scalar() != Scalar::Null
 }
 
+/// The bit of a kind of list in the field at `position`, in
+/// [`crate::records::StoredIndex::list_bits`].
+fn list_bit(position: usize, kind: u8) -> u32 {
+    1 << (2 * position + usize::from(kind == LONG_LIST))
+}
+
+/// The bits that the field at `position` needs for the results of [`push_field`] and
+/// [`element_keys`].
+pub(super) fn list_bits(
+    position: usize,
+    field: IndexField<'_>,
+    whole: &[u8],
+    elements: &[Vec<u8>],
+) -> u32 {
+    let bit = |key: &[u8], kind| {
+        if key == [directed(field, kind)] {
+            list_bit(position, kind)
+        } else {
+            0
+        }
+    };
+    bit(whole, LIST) | elements.first().map_or(0, |first| bit(first, LONG_LIST))
+}
+
 /// The rows that do not tell whether their objects meet the conditions: those of long lists for
 /// `has`, and those of all lists for a condition that [`needs_single_value`]. The arguments are
-/// those of [`matching_rows`].
+/// those of [`matching_rows`]. Each range comes with its [`list_bit`], without which it is empty.
 pub(super) fn undecided_rows(
     mut rows: Vec<u8>,
     index: &Index,
     conditions: &[Condition],
-) -> Vec<Range<Vec<u8>>> {
+) -> Vec<(u32, Range<Vec<u8>>)> {
     let mut ranges = Vec::new();
-    for field in index.parsed_fields() {
+    for (position, field) in index.parsed_fields().enumerate() {
         let of_field = || {
             conditions
                 .iter()
@@ -230,7 +254,10 @@ pub(super) fn undecided_rows(
         let Some(first) = of_field().next() else {
             break;
         };
-        let marked = |marker| all_with([rows.as_slice(), &[directed(field, marker)]].concat());
+        let marked = |kind| {
+            let prefix = [rows.as_slice(), &[directed(field, kind)]].concat();
+            (list_bit(position, kind), all_with(prefix))
+        };
         if first.operator() == Has {
             ranges.push(marked(LONG_LIST));
         } else if of_field().any(needs_single_value) {
@@ -336,7 +363,7 @@ pub(super) fn field_of(condition: &Condition) -> IndexField<'_> {
 
 /// All keys that begin with `prefix`.
 fn all_with(prefix: Vec<u8>) -> Range<Vec<u8>> {
-    // There is an end, because keys begin with the number of a partition.
+    // There is an end, because the first byte, such as that of a section, is never `ff`.
     prefix.clone()..prefix_end(prefix).unwrap_or_default()
 }
 

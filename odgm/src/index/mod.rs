@@ -20,5 +20,5 @@ mod rows_tests;
 pub(crate) mod state_versions;
 mod values;
 
-pub(crate) use self::definitions::put_index_change;
+pub(crate) use self::definitions::{put_index_change, put_list_bits};
 pub(crate) use self::values::IndexValues;

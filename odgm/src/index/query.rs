@@ -4,6 +4,7 @@
 //! [`super::query_rows`] merges the rows of the partitions. A page reads an object only for its
 //! fields, or if its row has no version. A count reads none.
 
+use std::iter::once;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,35 +13,50 @@ use oprc_types::limits::{COUNT_STEP_MAX, PAGE_BYTES_MAX, QUERY_VALUES_BYTES_MAX}
 use oprc_types::wire::{Condition, Field, ObjectEntry, QueryMatch, QueryObjects};
 
 use super::keys::{field_of, meets_condition};
-use super::query_rows::RowMerge;
+use super::query_rows::{QueriedPartition, RowMerge};
 use crate::error::OdgmError;
+use crate::objects::CommittedState as _;
 use crate::objects::reader::Reader;
-use crate::records::{Head, parse_row_value};
+use crate::records::{ClassIndexes, Head, parse_row_value};
 use crate::storage::ReplicaState;
 use crate::storage::database_snapshot::DatabaseSnapshot;
 
-/// Answers queries from one snapshot of some partitions; see [`crate::Partition::query_reader`].
-/// Drop it soon: deleted data stays on the disk while it exists.
+/// Answers queries for a class from one snapshot of some partitions; see
+/// [`crate::Partition::query_reader`]. Drop it soon: deleted data stays on the disk while it
+/// exists.
 pub struct QueryReader {
     snapshot: Arc<DatabaseSnapshot>,
-    partitions: Vec<Reader>,
+    class: ClassId,
+    partitions: Vec<QueriedPartition>,
     /// Fields that have expired at this time are absent.
     now_ms: u64,
 }
 
 impl QueryReader {
     /// Reads the current state of these partitions at all calls.
-    pub(crate) fn snapshot(first: &ReplicaState, others: &[&ReplicaState]) -> Self {
+    pub(crate) fn snapshot(class: ClassId, first: &ReplicaState, others: &[&ReplicaState]) -> Self {
         // the generations first: see `Reader::snapshot`
-        let mut spaces = vec![first.space()];
-        spaces.extend(others.iter().map(|state| state.space()));
-        let snapshot = Arc::new(DatabaseSnapshot::take(first.db()));
-        let partitions = spaces
-            .into_iter()
-            .map(|space| Reader::in_snapshot(snapshot.clone(), space))
+        let before: Vec<_> = once(first)
+            .chain(others.iter().copied())
+            .map(|state| (state, state.indexes(class).ok(), state.space()))
             .collect();
+        let snapshot = Arc::new(DatabaseSnapshot::take(first.db()));
+
+        // The cache drops the indexes before they or the generation change. So a copy that it has
+        // kept all the while is that of the snapshot.
+        let mut partitions = Vec::with_capacity(before.len());
+        for (state, indexes, space) in before {
+            let is_kept = |old: &Arc<ClassIndexes>| {
+                state.indexes(class).is_ok_and(|new| Arc::ptr_eq(old, &new))
+            };
+            partitions.push(QueriedPartition {
+                reader: Reader::in_snapshot(snapshot.clone(), space),
+                indexes: indexes.filter(is_kept),
+            });
+        }
         Self {
             snapshot,
+            class,
             partitions,
             now_ms: 0,
         }
@@ -55,7 +71,7 @@ impl QueryReader {
     pub fn includes(&self, partition: PartitionId) -> bool {
         self.partitions
             .iter()
-            .any(|reader| reader.space().partition() == partition)
+            .any(|it| it.reader.space().partition() == partition)
     }
 
     /// Returns a page of the objects that a query finds, and whether more follow. `None` if a
@@ -66,10 +82,10 @@ impl QueryReader {
     /// The database cannot be read.
     pub fn query(
         &self,
-        class: ClassId,
         query: &QueryObjects,
         items: usize,
     ) -> Result<Option<(Vec<QueryMatch>, bool)>, OdgmError> {
+        let class = self.class;
         let Some(mut rows) = RowMerge::open(&self.partitions, class, query)? else {
             return Ok(None);
         };
@@ -81,7 +97,7 @@ impl QueryReader {
             && value_bytes < value_bytes_max
             && let Some(row) = rows.first()
         {
-            let reader = &self.partitions[row.partition];
+            let reader = &self.partitions[row.partition].reader;
             let (id, tag) = parse_row_value(&row.object)
                 .ok_or_else(|| OdgmError::corrupt("an index row", "its value"))?;
             let found = |tag| QueryMatch {
@@ -127,12 +143,8 @@ impl QueryReader {
     ///
     /// # Errors
     /// The database cannot be read.
-    pub fn count(
-        &self,
-        class: ClassId,
-        query: &QueryObjects,
-    ) -> Result<Option<(u64, Bytes)>, OdgmError> {
-        let Some(mut rows) = RowMerge::open(&self.partitions, class, query)? else {
+    pub fn count(&self, query: &QueryObjects) -> Result<Option<(u64, Bytes)>, OdgmError> {
+        let Some(mut rows) = RowMerge::open(&self.partitions, self.class, query)? else {
             return Ok(None);
         };
         let limit = u64::from(query.limit.clamp(1, COUNT_STEP_MAX));

@@ -9,6 +9,7 @@ use std::cmp::Reverse;
 use std::collections::binary_heap::PeekMut;
 use std::collections::{BTreeSet, BinaryHeap, VecDeque};
 use std::ops::Range;
+use std::sync::Arc;
 
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ObjectId};
@@ -24,11 +25,45 @@ use super::keys::{
 };
 use crate::error::OdgmError;
 use crate::objects::reader::Reader;
-use crate::records::{ClassIndexes, Head, parse_row_value};
+use crate::records::{ClassIndexes, Head, StoredIndex, parse_row_value};
 use crate::storage::scan::Records;
 
 /// Stands for the prefix of an index's rows in a scan.
 const SCAN_PREFIX: &[u8] = &[0];
+
+/// A partition in the snapshot of a query.
+pub(super) struct QueriedPartition {
+    pub(super) reader: Reader,
+    /// The indexes of the class in the snapshot, if they are known without a read.
+    pub(super) indexes: Option<Arc<ClassIndexes>>,
+}
+
+impl QueriedPartition {
+    /// The rows that a query finds in its index. `None` if the partition does not have the whole
+    /// index.
+    fn index_rows(
+        &self,
+        class: ClassId,
+        query: &QueryObjects,
+        wanted: &IndexRanges,
+    ) -> Result<Option<Vec<PartitionRows<'_>>>, OdgmError> {
+        let reader = &self.reader;
+        let stored: ClassIndexes;
+        let indexes = if let Some(cached) = self.indexes.as_deref() {
+            cached
+        } else {
+            let key = reader.space().class_indexes(class);
+            stored = reader.scan_source().get(&key)?.unwrap_or_default();
+            &stored
+        };
+
+        let mut built = indexes.items.iter().filter(|index| index.is_built);
+        let index = built.find(|index| index.definition == query.index);
+        index
+            .map(|index| reader.rows_in(class, query, index, wanted))
+            .transpose()
+    }
+}
 
 /// A row that a query finds. Rows sort by their positions.
 #[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,7 +73,7 @@ pub(super) struct Row {
     pub(super) position: Vec<u8>,
     /// The row's value, which names the object.
     pub(crate) object: Vec<u8>,
-    /// The position of the row's partition among the readers of the merge.
+    /// The position of the row's partition among those of the merge.
     pub(crate) partition: usize,
     /// The position of the row's range in the merge.
     range: usize,
@@ -64,6 +99,25 @@ enum PartitionRows<'r> {
     Computed(VecDeque<ScannedRow>),
 }
 
+/// The ranges of an index that a query reads, without the prefix of the index. They are the same
+/// in all partitions.
+struct IndexRanges {
+    /// See [`remaining_rows`].
+    matching: Vec<Range<Vec<u8>>>,
+    /// See [`undecided_rows`].
+    undecided: Vec<(u32, Range<Vec<u8>>)>,
+}
+
+impl IndexRanges {
+    fn of(query: &QueryObjects) -> Self {
+        let section = section(&query.index, &query.conditions);
+        Self {
+            matching: remaining_rows(&[section], query),
+            undecided: undecided_rows(vec![section], &query.index, &query.conditions),
+        }
+    }
+}
+
 /// The row that an object would have in an index.
 struct ScannedRow {
     key: Vec<u8>,
@@ -74,17 +128,20 @@ impl<'r> RowMerge<'r> {
     /// Finds the first row of each partition. `None` if a partition does not have the whole index,
     /// or if its scan exceeds the limits.
     pub(super) fn open(
-        readers: &'r [Reader],
+        partitions: &'r [QueriedPartition],
         class: ClassId,
         query: &QueryObjects,
     ) -> Result<Option<Self>, OdgmError> {
-        let mut ranges = Vec::with_capacity(readers.len());
-        let mut current = BinaryHeap::with_capacity(readers.len());
-        for (partition, reader) in readers.iter().enumerate() {
-            let rows = if query.is_scan {
-                reader.scan_rows(class, query)?.map(|rows| vec![rows])
-            } else {
-                reader.index_rows(class, query)?
+        let in_index = (!query.is_scan).then(|| IndexRanges::of(query));
+        let mut ranges = Vec::with_capacity(partitions.len());
+        let mut current = BinaryHeap::with_capacity(partitions.len());
+        for (partition, queried) in partitions.iter().enumerate() {
+            let rows = match &in_index {
+                Some(wanted) => queried.index_rows(class, query, wanted)?,
+                None => queried
+                    .reader
+                    .scan_rows(class, query)?
+                    .map(|rows| vec![rows]),
             };
             let Some(rows) = rows else { return Ok(None) };
             for mut rows in rows {
@@ -161,47 +218,46 @@ impl Reader {
             .ok_or_else(|| OdgmError::corrupt("an index row", "its object does not exist"))
     }
 
-    /// The rows that a query finds in its index. `None` if the partition does not have the whole
-    /// index.
-    fn index_rows(
+    /// The rows that a query finds in an index that is built.
+    fn rows_in(
         &self,
         class: ClassId,
         query: &QueryObjects,
-    ) -> Result<Option<Vec<PartitionRows<'_>>>, OdgmError> {
-        let space = self.space();
+        index: &StoredIndex,
+        wanted: &IndexRanges,
+    ) -> Result<Vec<PartitionRows<'_>>, OdgmError> {
         let state = self.scan_source();
-        let indexes: ClassIndexes = state.get(&space.class_indexes(class))?.unwrap_or_default();
-        let mut built = indexes.items.iter().filter(|index| index.is_built);
-        let Some(index) = built.find(|index| index.definition == query.index) else {
-            return Ok(None);
-        };
-        let mut prefix = space.index_rows_prefix(class, index.number);
-        prefix.push(section(&query.index, &query.conditions));
-        let computed = self.rows_of_undecided(class, query, &prefix)?;
+        let prefix = self.space().index_rows_prefix(class, index.number);
+        let key = |rest: &[u8]| [&prefix, rest].concat();
+        let stored = |range: &Range<Vec<u8>>| state.range(key(&range.start)..key(&range.end));
+        let undecided = wanted
+            .undecided
+            .iter()
+            .filter(|(bit, _)| index.list_bits & bit != 0);
+        let computed =
+            self.rows_of_undecided(class, query, undecided.map(|(_, range)| stored(range)))?;
 
-        let prefix_bytes = prefix.len();
-        let ranges = remaining_rows(&prefix, query).into_iter().map(|range| {
-            let mut rows = state.range(range);
+        let prefix_bytes = prefix.len() + 1; // with the section
+        let ranges = wanted.matching.iter().map(|range| {
+            let mut rows = stored(range);
             if query.is_reversed {
                 rows = rows.reversed();
             }
             PartitionRows::Stored { rows, prefix_bytes }
         });
-        Ok(Some(ranges.chain(computed).collect()))
+        Ok(ranges.chain(computed).collect())
     }
 
     /// Computes the rows that a query finds among the objects of its [`undecided_rows`]. `None` if
     /// there are no such objects.
-    fn rows_of_undecided(
+    fn rows_of_undecided<'u>(
         &self,
         class: ClassId,
         query: &QueryObjects,
-        prefix: &[u8],
+        undecided: impl Iterator<Item = Records<'u>>,
     ) -> Result<Option<PartitionRows<'_>>, OdgmError> {
-        let state = self.scan_source();
         let mut objects = BTreeSet::new();
-        for range in undecided_rows(prefix.to_vec(), &query.index, &query.conditions) {
-            let mut rows = state.range(range);
+        for mut rows in undecided {
             while objects.len() <= SCAN_OBJECTS_MAX
                 && let Some((_, value)) = rows.next_record()?
             {

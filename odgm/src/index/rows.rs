@@ -40,6 +40,8 @@ pub(crate) struct RowWrite<'a> {
     pub(crate) new: Option<Vec<u8>>,
     /// The version in the new row, if it has one.
     pub(crate) tag: Option<Tag>,
+    /// What [`StoredIndex::list_bits`] lacks for the new values of the object.
+    pub(crate) list_bits: u32,
 }
 
 impl RowWrite<'_> {
@@ -94,6 +96,8 @@ pub(crate) fn write_index_rows<'a>(
     let writes = after.map_or(&[][..], |_| &commit.writes[..]);
     let new = written_values(&old, keeps_fields, writes);
     for index in touched {
+        let list_bits = new.list_bits(&index.definition) & !index.list_bits;
+
         // The rows of elements have no version, so a commit writes only those that change.
         let [removed, added] = old.element_changes(&new, &index.definition);
         let removed = removed.into_iter().map(|row| (Some(row), None));
@@ -105,6 +109,7 @@ pub(crate) fn write_index_rows<'a>(
                 old,
                 new,
                 tag: None,
+                list_bits,
             });
         }
 
@@ -118,6 +123,7 @@ pub(crate) fn write_index_rows<'a>(
                 old,
                 new,
                 tag,
+                list_bits,
             });
         }
     }

@@ -32,7 +32,7 @@ fn index(number: u64, fields: &[&str]) -> StoredIndex {
             times: Vec::new(),
         },
         is_built: true,
-        built_through: String::new(),
+        ..StoredIndex::default()
     }
 }
 

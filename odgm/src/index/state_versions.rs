@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use oprc_types::catalog::{Class, Index, STATE_VERSION_FIELD};
-use oprc_types::id::{ClassId, ObjectId};
+use oprc_types::id::ObjectId;
 use oprc_types::wire::{Condition, ConditionOperator, QueryMatch, QueryObjects};
 
 use super::query::QueryReader;
@@ -40,7 +40,6 @@ impl QueryReader {
     /// The database cannot be read.
     pub fn outdated_objects(
         &self,
-        class: ClassId,
         current: u32,
         after: Bytes,
         items: usize,
@@ -60,7 +59,7 @@ impl QueryReader {
             after,
             ..QueryObjects::default()
         };
-        let page = self.query(class, &query, items)?;
+        let page = self.query(&query, items)?;
         page.map(|(found, _)| found.into_iter().map(outdated).collect())
             .transpose()
     }

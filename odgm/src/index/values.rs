@@ -8,7 +8,7 @@ use oprc_types::id::ClassId;
 use oprc_types::indexes::IndexField;
 use oprc_types::limits::INDEXED_VALUE_BYTES_MAX;
 
-use super::keys::{MAIN_SECTION, element_keys, push_field};
+use super::keys::{MAIN_SECTION, element_keys, list_bits, push_field};
 use crate::error::OdgmError;
 use crate::objects::CommittedState;
 use crate::records::Head;
@@ -124,6 +124,16 @@ impl<'i> IndexValues<'i> {
         let mut added = new.element_rows(index);
         added.retain(|row| !removed.remove(row));
         [removed, added]
+    }
+
+    /// The [`crate::records::StoredIndex::list_bits`] that the rows with these values need.
+    pub(super) fn list_bits(&self, index: &Index) -> u32 {
+        let fields = index.parsed_fields().zip(self.of_index(index));
+        let mut bits = 0;
+        for (position, (field, value)) in fields.enumerate() {
+            bits |= list_bits(position, field, &value.whole, &value.elements);
+        }
+        bits
     }
 
     /// A row of a section, with `element` in place of the field of that section.

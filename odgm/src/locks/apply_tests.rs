@@ -278,10 +278,10 @@ fn message_of_an_object_lock_is_settled_by_that_turn_only() {
     };
     model.locks.insert((ClassId(1), "a".into()), lock);
     let settle = Commit {
-        settle: Some(SettleMessage {
+        settle: Some(Box::new(SettleMessage {
             key: MESSAGE,
             ..SettleMessage::default()
-        }),
+        })),
         ..commit("", ABSENT, Change::Keep, &[])
     };
     assert_eq!(

@@ -102,6 +102,6 @@ impl CommittedState for ReplicaState {
         object: &str,
         invocation: &str,
     ) -> Result<Option<StoredOutcome>, OdgmError> {
-        read_outcome(self.db.newest(), self.space(), class, object, invocation)
+        read_outcome(self, class, object, invocation)
     }
 }

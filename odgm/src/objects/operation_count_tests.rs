@@ -52,9 +52,9 @@ fn read_is_one_get_and_then_none() {
 }
 
 #[test]
-fn increment_is_about_three_puts_and_no_delete() {
-    /// The record of events, the applied index, and at most the clock.
-    const PUTS_OF_ENTRY: u64 = 3;
+fn entry_has_one_put_for_each_object_and_no_lookup() {
+    /// The events, the outcomes, the applied index, and at most the clock.
+    const PUTS_OF_ENTRY: u64 = 4;
     let dir = TestDataDir::new();
     let state = dir.state(PartitionId(1));
     let mut tags = [(1, "a"), (2, "b"), (3, "c")]
@@ -67,15 +67,11 @@ fn increment_is_about_three_puts_and_no_delete() {
             commit
         });
         let [puts, deletes, gets] = operations(&dir, || apply_at(&state, index, &commits));
-        let objects_and_outcomes = 3 + 4;
-        assert!(
-            (1..=PUTS_OF_ENTRY).contains(&(puts - objects_and_outcomes)),
-            "{puts}"
-        );
+        let objects = 3;
+        assert!((1..=PUTS_OF_ENTRY).contains(&(puts - objects)), "{puts}");
         assert_eq!(deletes, 0);
-        // Each commit looks for an earlier outcome of its call, and the test reads the bounds of
-        // the event log.
-        assert!(gets <= 4 + 2, "{gets}");
+        // The test itself reads the bounds of the event log.
+        assert!(gets <= 1, "{gets}");
     }
 }
 

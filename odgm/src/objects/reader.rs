@@ -1,5 +1,4 @@
-//! Reads of a partition's committed state: heads, fields, pages of fields and of objects, stored
-//! outcomes.
+//! Reads of a partition's committed state: heads, fields, pages of fields and of objects.
 //!
 //! Each call is a short blocking read, mostly from memory.
 
@@ -14,12 +13,11 @@ use rocksdb::DBPinnableSlice;
 
 use super::field_range::FieldRange;
 use crate::error::OdgmError;
-use crate::idempotency::{read_outcome, read_outcome_for_replay};
 use crate::messaging::keys as message_keys;
 use crate::messaging::keys::KeyParts as _;
 use crate::records::{
-    CONNECTION_PREFIX, Connection, Head, ObjectRecord, ReadyKey, SMALL_BYTES_MAX, StoredOutcome,
-    TimerRecord, TimerTotals, connection_timer,
+    CONNECTION_PREFIX, Connection, Head, ObjectRecord, ReadyKey, SMALL_BYTES_MAX, TimerRecord,
+    TimerTotals, connection_timer,
 };
 use crate::storage::database_snapshot::DatabaseSnapshot;
 use crate::storage::key_layout::KeySpace;
@@ -142,38 +140,6 @@ impl Reader {
         }
         let record = self.object(class, object)?;
         Ok(record.filter(|record| record.has_fields_of(head.field_generation)))
-    }
-
-    /// The stored outcome of a call. `None` if the call has not taken effect, or its outcome has
-    /// expired.
-    ///
-    /// # Errors
-    /// The database cannot be read.
-    pub fn stored_outcome(
-        &self,
-        class: ClassId,
-        object: &ObjectId,
-        invocation: &str,
-    ) -> Result<Option<StoredOutcome>, OdgmError> {
-        let source = self.scan_source();
-        read_outcome(source, self.space(), class, object.as_str(), invocation)
-    }
-
-    /// Like [`Self::stored_outcome`], but with its content even if the object was erased. This is
-    /// only for the replay of the durable turn that has made the call: it has seen the answer
-    /// before the erasure, and cannot finish without it.
-    ///
-    /// # Errors
-    /// The database cannot be read.
-    pub fn outcome_for_replay(
-        &self,
-        class: ClassId,
-        object: &ObjectId,
-        invocation: &str,
-    ) -> Result<Option<StoredOutcome>, OdgmError> {
-        let space = self.space();
-        let key = space.stored_outcome(class, object.as_str(), invocation);
-        read_outcome_for_replay(self.scan_source(), space, &key)
     }
 
     /// A field's value. `None` if the object has no such field. `head` is the object's head from

@@ -63,7 +63,7 @@ fn settling(action: SettleAction, problem: Option<Problem>) -> Commit {
         ..SettleMessage::default()
     };
     Commit {
-        settle: Some(settle),
+        settle: Some(Box::new(settle)),
         ..unchanged()
     }
 }

@@ -66,7 +66,7 @@ impl Partition {
     ) -> impl Future<Output = ()> + Send + use<> {
         leadership.follow(
             self.id,
-            self.log.group.watch_leader().of_partition(self.id),
+            self.log.group.watch_leader_of(self.id),
             self.leader.clone(),
             self.is_serving.subscribe(),
             self.left.clone(),
@@ -213,7 +213,12 @@ impl Partition {
     /// Returns a reader of one snapshot of this partition, and of those `others` that share its
     /// group. Call it after [`Self::confirm_leadership`] with the same consistency, which then
     /// holds for all partitions of the reader.
-    pub fn query_reader(&self, others: &[Arc<Self>], consistency: Consistency) -> QueryReader {
+    pub fn query_reader(
+        &self,
+        class: ClassId,
+        others: &[Arc<Self>],
+        consistency: Consistency,
+    ) -> QueryReader {
         // A partition that this host still serves after the confirmation had no other group, and so
         // no other leader, before it.
         let is_confirmed = |other: &Self| match consistency {
@@ -225,7 +230,7 @@ impl Partition {
             .filter(|other| Arc::ptr_eq(&self.log, &other.log) && is_confirmed(other))
             .map(|other| &*other.state)
             .collect();
-        QueryReader::snapshot(&self.state, &states).at(self.now_ms())
+        QueryReader::snapshot(class, &self.state, &states).at(self.now_ms())
     }
 
     /// The newest revision of a class that has committed in this partition.

@@ -125,7 +125,7 @@ impl Partition {
     pub async fn settle(&self, term: u64, settle: SettleMessage) -> Result<CommitReply, Problem> {
         let record = Commit {
             term,
-            settle: Some(settle.shortened()),
+            settle: Some(Box::new(settle.shortened())),
             ..Commit::default()
         };
         self.commit_messages(record).await
@@ -353,7 +353,7 @@ impl Partition {
         let commit = self.commit_beside(term, class, object, |record| {
             record.invocation = invocation.into();
             record.outcome = Some(outcome.clone());
-            record.settle = Some(settle.clone());
+            record.settle = Some(Box::new(settle.clone()));
         });
         let reply = commit.await?;
         self.finish_outcome(term, Some(settle), reply).await?;
@@ -388,7 +388,7 @@ impl Partition {
             let commit = self.commit_beside(term, class, object, |record| {
                 record.invocation = invocation.into();
                 record.outcome = Some(outcome.clone());
-                record.settle.clone_from(&settle);
+                record.settle = settle.clone().map(Box::new);
                 record.cancels_invocation = true;
             });
             let reply = commit.await?;
@@ -522,13 +522,13 @@ impl Partition {
     ) -> Result<(), Problem> {
         let commit = self.commit_beside(term, class, object.as_str(), |record| {
             record.emitted = output.to_vec();
-            record.settle = Some(SettleMessage {
+            record.settle = Some(Box::new(SettleMessage {
                 key: ready,
                 action: SettleAction::Publish as i32,
                 task: Some(task.clone()),
                 group,
                 ..SettleMessage::default()
-            });
+            }));
         });
         match commit.await? {
             CommitReply::Committed(_) | CommitReply::Rejected(Rejection::Settled) => Ok(()),

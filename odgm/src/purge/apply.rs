@@ -35,11 +35,14 @@ pub(crate) fn put_purge(
             space.class_prefix(class),
             space.class_orphans_prefix(class),
             space.class_outcomes_prefix(class),
+            space.class_packs_prefix(class),
             space.class_indexes(class),
             space.class_index_rows_prefix(class),
         ] {
             state.db.delete_all(batch, prefix);
         }
+        state.packs.purge(class);
+
         let objects = ClassUsage {
             object_bytes: state.usage().of(class).object_bytes,
             ..ClassUsage::default()

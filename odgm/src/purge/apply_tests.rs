@@ -11,6 +11,7 @@ use oprc_types::id::{ClassId, PartitionId};
 use oprc_types::wire::Tag;
 
 use super::*;
+use crate::idempotency::stored_tests::short_call;
 use crate::messaging::keys::KeyParts as _;
 use crate::messaging::{
     MessageStore as _, MessageTransaction, Messages, QueueDepths, keys as message_keys,
@@ -111,6 +112,27 @@ fn purged_class_is_empty_and_rejects_commits() {
         ),
         (vec![ClassId(1), ClassId(3)], 0)
     );
+}
+
+#[test]
+fn packed_outcomes_leave_the_index_and_the_disk() {
+    let dir = TestDataDir::new();
+    let state = dir.state(PartitionId(1));
+    applied(&state, 1, short_call("a"));
+    let step = PurgeClass {
+        class: ClassId(1),
+        ..PurgeClass::default()
+    };
+    purge(&state, 2, &step);
+
+    for state in [state, dir.state(PartitionId(1))] {
+        assert!(
+            state
+                .packs
+                .find(state.space(), ClassId(1), "o", "a")
+                .is_empty()
+        );
+    }
 }
 
 #[test]

@@ -1,8 +1,7 @@
 //! The types that openraft is instantiated with, and those that callers of a group use.
 
-use std::borrow::Cow;
 use std::fmt;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use openraft::impls::{
@@ -14,6 +13,7 @@ use openraft::type_config::alias::{
 };
 use openraft::{ChangeMembers, OptionalSend, RaftTypeConfig};
 use oprc_types::error::Problem;
+use parking_lot::Mutex;
 use prost::Message as _;
 
 use crate::catalog::CatalogReply;
@@ -41,28 +41,60 @@ pub(super) const HEADER_BYTES: usize = 10;
 /// A [`SharedEntry`] that is encoded once: the logs of all replicas and the requests between them
 /// have the same bytes.
 #[derive(Debug)]
-#[allow(clippy::large_enum_variant, reason = "it is behind an `Arc`")]
-pub(crate) enum SharedCommand {
-    /// This host has proposed it. The stored form is set when it is appended, because its header
-    /// has the term.
-    Proposed(SharedEntry, OnceLock<Bytes>),
-    /// It came from the leader or from the disk, with its header. It is decoded only to be applied.
+pub(crate) struct SharedCommand(Mutex<Forms>);
+
+/// The forms that a [`SharedCommand`] has. One that this host proposes passes them in this order.
+#[derive(Debug)]
+enum Forms {
+    /// It has no stored form yet, because the header of that has the term.
+    Proposed(Arc<SharedEntry>),
+    /// The leader keeps what it has built, to apply it without decoding.
+    Appended(Arc<SharedEntry>, Bytes),
+    /// It is applied, or came from the leader or from the disk.
     Stored(Bytes),
 }
 
 impl SharedCommand {
-    /// The content. Field values share the buffer of the stored form.
+    /// The command with this stored form, which includes the header.
+    pub(super) fn from_stored(bytes: Bytes) -> Self {
+        Self(Mutex::new(Forms::Stored(bytes)))
+    }
+
+    /// The stored form. `encode` makes it if there is none yet.
+    pub(super) fn stored(&self, encode: impl FnOnce(&SharedEntry) -> Bytes) -> Bytes {
+        let mut forms = self.0.lock();
+        match &*forms {
+            Forms::Appended(_, bytes) | Forms::Stored(bytes) => bytes.clone(),
+            Forms::Proposed(entry) => {
+                let bytes = encode(entry);
+                *forms = Forms::Appended(entry.clone(), bytes.clone());
+                bytes
+            }
+        }
+    }
+
+    /// The content. Afterwards an appended command keeps only its stored form, which is several
+    /// times smaller. Decoded field values share the buffer of that form.
     ///
     /// # Errors
     /// [`OdgmError::Corrupt`] if it is damaged, or this build does not know the operation.
-    pub(super) fn decoded(&self) -> Result<Cow<'_, SharedEntry>, OdgmError> {
-        let detail = match self {
-            Self::Proposed(entry, _) => return Ok(Cow::Borrowed(entry)),
-            Self::Stored(bytes) => match SharedEntry::decode(bytes.slice(HEADER_BYTES..)) {
-                Ok(entry) if entry.is_known() => return Ok(Cow::Owned(entry)),
-                Ok(_) => "its operation is unknown to this build".to_owned(),
-                Err(error) => error.to_string(),
-            },
+    pub(super) fn decoded(&self) -> Result<Arc<SharedEntry>, OdgmError> {
+        let mut forms = self.0.lock();
+        let body = match &*forms {
+            Forms::Proposed(entry) => return Ok(entry.clone()),
+            Forms::Appended(entry, bytes) => {
+                let entry = entry.clone();
+                *forms = Forms::Stored(bytes.clone());
+                return Ok(entry);
+            }
+            Forms::Stored(bytes) => bytes.slice(HEADER_BYTES..),
+        };
+        drop(forms);
+
+        let detail = match SharedEntry::decode(body) {
+            Ok(entry) if entry.is_known() => return Ok(Arc::new(entry)),
+            Ok(_) => "its operation is unknown to this build".to_owned(),
+            Err(error) => error.to_string(),
         };
         Err(OdgmError::corrupt("a log entry", detail))
     }
@@ -77,8 +109,8 @@ impl PartialEq for SharedCommand {
 impl From<SharedOperation> for Command {
     fn from(operation: SharedOperation) -> Self {
         let operation = Some(operation);
-        let proposed = SharedCommand::Proposed(SharedEntry { operation }, OnceLock::new());
-        Self::Shared(Arc::new(proposed))
+        let proposed = Forms::Proposed(Arc::new(SharedEntry { operation }));
+        Self::Shared(Arc::new(SharedCommand(Mutex::new(proposed))))
     }
 }
 

@@ -60,8 +60,8 @@ pub struct Commit {
     #[prost(string, repeated, tag = "13")]
     pub cancels: Vec<String>,
     /// See [`MessageEffects::settle`].
-    #[prost(message, optional, tag = "14")]
-    pub settle: Option<SettleMessage>,
+    #[prost(message, optional, boxed, tag = "14")]
+    pub settle: Option<Box<SettleMessage>>,
     /// See [`MessageEffects::released`].
     #[prost(message, optional, boxed, tag = "25")]
     pub released: Option<Box<ReleasedCall>>,
@@ -98,7 +98,7 @@ impl Commit {
         Self {
             sends: messages.sends,
             cancels: messages.cancels,
-            settle: messages.settle.map(SettleMessage::shortened),
+            settle: messages.settle.map(SettleMessage::shortened).map(Box::new),
             released: messages.released,
             ..self
         }

@@ -26,6 +26,11 @@ pub(crate) struct StoredIndex {
     /// It has all objects up to this id.
     #[prost(string, tag = "4")]
     pub(crate) built_through: String,
+    /// Two bits for each field, from the lowest on: a row has had a list there, and a row has had a
+    /// list that is too long for a row each. A bit is never cleared. A query searches for such rows
+    /// only if their bit is set.
+    #[prost(uint32, tag = "5")]
+    pub(crate) list_bits: u32,
 }
 
 /// Changes the indexes of a class.

@@ -50,7 +50,7 @@ pub use self::messaging::{
     StepStart, TimerTotals, WorkflowEnd, field_timer, shortened_problem, step_task_key,
 };
 pub(crate) use self::object::{ObjectRecord, SMALL_BYTES_MAX, TIME_PREFIX};
-pub(crate) use self::outcomes::StoredOutcomeRecord;
+pub(crate) use self::outcomes::{PackedOutcome, StoredOutcomeRecord};
 pub(crate) use self::purge::{ClassRevisionRecord, PurgeClass, PurgeState};
 pub(crate) use self::raft::{
     AppliedRecord, LogIdRecord, MembershipRecord, NumberRecord, TombstoneRecord, VoteRecord,

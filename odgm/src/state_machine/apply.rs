@@ -233,7 +233,7 @@ fn apply_messages(
         commit.class,
         incarnation,
         &commit.sends,
-        commit.settle.as_ref(),
+        commit.settle.as_deref(),
     )?;
     if let Some(released) = &commit.released {
         messaging::add_released(messages, released)?;

@@ -42,8 +42,7 @@ fn erasure_hides_only_the_earlier_results_of_its_entry() {
     let repeated = apply_at(&state, 2, &[call("before")]);
     assert!(matches!(repeated[0], CommitReply::Duplicate(_)));
 
-    let key = state.space().stored_outcome(ClassId(1), "o", "before");
-    let replayed = read_outcome_for_replay(state.db().newest(), state.space(), &key).unwrap();
+    let replayed = read_outcome_for_replay(&state, ClassId(1), "o", "before").unwrap();
     assert_eq!(
         replayed.map(|stored| stored.outcome),
         call("before").outcome

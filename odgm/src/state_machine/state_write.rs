@@ -7,6 +7,7 @@ use rocksdb::WriteBatch;
 use crate::error::OdgmError;
 use crate::events::StoredEvent;
 use crate::idempotency::{OutcomeWrite, put_outcomes};
+use crate::index::put_list_bits;
 use crate::index::rows::RowWrite;
 use crate::locks::{LockWrite, put_lock};
 use crate::objects::apply::EntryObject;
@@ -42,6 +43,13 @@ impl<'a> StateWrite<'a> {
     fn outcome(&self) -> Option<&OutcomeWrite<'a>> {
         match self {
             Self::Outcome(write) => Some(write),
+            _ => None,
+        }
+    }
+
+    fn index_row(&self) -> Option<&RowWrite<'a>> {
+        match self {
+            Self::IndexRow(row) => Some(row),
             _ => None,
         }
     }
@@ -86,6 +94,12 @@ pub(crate) fn put_writes(
             StateWrite::AppendEvent(_) | StateWrite::Outcome(_) => {}
         }
     }
+
+    put_list_bits(
+        state,
+        batch,
+        writes.iter().filter_map(StateWrite::index_row),
+    )?;
 
     let usage = writes.iter().filter_map(StateWrite::usage);
     state.usage.put(batch, space, usage);

@@ -7,7 +7,7 @@ use oprc_types::limits::{EMITTED_BYTES_MAX, EVENT_LOG_BYTES_MAX};
 use oprc_types::wire::Emitted;
 
 use super::*;
-use crate::idempotency::stored_tests::{HOUR, call};
+use crate::idempotency::stored_tests::{HOUR, call, short_call};
 use crate::storage::DatabaseSnapshot;
 use crate::storage::key_layout::StateId;
 use crate::testing::{TestDataDir, apply_at, apply_timed};
@@ -42,6 +42,18 @@ fn outcome_leaves_the_disk_when_no_view_needs_it() {
     let _later = DatabaseSnapshot::take(state);
     sweep(state);
     assert_eq!(on_disk(state.newest()), 1);
+}
+
+#[test]
+fn pack_leaves_the_disk_after_its_window() {
+    let dir = TestDataDir::new();
+    let replica = dir.state(PartitionId(1));
+    apply_at(&replica, 1, &["a", "b"].map(short_call));
+    apply_timed(&replica, 2, HOUR, &["c", "d"].map(short_call));
+    assert_eq!(on_disk(replica.db().newest()), 2);
+
+    sweep(replica.db());
+    assert_eq!(on_disk(replica.db().newest()), 1);
 }
 
 #[test]

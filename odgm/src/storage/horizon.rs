@@ -8,7 +8,8 @@ use rocksdb::CompactionDecision;
 
 use super::key_encoding::take_number;
 use super::key_layout::{
-    ERASURE_EVENT, EVENT, GROUP_END_EVENT, STATE_PREFIX_BYTES, STORED_OUTCOME, StateId, is_expiring,
+    ERASURE_EVENT, EVENT, GROUP_END_EVENT, OUTCOME_PACK, STATE_PREFIX_BYTES, STORED_OUTCOME,
+    StateId, is_expiring, pack_end_ms,
 };
 use crate::records::NumberRecord;
 
@@ -29,6 +30,9 @@ impl Horizon {
             && match key[STATE_PREFIX_BYTES..].split_first() {
                 Some((&STORED_OUTCOME, _)) => {
                     NumberRecord::decode(value).is_ok_and(|expiry| expiry.value < self.clock_ms)
+                }
+                Some((&OUTCOME_PACK, _)) => {
+                    pack_end_ms(key).is_some_and(|end_ms| end_ms < self.clock_ms)
                 }
                 Some((&EVENT, mut rest)) => {
                     take_number(&mut rest).is_some_and(|last| last <= self.trimmed_event)

@@ -29,11 +29,14 @@
 //! | `owner, generation, expiring, 0c, number` | the events of an entry, up to this number |
 //! | `owner, generation, expiring, 20, class, object` | the number of the event that has erased the object |
 //! | `owner, generation, expiring, 21, task group` | the number of the event that has ended the group |
+//! | `owner, generation, expiring, 22, class, time, number` | short-lived outcomes of an entry, which expire up to this time |
 //!
 //! `owner` is a [`StateId`].
 //!
 //! Single bytes are hexadecimal, other numbers are big-endian `u64`. `object` is escaped text (see
 //! [`super::key_encoding`]); text at the end of a key is stored as it is.
+
+use std::ops::Range;
 
 use oprc_types::id::{ClassId, GroupId, PartitionId};
 
@@ -71,6 +74,7 @@ pub(super) const INDEXES: u8 = 0x1a;
 pub(super) const INDEX_ROW: u8 = 0x1b;
 pub(super) const ERASURE_EVENT: u8 = 0x20;
 pub(super) const GROUP_END_EVENT: u8 = 0x21;
+pub(super) const OUTCOME_PACK: u8 = 0x22;
 
 pub(super) const OBJECT_HEAD: u8 = 0x01;
 pub(super) const OBJECT_FIELD: u8 = 0x02;
@@ -229,6 +233,31 @@ impl KeySpace {
         let mut key = self.class_outcomes_prefix(class);
         push_text(&mut key, object);
         key.extend_from_slice(invocation.as_bytes());
+        key
+    }
+
+    /// The packs of short-lived outcomes of all classes.
+    pub(crate) fn packs_prefix(self) -> Vec<u8> {
+        let mut key = self.expiring_prefix();
+        key.push(OUTCOME_PACK);
+        key
+    }
+
+    /// The packs of a class.
+    pub(crate) fn class_packs_prefix(self, class: ClassId) -> Vec<u8> {
+        self.expiring_record(OUTCOME_PACK, class.0)
+    }
+
+    /// The packs of a class that have not expired at `clock_ms`.
+    pub(crate) fn live_packs(self, class: ClassId, clock_ms: u64) -> Range<Vec<u8>> {
+        self.pack(class, clock_ms, 0)..self.pack(class, u64::MAX, u64::MAX)
+    }
+
+    /// A pack in the window that ends at `end_ms`.
+    pub(crate) fn pack(self, class: ClassId, end_ms: u64, number: u64) -> Vec<u8> {
+        let mut key = self.class_packs_prefix(class);
+        key.extend_from_slice(&end_ms.to_be_bytes());
+        key.extend_from_slice(&number.to_be_bytes());
         key
     }
 
@@ -405,6 +434,12 @@ impl KeySpace {
         key.extend_from_slice(name.as_bytes());
         key
     }
+}
+
+/// The end of the window in the key of a pack. `None` if the key is too short.
+pub(super) fn pack_end_ms(key: &[u8]) -> Option<u64> {
+    let after_class = key.get(STATE_PREFIX_BYTES + 1 + 8..)?;
+    after_class.first_chunk().copied().map(u64::from_be_bytes)
 }
 
 /// Whether a key or prefix is that of stored outcomes or events.

@@ -47,7 +47,8 @@ pub(crate) use self::database_snapshot::DatabaseSnapshot;
 pub use self::disk_space::FreeSpace;
 pub use self::group::EventWaiter;
 pub(crate) use self::group::{
-    FIRST_GENERATION, PartitionStates, ReplicaState, StateView, Wakeups, lock_id, put_generation,
+    FIRST_GENERATION, PartitionStates, ReplicaState, StateView, Wakeups, WindowId, lock_id,
+    put_generation,
 };
 pub(crate) use self::log_db::{LogDb, StoredEntry, WriteCount};
 pub use self::read_meter::bytes_read;

@@ -81,6 +81,8 @@ impl ObjectCache {
 #[derive(Default)]
 pub(crate) struct CachedRecords {
     pub(crate) retention: BTreeMap<(), u64>,
+    /// Whether a class may have outcomes outside of packs.
+    pub(crate) has_single_outcomes: BTreeMap<ClassId, bool>,
     /// The highest applied revisions of classes.
     pub(crate) revisions: BTreeMap<ClassId, u64>,
     pub(crate) indexes: BTreeMap<ClassId, Arc<ClassIndexes>>,

@@ -253,10 +253,10 @@ async fn full_backlog_stops_calls_first_and_never_a_chain_of_messages() {
     for (sends, expected) in [(3, Ok(())), (2, Err(Code::Overloaded)), (1, Ok(()))] {
         let key = partition.ready_entries(ReadyKey::default(), 1).unwrap()[0].key;
         let mut turn = with(&partition, "r", sending(vec![local.clone(); sends]));
-        turn.settle = Some(SettleMessage {
+        turn.settle = Some(Box::new(SettleMessage {
             key,
             ..SettleMessage::default()
-        });
+        }));
         assert_eq!(change(&partition, &red, turn).await, expected);
     }
     let receiver = deploy(&host, "R", |limits| limits.backlog_max = 2).await;
@@ -294,11 +294,11 @@ async fn messages_that_fill_the_limits_can_write_and_begin_locks() {
     for (bytes, expected) in [(500_000, Err(Code::DiskFull)), (1_000, Ok(()))] {
         let writes = vec![write("k", Some(&"1".repeat(bytes)))];
         let mut turn = commit(&partition, "r", Tag::default(), Change::Merge, writes);
-        turn.settle = Some(SettleMessage {
+        turn.settle = Some(Box::new(SettleMessage {
             key: next(),
             action: SettleAction::Consumed as i32,
             ..SettleMessage::default()
-        });
+        }));
         assert_eq!(change(&partition, &red, turn).await, expected);
     }
     let begin = LockChange::Begin(BeginLock {

@@ -59,8 +59,8 @@ async fn by_size(partition: &Partition, class: &Class) -> Vec<String> {
     let built = async {
         loop {
             if let Some(found) = partition
-                .query_reader(&[], Consistency::Stale)
-                .query(class.id, &query, 2 * OBJECTS)
+                .query_reader(class.id, &[], Consistency::Stale)
+                .query(&query, 2 * OBJECTS)
                 .unwrap()
             {
                 return found;

@@ -228,7 +228,7 @@ async fn query_reads_only_the_partitions_of_one_log() {
         let [first, others @ ..] = &all[..] else {
             return None;
         };
-        let reader = first.query_reader(others, consistency);
+        let reader = first.query_reader(ClassId(1), others, consistency);
         let partitions = all.iter().map(|partition| partition.id());
         (all.len() == 16).then(|| {
             partitions

@@ -22,7 +22,7 @@ from importlib import metadata
 from pathlib import Path
 from typing import Any
 
-from . import development, hash_seed, host, json_text, packages
+from . import development, hash_seed, host, immortal, json_text, packages
 from .access import check_access, has_authorize
 from .classes import exported_methods, marks_of, with_module_tasks
 from .declarations import DeclarationError, Interface, interfaces_of, section_entry
@@ -289,7 +289,8 @@ def _componentize(folder: Path, world: list[str | Path]) -> bytes:
     if done.returncode != 0:
         sys.exit(failure_message(done.stderr))
     sys.stderr.write(done.stderr)
-    return with_lazy_table(output.read_bytes())
+    addresses = (folder / immortal.FILE).read_bytes()
+    return with_lazy_table(immortal.with_immortal_objects(output.read_bytes(), addresses))
 
 
 def _development_base(component: Path, folder: Path, world: list[str | Path], key: str) -> bytes:

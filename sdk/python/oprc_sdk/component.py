@@ -3,10 +3,11 @@
 import functools
 import gc
 import importlib
+import sys
 from collections.abc import Callable
 from dataclasses import dataclass
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, BinaryIO
 
 # componentize-py generates these modules in each build.
 import wit_world  # type: ignore[import-not-found]
@@ -31,7 +32,7 @@ from wit_world.imports import (  # type: ignore[import-not-found]  # noqa: F401
     workflows,
 )
 
-from . import host, patched_sources, runtime
+from . import host, immortal, patched_sources, runtime
 from .access import has_authorize, public_as
 from .classes import (
     class_for_call,
@@ -122,8 +123,10 @@ class Component:
             self._sources = patched_sources.empty_buffer()
         else:
             self._load()
-        runtime.after_import()
-        _prepare_snapshot()
+        # The files of the build cannot be opened after `after_import`.
+        with open(f"/0/{immortal.FILE}", "wb") as addresses:
+            runtime.after_import()
+            _prepare_snapshot(addresses)
         return {name: type(name, (), functions) for name, functions in exports.items()}
 
     def _load(self) -> None:
@@ -310,7 +313,7 @@ class _Sample:
         return self.count
 
 
-def _prepare_snapshot() -> None:
+def _prepare_snapshot(addresses: BinaryIO) -> None:
     """The host restores each page of memory that a call has changed.
 
     So what CPython does once is done here, and not in each call.
@@ -325,4 +328,7 @@ def _prepare_snapshot() -> None:
     )
     for _ in range(_WARM_UP_CALLS):
         method.run(stored, (1,))
+    if event_loop := sys.modules.get(f"{runtime.__name__}.event_loop"):
+        event_loop.prepare(_WARM_UP_CALLS)
+    immortal.list_objects(addresses)
     gc.freeze()

@@ -15,11 +15,20 @@ _decoder = json.JSONDecoder(parse_float=Decimal)
 
 def parse(text: bytes) -> Any:
     """Parses JSON. Each number keeps its digits."""
-    return _decoder.decode(text.decode())
+    source = text.decode()
+    # `decode` looks for white space with regular expressions, and stored texts have none.
+    if not source[:1].isspace():
+        tree, end = _decoder.raw_decode(source)
+        if end == len(source):
+            return tree
+    return _decoder.decode(source)
 
 
 def write(tree: Any) -> bytes:
     """Returns the JSON text of a tree, in which `bytes` become base64."""
+    # The encoder is set up anew for each value other than a string.
+    if type(tree) is int:
+        return str(tree).encode()
     try:
         text = _compact(tree)
     except TypeError:  # the fast encoder knows neither `Decimal` nor `bytes`

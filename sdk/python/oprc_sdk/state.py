@@ -356,7 +356,8 @@ class ObjectState:
             return
 
         self._reject_undeclared()
-        self._save_collections()
+        if self._attached:
+            self._save_collections()
         for name in list(self.unused):
             if name in self.unused and _raw(self.instance, name) is not _UNLOADED:
                 self.load(name)
@@ -364,7 +365,7 @@ class ObjectState:
         for name in self._model.values:
             if name in self._loaded:
                 self._save_change(name)
-        if not self.is_written:
+        if not self.is_written or not (self.unused or self.unstored):
             return
 
         for name in self._missing(self.unused):

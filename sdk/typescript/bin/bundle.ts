@@ -63,6 +63,8 @@ const ENTRY = resolve("oprc-entry.js");
 const FINISH_TOP_LEVEL = `
   import { finishTopLevel } from ${JSON.stringify(sdkModule("runtime/top_level"))};
   await finishTopLevel();`;
+const WORKFLOW_INTERFACES = ["objects", "tasks", "workflows"];
+const OPTIONAL_INTERFACES = ["connections", "events", "messages", ...WORKFLOW_INTERFACES];
 /** Modules that give way to what their own package does in another runtime. */
 const VARIANTS: { module: RegExp; code(path: string): string }[] = [
   {
@@ -120,7 +122,8 @@ function plugin(options: PassOptions): Plugin {
   const { entry, classes, prelude, nodePackages, usesPromises, stepTypes } = options;
   const knownNodePackages = new Set(nodePackages);
   const generated = new Map(prelude.map((code, index) => [`${GENERATED}${index}.js`, code]));
-  const first = [sdkModule("runtime/globals"), "oprc-sdk:mode", ...generated.keys()];
+  const runtime = ["runtime/builtins", "runtime/globals"].map((name) => sdkModule(name));
+  const first = [...runtime, "oprc-sdk:mode", ...generated.keys()];
   generated.set(
     ENTRY,
     [...first.map((path) => `import ${JSON.stringify(path)};`), entry].join("\n"),
@@ -268,6 +271,24 @@ function blocksOf(entriesByLine: string[][]): string[] {
 }
 
 /**
+ * The lines of the entry that provide the interfaces which the SDK's remaining `code` asks for, as
+ * in `host("events")`. Each imported function adds to the cost of a new instance.
+ */
+function optionalImports(code: string, hasWorkflows: boolean): string {
+  // The first pass lacks the code that runs workflows.
+  const used = OPTIONAL_INTERFACES.filter(
+    (name) => code.includes(`("${name}")`) || (hasWorkflows && WORKFLOW_INTERFACES.includes(name)),
+  );
+  return [
+    `\nimport { extendHost } from ${JSON.stringify(sdkModule("host"))};`,
+    ...used.map((name) => `import * as ${name} from "oprc:odgm/${name}@0.1.0";`),
+    `extendHost({ ${used.join(", ")} });`,
+    // `whenIdle` needs a stream of bytes, which the engine has only if an import has one.
+    hasWorkflows ? 'import "wasi:http/types@0.3.0";' : "",
+  ].join("\n");
+}
+
+/**
  * Returns the `code` of the bundle, its source `table`, and whether it `usesPromises`,
  * `servesHttp` and `authorizes`.
  */
@@ -290,7 +311,9 @@ export async function bundle(entry: string, classes: ValueClass[], stepTypes?: S
     options.entry += FINISH_TOP_LEVEL;
   }
   if (stepTypes) options.entry += importOf("runtime/workflows");
-  if (first.modules[sdkModule("socket")]?.code) options.entry += importOf("runtime/connections");
+  // Each bundle contains the module `access`, which calls the host only in a workflow.
+  const sdkCode = codeOf((id) => isSdk(id) && id !== sdkModule("access"));
+  options.entry += optionalImports(sdkCode, Boolean(stepTypes));
   const servesHttp = draft.some(([id]) => id === sdkModule("web/handler"));
   if (servesHttp) words.add("Request");
   const { modules, usesPromises } = globalsFor(words);

@@ -23,6 +23,7 @@ import {
 } from "../src/runtime/stack.js";
 import { bundle } from "./bundle.js";
 import { SDK_WIT } from "./project.js";
+import { relinked } from "./relink.js";
 import type { ValueClass } from "./schema.js";
 import { withStackLimit } from "./stack_limit.js";
 import type { StepTypes } from "./steps.js";
@@ -153,7 +154,7 @@ export async function buildComponent({
     const methodsWorld = usesPromises ? "async-component" : "component";
     const world = servesHttp ? "http-component" : methodsWorld;
     const options = { witPath, world, jsSource: code, sync: !usesPromises, optSize: isDevelopment };
-    return withStackLimit(await snapshot(options, table));
+    return withStackLimit(await relinked(await snapshot(options, table)));
   } finally {
     rmSync(witPath, { recursive: true });
   }

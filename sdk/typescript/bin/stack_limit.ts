@@ -3,8 +3,7 @@
 // The interpreter, the parsers and the recursive builtins all compare the stack pointer with the
 // field `stack_limit` of `JSRuntime`. For WASI, QuickJS leaves it at 0 and has no way to set it.
 // A component holds a snapshot of the engine's memory, so one more data segment sets the field.
-//
-// The binary format is that of https://webassembly.github.io/spec/core/binary/modules.html.
+import { DATA_SECTION, encoded, mapSections, MODULE_SECTION, Reader } from "./wasm.js";
 
 /** The stack is at the start of the memory, and grows down from this address. */
 const STACK_BYTES = 1024 * 1024;
@@ -13,50 +12,9 @@ const RESERVE_BYTES = 128 * 1024;
 /** `JS_TAG_UNINITIALIZED`, which stands for "no exception". */
 const NO_EXCEPTION = 4;
 
-const PREAMBLE_BYTES = 8;
-/** The ids of two sections of a component, and of one of a module. */
-const MODULE_SECTION = 1;
-const COMPONENT_SECTION = 4;
-const DATA_SECTION = 11;
 /** An active data segment begins with these bytes, its address, and the instruction `end`. */
 const SEGMENT_START = Buffer.of(0x00, 0x41);
 const END = Buffer.of(0x0b);
-
-class Reader {
-  rest: Buffer;
-
-  constructor(bytes: Buffer) {
-    this.rest = bytes;
-  }
-
-  take(length: number): Buffer {
-    const bytes = this.rest.subarray(0, length);
-    this.rest = this.rest.subarray(length);
-    return bytes;
-  }
-
-  /** Reads a number in LEB128 that is not negative. */
-  number(): number {
-    const bytes = this.take(this.rest.findIndex((byte) => byte < 0x80) + 1);
-    return bytes.reduceRight((value, byte) => value * 0x80 + (byte & 0x7f), 0);
-  }
-}
-
-/** A number in LEB128, in a form that is the same with and without a sign. */
-const encoded = (value: number): Buffer =>
-  value < 0x40 ? Buffer.of(value) : Buffer.of(0x80 | (value & 0x7f), ...encoded(value >>> 7));
-
-/** Returns a module or component in which `change` has replaced the content of each section. */
-function mapSections(binary: Buffer, change: (id: number, content: Buffer) => Buffer): Buffer {
-  const reader = new Reader(binary);
-  const parts = [reader.take(PREAMBLE_BYTES)];
-  while (reader.rest.length > 0) {
-    const [id] = reader.take(1);
-    const content = change(id, reader.take(reader.number()));
-    parts.push(Buffer.of(id), encoded(content.length), content);
-  }
-  return Buffer.concat(parts);
-}
 
 /** The memory that a data section describes. It is empty unless all addresses are constants. */
 function memoryOf(section: Buffer): Buffer {
@@ -111,18 +69,15 @@ function withLimitAt(section: Buffer, address: number): Buffer {
 /** Returns the component with the limit. Throws if the engine does not have the expected layout. */
 export function withStackLimit(component: Buffer): Buffer {
   let runtimes = 0;
-  const inModule = (id: number, content: Buffer): Buffer => {
-    const address = id === DATA_SECTION ? limitAddress(memoryOf(content)) : undefined;
+  const inData = (content: Buffer): Buffer => {
+    const address = limitAddress(memoryOf(content));
     if (address === undefined) return content;
     runtimes++;
     return withLimitAt(content, address);
   };
-  const inComponent = (id: number, content: Buffer): Buffer => {
-    if (id === MODULE_SECTION) return mapSections(content, inModule);
-    return id === COMPONENT_SECTION ? mapSections(content, inComponent) : content;
-  };
+  const inModule = (module: Buffer) => mapSections(module, DATA_SECTION, inData);
 
-  const limited = mapSections(component, inComponent);
+  const limited = mapSections(component, MODULE_SECTION, inModule);
   if (runtimes !== 1) {
     throw new Error(
       "cannot set the stack limit of QuickJS; use the version of componentize-qjs that oprc-sdk requires",

@@ -3,7 +3,7 @@ import { MethodError } from "./errors.js";
 import { host } from "./host.js";
 import type { FieldStore, Identity } from "./imports.js";
 import { letters } from "./names.js";
-import { ObjectState, type StateModel } from "./state.js";
+import type { StateModel } from "./state.js";
 import { userOf, type Access } from "./user.js";
 
 const CONNECT = "$connect";
@@ -39,7 +39,7 @@ export function authorizationOf(
 
 /** Runs `authorize` on an instance of its own, which shares no value with that of the method. */
 function admits(model: StateModel, access: Access): boolean {
-  const state = new ObjectState(model, readOnly(host("fields")));
+  const state = model.begin(readOnly(host("fields")));
   const answer = (state.instance as { authorize(access: Access): unknown }).authorize(access);
   if (answer instanceof Promise) throw new TypeError("it must return a boolean, not a promise");
   // This throws after a change, which would otherwise be lost unnoticed.

@@ -1,13 +1,18 @@
 // The JSON texts of fields.
-import { named, ValueError } from "./errors.js";
+import { ValueError, within } from "./errors.js";
 import type { TextCodec } from "./text_codec.js";
 
 /** The characters of a stored value that an error shows. */
 const SHOWN_MAX = 200;
 
 /** The JSON text of a field's value. */
-export const textOf = (field: string, type: TextCodec, value: unknown): string =>
-  named(`cannot store the field ${field}`, () => type.stringify(value));
+export function textOf(field: string, type: TextCodec, value: unknown): string {
+  try {
+    return type.stringify(value);
+  } catch (error) {
+    throw within(`cannot store the field ${field}`, error);
+  }
+}
 
 /** The value of a field's JSON text. */
 export function valueOf(

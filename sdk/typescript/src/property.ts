@@ -31,9 +31,8 @@ export class Property {
   /** That of the value when it was parsed. */
   #summary: unknown;
 
-  constructor(name: string, type: TextCodec, fields: CountedFields, initial: unknown) {
+  constructor(name: string, type: TextCodec, fields: CountedFields) {
     this.name = name;
-    this.value = initial;
     this.#type = type;
     this.#fields = fields;
   }

@@ -3,10 +3,11 @@ import { propagateCalleeError } from "./calls.js";
 import type { MethodMarks } from "./declaration.js";
 import { MethodError, named, shown, ValueError } from "./errors.js";
 import { host, phase } from "./host.js";
-import { ObjectState, setRunning, type GuestClass, type StateModel } from "./state.js";
+import { setRunning, type ObjectState, type StateModel } from "./state.js";
 import {
   argumentsFromEngine,
   parseSignature,
+  plainCheck,
   toEngine,
   type Signature,
   type WitType,
@@ -17,38 +18,50 @@ import {
  */
 type Receiver = Record<string, (...args: unknown[]) => unknown>;
 
+/** Unlike a spread, it needs no iterator. */
+const { apply } = Reflect;
+
 /**
- * Runs a method on the state of the current object, and stores what it has changed. Returns a
- * promise if the exports are `async`.
+ * Returns the export of a method. It runs the method on the state of the current object, and stores
+ * what has changed. It returns a promise if the exports are `async`.
+ *
+ * All that the calls have in common is created here, so that it is a part of the snapshot.
  */
-export function run(
+export function exportOf(
   model: StateModel,
   name: string,
-  args: unknown[],
   signature: Signature = parseSignature(host("context").signature()),
-  { task, workflow, public: kind = "method" }: MethodMarks = {},
-): unknown {
+  { task, workflow = false, public: kind = "method" }: MethodMarks = {},
+): (...args: unknown[]) => unknown {
+  const { self } = host("context");
+  const { complete } = host("runtime");
+  const fields = workflow ? watchedFields(host("fields")) : host("fields");
+  const isStatic = task || kind !== "method";
+  const areArgumentsPlain = signature.params.every(([, type]) => plainCheck(type));
+  const isPlainResult = signature.ok && plainCheck(signature.ok);
   const { ok, err, canFail } = signature;
   const checked = (what: string, type: WitType | undefined, value: unknown) =>
     type && named(`the ${what} of ${name}`, () => toEngine(type, value));
+
+  // Those of the running call. An instance runs one at a time.
+  let args: unknown[];
   let state: ObjectState | undefined;
+
   const method = () => {
-    phase.isWorkflow = Boolean(workflow);
-    if (task || kind !== "method") {
-      return (model.Class as GuestClass & Receiver)[name](...checkedArguments(signature, args));
-    }
-    const fields = workflow ? watchedFields(host("fields")) : host("fields");
+    phase.isWorkflow = workflow;
     // a function runs without an object
-    state = host("context").self() ? new ObjectState(model, fields) : undefined;
-    const instance = (state?.instance ?? model.withoutObject()) as Receiver;
+    state = !isStatic && self() ? model.begin(fields) : undefined;
+    const receiver = (
+      isStatic ? model.Class : (state?.instance ?? model.withoutObject())
+    ) as Receiver;
     setRunning(state);
-    const values = checkedArguments(signature, args);
+    const values = areArgumentsPlain ? args : checkedArguments(signature, args);
     return workflow
-      ? host("replay").runWorkflow(name, (flow) => instance[name](flow, ...values))
-      : instance[name](...values);
+      ? host("replay").runWorkflow(name, (flow) => receiver[name](flow, ...values))
+      : apply(receiver[name], receiver, values);
   };
   const onResult = ending((value) => {
-    const result = checked("result", ok, value);
+    const result = isPlainResult?.(value) ? value : checked("result", ok, value);
     state?.finish();
     return result;
   });
@@ -62,9 +75,14 @@ export function run(
     }
     return checked("error", err, error.payload);
   });
-  return host("runtime").complete(method, onResult, (error) => {
+  const onError = (error: unknown) => {
     throw payloadOf(error);
-  });
+  };
+
+  return (...given) => {
+    args = given;
+    return complete(method, onResult, onError);
+  };
 }
 
 /** A wrong argument is the caller's mistake, and no exception of the method. */

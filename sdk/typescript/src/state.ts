@@ -1,4 +1,6 @@
 // The properties of a class as the fields of its objects.
+//
+// The loops that each call runs use indices, because an iterator is expensive in QuickJS.
 import { ValueError } from "./errors.js";
 import { FieldList } from "./field_list.js";
 import { FieldMap, type CountedFields } from "./field_map.js";
@@ -39,6 +41,12 @@ interface CollectionSlot {
   name: string;
   type: TextCodec;
   attached: Collection;
+}
+
+/** A property with one field, and the accessors that an instance gets for it. */
+interface PropertySlot {
+  property: Property;
+  accessors: PropertyDescriptor;
 }
 
 /** The host keeps the state version of an object in this field. */
@@ -88,6 +96,7 @@ export class StateModel {
   /** The properties that have one field each. */
   readonly valueNames: string[];
   #types: Map<string, TextCodec>;
+  #prepared: { fields: FieldStore; state: ObjectState } | undefined;
 
   constructor(Class: GuestClass, schema: StateSchema, classes?: ValueClasses) {
     this.Class = Class;
@@ -107,6 +116,19 @@ export class StateModel {
         `the class has the state version ${this.version}, so it needs static upgradeState(from, state)`,
       );
     }
+  }
+
+  /** Does ahead of the next call on `fields` what needs no code of the class. */
+  prepare(fields: FieldStore): void {
+    this.#prepared = { fields, state: new ObjectState(this, fields) };
+  }
+
+  /** Returns a new instance of the class, with the stored values of an object. */
+  begin(fields: FieldStore): ObjectState {
+    const prepared = this.#prepared;
+    if (prepared?.fields !== fields) return new ObjectState(this, fields).instantiate();
+    this.#prepared = undefined;
+    return prepared.state.instantiate();
   }
 
   /** Converts the values of the entry of the schema with this name. */
@@ -165,7 +187,7 @@ export class StateModel {
       FieldMap.flush(stored);
       this.#checkUpgraded(fields);
     }
-    const state = new ObjectState(this, fields);
+    const state = this.begin(fields);
     state.loadAll();
     state.noteWrite();
     state.save();
@@ -242,36 +264,41 @@ const entriesOf = (collection: Collection) =>
 
 /** An instance of a class with the stored values of an object. */
 export class ObjectState {
-  readonly instance: Members;
+  instance!: Members;
   /** The function of the interface `fields` with which `finish` is to delete the object. */
   deletion?: "clear" | "erase";
   #model: StateModel;
   #fields: CountedFields;
   #computed: string[];
+  /** In the order of `valueNames` of the model. */
+  #declared: PropertySlot[];
   #properties: Property[] = [];
   #collections: CollectionSlot[] = [];
   #isWritten = false;
 
   constructor(model: StateModel, fields: FieldStore) {
-    const instance = new model.Class() as Members;
-    this.instance = instance;
     this.#model = model;
     this.#fields = counting(fields);
     this.#computed = model.schema.computed ?? [];
-    const { valueNames } = model;
-    for (const name of valueNames.concat(
-      Object.keys(instance).filter((key) => !valueNames.includes(key)),
-    )) {
-      const value = instance[name];
-      if (value instanceof FieldMap) this.#addCollection(name, model.typeOf(`${name}/*`));
-      else if (value instanceof FieldList) this.#addCollection(name, model.typeOf(`${name}/#`));
-      else if (typeof value === "function") {
-        // A method that is written as an arrow function. Another one would not be stored.
-        Object.defineProperty(instance, name, { writable: false });
-      } else this.#addProperty(new Property(name, model.typeOf(name), this.#fields, value));
+    this.#declared = model.valueNames.map((name) => this.#newSlot(name));
+  }
+
+  /** Runs the constructor of the class. That needs a call, because it can use the time or an id. */
+  instantiate(): this {
+    const { Class, valueNames } = this.#model;
+    this.instance = new Class() as Members;
+
+    const keys = Object.keys(this.instance);
+    for (let index = 0; index < valueNames.length; index++) {
+      this.#add(valueNames[index], this.#declared[index]);
     }
+    for (let index = 0; index < keys.length; index++) {
+      if (!valueNames.includes(keys[index])) this.#add(keys[index]);
+    }
+
     // a misspelled property would not be stored
-    Object.preventExtensions(instance);
+    Object.preventExtensions(this.instance);
+    return this;
   }
 
   /** Throws if the class cannot read the field of a property. */
@@ -290,15 +317,18 @@ export class ObjectState {
   save(): void {
     if (this.#collections.length > 0) this.#saveCollections();
     // Changes come before initial values, because the host names the first write that it refuses.
-    for (const property of this.#properties) {
+    let mayLackInitial = false;
+    for (let index = 0; index < this.#properties.length; index++) {
+      const property = this.#properties[index];
       // after `delete this.name`
       if (!Object.hasOwn(this.instance, property.name)) this.#use(property).value = undefined;
       property.saveChange();
+      mayLackInitial ||= property.state === "unused" || property.hasUnstoredInitial();
     }
-    if (!this.#isWritten && this.#fields.writes === 0) return;
+    if (!mayLackInitial || (!this.#isWritten && this.#fields.writes === 0)) return;
 
     this.#loadMissing(this.#properties);
-    for (const property of this.#properties) property.saveInitial();
+    this.#properties.forEach((property) => property.saveInitial());
   }
 
   /** Stores the changes of a method or step, or deletes the object if it has asked for that. */
@@ -325,9 +355,27 @@ export class ObjectState {
     this.#fields.writes = 0;
   }
 
-  #addProperty(property: Property): void {
-    this.#properties.push(property);
-    Object.defineProperty(this.instance, property.name, {
+  /** Connects a member of the new instance to its fields. */
+  #add(name: string, slot?: PropertySlot): void {
+    const value = this.instance[name];
+    if (typeof value === "function") {
+      // A method that is written as an arrow function. Another one would not be stored.
+      Object.defineProperty(this.instance, name, { writable: false });
+    } else if (typeof value === "object" && value instanceof FieldMap) {
+      this.#addCollection(name, this.#model.typeOf(`${name}/*`));
+    } else if (typeof value === "object" && value instanceof FieldList) {
+      this.#addCollection(name, this.#model.typeOf(`${name}/#`));
+    } else {
+      const { property, accessors } = slot ?? this.#newSlot(name);
+      property.value = value;
+      this.#properties.push(property);
+      Object.defineProperty(this.instance, name, accessors);
+    }
+  }
+
+  #newSlot(name: string): PropertySlot {
+    const property = new Property(name, this.#model.typeOf(name), this.#fields);
+    const accessors = {
       get: () => (property.state === "unused" ? this.#use(property) : property).value,
       set: (value: unknown) => {
         this.#use(property).value = value;
@@ -336,7 +384,8 @@ export class ObjectState {
       },
       enumerable: true,
       configurable: true,
-    });
+    };
+    return { property, accessors };
   }
 
   #use(property: Property): Property {
@@ -359,6 +408,7 @@ export class ObjectState {
     const unused = properties.filter(({ state }) => state === "unused");
     if (unused.length === 0) return unused;
     const names = this.#fields.missing(unused.map(({ name }) => name));
+    if (names.length === 0) return [];
     const missing = unused.filter(({ name }) => names.includes(name));
     for (const property of missing) property.load();
     return missing;

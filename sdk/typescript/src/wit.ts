@@ -376,6 +376,19 @@ const isList = (value: unknown): value is ArrayLike<unknown> =>
 const isObject = (value: unknown): value is Members =>
   typeof value === "object" && value !== null && !isList(value);
 
+const PLAIN_CHECKS: Partial<Record<string, (value: unknown) => boolean>> = {
+  bool: (value) => typeof value === "boolean",
+  f64: Number.isFinite,
+  string: isText,
+};
+
+/**
+ * If QuickJS passes the values of a type as a method sees them, returns the function that accepts
+ * the valid ones.
+ */
+export const plainCheck = (type: WitType): ((value: unknown) => boolean) | undefined =>
+  type.convert ? undefined : PLAIN_CHECKS[type.kind];
+
 /** Checks a string for the host. The engine traps on any other value, without a source line. */
 export function checkedText(what: string, value: unknown): string {
   if (!isText(value)) throw new TypeError(`${what} must be a valid string, not ${shown(value)}`);

@@ -3,7 +3,7 @@ import { test } from "node:test";
 
 import type { FieldStore } from "../src/imports.js";
 import { FieldList } from "../src/index.js";
-import { ObjectState, StateModel } from "../src/state.js";
+import { StateModel } from "../src/state.js";
 import { memoryFields } from "./memory_fields.js";
 
 class Worker {
@@ -11,8 +11,8 @@ class Worker {
 }
 
 const storedList = (fields: FieldStore) =>
-  new ObjectState(new StateModel(Worker, { properties: { "queue/#": { type: "string" } } }), fields)
-    .instance.queue as FieldList<unknown>;
+  new StateModel(Worker, { properties: { "queue/#": { type: "string" } } }).begin(fields).instance
+    .queue as FieldList<unknown>;
 
 // The SDKs for Rust and Python have the same test.
 test("a list has the layout of all languages", () => {

@@ -4,9 +4,9 @@ import { beforeEach, test } from "node:test";
 import { setHost } from "../src/host.js";
 import type { ObjectRef } from "../src/imports.js";
 import { FieldList, FieldMap, MethodError, remote } from "../src/index.js";
-import { run } from "../src/run.js";
+import { exportOf } from "../src/run.js";
 import { complete } from "../src/runtime/without_promises.js";
-import { ObjectState, StateModel, type StateSchema, type StoredState } from "../src/state.js";
+import { StateModel, type StateSchema, type StoredState } from "../src/state.js";
 import type { Schema } from "../src/values.js";
 import { memoryFields, type MemoryFields } from "./memory_fields.js";
 import type { Untyped } from "./untyped.js";
@@ -59,7 +59,9 @@ function call(code: (cart: Cart) => unknown, result = ""): unknown {
   });
   let returned;
   body = (cart) => (returned = code(cart));
-  const checked = run(new StateModel(Cart, SCHEMA), "method", []);
+  const model = new StateModel(Cart, SCHEMA);
+  model.prepare(fields);
+  const checked = exportOf(model, "method")();
   return result ? checked : returned;
 }
 
@@ -129,7 +131,7 @@ test("computed initial values are the same in each read", () => {
     computed: ["id", "link", "draw"],
   });
   const read = (name: string) => {
-    const state = new ObjectState(model, fields);
+    const state = model.begin(fields);
     const value = state.instance[name];
     state.save();
     return value;
@@ -304,4 +306,17 @@ test("an error of a method that cannot fail is explained", () => {
     () => call(fail),
     /method threw the error "closed", but it has no `result` type in WIT/,
   );
+});
+
+test("a prepared state serves one call, on the fields that it was prepared for", () => {
+  const model = new StateModel(Cart, SCHEMA);
+  model.prepare(fields);
+
+  const elsewhere = model.begin(memoryFields());
+  elsewhere.instance.owner = "ann";
+  elsewhere.save();
+  assert.deepEqual(fields.written, []);
+
+  model.begin(fields).instance.owner = "not saved";
+  assert.equal(model.begin(fields).instance.owner, "");
 });

@@ -9,12 +9,15 @@ command -v initdb >/dev/null ||
 # Whether a program is installed. Says so if not.
 installed() { command -v "$1" >/dev/null || { say "$1 is not installed: left out" && return 1; }; }
 
-# Prints the version of a program.
-version() { "$1" --version | sed -nE '1s/[^0-9]*([0-9][0-9.-]*[0-9]).*/\1/p'; }
+# Prints the version of a program, if it is installed.
+version() {
+  command -v "$1" >/dev/null || return 0
+  "$1" --version | sed -nE '1s/[^0-9]*([0-9][0-9.-]*[0-9]).*/\1/p'
+}
 
 # Repeats a command until it succeeds, for up to a minute. $1 names the log that explains a failure.
 await() {
-  local log=$place/$1.log end=$((SECONDS + 60))
+  local log=$place/$prefix$1.log end=$((SECONDS + 60))
   shift
   while ((SECONDS < end)); do
     if "$@" >/dev/null 2>&1; then return 0; fi
@@ -29,13 +32,11 @@ post() {
     --data "$2" "$1"
 }
 
-# Fails if it is not built.
-start_bare() {
-  [[ -x $bare_handler ]] || { say "the bare handler is not built: left out" && return 1; }
+start_floor() {
   new_address
-  bare=http://$address
-  launch bare "$bare_handler" "$address"
-  await bare post "$bare/echo" '{}'
+  floor=http://$address
+  launch floor "$out/debug/floor" "$out/guests/counter.wasm" "$place/floor" "$address"
+  await floor post "$floor/fresh/durable/0" '{"by": 1}'
 }
 
 start_etcd() {
@@ -95,6 +96,43 @@ start_restate() {
   # Restate retries a failing handler without end, so a measurement would hang.
   await virtual-object post "$restate/Counter/0/increment" '{"by": 1}'
 }
+
+# Followed by the key of an actor, which the first call creates.
+rivet_increment='/gateway/counter/action/increment?rvt-namespace=default&rvt-method=getOrCreate'
+rivet_increment+='&rvt-runner=default&rvt-crash-policy=sleep&rvt-token=bench&rvt-key='
+
+# The storage is set up as in Rivet's guide for a single instance.
+start_rivet() {
+  local data=$place/rivet settings=() service modules
+  mkdir -p "$data"/{log,objects}
+  for service in API_PEER METRICS GUARD; do
+    new_address
+    settings+=("RIVET__${service}__HOST=127.0.0.1" "RIVET__${service}__PORT=${address##*:}")
+  done
+  rivet=http://$address
+  launch rivet env "${settings[@]}" RIVET__AUTH__ADMIN_TOKEN=bench RIVET__TELEMETRY__ENABLED=false \
+    RIVET__STORAGE__LOG_DIRECTORY="$data/log" RIVET__STORAGE__AUTO_PROVISION_PARTITIONS=1 \
+    RIVET__STORAGE__BALANCING__ENABLED=false \
+    RIVET__OBJECT_STORAGE__PRIMARY__FILE_SYSTEM__PATH="$data/objects" rivet-engine
+  await rivet curl --noproxy '*' --fail "$rivet/health"
+
+  modules=$(realpath "$(command -v rivet-engine)")
+  ln -s "${modules%/@rivetkit/*}" "$data/node_modules"
+  cp "$root/tests/bench/peers/actor.mjs" "$data"
+  launch actor env NODE_ENV=production RIVET_ENDPOINT="$rivet" RIVET_TOKEN=bench \
+    node "$data/actor.mjs"
+  await actor post "$rivet${rivet_increment}0" '{"args": [1]}'
+}
+
+# etcd expects base64. Four copies of a number are valid base64.
+etcd_put="/v3/kv/put {\"key\":\"\$1\$1\$1\$1\",\"value\":\"MTIzNA==\"}"
+etcd_increments() { load --objects "$counters" --post "$etcd_put"; }
+etcd_wrk_increments() { wrk_load "$etcd_put"; }
+workerd_increments() { load --objects "$counters" --post "/\$1 {\"by\":1}"; }
+restate_increments() { load --objects "$counters" --post "/Counter/\$1/increment {\"by\":1}"; }
+rivet_increments() { load --objects "$counters" --post "$rivet_increment\$1 {\"args\":[1]}"; }
+# $1 is the kind of instance and of storage, such as fresh/durable.
+floor_increments() { load --objects "$counters" --post "/$1/\$1 {\"by\": 1}"; }
 
 # Starts PostgreSQL and runs the file $1 of this folder. The other arguments are options of psql.
 start_postgres() {

@@ -60,6 +60,9 @@ pub(crate) struct BenchArgs {
     /// Send and accept raw bytes instead of JSON
     #[arg(long)]
     pub(crate) raw: bool,
+    /// Give each client a WebSocket to the first server, with this number of calls in flight
+    #[arg(long, value_name = "N", conflicts_with_all = ["post", "get", "raw", "factor"], value_parser = clap::value_parser!(u8).range(1..))]
+    pub(crate) pipeline: Option<u8>,
     /// Report the processor time that these processes and their descendants use for each request
     /// (Linux)
     #[arg(long, value_name = "PID,...", value_delimiter = ',')]

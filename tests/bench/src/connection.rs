@@ -18,7 +18,7 @@ const HEAD_BYTES_MAX: usize = 16 * 1024;
 /// Limit for the body of a response.
 const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// How long a server can be silent before its connection counts as failed.
-const READ_TIMEOUT: Duration = Duration::from_mins(2);
+pub(super) const READ_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// One of the measured servers.
 #[derive(Debug)]
@@ -41,6 +41,11 @@ impl Route {
             servers: servers.into(),
             current: 0,
         }
+    }
+
+    /// The address of the server that gets the next request.
+    pub(super) fn address(&self) -> SocketAddr {
+        self.servers[self.current].address
     }
 
     fn pass_over(&mut self) {
@@ -74,7 +79,7 @@ impl Connections {
                 return Ok(connection);
             }
             untried -= 1;
-            let address = self.route.servers[self.route.current].address;
+            let address = self.route.address();
             match Connection::open(address).await {
                 Ok(connection) => return Ok(connection),
                 Err(_) if untried > 0 => self.route.pass_over(),

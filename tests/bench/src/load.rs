@@ -43,14 +43,14 @@ impl Target {
 
 /// The end of a run: a time or a number of requests, whichever is reached first. Requests that have
 /// begun are completed and counted.
-struct RunLimit {
+pub(super) struct RunLimit {
     end: Instant,
     /// Requests that can still begin.
     requests: AtomicU64,
 }
 
 impl RunLimit {
-    fn new(time: Duration, requests: u64) -> Self {
+    pub(super) fn new(time: Duration, requests: u64) -> Self {
         Self {
             end: Instant::now() + time,
             requests: AtomicU64::new(requests),
@@ -58,7 +58,7 @@ impl RunLimit {
     }
 
     /// Whether another request can begin; counts it.
-    fn begin_request(&self, now: Instant) -> bool {
+    pub(super) fn begin_request(&self, now: Instant) -> bool {
         now < self.end
             && self
                 .requests
@@ -96,7 +96,7 @@ impl Sample {
         })
     }
 
-    fn count(&mut self, latency: Duration, status: u16, body: &[u8]) {
+    pub(super) fn count(&mut self, latency: Duration, status: u16, body: &[u8]) {
         self.latencies.saturating_record(latency.as_nanos() as u64);
         if is_success(status) {
             self.succeeded += 1;
@@ -108,7 +108,7 @@ impl Sample {
     }
 
     /// Adds the result of a client that ran at the same time. The elapsed time is the longer one.
-    fn add_parallel(&mut self, other: Self) {
+    pub(super) fn add_parallel(&mut self, other: Self) {
         let elapsed = self.elapsed.max(other.elapsed);
         self.add_sequential(other);
         self.elapsed = elapsed;

@@ -9,6 +9,7 @@ mod load;
 mod measure;
 mod open_loop;
 mod overload;
+mod pipeline;
 mod processor_time;
 mod random_requests;
 mod report;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::args::BenchArgs;
 use crate::load::{Clients, Sample, Target};
-use crate::processor_time;
+use crate::{pipeline, processor_time};
 
 /// Duration of the warm-up before the first round, as a part of the measurement.
 const WARM_UP: f64 = 0.06;
@@ -19,6 +19,8 @@ pub(super) struct Measurement {
     /// Processor time of each process of `--pids` for a successful request, in nanoseconds. Empty
     /// if one is unknown.
     pub(super) processor_ns: Vec<u64>,
+    /// The same for this process, which may compete with them for processors.
+    pub(super) generator_ns: Option<u64>,
 }
 
 /// Measures the requests with a number of clients.
@@ -33,21 +35,35 @@ pub(super) async fn measure(
         .unwrap_or(u64::MAX)
         .div_ceil(args.rounds.into());
     let mut load = Clients::new(target, clients);
-    load.run(time.mul_f64(WARM_UP), round_requests).await?;
-    let used = || args.pids.iter().map(|pid| processor_time::of(&[*pid]));
-    let before: Vec<_> = used().collect();
+    let mut run = async |time: Duration| match args.pipeline {
+        Some(_) => pipeline::run(args, target, clients, time, round_requests).await,
+        None => load.run(time, round_requests).await,
+    };
+    run(time.mul_f64(WARM_UP)).await?;
+
+    let servers_time = || args.pids.iter().map(|pid| processor_time::of(&[*pid]));
+    let servers_before: Vec<_> = servers_time().collect();
+    let own_before = processor_time::own();
+
     let mut total = Sample::new()?;
     let mut rates = Vec::new();
     for _ in 0..args.rounds {
-        let sample = load.run(time / args.rounds, round_requests).await?;
+        let sample = run(time / args.rounds).await?;
         rates.push(sample.rate());
         total.add_sequential(sample);
     }
-    let processor_ns = used().zip(before).map(|(after, before)| {
+
+    let per_request = |(after, before): (Option<Duration>, Option<Duration>)| {
         (after?.checked_sub(before?)?.as_nanos() as u64).checked_div(total.succeeded)
-    });
+    };
+    let generator_ns = per_request((processor_time::own(), own_before));
+    let processor_ns: Option<_> = servers_time()
+        .zip(servers_before)
+        .map(per_request)
+        .collect();
     Ok(Measurement {
-        processor_ns: processor_ns.collect::<Option<_>>().unwrap_or_default(),
+        processor_ns: processor_ns.unwrap_or_default(),
+        generator_ns,
         clients,
         total,
         rates,

@@ -36,6 +36,12 @@ pub(super) fn of(pids: &[u32]) -> Option<Duration> {
     None
 }
 
+/// The time that this process has used.
+pub(super) fn own() -> Option<Duration> {
+    let process = parse(&fs::read_to_string("/proc/self/stat").ok()?)?;
+    Some(Duration::from_millis(process.ticks * TICK_MS))
+}
+
 /// The ticks of these processes and of their descendants.
 fn family(pids: &[u32], mut all: BTreeMap<u32, Process>) -> Option<BTreeMap<u32, u64>> {
     if !pids.iter().all(|pid| all.contains_key(pid)) {

@@ -1,12 +1,13 @@
 //! Requests of random objects: what `--call`, `--post` and `--get` describe.
 
+use bytes::Bytes;
 use oprc_types::id::ClassName;
 use oprc_types::path_segment;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
 use crate::args::BenchArgs;
-use crate::call_template::{RequestTemplate, fill};
+use crate::call_template::{CallTemplate, RequestTemplate, fill};
 use crate::endpoint::Endpoint;
 use crate::load::{Target, send_once};
 
@@ -14,8 +15,10 @@ const JSON: &str = "application/json";
 const OCTETS: &str = "application/octet-stream";
 
 /// Random choices that are prepared before the measurement. Clients repeat them when all are used
-/// up.
-const CHOICES: usize = 1 << 17;
+/// up. Few objects need few of them, which shortens the start.
+const CHOICES_PER_OBJECT: usize = 100;
+const CHOICES_MIN: usize = 1 << 13;
+const CHOICES_MAX: usize = 1 << 17;
 
 /// Requests that each client sends one after the other, with two other objects each time.
 pub(super) fn target(args: &BenchArgs, endpoint: &Endpoint) -> Target {
@@ -24,26 +27,36 @@ pub(super) fn target(args: &BenchArgs, endpoint: &Endpoint) -> Target {
     // With a fixed seed, a short run would find all its objects in the caches that the last one has
     // filled.
     let mut objects = RandomObjects::new(args.objects, args.zipf, rand::random());
-    let mut requests = Vec::with_capacity(CHOICES * templates.len());
-    for _ in 0..CHOICES {
+
+    let choices = (args.objects as usize * CHOICES_PER_OBJECT).clamp(CHOICES_MIN, CHOICES_MAX);
+    let mut requests = Vec::with_capacity(choices * templates.len());
+    for _ in 0..choices {
         let choice = objects.choose_two();
-        requests.extend(
-            templates
-                .iter()
-                .map(|RequestTemplate { method, path, body }| {
-                    endpoint.request(
-                        method,
-                        &fill(path, choice),
-                        media_type,
-                        fill(body, choice).as_bytes(),
-                    )
-                }),
-        );
+        if args.pipeline.is_some() {
+            requests.extend(args.calls.iter().map(|call| socket_call(call, choice)));
+            continue;
+        }
+        for RequestTemplate { method, path, body } in &templates {
+            let path = fill(path, choice);
+            let body = fill(body, choice);
+            requests.push(endpoint.request(method, &path, media_type, body.as_bytes()));
+        }
     }
     Target {
         sequence: templates.len(),
         ..Target::new(endpoint.route.clone(), requests)
     }
+}
+
+/// The member `call` of a message on a WebSocket.
+fn socket_call(call: &CallTemplate, choice: [u32; 2]) -> Bytes {
+    Bytes::from(format!(
+        r#"{{"class":"{}","object":{},"function":"{}","payload":{}}}"#,
+        call.class.as_str(),
+        serde_json::Value::from(fill(&call.object, choice)),
+        call.method.as_str(),
+        fill(&call.payload, choice),
+    ))
 }
 
 /// The requests of `--post`, `--get` or `--call`.

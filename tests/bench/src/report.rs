@@ -53,6 +53,7 @@ fn figures(result: &Measurement) -> Value {
         "rounds_per_s": result.rates,
         "latency_us": (!total.latencies.is_empty()).then(|| latencies(&total.latencies)),
         "processor_ns_per_request": result.processor_ns,
+        "generator_ns_per_request": result.generator_ns,
     })
 }
 
@@ -106,6 +107,7 @@ mod tests {
             rates: vec![total.rate()],
             total,
             processor_ns: vec![30_000, 12_000],
+            generator_ns: None,
         }
     }
 

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 embedded!(
     calls_of_random_objects,
     requests_to_any_path,
+    pipelined_calls_and_their_failures_are_counted,
     invalid_targets_are_reported
 );
 
@@ -111,6 +112,29 @@ async fn requests_to_any_path(server: Server) {
         .await
         .json();
     assert_eq!(document["results"][0]["succeeded"], 100, "{document}");
+}
+
+async fn pipelined_calls_and_their_failures_are_counted(server: Server) {
+    let class = Class::deploy(&server, "Bench", guests::account(), "").await;
+    let options = [
+        "--pipeline=8",
+        "--clients=2",
+        "--requests=100",
+        "--seconds=600",
+        "--objects=1",
+        "--output=json",
+        "--call",
+    ];
+
+    let call = format!(r#"{}/a$1 deposit {{"amount": 1}}"#, class.name);
+    let deposits = bench(&server, &[&options[..], &[call.as_str()]].concat()).await;
+    check_figures(&deposits.json()["results"][0]);
+    let fields = class.object("a0").fields().await;
+    assert_eq!(fields["balance"], 120, "100 deposits, and 20 to warm up");
+
+    let failures = bench(&server, &[&options[..], &["NoSuchClass/$1 value"]].concat()).await;
+    let complaint = failures.fails(1);
+    assert!(complaint.contains("100 of 100"), "{complaint}");
 }
 
 async fn invalid_targets_are_reported(server: Server) {

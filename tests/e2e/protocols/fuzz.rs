@@ -302,7 +302,7 @@ async fn publications(stranger: &ForeignClient, node: &str, rng: &mut StdRng, co
         let meant = Asked {
             version: 1,
             correlation: rng.random(),
-            reply_to: "noise".to_owned(),
+            reply_to: 7,
             timeout_ms: 100,
             op: Some(Op::ReadStatus(ReadStatus {})),
             cancelled: false,

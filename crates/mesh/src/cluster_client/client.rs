@@ -77,8 +77,7 @@ impl ClusterClient {
             // The idempotency must be that of the catalog before the attempt. A later one may
             // describe another method.
             let catalog = self.directory().catalog();
-            let request = request(&catalog);
-            let idempotency = request.idempotency;
+            let ClusterRequest { op, idempotency } = request(&catalog);
             let route = match redirect.take() {
                 Some(node) => Route::Host {
                     node,
@@ -106,11 +105,17 @@ impl ClusterClient {
                     return Err(retries.final_problem(deadline_passed()));
                 }
                 Route::Host { node, partition } => {
-                    let attempt =
-                        self.attempt(&mut attempts, target, node, partition, request, deadline);
-                    match attempt.await {
-                        Ok(answer) => return Ok(answer),
-                        Err(problem) => {
+                    let response = self.mesh.call(node, op, deadline);
+                    let current = || self.current_candidates(target, partition);
+                    let result = attempts.wait(node, idempotency, current, response).await;
+                    if let Some(partition) = partition
+                        && let Ok(response) = &result
+                    {
+                        self.learn(partition, node, response);
+                    }
+                    match result {
+                        Ok(Ok(answer)) => return Ok(answer),
+                        Ok(Err(problem)) | Err(problem) => {
                             retries.record_duration(node, sent.elapsed());
                             AttemptError::Failed(node, problem)
                         }
@@ -221,33 +226,20 @@ impl ClusterClient {
         is_known.await
     }
 
-    /// Sends the operation to one host. The directory learns from the result whether the host leads
-    /// `partition`.
-    async fn attempt(
-        &self,
-        attempts: &mut Attempts<'_>,
-        target: Target<'_>,
-        node: NodeId,
-        partition: Option<PartitionId>,
-        request: ClusterRequest,
-        deadline: Instant,
-    ) -> Result<Answer, Problem> {
-        let response = self.mesh.call(node, request.op, deadline);
-        let current = || match partition.and_then(|id| self.directory().leader(id)) {
+    /// The hosts that can serve `target` by now, if it needs the leader of `partition`.
+    fn current_candidates(&self, target: Target<'_>, partition: Option<PartitionId>) -> Candidates {
+        match partition.and_then(|id| self.directory().leader(id)) {
             Some(leader) => Candidates::Leader(leader),
             None => Candidates::AnyOf(self.candidates(target)),
-        };
-        let result = attempts
-            .wait(node, request.idempotency, current, response)
-            .await?;
-        let Some(partition) = partition else {
-            return result;
-        };
-        match &result {
+        }
+    }
+
+    /// Lets the directory learn from a response of `node` whether that leads `partition`.
+    fn learn(&self, partition: PartitionId, node: NodeId, response: &Result<Answer, Problem>) {
+        match response {
             Ok(_) => self.directory().record_success(partition, node),
             Err(problem) => self.directory().record_failure(partition, node, problem),
         }
-        result
     }
 
     fn directory(&self) -> &Directory {

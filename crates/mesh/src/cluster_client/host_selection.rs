@@ -113,9 +113,11 @@ pub(super) fn route(
     leader: impl Fn(PartitionId) -> Option<NodeId>,
     choose: impl FnOnce() -> Option<NodeId>,
 ) -> Route {
-    if target
-        .class()
-        .is_some_and(|name| catalog.class(name.as_str()).is_none())
+    let partition = find_partition(target, catalog);
+    if partition.is_none()
+        && target
+            .class()
+            .is_some_and(|name| catalog.class(name.as_str()).is_none())
     {
         return Route::UnknownClass;
     }
@@ -126,7 +128,7 @@ pub(super) fn route(
         })
     };
     let to_any = |partition| choose().map_or(Route::NoHost, |node| Route::Host { node, partition });
-    match (target, find_partition(target, catalog)) {
+    match (target, partition) {
         (Target::Node(node), _) => Route::Host {
             node,
             partition: None,

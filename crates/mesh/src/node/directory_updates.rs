@@ -94,7 +94,7 @@ impl TokenWatch {
             return;
         };
         if Some(node) == own.id {
-            if inbox != own.inbox && is_present {
+            if inbox != own.inbox.to_string() && is_present {
                 *own.route_to_same_id.write() = Some(route);
             }
             return;

@@ -14,7 +14,7 @@ use tokio_util::task::TaskTracker;
 use crate::cluster_directory::Directory;
 use crate::error::MeshError;
 use crate::node::lost_replies::LostReplies;
-use crate::node::pending_calls::{PendingCalls, decode_reply};
+use crate::node::pending_calls::{PendingCall, PendingCalls, decode_reply};
 use crate::node::worker_directory::WorkerDirectory;
 use crate::operation_handler::OperationHandler;
 use crate::peer_network::{DatagramReceiver, Priority};
@@ -22,7 +22,7 @@ use crate::routing::peer_routes::{PeerRoute, PeerRoutes};
 use crate::transport::address_book::AddressBook;
 use crate::transport::connection::Connection;
 use crate::transport::frame::FrameSender;
-use crate::transport::key_expressions::Route;
+use crate::transport::key_expressions::{Inbox, Route, random_id};
 use crate::transport::session::MeshSession;
 use crate::transport::traffic_class::TrafficClass;
 use oprc_telemetry::trace::{KeyValue, Span, SpanKind};
@@ -44,8 +44,7 @@ pub(crate) struct MeshNode {
     pub(crate) shutdown: CancellationToken,
     pub(crate) pending_calls: PendingCalls,
     pub(crate) lost_replies: LostReplies,
-    /// The random name under which this process receives replies.
-    pub(crate) inbox: String,
+    pub(crate) inbox: Inbox,
     pub(crate) peer_routes: PeerRoutes,
     pub(crate) addresses: Arc<Mutex<AddressBook>>,
     /// The failing endpoints of this process, and of those to which it has a link.
@@ -80,7 +79,7 @@ impl MeshNode {
             shutdown: CancellationToken::new(),
             pending_calls: PendingCalls::default(),
             lost_replies: LostReplies::default(),
-            inbox: uuid::Uuid::new_v4().simple().to_string(),
+            inbox: Inbox(random_id()),
             peer_routes: PeerRoutes::default(),
             addresses: Arc::default(),
             join_faults: Arc::default(),
@@ -102,7 +101,7 @@ impl MeshNode {
         self: &Arc<Self>,
         session: &Connection,
     ) -> Result<(), MeshError> {
-        let key = Route::Replies(self.inbox.clone()).key();
+        let key = Route::Replies(self.inbox).key();
         let node = Arc::downgrade(self);
         let receive = move |_, message| {
             let Some(node) = node.upgrade() else { return };
@@ -259,16 +258,9 @@ impl MeshNode {
         }
         Box::pin(async move {
             let (next, forward_to) = via.map_or((node, None), |via| (via, Some(node)));
-            let reply = self
-                .round_trip(
-                    self.peer_routes.get(next),
-                    next,
-                    forward_to,
-                    Some(op),
-                    deadline,
-                )
-                .await?;
-            into_result(reply)
+            let route = self.peer_routes.get(next);
+            let mut sent = self.send_request(route, next, forward_to, Some(op), deadline)?;
+            into_result(sent.reply(deadline).await?)
         })
     }
 
@@ -280,10 +272,10 @@ impl MeshNode {
         node: NodeId,
         deadline: Instant,
     ) -> bool {
-        let Ok(reply) = self
-            .round_trip(peer_route, node, None, None, deadline)
-            .await
-        else {
+        let Ok(mut sent) = self.send_request(peer_route, node, None, None, deadline) else {
+            return false;
+        };
+        let Ok(reply) = sent.reply(deadline).await else {
             return false;
         };
         let code = reply.problem.map(|problem| problem.kind());
@@ -292,22 +284,22 @@ impl MeshNode {
         true
     }
 
-    /// Sends a request by one route, and waits for the reply. Without an operation it is a ping.
+    /// Sends a request by one route. Without an operation it is a ping.
     ///
     /// # Errors
-    /// There was no reply, or it is malformed.
-    async fn round_trip(
+    /// `unavailable` if it was not sent.
+    fn send_request(
         &self,
         peer_route: PeerRoute,
         node: NodeId,
         forward_to: Option<NodeId>,
         op: Option<Op>,
         deadline: Instant,
-    ) -> Result<Reply, Problem> {
+    ) -> Result<SentRequest<'_>, Problem> {
         let Some(session) = &self.session else {
             return Err(unreachable(node));
         };
-        let mut call = self.pending_calls.register(node);
+        let call = self.pending_calls.register(node);
         // Zenoh would drop the request silently. If the node disappears after this check, the
         // registered call fails then.
         if op.is_some() && !self.directory.is_alive(node) {
@@ -318,7 +310,7 @@ impl MeshNode {
         let request = Request {
             version: VERSION,
             correlation: call.correlation,
-            reply_to: self.inbox.clone(),
+            reply_to: self.inbox.0,
             timeout_ms: (deadline - Instant::now()).as_millis() as u64,
             trace: Span::current().to_wire(),
             op,
@@ -330,40 +322,52 @@ impl MeshNode {
             return Err(Problem::new(Code::Unavailable, error.to_string())
                 .with_execution(Execution::NotRun));
         }
-        let mut cancel = CancelGuard {
+        Ok(SentRequest {
             node: self,
+            to: node,
             route: Some(route),
             class,
-            correlation: call.correlation,
-        };
-        let Ok(reply) = timeout_at(deadline, &mut call.reply).await else {
-            return Err(deadline_passed());
-        };
-        cancel.route = None;
-        let message = reply.unwrap_or_else(|_| Err(connection_lost(node)))?;
-        decode_reply(message, is_catalog).await
+            call,
+            is_catalog,
+        })
     }
 }
 
-/// Cancels the request on the other node if the call ends without a reply: by its deadline, or
-/// because it is dropped.
-struct CancelGuard<'a> {
+/// A request that waits for its reply. It is cancelled on the other node if it is dropped without
+/// one.
+struct SentRequest<'a> {
     node: &'a MeshNode,
+    to: NodeId,
     /// The route of the request; `None` after the reply.
     route: Option<Route>,
     /// That of the request, so that the cancellation does not overtake it.
     class: TrafficClass,
-    correlation: u64,
+    call: PendingCall<'a>,
+    is_catalog: bool,
 }
 
-impl Drop for CancelGuard<'_> {
+impl SentRequest<'_> {
+    /// # Errors
+    /// There was no reply, or it is malformed.
+    async fn reply(&mut self, deadline: Instant) -> Result<Reply, Problem> {
+        let Ok(reply) = timeout_at(deadline, &mut self.call.reply).await else {
+            return Err(deadline_passed());
+        };
+        self.route = None;
+
+        let message = reply.unwrap_or_else(|_| Err(connection_lost(self.to)))?;
+        decode_reply(message, self.is_catalog).await
+    }
+}
+
+impl Drop for SentRequest<'_> {
     fn drop(&mut self) {
         let Some(route) = self.route.take() else {
             return;
         };
         let cancellation = Request {
-            correlation: self.correlation,
-            reply_to: self.node.inbox.clone(),
+            correlation: self.call.correlation,
+            reply_to: self.node.inbox.0,
             cancelled: true,
             ..Request::default()
         };

@@ -6,7 +6,7 @@ use prost::Message as _;
 use crate::error::MeshError;
 use crate::node::mesh_node::MeshNode;
 use crate::routing::peer_routes::PeerRoute;
-use crate::transport::key_expressions::Route;
+use crate::transport::key_expressions::{Inbox, Route};
 use crate::transport::traffic_class::TrafficClass;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::wire::{Answer, Reply, VERSION};
@@ -19,7 +19,7 @@ const RETRY_AFTER_MS: u64 = 1_000;
 pub(super) struct ReplyRoute {
     pub(super) class: TrafficClass,
     pub(super) peer_route: PeerRoute,
-    pub(super) inbox: String,
+    pub(super) inbox: Inbox,
     pub(super) correlation: u64,
 }
 

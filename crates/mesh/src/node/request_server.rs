@@ -4,11 +4,13 @@
 use std::collections::HashMap;
 use std::future::pending;
 use std::panic::AssertUnwindSafe;
+use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -20,6 +22,7 @@ use crate::node::reply_route::ReplyRoute;
 use crate::operation_handler::OperationHandler;
 use crate::routing::peer_routes::PeerRoute;
 use crate::transport::frame::FrameSender;
+use crate::transport::key_expressions::Inbox;
 use crate::transport::traffic_class::TrafficClass;
 use oprc_telemetry::trace::Span;
 use oprc_types::error::{Code, Execution, Problem};
@@ -94,7 +97,7 @@ impl RequestPermits {
 }
 
 /// The caller's inbox and the correlation id.
-type RequestKey = (String, u64);
+type RequestKey = (Inbox, u64);
 type RunningRequests = Mutex<HashMap<RequestKey, CancellationToken>>;
 
 /// Registers a running request for cancellation.
@@ -107,7 +110,7 @@ struct RequestGuard {
 impl RequestGuard {
     fn register(running: &Arc<RunningRequests>, key: RequestKey) -> Self {
         let cancellation = CancellationToken::new();
-        running.lock().insert(key.clone(), cancellation.clone());
+        running.lock().insert(key, cancellation.clone());
         Self {
             running: running.clone(),
             key,
@@ -154,71 +157,59 @@ impl RequestServer {
         }
     }
 
-    /// Receives one encoded request. Malformed ones are dropped: without a correlation id, there is
-    /// no way to answer.
+    /// Receives one encoded request.
     pub(crate) fn accept(&self, sender: FrameSender, message: Bytes) {
-        let Some(node) = self.node.upgrade() else {
-            return;
-        };
+        if let Some(node) = self.node.upgrade()
+            && let Some(request) = self.admit(&node, sender, message)
+        {
+            node.tasks.spawn_on(request.serve(), &self.runtime);
+        }
+    }
+
+    /// Returns the request in `message`, unless it is a cancellation or is rejected. Malformed ones
+    /// are dropped: without a correlation id, there is no way to answer.
+    fn admit(&self, node: &Arc<MeshNode>, sender: FrameSender, message: Bytes) -> Option<Admitted> {
         let bytes = message.len();
-        let request = match Request::decode(message) {
-            Ok(request) if request.cancelled => {
-                return self.cancel(&(request.reply_to, request.correlation));
-            }
-            Ok(request) => request,
-            Err(error) => return tracing::warn!(%error, bytes, "dropped a malformed request"),
-        };
+        let mut request = Box::<Request>::default();
+        if let Err(error) = request.merge(message) {
+            tracing::warn!(%error, bytes, "dropped a malformed request");
+            return None;
+        }
+
+        let key = (Inbox(request.reply_to), request.correlation);
+        if request.cancelled {
+            self.cancel(&key);
+            return None;
+        }
+
         let reply_route = ReplyRoute {
             class: TrafficClass::of(request.op.as_ref()),
             peer_route: PeerRoute::from_router(sender.router),
-            inbox: request.reply_to,
+            inbox: Inbox(request.reply_to),
             correlation: request.correlation,
         };
         if node.shutdown.is_cancelled() {
             let problem = Problem::new(Code::Unavailable, "the host is stopping")
                 .with_execution(Execution::NotRun);
-            reply_route.reply(&node, Err(problem));
-            return;
+            reply_route.reply(node, Err(problem));
+            return None;
         }
         let Some(permit) = self.permits.try_acquire(request.op.as_ref()) else {
             let problem = Problem::new(Code::Overloaded, "too many requests from the mesh")
                 .with_execution(Execution::NotRun)
                 .retry_after_ms(100);
-            reply_route.reply(&node, Err(problem));
-            return;
+            reply_route.reply(node, Err(problem));
+            return None;
         };
-        let key = (reply_route.inbox.clone(), reply_route.correlation);
-        let guard = Arc::new(RequestGuard::register(&self.running, key));
-        let handler = self.handler.clone();
-        let span = Span::from_wire(request.trace.as_ref());
-        let tasks = node.tasks.clone();
-        let task = async move {
-            // Pings are answered in the task, so that a host whose threads hang counts as lost, and
-            // the calls to it end.
-            if request.op.is_none() && !handler.is_available() {
-                let problem = Problem::not_run(Code::Unavailable, "the host can commit nothing");
-                reply_route.reply(&node, Err(problem));
-                return;
-            }
-            let handle = |op, deadline| match request.forward_to {
-                0 => handler.handle(op, deadline),
-                // never by a detour, so that no request travels in a circle
-                to => node.call(NodeId(to), None, op, deadline),
-            };
-            let work = run(handle, request.version, request.op, request.timeout_ms);
-            // a panic of the handler still leads to a reply
-            let work = AssertUnwindSafe(span.within(work)).catch_unwind();
-            let work = CURRENT_REQUEST.scope(guard.clone(), work);
-            if let Some(result) = guard.cancellation.run_until_cancelled(work).await
-                && !reply_route.reply(&node, result.unwrap_or_else(|_| Err(panicked())))
-            {
-                // the caller never learns of what the operation has left running for it
-                guard.cancellation.cancel();
-            }
-            drop(guard);
-            drop(permit);
-        };
-        tasks.spawn_on(task, &self.runtime);
+
+        Some(Admitted {
+            node: node.clone(),
+            handler: self.handler.clone(),
+            request,
+            reply_route,
+            guard: Arc::new(RequestGuard::register(&self.running, key)),
+            _permit: permit,
+        })
     }
 
     /// Cancels a request whose caller no longer waits.
@@ -229,24 +220,75 @@ impl RequestServer {
     }
 }
 
-async fn run<Work: Future<Output = Result<Answer, Problem>>>(
-    handle: impl FnOnce(Op, Instant) -> Work,
-    version: u32,
-    op: Option<Op>,
-    timeout_ms: u64,
-) -> Result<Answer, Problem> {
+/// A request that counts as running.
+struct Admitted {
+    node: Arc<MeshNode>,
+    handler: Arc<dyn OperationHandler>,
+    /// Boxed, so that the future of its task is small.
+    request: Box<Request>,
+    reply_route: ReplyRoute,
+    guard: Arc<RequestGuard>,
+    _permit: OwnedSemaphorePermit,
+}
+
+type Work<'a> = BoxFuture<'a, Result<Answer, Problem>>;
+
+impl Admitted {
+    /// Runs the operation, and sends the reply.
+    async fn serve(mut self) {
+        let span = Span::from_wire(self.request.trace.as_ref());
+        let work = pin!(async {
+            let (work, deadline) = begin(&self.node, &*self.handler, &mut self.request)?;
+            let result = timeout_at(deadline, work).await;
+            result.unwrap_or_else(|_| Err(deadline_passed()))
+        });
+        // a panic of the handler still leads to a reply
+        let work = AssertUnwindSafe(span.within(work)).catch_unwind();
+        let work = CURRENT_REQUEST.scope(self.guard.clone(), work);
+        let Some(result) = self.guard.cancellation.run_until_cancelled(work).await else {
+            return;
+        };
+
+        let result = result.unwrap_or_else(|_| Err(panicked()));
+        if !self.reply_route.reply(&self.node, result) {
+            // the caller never learns of what the operation has left running for it
+            self.guard.cancellation.cancel();
+        }
+    }
+}
+
+/// Takes the operation out of `request`. Returns the future that runs it, and its deadline.
+fn begin<'a>(
+    node: &'a MeshNode,
+    handler: &'a dyn OperationHandler,
+    request: &mut Request,
+) -> Result<(Work<'a>, Instant), Problem> {
+    // Pings are answered in a task, so that a host whose threads hang counts as lost, and the calls
+    // to it end.
+    if request.op.is_none() && !handler.is_available() {
+        return Err(Problem::not_run(
+            Code::Unavailable,
+            "the host can commit nothing",
+        ));
+    }
+    let version = request.version;
     if version > VERSION {
         let detail =
             format!("the request has mesh version {version}; this host supports {VERSION}");
-        return Err(Problem::new(Code::Unavailable, detail).with_execution(Execution::NotRun));
+        return Err(Problem::not_run(Code::Unavailable, detail));
     }
-    let Some(op) = op else {
+    let Some(op) = request.op.take() else {
         return Err(no_operation());
     };
-    let deadline = Instant::now() + Duration::from_millis(timeout_ms.min(op.timeout_ms_max()));
-    timeout_at(deadline, handle(op, deadline))
-        .await
-        .unwrap_or_else(|_| Err(deadline_passed()))
+
+    let timeout_ms = request.timeout_ms.min(op.timeout_ms_max());
+    let deadline = Instant::now() + Duration::from_millis(timeout_ms);
+    let work = match request.forward_to {
+        0 => handler.handle(op, deadline),
+        // never by a detour, so that no request travels in a circle
+        to => node.call(NodeId(to), None, op, deadline),
+    };
+    Ok((work, deadline))
 }
 
 fn no_operation() -> Problem {
@@ -271,8 +313,8 @@ mod tests {
     #[test]
     fn request_can_be_cancelled_after_its_reply_while_a_future_waits_for_that() {
         let running = Arc::<RunningRequests>::default();
-        let key = ("inbox".to_owned(), 1);
-        let guard = Arc::new(RequestGuard::register(&running, key.clone()));
+        let key = (Inbox(7), 1);
+        let guard = Arc::new(RequestGuard::register(&running, key));
         let mut cancelled = Box::pin(CURRENT_REQUEST.sync_scope(guard, request_cancelled));
         assert!(cancelled.as_mut().now_or_never().is_none());
         running.lock()[&key].cancel();

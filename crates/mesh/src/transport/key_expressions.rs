@@ -61,13 +61,23 @@ impl fmt::Display for RouterId {
     }
 }
 
+/// The random id under which a process receives replies.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct Inbox(pub(crate) u64);
+
+impl fmt::Display for Inbox {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
 /// The destination of a message. Messages with the same route keep their order.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum Route {
     /// Requests to a node.
     Requests(NodeId),
     /// Replies to the process with this inbox.
-    Replies(String),
+    Replies(Inbox),
     /// Acknowledgements of frames, to the process with this id.
     Acknowledgements(u64),
     /// Datagrams to a node.
@@ -127,7 +137,7 @@ impl Route {
     fn parse_suffix(rest: &str) -> Option<Self> {
         let (kind, rest) = rest.split_once('/')?;
         match kind {
-            "r" if !rest.contains('/') => Some(Self::Replies(rest.to_owned())),
+            "r" => Some(Self::Replies(Inbox(u64::from_str_radix(rest, 16).ok()?))),
             "n" => {
                 let (node, kind) = rest.split_once('/')?;
                 let node = u64::from_str_radix(node, 16).ok().map(NodeId)?;
@@ -278,7 +288,7 @@ mod tests {
         let datagrams = Priority::ALL
             .into_iter()
             .map(|priority| Route::Datagrams(node, priority));
-        for route in datagrams.chain([Route::Requests(node), Route::Replies("inbox".into())]) {
+        for route in datagrams.chain([Route::Requests(node), Route::Replies(Inbox(7))]) {
             let key = Route::ThroughRouter(router, Box::new(route.clone())).key();
             assert_eq!(forward_destination(&key), Some(route));
         }
@@ -316,7 +326,7 @@ mod tests {
     fn snapshots_have_the_priority_of_calls() {
         let node = NodeId(0xab);
         let bulk = Route::Datagrams(node, Priority::Bulk);
-        for calls in [Route::Requests(node), Route::Replies("inbox".into())] {
+        for calls in [Route::Requests(node), Route::Replies(Inbox(7))] {
             assert_eq!(bulk.priority(), calls.priority());
         }
     }

@@ -397,6 +397,7 @@ fn declare_publisher(session: &Session, route: &Route) -> zenoh::Result<Publishe
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::transport::key_expressions::Inbox;
 
     /// A UDP port is free only when all its connections have ended, and a publisher of the old
     /// session must not keep one.
@@ -410,7 +411,7 @@ mod tests {
             ..config
         };
         let peer = MeshSession::open(&config).await.unwrap();
-        let route = Route::Replies("peer".into());
+        let route = Route::Replies(Inbox(7));
         let (received, last) = tokio::sync::watch::channel(Bytes::new());
         let receive = move |_, message| drop(received.send_replace(message));
         peer.subscribe(route.key(), receive).await.unwrap();

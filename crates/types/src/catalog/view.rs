@@ -4,7 +4,7 @@ use super::class::Class;
 use super::class_list::ClassList;
 use super::labels::Labels;
 use super::settings::Schedule;
-use crate::access::{ApiKey, ClassPatterns};
+use crate::access::{ApiKey, ClassPattern, ClassPatterns};
 use crate::id::{ClassName, GroupId, NodeId, ObjectId, PartitionId, function_call_slot};
 
 /// The version of everything that hosts store and replicate: data directories, log entries and how
@@ -12,7 +12,7 @@ use crate::id::{ClassName, GroupId, NodeId, ObjectId, PartitionId, function_call
 /// version.
 ///
 /// Unreleased builds have used the lower numbers.
-pub const CLUSTER_VERSION: u32 = 24;
+pub const CLUSTER_VERSION: u32 = 25;
 
 /// The Raft group of the catalog itself.
 pub const CATALOG_GROUP: GroupId = GroupId(0);
@@ -286,6 +286,13 @@ impl Grid {
         let reserved_for = node.reserved_for.as_ref();
         required.all(|label| node.labels.contains(label))
             && reserved_for.is_none_or(|label| self.selector.contains(label))
+    }
+
+    /// Whether this is a named grid that lists `class` by a pattern other than `*`.
+    pub fn is_meant_for(&self, class: &str) -> bool {
+        let texts = self.classes.patterns.iter();
+        let mut patterns = texts.filter_map(|text| ClassPattern::parse(text));
+        self.name != DEFAULT_GRID && patterns.any(|it| !it.is_all() && it.matches(class))
     }
 
     /// Whether a host may have a replica of one of the partitions. The grid need not admit it:

@@ -38,18 +38,18 @@ pub fn fit_indexes_to_state(
     Ok(())
 }
 
-/// Checks that a query fits the state of the class, or that of its canary.
+/// Checks that a query fits the `state` of the class, or that of its canary.
 ///
 /// # Errors
 /// `invalid` with the field.
 pub(super) fn check_queried_fields(
     class: &Class,
+    state: &DeclaredState,
     conditions: &[Condition],
     order: &[IndexField<'_>],
     returned: &[String],
 ) -> Result<(), Problem> {
-    let check = |version: &Class| -> Result<(), Problem> {
-        let state = DeclaredState::new(version.state.as_ref());
+    let check = |state: &DeclaredState| -> Result<(), Problem> {
         for condition in conditions {
             state.check_condition(condition)?;
         }
@@ -65,8 +65,8 @@ pub(super) fn check_queried_fields(
             .iter()
             .try_for_each(|key| state.types_of(key).map(drop))
     };
-    check(class).or_else(|problem| match &class.canary {
-        Some(canary) if check(&canary.class).is_ok() => Ok(()),
+    check(state).or_else(|problem| match &class.canary {
+        Some(canary) if check(&DeclaredState::new(canary.class.state.as_ref())).is_ok() => Ok(()),
         _ => Err(problem),
     })
 }
@@ -227,7 +227,8 @@ mod tests {
 
     fn check(class: &Class, condition: &str) -> Result<(), String> {
         let conditions = [parse_condition(condition).unwrap()];
-        check_queried_fields(class, &conditions, &[], &[]).map_err(|problem| problem.detail)
+        let state = DeclaredState::new(class.state.as_ref());
+        check_queried_fields(class, &state, &conditions, &[], &[]).map_err(|problem| problem.detail)
     }
 
     #[test]
@@ -269,11 +270,13 @@ mod tests {
     #[test]
     fn order_returned_fields_and_indexes_are_checked() {
         let board = board();
-        let order = |field| check_queried_fields(&board, &[], &[IndexField::parse(field)], &[]);
+        let state = DeclaredState::new(board.state.as_ref());
+        let order =
+            |field| check_queried_fields(&board, &state, &[], &[IndexField::parse(field)], &[]);
         assert!(order("-title").is_ok());
         assert!(order("titel").is_err());
         assert!(order("members").is_err());
-        assert!(check_queried_fields(&board, &[], &[], &["titel".to_owned()]).is_err());
+        assert!(check_queried_fields(&board, &state, &[], &[], &["titel".to_owned()]).is_err());
 
         let index = Index {
             name: "by-member".into(),

@@ -51,7 +51,7 @@ impl ObjectQuery {
         });
         let conditions = conditions.collect::<Result<Vec<_>, _>>()?;
         let order = parse_order(&self.order);
-        check_queried_fields(class, &conditions, &order, &self.fields)?;
+        check_queried_fields(class, &state, &conditions, &order, &self.fields)?;
 
         let IndexChoice {
             mut index,

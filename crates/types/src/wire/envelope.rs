@@ -5,7 +5,7 @@ use super::trace::Trace;
 use crate::error::Problem;
 
 /// The version of the envelope and of the meaning of the operations.
-pub const VERSION: u32 = 7;
+pub const VERSION: u32 = 8;
 /// The detail of the problem with which a host answers an operation of a newer version. Never
 /// changes: callers compare it.
 pub const UNKNOWN_OPERATION: &str = "this host does not know the requested operation";
@@ -20,8 +20,8 @@ pub struct Request {
     #[prost(uint64, tag = "2")]
     pub correlation: u64,
     /// The caller's inbox on the mesh.
-    #[prost(string, tag = "3")]
-    pub reply_to: String,
+    #[prost(fixed64, tag = "3")]
+    pub reply_to: u64,
     /// Time until the caller's deadline.
     #[prost(uint64, tag = "4")]
     pub timeout_ms: u64,

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use oprc_types::access::ClassPattern;
-use oprc_types::catalog::{CatalogView, Class, DEFAULT_GRID, Node, NodeState};
+use oprc_types::catalog::{CatalogView, Class, DEFAULT_GRID, Grid, Node, NodeState};
 
 use super::grids::GridDocument;
 
@@ -11,7 +10,7 @@ use super::grids::GridDocument;
 pub(super) fn describe(view: &CatalogView, grids: &[GridDocument], voters: &[u64]) -> Vec<String> {
     let of_grids = grids.iter().filter_map(too_few_hosts);
     let classes = view.classes.iter();
-    let of_classes = classes.filter_map(|class| left_in_default_grid(class, grids));
+    let of_classes = classes.filter_map(|class| left_in_default_grid(class, &view.grids));
     of_grids
         .chain(of_classes)
         .chain(reserved_majority(view, voters))
@@ -19,17 +18,12 @@ pub(super) fn describe(view: &CatalogView, grids: &[GridDocument], voters: &[u64
 }
 
 /// A class keeps its grid, so a grid that is created for it later does not get its objects.
-fn left_in_default_grid(class: &Class, grids: &[GridDocument]) -> Option<String> {
+fn left_in_default_grid(class: &Class, grids: &[Grid]) -> Option<String> {
     if class.grid != DEFAULT_GRID || class.settings.grid.is_some() {
         return None;
     }
     let name = &class.name;
-    let lists_class = |grid: &&GridDocument| {
-        let texts = grid.classes.iter();
-        let mut patterns = texts.filter_map(|text| ClassPattern::parse(text));
-        grid.name != DEFAULT_GRID && patterns.any(|it| !it.is_all() && it.matches(name))
-    };
-    let grid = &grids.iter().find(lists_class)?.name;
+    let grid = &grids.iter().find(|grid| grid.is_meant_for(name))?.name;
     Some(format!(
         "grid {grid} lists class {name}, whose objects are still in the grid {DEFAULT_GRID}: export \
          and purge it, deploy it to {grid} and import it, or set `grid = \"{DEFAULT_GRID}\"` in its \
@@ -85,7 +79,6 @@ fn reserved_majority(view: &CatalogView, voters: &[u64]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use oprc_types::catalog::Grid;
 
     use super::*;
 

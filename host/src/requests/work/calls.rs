@@ -73,14 +73,15 @@ pub(super) fn mailbox(
 
 /// Reads the stored outcomes of an object, ordered by invocation id. A result belongs to its
 /// caller, so an item has at most its error code.
-pub(super) fn outcomes(
+pub(super) async fn outcomes(
     selection: &Selection<'_>,
     object: &ObjectId,
     range: PageRange<'_>,
 ) -> Result<Batch, Problem> {
     let page = selection
         .partition
-        .outcome_page(selection.class, object, range)?;
+        .outcome_page(selection.class, object, range)
+        .await?;
     batch(page.items, page.more, |position, listed| {
         let ListedOutcome { stored, stored_ms } = listed;
         let invocation = String::from_utf8_lossy(position).into_owned();

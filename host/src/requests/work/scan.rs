@@ -86,7 +86,7 @@ impl Source {
         }
     }
 
-    fn read(self, selection: &Selection<'_>, range: PageRange<'_>) -> Result<Batch, Problem> {
+    async fn read(self, selection: &Selection<'_>, range: PageRange<'_>) -> Result<Batch, Problem> {
         match (self, &selection.local_object) {
             (Self::Workflows, _) => jobs::unfinished(selection, JobKind::Workflow, range),
             (Self::EndedWorkflows(state), _) => jobs::ended(selection, state, range),
@@ -97,7 +97,7 @@ impl Source {
             (Self::Timers, Some(object)) => timers::read(selection, object, range),
             (Self::Schedules, Some(object)) => timers::schedules(selection, object, range),
             (Self::Mailbox, Some(object)) => calls::mailbox(selection, object, range),
-            (Self::Outcomes, Some(object)) => calls::outcomes(selection, object, range),
+            (Self::Outcomes, Some(object)) => calls::outcomes(selection, object, range).await,
             (Self::Timers | Self::Schedules | Self::Mailbox | Self::Outcomes, None) => Ok(Batch {
                 items: Vec::new(),
                 more: false,
@@ -156,7 +156,7 @@ impl Scan {
             items: records,
             bytes: PAGE_BYTES_MAX,
         };
-        let batch = source.read(selection, range)?;
+        let batch = source.read(selection, range).await?;
         match batch.items.last() {
             _ if !batch.more => self.source += 1,
             Some((position, _)) => self.after.clone_from(position),

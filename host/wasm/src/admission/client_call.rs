@@ -1,8 +1,8 @@
 //! Follows the call of a client from its arrival at the host to its end.
 
 use std::collections::HashMap;
-use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -56,6 +56,7 @@ pub struct ClientCall {
     /// The delay of the call and its outcome so far, once it has left the queues.
     dequeued: OnceLock<(Duration, Outcome)>,
     urgent: SetOnce<()>,
+    is_atomic: AtomicBool,
 }
 
 /// Reports the end of a call. If it is dropped without [`Self::finish`], the client has left.
@@ -103,6 +104,7 @@ impl Arrivals {
             arrived: Instant::now(),
             dequeued: OnceLock::new(),
             urgent: SetOnce::new(),
+            is_atomic: AtomicBool::new(false),
         };
         let guard = ClientGuard {
             call: Arc::new(call),
@@ -120,9 +122,25 @@ impl ClientCall {
         let _already_set = self.urgent.set(());
     }
 
+    /// Notes that the method is atomic. It then lets no other requests go first: it has its object
+    /// already, and transactions that call it would wait with their locks.
+    pub fn mark_atomic(&self) {
+        self.is_atomic.store(true, Relaxed);
+    }
+
+    /// See [`Self::mark_atomic`].
+    pub(crate) fn is_atomic(&self) -> bool {
+        self.is_atomic.load(Relaxed)
+    }
+
     /// Waits for [`Self::make_urgent`].
     pub(crate) async fn urgent(&self) {
         self.urgent.wait().await;
+    }
+
+    /// The time since the arrival of the call.
+    pub(crate) fn delay(&self, now: Instant) -> Duration {
+        now - self.arrived
     }
 
     /// Checks the delay so far. A call that has started before always passes.
@@ -130,7 +148,7 @@ impl ClientCall {
     /// # Errors
     /// `overloaded` if its class sheds the call.
     pub(crate) fn check_delay(&self, now: Instant) -> Result<(), Problem> {
-        self.check(now - self.arrived, now)
+        self.check(self.delay(now), now)
     }
 
     fn check(&self, delay: Duration, now: Instant) -> Result<(), Problem> {
@@ -148,7 +166,7 @@ impl ClientCall {
 
     /// Notes that a run of the call starts.
     pub(crate) fn start(&self, now: Instant) {
-        let delay = now - self.arrived;
+        let delay = self.delay(now);
         let is_standing = delay >= STANDING_DELAY
             && self.waiting_at_arrival >= STANDING_CALLS
             && self.load.waiting.load(Relaxed) > STANDING_CALLS;

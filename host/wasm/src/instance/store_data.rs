@@ -26,7 +26,10 @@ use crate::http::{
     AsyncRequests, GeneratedUuids, HttpClient, HttpState, OpenRequest, OutgoingRequests,
 };
 use crate::journal::{EventOrder, MonotonicClock, WallClock, WorkflowEnvironment};
-use crate::limits::{CallPermit, ExecutionTime, MemoryLimiter, Scheduler, TICK, mark_preempted};
+use crate::limits::{
+    CallPermit, ExecutionTime, MemoryLimiter, Scheduler, TICK, mark_preempted,
+    set_hook_and_trim_stack,
+};
 use crate::sockets::Sockets;
 
 /// Handles of resources that the instances of one turn may hold at the same time. The memory
@@ -141,7 +144,7 @@ pub(crate) fn new_store(engine: &Engine, data: StoreData) -> Store<StoreData> {
     if let Some(items) = store.concurrent_resource_table() {
         items.set_max_capacity(ASYNC_ITEMS_MAX);
     }
-    store.call_hook(|mut store, hook| store.data_mut().on_transition(hook));
+    set_hook_and_trim_stack(&mut store, StoreData::on_transition);
     store.epoch_deadline_callback(|mut store| {
         store.data_mut().on_interrupt()?;
         Ok(UpdateDeadline::Yield(1))

@@ -10,7 +10,7 @@ use oprc_types::limits::MIB;
 pub(crate) const GUEST_STACK_BYTES: usize = 16 * MIB;
 
 /// The greatest depth at which an instance was seen. The pages of a stack stay resident until the
-/// instance ends.
+/// guest returns.
 ///
 /// The engine does not report the depth. But its callbacks run on the stack of the guest, so the
 /// address of a local variable shows it. A recursion that returns between two callbacks is missed.

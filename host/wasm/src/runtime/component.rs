@@ -188,11 +188,10 @@ impl LoadedComponent {
     /// run: `function-error`, `trap`, the code of a limit, or the problem of a misused import.
     pub async fn call<A: ObjectAccess>(
         &self,
-        call: CallContext,
-        access: A,
-    ) -> (Result<CallOutput, Problem>, A) {
-        let call = Arc::new(call);
-        let access: Box<dyn ObjectAccess> = Box::new(access);
+        call: Arc<CallContext>,
+        access: Box<A>,
+    ) -> (Result<CallOutput, Problem>, Box<A>) {
+        let access: Box<dyn ObjectAccess> = access;
         let ended = match check_request(&call, call.payload.len()) {
             Ok(()) => self.run(&call, access).await,
             Err(problem) => (Err(problem.with_execution(Execution::NotRun)), access),
@@ -342,12 +341,12 @@ pub(crate) fn finish_call<T, A: ObjectAccess>(
     operation: &'static str,
     call: &CallContext,
     (result, access): RunResult<T>,
-) -> (Result<T, Problem>, A) {
+) -> (Result<T, Problem>, Box<A>) {
     let CallContext { class, method, .. } = call;
     let result = result.map_err(|problem| match access.object() {
         Some((_, id)) => problem.on(operation, format!("{class}/{id}.{method}")),
         None => problem.on(operation, format!("{class}.{method}")),
     });
     let access: Box<dyn Any> = access;
-    (result, *access.downcast().expect("the type is unchanged"))
+    (result, access.downcast().expect("the type is unchanged"))
 }

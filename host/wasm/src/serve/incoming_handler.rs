@@ -127,12 +127,11 @@ impl LoadedComponent {
     /// response, and the errors of [`LoadedComponent::call`] for limits.
     pub async fn serve<A: ObjectAccess>(
         &self,
-        call: CallContext,
-        access: A,
+        call: Arc<CallContext>,
+        access: Box<A>,
         request: HttpRequest,
-    ) -> (Result<(), Problem>, A) {
-        let call = Arc::new(call);
-        let access: Box<dyn ObjectAccess> = Box::new(access);
+    ) -> (Result<(), Problem>, Box<A>) {
+        let access: Box<dyn ObjectAccess> = access;
         let handler = self.exports.http_handler(&call.class);
         let body_bytes = request.body_bytes;
         let admitted = async {

@@ -152,7 +152,7 @@ async fn deletion_begins_only_if_all_keys_are_valid() {
     for (key_chars, remaining) in [(FIELD_KEY_BYTES_MAX, 0), (FIELD_KEY_BYTES_MAX + 1, 1)] {
         let text = batch_caller("delete-many", key_chars);
         let component = fixture.load_text(&text).await.unwrap();
-        let (result, object) = component.call(unlimited(""), MapObject::default()).await;
+        let (result, object) = component.call_on(unlimited(""), MapObject::default()).await;
         result.unwrap();
         assert_eq!(object.map.len(), remaining, "{key_chars}");
     }
@@ -165,7 +165,7 @@ async fn buffered_writes_need_memory_of_their_class() {
     let mut object = MapObject::default();
     object.map.insert("k".into(), vec![0; 9 * MIB].into());
     let increment = || super::json("increment", "[1]");
-    let (result, _) = component.call(increment(), object).await;
+    let (result, _) = component.call_on(increment(), object).await;
     assert_eq!(result.unwrap_err().kind(), Code::Overloaded);
     run(&component, increment()).await.unwrap();
 }

@@ -47,7 +47,7 @@ async fn uncommitted(
         reuse,
         ..MapObject::default()
     };
-    let (result, object) = component.call(call, object).await;
+    let (result, object) = component.call_on(call, object).await;
     let (runs, _): (u32, i64) = serde_json::from_slice(&result.unwrap().payload.unwrap()).unwrap();
     (runs, object.lease)
 }
@@ -97,7 +97,7 @@ async fn instance_is_dropped_unless_its_turn_ends_cleanly() {
 
     runs(&tally, step("")).await;
     let cancelled = tally
-        .call(step("sleep"), MapObject::default())
+        .call_on(step("sleep"), MapObject::default())
         .now_or_never();
     assert!(cancelled.is_none() && is_dropped());
 

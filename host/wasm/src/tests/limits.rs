@@ -295,7 +295,7 @@ async fn guest_cannot_access_files_network_or_environment() {
         object: None,
         ..MapObject::default()
     };
-    let (output, _) = component.call(json("peek", ""), function).await;
+    let (output, _) = component.call_on(json("peek", ""), function).await;
     let seen = String::from_utf8(output.unwrap().payload.unwrap().to_vec()).unwrap();
     assert!(
         seen.starts_with("\"0 Err(") && seen.ends_with(" 0\""),

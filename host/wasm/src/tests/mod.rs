@@ -75,6 +75,18 @@ impl Fixture {
     }
 }
 
+impl LoadedComponent {
+    /// Like [`Self::call`], with plain values.
+    async fn call_on(
+        &self,
+        call: CallContext,
+        object: MapObject,
+    ) -> (Result<CallOutput, Problem>, MapObject) {
+        let (result, object) = self.call(Arc::new(call), Box::new(object)).await;
+        (result, *object)
+    }
+}
+
 /// A runtime with 8 slots, and with this change of its settings.
 fn fixture(change: impl FnOnce(&mut RuntimeConfig)) -> Fixture {
     let dir = tempfile::tempdir().unwrap();
@@ -165,7 +177,7 @@ fn raw(method: &str, body: &[u8]) -> CallContext {
 }
 
 async fn run(component: &LoadedComponent, call: CallContext) -> Result<CallOutput, Problem> {
-    component.call(call, MapObject::default()).await.0
+    component.call_on(call, MapObject::default()).await.0
 }
 
 /// Returns the JSON result of a call.

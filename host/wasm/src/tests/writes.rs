@@ -11,19 +11,21 @@ use super::{CallContext, MapObject, call_error, call_json, json, types};
 async fn writes_are_in_the_returned_access() {
     let (_fixture, component) = types().await;
     let (result, fields) = component
-        .call(json("increment", "[1]"), MapObject::default())
+        .call_on(json("increment", "[1]"), MapObject::default())
         .await;
     assert_eq!(result.unwrap().payload.unwrap(), "42");
     assert_eq!(fields.map["count"], "42");
-    let (result, fields) = component.call(json("put", "[\"k\",\"v\"]"), fields).await;
+    let (result, fields) = component
+        .call_on(json("put", "[\"k\",\"v\"]"), fields)
+        .await;
     assert_eq!(result.unwrap().payload, None);
-    let (result, fields) = component.call(json("get", "[\"k\"]"), fields).await;
+    let (result, fields) = component.call_on(json("get", "[\"k\"]"), fields).await;
     assert_eq!(result.unwrap().payload.unwrap(), "\"v\"");
-    let (result, fields) = component.call(json("discard", "[\"k\"]"), fields).await;
+    let (result, fields) = component.call_on(json("discard", "[\"k\"]"), fields).await;
     assert_eq!(result.unwrap().payload.unwrap(), "true");
-    let (result, fields) = component.call(json("wipe", ""), fields).await;
+    let (result, fields) = component.call_on(json("wipe", ""), fields).await;
     assert!(result.is_ok() && fields.map.is_empty());
-    let (result, fields) = component.call(json("increment", "[-3]"), fields).await;
+    let (result, fields) = component.call_on(json("increment", "[-3]"), fields).await;
     assert_eq!(result.unwrap().payload.unwrap(), "-3");
     assert_eq!(fields.map["count"], "-3");
 }
@@ -73,7 +75,7 @@ async fn increment_of_another_value_is_rejected() {
             .map
             .insert("count".into(), Bytes::copy_from_slice(content.as_bytes()));
         let (result, fields) = component
-            .call(json("increment", &format!("[{by}]")), fields)
+            .call_on(json("increment", &format!("[{by}]")), fields)
             .await;
         let problem = result.unwrap_err();
         assert_eq!(problem.kind(), Code::Invalid);
@@ -90,13 +92,15 @@ async fn next_page_continues_after_the_last_key() {
         map,
         ..MapObject::default()
     };
-    let (result, fields) = component.call(json("page", "[\"k\",\"\",3]"), fields).await;
+    let (result, fields) = component
+        .call_on(json("page", "[\"k\",\"\",3]"), fields)
+        .await;
     assert_eq!(
         result.unwrap().payload.unwrap(),
         "[[\"k0\",\"k1\",\"k2\"],true]"
     );
     let (result, _) = component
-        .call(json("page", "[\"k\",\"k2\",3]"), fields)
+        .call_on(json("page", "[\"k\",\"k2\",3]"), fields)
         .await;
     assert_eq!(result.unwrap().payload.unwrap(), "[[\"k3\",\"k4\"],false]");
 }
@@ -180,7 +184,7 @@ async fn invalid_arguments_of_imports_end_the_turn() {
 async fn oversized_value_is_rejected() {
     let (_fixture, component) = types().await;
     let (result, fields) = component
-        .call(
+        .call_on(
             json("put-big", &format!("[{FIELD_VALUE_BYTES_MAX}]")),
             MapObject::default(),
         )
@@ -209,7 +213,7 @@ async fn fields_of_a_function_are_rejected() {
         ("wipe", ""),
     ] {
         let problem = component
-            .call(json(method, body), unbound())
+            .call_on(json(method, body), unbound())
             .await
             .0
             .unwrap_err();
@@ -222,7 +226,11 @@ async fn fields_of_a_function_are_rejected() {
         );
         assert_eq!(problem.subject, format!("Bench.{method}"));
     }
-    let output = component.call(json("who", ""), unbound()).await.0.unwrap();
+    let output = component
+        .call_on(json("who", ""), unbound())
+        .await
+        .0
+        .unwrap();
     assert_eq!(
         output.payload.unwrap(),
         "\"nobody v0 who invocation-1 None []\""
@@ -236,7 +244,9 @@ async fn error_of_the_access_ends_the_turn() {
         readonly: true,
         ..MapObject::default()
     };
-    let (result, fields) = component.call(json("put", "[\"k\",\"v\"]"), readonly).await;
+    let (result, fields) = component
+        .call_on(json("put", "[\"k\",\"v\"]"), readonly)
+        .await;
     assert_eq!(result.unwrap_err().detail, "a write in a read-only method");
     assert!(!fields.map.contains_key("k"));
 }
@@ -253,7 +263,11 @@ async fn context_describes_the_call() {
         headers: vec![header],
         ..json("who", "")
     };
-    let output = component.call(call, MapObject::default()).await.0.unwrap();
+    let output = component
+        .call_on(call, MapObject::default())
+        .await
+        .0
+        .unwrap();
     let expected =
         "\"Bench/object v7 who invocation-1 Some(\\\"ann\\\") [(\\\"x-a\\\", \\\"1\\\")]\"";
     assert_eq!(output.payload.unwrap(), expected);

@@ -23,7 +23,7 @@ use crate::raft::apply::{EntryApplier, GroupKind, ReplicaVerifier, StatesByParti
 use crate::raft::config::{config, lease, quorum_timeout};
 use crate::raft::leadership::{
     AwakeGuard, Elections, Hibernation, LeaderWatch, QuorumContact, RunningTasks, Staleness,
-    VoterRole, is_sole_voter, leader_lease,
+    VoterRole, is_sole_voter, leader_lease, role_changes,
 };
 use crate::raft::log::{GroupLog, LogStore, split_log_start};
 use crate::raft::network::{Network, RaftRpc, RequestHandler};
@@ -48,6 +48,8 @@ pub(crate) struct Group {
     applied_term: watch::Receiver<u64>,
     clock: PartitionClock,
     server: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
+    /// See [`role_changes`].
+    roles: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
     data: WatchReceiverOf<TypeConfig, RaftDataMetrics<TypeConfig>>,
     /// The last term in which this leader has started to transfer its leadership. The other replica
     /// may lead from then on, so no lease of that term is valid.
@@ -177,6 +179,7 @@ impl Group {
             id,
             node,
             server: raft.server_metrics(),
+            roles: role_changes(raft.server_metrics()),
             data: raft.data_metrics(),
             raft,
             state,
@@ -300,6 +303,19 @@ impl Group {
             quarantine: self.state.watch_quarantine(),
             partitions: self.partitions.clone(),
             partition: None,
+        }
+    }
+
+    /// Follows the leader of one of the group's partitions, which has none here after it has left
+    /// the group. It learns of a change a moment after [`Self::watch_leader`].
+    ///
+    /// Gateways remember the highest term of a partition. After a later term of the old group, they
+    /// would ignore the leader of the new one.
+    pub(crate) fn watch_leader_of(&self, partition: PartitionId) -> LeaderWatch {
+        LeaderWatch {
+            server: self.roles.clone(),
+            partition: Some(partition),
+            ..self.watch_leader()
         }
     }
 

@@ -1,7 +1,8 @@
 //! Who leads a group, as this replica knows it.
 
-use openraft::async_runtime::watch::WatchReceiver as _;
+use openraft::async_runtime::watch::{WatchReceiver as _, WatchSender as _};
 use openraft::metrics::RaftServerMetrics;
+use openraft::type_config::TypeConfigExt as _;
 use openraft::type_config::alias::WatchReceiverOf;
 use oprc_types::id::PartitionId;
 use tokio::sync::watch;
@@ -19,9 +20,35 @@ pub(crate) struct LeaderStatus {
     pub(crate) leader: Option<u64>,
 }
 
+type ServerWatch = WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>;
+
+/// Returns a copy of `server` that changes only with the vote, the role or the leader. A task keeps
+/// it up to date until the group stops.
+///
+/// The original changes with each request that a follower receives, which would wake a task for
+/// each of the group's partitions.
+pub(crate) fn role_changes(mut server: ServerWatch) -> ServerWatch {
+    let role = |of: &RaftServerMetrics<TypeConfig>| (of.vote, of.state, of.current_leader);
+    let (sender, receiver) = TypeConfig::watch_channel(server.borrow_watched().clone());
+
+    tokio::spawn(async move {
+        while server.changed().await.is_ok() {
+            sender.send_if_modified(|copy| {
+                let newest = server.borrow_watched();
+                let has_changed = role(copy) != role(&newest);
+                if has_changed {
+                    copy.clone_from(&newest);
+                }
+                has_changed
+            });
+        }
+    });
+    receiver
+}
+
 /// Follows the leader of a group.
 pub(crate) struct LeaderWatch {
-    pub(crate) server: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
+    pub(crate) server: ServerWatch,
     /// See `GroupLog::newest_term`.
     pub(crate) newest_term: watch::Receiver<u64>,
     /// The term of the last applied entry.
@@ -29,23 +56,11 @@ pub(crate) struct LeaderWatch {
     /// See [`crate::storage::ReplicaState::watch_quarantine`].
     pub(crate) quarantine: watch::Receiver<Option<u64>>,
     pub(crate) partitions: watch::Receiver<StatesByPartition>,
-    /// See [`Self::of_partition`].
+    /// See `Group::watch_leader_of`.
     pub(crate) partition: Option<PartitionId>,
 }
 
 impl LeaderWatch {
-    /// Follows the leader of one of the group's partitions, which has none here after it has left
-    /// the group.
-    ///
-    /// Gateways remember the highest term of a partition. After a later term of the old group, they
-    /// would ignore the leader of the new one.
-    pub(crate) fn of_partition(self, partition: PartitionId) -> Self {
-        Self {
-            partition: Some(partition),
-            ..self
-        }
-    }
-
     /// The current leader.
     pub(crate) fn status(&mut self) -> LeaderStatus {
         let server = self.server.borrow_watched();

@@ -13,6 +13,6 @@ pub(crate) use self::bounded_staleness::Staleness;
 pub(crate) use self::elections::{Elections, is_sole_voter};
 pub use self::hibernation::AwakeGuard;
 pub(crate) use self::hibernation::Hibernation;
-pub(crate) use self::leader_watch::{LeaderStatus, LeaderWatch};
+pub(crate) use self::leader_watch::{LeaderStatus, LeaderWatch, role_changes};
 pub(crate) use self::quorum_contact::{QuorumContact, VoterRole};
 pub(crate) use self::running_tasks::RunningTasks;

@@ -115,12 +115,9 @@ pub(crate) fn encode_entry(entry: &RaftEntry) -> StoredEntry {
         EntryPayload::Normal(Command::Noop) => encode(KIND_NOOP, term, &()),
         EntryPayload::Normal(Command::Catalog(change)) => encode(KIND_CATALOG, term, &**change),
         EntryPayload::Normal(Command::Verify(step)) => encode(KIND_VERIFY, term, &**step),
-        EntryPayload::Normal(Command::Shared(shared)) => Bytes::clone(match &**shared {
-            SharedCommand::Stored(bytes) => bytes,
-            SharedCommand::Proposed(body, bytes) => {
-                bytes.get_or_init(|| encode(KIND_SHARED, term, body))
-            }
-        }),
+        EntryPayload::Normal(Command::Shared(shared)) => {
+            shared.stored(|body| encode(KIND_SHARED, term, body))
+        }
     };
     // A command is proposed again only if it was not appended, so it never gets a second term.
     debug_assert_eq!(bytes[2..HEADER_BYTES], term.to_be_bytes());
@@ -181,7 +178,7 @@ pub(crate) fn decode_entry(index: u64, bytes: &Bytes) -> Result<RaftEntry, OdgmE
             EntryPayload::Normal(Command::Verify(Arc::new(step)))
         }
         KIND_SHARED => {
-            let shared = SharedCommand::Stored(bytes.clone());
+            let shared = SharedCommand::from_stored(bytes.clone());
             EntryPayload::Normal(Command::Shared(Arc::new(shared)))
         }
         unknown => return Err(corrupt(format!("kind {unknown} is unknown to this build"))),

@@ -100,7 +100,7 @@ impl RestoredGroup {
 
 /// Lets an outcome expire later. A durable turn can run again as long as the outcomes of its calls
 /// are stored with their results, so all of these must seem younger by the same time. The order of
-/// the keys remains.
+/// the keys remains. Packs stay as they are: they have no outcomes of such calls.
 fn extend_retention(mut record: Pair, by_ms: u64) -> Result<Pair, OdgmError> {
     let (_, key) = split_key(&record.key);
     match StateKey::parse_record(key) {

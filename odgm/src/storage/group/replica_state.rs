@@ -21,6 +21,7 @@ use tokio::sync::watch;
 use super::event_notify::EventNotify;
 use super::lock_index::LockIndex;
 use super::message_notify::MessageNotify;
+use super::pack_index::PackIndex;
 use crate::error::{OdgmError, blocking};
 use crate::load_statistics::CommitRate;
 use crate::records::{AppliedRecord, GenerationRecord, GroupPartitions, NumberRecord};
@@ -50,6 +51,7 @@ pub(crate) struct ReplicaState {
     /// The last result of [`Self::sample_size`].
     pub(super) size_bytes: Mutex<Option<u64>>,
     pub(crate) locks: LockIndex,
+    pub(crate) packs: PackIndex,
     pub(crate) usage: UsageIndex,
     pub(crate) cached: CachedState,
     /// See `verification_state.rs`.
@@ -83,6 +85,7 @@ impl ReplicaState {
             commit_rate: CommitRate::default(),
             size_bytes: Mutex::new(None),
             locks: LockIndex::default(),
+            packs: PackIndex::default(),
             usage: UsageIndex::new(db.usage.clone()),
             cached: CachedState::new(&db.objects),
             quarantine: watch::Sender::new(None),
@@ -90,6 +93,7 @@ impl ReplicaState {
         state.delete_other_generations()?;
         state.load_usage()?;
         state.locks.load(state.db.newest(), state.space())?;
+        state.packs.load(state.db.newest(), state.space())?;
         state.load_quarantine()?;
         Ok(state)
     }
@@ -281,10 +285,13 @@ impl ReplicaState {
 
     /// Reads another generation from now on. The database must name it as the current one.
     pub(crate) fn use_generation(&self, generation: u64) -> Result<(), OdgmError> {
+        // A query must not find the cached indexes of the old generation beside the new one.
+        self.cached.stage_index_change();
         self.generation.store(generation, Ordering::Release);
         self.cached.reset();
         self.load_quarantine()?; // The mark belongs to the generation that was replaced.
         self.load_usage()?;
+        self.packs.load(self.db.newest(), self.space())?;
         self.locks.load(self.db.newest(), self.space())
     }
 

@@ -68,6 +68,9 @@ def run(coroutine: Coroutine[Any, Any, T]) -> T:
 
     Cancels the tasks that remain.
     """
-    import asyncio
+    # Importing asyncio loads `event_loop` as its adapter, so it must come first.
+    import asyncio  # noqa: F401
 
-    return asyncio.run(coroutine)
+    from . import event_loop
+
+    return event_loop.run(coroutine)

@@ -94,6 +94,22 @@ class EventLoop(BaseSelectorEventLoop):
                 self._run_once()
         return task.result()
 
+    def run_and_close(self, coroutine: Coroutine[Any, Any, T]) -> T:
+        """Runs a coroutine, and then ends what it has left behind, as `asyncio.run` does."""
+        try:
+            return self.run_until_complete(coroutine)
+        finally:
+            # A runner starts the loop twice more when it closes.
+            if self._has_work():
+                with asyncio.Runner(loop_factory=lambda: self):
+                    pass
+            self.close()
+
+    def _has_work(self) -> bool:
+        base: Any = self
+        has_callbacks = base._ready or base._scheduled or self._jobs or self._sockets.get_map()
+        return bool(has_callbacks or base._asyncgens or asyncio.all_tasks(self))
+
     def _start_job(self, job: Callable[[], T]) -> asyncio.Future[T]:
         future = self.create_future()
         self._jobs.append((future, job))
@@ -119,6 +135,27 @@ class EventLoop(BaseSelectorEventLoop):
 
     create_unix_connection = create_server = refusal(OSError, ONLY_TCP_CLIENTS)
     subprocess_exec = subprocess_shell = refusal(OSError, "a class cannot start processes")
+
+
+# The loop for the first call of an instance. Nothing has run in it.
+_prepared: list[EventLoop] = []
+
+
+def prepare(warm_up_calls: int) -> None:
+    """Lets CPython specialise the code of the loop before the snapshot, and creates one ahead."""
+    for _ in range(warm_up_calls):
+        EventLoop().run_and_close(asyncio.sleep(0))
+    _prepared.append(EventLoop())
+
+
+def run(coroutine: Coroutine[Any, Any, T]) -> T:
+    """Like `asyncio.run`, without its handler for signals, which a component never gets."""
+    loop = _prepared.pop() if _prepared else EventLoop()
+    asyncio.set_event_loop(loop)
+    try:
+        return loop.run_and_close(coroutine)
+    finally:
+        asyncio.set_event_loop(None)
 
 
 @contextmanager

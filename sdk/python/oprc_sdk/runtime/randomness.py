@@ -6,6 +6,9 @@ from typing import Any
 
 from .refusals import refusal
 
+# Without an argument, `seed` would ask the host for 2,496 bytes in each call.
+_SEED_BITS = 256
+
 _system = random.SystemRandom()
 # What replaces the methods that use the state of a generator. All others are built on these.
 _STATELESS: dict[str, Callable[..., Any]] = {
@@ -27,6 +30,7 @@ def begin_import() -> None:
     random.Random.seed = _note_seed  # type: ignore[method-assign]
     for name in _STATELESS:
         setattr(random, name, _late_bound(name))
+    vars(random)["seed"] = _seed_default
 
 
 def end_import() -> None:
@@ -52,6 +56,10 @@ def draw_from_host() -> None:
 def _late_bound(name: str) -> Callable[..., Any]:
     """With this, `draw_from_host` also reaches a function that was imported by its name."""
     return lambda *args, **kwargs: getattr(_default, name)(*args, **kwargs)
+
+
+def _seed_default(a: Any = None, version: int = 2) -> None:
+    _default.seed(_system.getrandbits(_SEED_BITS) if a is None else a, version)
 
 
 def _note_seed(self: random.Random, a: Any = None, version: int = 2) -> None:

@@ -1,32 +1,23 @@
 import { complete, failIfUnhandled, whenIdle } from "oprc-sdk:mode";
 import * as context from "oprc:odgm/context@0.1.0";
-import * as events from "oprc:odgm/events@0.1.0";
 import * as fields from "oprc:odgm/fields@0.1.0";
-import * as messages from "oprc:odgm/messages@0.1.0";
-import * as objects from "oprc:odgm/objects@0.1.0";
-import * as tasks from "oprc:odgm/tasks@0.1.0";
-import * as workflows from "oprc:odgm/workflows@0.1.0";
 import * as config from "wasi:config/store@0.2.0-rc.1";
 
 import { setDeclaration } from "../calls.js";
 import { Declaration, type Declared } from "../declaration.js";
 import { phase, setHost } from "../host.js";
 import { setModels } from "../query.js";
-import { run, upgrade } from "../run.js";
+import { exportOf, upgrade } from "../run.js";
 import type { ValueClasses } from "../values.js";
 import { fail } from "./failure.js";
 import { locate } from "./stack.js";
 import { StateModel, type GuestClass } from "../state.js";
 
+// The build adds the other interfaces if the project uses them.
 setHost({
   config,
   context,
-  events,
   fields,
-  messages,
-  objects,
-  tasks,
-  workflows,
   runtime: { complete, fail, failIfUnhandled, locate, whenIdle },
 });
 
@@ -52,6 +43,7 @@ export function connect(constructors: Record<string, GuestClass>, declared: Decl
     ]),
   );
   setModels(models);
+  for (const model of models.values()) model.prepare(fields);
   // the only class of a component can be deployed under any name
   const declaredName = (name: string) => (names.length === 1 ? names[0] : name);
   const modelOf = (name: string) => models.get(declaredName(name))!;
@@ -63,7 +55,9 @@ export function connect(constructors: Record<string, GuestClass>, declared: Decl
       const model = models.get(className)!;
       const signature = declaration.exported(className, name);
       const marks = declared.classes[className].methods[name];
-      return (...args: unknown[]) => run(model, name, args, signature, marks);
+      if (signature) return exportOf(model, name, signature, marks);
+      // The host tells the signature of a hand-written world only in a call.
+      return (...args: unknown[]) => exportOf(model, name, undefined, marks)(...args);
     },
     /** Returns the object whose `fetch` serves a class. `application` is the default export. */
     handlerOwner(name: string, application?: object) {

@@ -1,44 +1,14 @@
 // The modules and globals that a component gets from componentize-qjs and from the bundler. The
 // folder `wit` defines the interfaces.
 
-declare module "oprc:odgm/connections@0.1.0" {
-  const connections: import("../imports.js").Connections;
-  export = connections;
-}
-
 declare module "oprc:odgm/context@0.1.0" {
   const context: import("../imports.js").Context;
   export = context;
 }
 
-declare module "oprc:odgm/events@0.1.0" {
-  const events: import("../imports.js").Events;
-  export = events;
-}
-
 declare module "oprc:odgm/fields@0.1.0" {
   const fields: import("../imports.js").Fields;
   export = fields;
-}
-
-declare module "oprc:odgm/messages@0.1.0" {
-  const messages: import("../imports.js").Messages;
-  export = messages;
-}
-
-declare module "oprc:odgm/objects@0.1.0" {
-  const objects: import("../imports.js").Objects;
-  export = objects;
-}
-
-declare module "oprc:odgm/tasks@0.1.0" {
-  const tasks: import("../imports.js").Tasks;
-  export = tasks;
-}
-
-declare module "oprc:odgm/workflows@0.1.0" {
-  const workflows: import("../imports.js").Workflows;
-  export = workflows;
 }
 
 declare module "wasi:config/store@0.2.0-rc.1" {

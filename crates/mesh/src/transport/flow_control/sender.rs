@@ -1,6 +1,9 @@
-//! The send queues of a process, and the thread that passes their frames to Zenoh.
+//! The send queues of a process, and how their frames get to Zenoh.
 //!
-//! The thread takes one frame from each queue in turn, so a heartbeat does not wait for a backlog.
+//! A *round* takes one frame from each ready queue, so a heartbeat does not wait for a backlog.
+//! The message that makes a queue ready decides who sends the next round: see [`Flush`]. Calls and
+//! log entries leave from the thread that made them. The sender's own thread does the rest: control
+//! messages, backlogs, and what a tick or an acknowledgement has made ready.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -10,14 +13,18 @@ use bytes::Bytes;
 use oprc_types::id::NodeId;
 use parking_lot::{Condvar, Mutex};
 use prost::Message as _;
+use tokio::runtime::Handle;
 
 use super::send_queue::{SendQueue, TICK};
 use crate::error::MeshError;
+use crate::peer_network::Priority;
 use crate::transport::frame::Acknowledgement;
 use crate::transport::key_expressions::{Route, random_id};
 
 /// How long [`Sender::close`] waits for unsent messages.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a frame may collect the messages of tasks that are ready to run.
+const COLLECT_TIME_MAX: Duration = Duration::from_micros(500);
 
 /// What waits in the send queues.
 #[derive(Debug, Clone, Copy, Default)]
@@ -32,7 +39,31 @@ pub(crate) struct QueueLoad {
 }
 
 /// Sends a frame or drops it, without waiting.
-pub(crate) type SendFrame = Box<dyn FnMut(Bytes)>;
+pub(crate) type SendFrame = Box<dyn FnMut(Bytes) + Send>;
+type OpenRoute = Box<dyn Fn(&Route) -> SendFrame + Send>;
+
+/// When the first message of a queue leaves. It never waits on an idle thread.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Flush {
+    /// When the other tasks of the caller's thread add no more messages. A frame costs system calls
+    /// and wake-ups in both processes, which is more than a call does.
+    AfterReadyTasks,
+    /// When the caller's task pauses. A log entry is a batch already.
+    AfterCaller,
+    /// On the sender's thread, which no task can delay.
+    OnThread,
+}
+
+impl Flush {
+    fn of(route: &Route) -> Self {
+        match route {
+            Route::Requests(_) | Route::Replies(_) => Self::AfterReadyTasks,
+            Route::Datagrams(_, Priority::Data) => Self::AfterCaller,
+            Route::ThroughRouter(_, route) => Self::of(route),
+            _ => Self::OnThread,
+        }
+    }
+}
 
 /// Sends the messages of a process, until it is closed or dropped.
 pub(crate) struct Sender {
@@ -48,21 +79,29 @@ struct Shared {
     started: Instant,
     table: Mutex<QueueTable>,
     became_ready: Condvar,
+    /// Locked for a whole round, and before `table`, so that frames keep their order. `None` when
+    /// the thread has ended.
+    publishers: Mutex<Option<Publishers>>,
+}
+
+struct Publishers {
+    open_route: OpenRoute,
+    by_queue: BTreeMap<u64, SendFrame>,
 }
 
 #[derive(Default)]
 struct QueueTable {
     ids: HashMap<Route, u64>,
     queues: BTreeMap<u64, SendQueue>,
-    /// The queues that have a frame to send.
-    ready: BTreeSet<u64>,
+    /// The queues that have a frame to send, and since when.
+    ready: BTreeMap<u64, Instant>,
     rejected: u64,
     retransmitted: u64,
     is_closed: bool,
 }
 
 impl Sender {
-    /// Starts the thread. It calls `open_route` before the first frame of each queue.
+    /// Starts the thread. `open_route` is called before the first frame of each queue.
     ///
     /// # Errors
     /// [`MeshError::Thread`].
@@ -75,6 +114,10 @@ impl Sender {
             started: Instant::now(),
             table: Mutex::default(),
             became_ready: Condvar::new(),
+            publishers: Mutex::new(Some(Publishers {
+                open_route: Box::new(open_route),
+                by_queue: BTreeMap::new(),
+            })),
         });
         let sender = Self {
             node: node.unwrap_or(NodeId(0)),
@@ -83,7 +126,7 @@ impl Sender {
 
         std::thread::Builder::new()
             .name("mesh-send".into())
-            .spawn(move || shared.send_all(open_route))
+            .spawn(move || shared.run())
             .map_err(|source| MeshError::Thread { source })?;
         Ok(sender)
     }
@@ -93,7 +136,9 @@ impl Sender {
     /// # Errors
     /// [`MeshError::Congested`] or [`MeshError::Closed`]. The message was not sent.
     pub(crate) fn push(&self, route: &Route, message: Bytes) -> Result<(), MeshError> {
-        let table = &mut *self.shared.table.lock();
+        let now = Instant::now();
+        let mut guard = self.shared.table.lock();
+        let table = &mut *guard;
         if table.is_closed {
             return Err(MeshError::Closed);
         }
@@ -108,10 +153,38 @@ impl Sender {
             return Err(MeshError::Congested { peer: route.key() });
         }
 
-        if queue.is_ready() && table.ready.insert(id) {
-            self.shared.became_ready.notify_one();
+        if !queue.is_ready() {
+            return Ok(());
+        }
+
+        let ready_since = table.ready.get(&id).copied();
+        table.ready.insert(id, ready_since.unwrap_or(now));
+        drop(guard);
+
+        match ready_since {
+            None => self.schedule(id, Flush::of(route), now),
+            // The task that should send may wait behind a guest. Other threads must not.
+            Some(since) if now > since + COLLECT_TIME_MAX => self.shared.wake_thread(),
+            Some(_) => {}
         }
         Ok(())
+    }
+
+    /// Arranges a round for a queue that has become ready. If the task for it never runs, the next
+    /// message or tick makes up for it.
+    fn schedule(&self, queue: u64, flush: Flush, ready_since: Instant) {
+        let runtime = Handle::try_current().ok();
+        let Some(runtime) = runtime.filter(|_| flush != Flush::OnThread) else {
+            return self.shared.wake_thread();
+        };
+
+        let shared = self.shared.clone();
+        runtime.spawn(async move {
+            if flush == Flush::AfterReadyTasks {
+                shared.collect(queue, ready_since).await;
+            }
+            shared.flush(queue, ready_since);
+        });
     }
 
     /// Gives up the messages of `route`. Those in flight may still arrive, but are not repeated.
@@ -140,8 +213,9 @@ impl Sender {
         };
 
         table.retransmitted += queue.acknowledge(&answer, self.shared.now_us()) as u64;
-        if queue.is_ready() && table.ready.insert(answer.stream) {
-            self.shared.became_ready.notify_one();
+        if queue.is_ready() && !table.ready.contains_key(&answer.stream) {
+            table.ready.insert(answer.stream, Instant::now());
+            self.shared.wake_thread();
         }
     }
 
@@ -171,7 +245,7 @@ impl Sender {
 
     fn stop(&self) {
         self.shared.table.lock().is_closed = true;
-        self.shared.became_ready.notify_one();
+        self.shared.wake_thread();
     }
 }
 
@@ -193,31 +267,61 @@ impl Shared {
         self.started.elapsed().as_micros() as u64
     }
 
-    /// The loop of the thread. It holds no lock while it calls Zenoh, which may run a subscriber of
-    /// this process.
-    fn send_all(&self, open_route: impl Fn(&Route) -> SendFrame) {
-        let mut publishers = BTreeMap::<u64, SendFrame>::new();
-        let mut round = Vec::new();
-        let mut next_tick = Instant::now() + TICK;
-        while self.next_round(next_tick, &mut round) {
-            for outgoing in round.drain(..) {
-                let send = publishers
-                    .entry(outgoing.queue)
-                    .or_insert_with(|| open_route(&outgoing.route));
-                send(outgoing.frame);
+    fn wake_thread(&self) {
+        self.became_ready.notify_one();
+    }
+
+    /// Lets other tasks run for as long as they add messages to `queue`. Tokio resumes a task that
+    /// yields when its thread has run out of tasks, or polls the network.
+    async fn collect(&self, queue: u64, ready_since: Instant) {
+        let mut known = 0;
+        while ready_since.elapsed() < COLLECT_TIME_MAX {
+            let waiting = self.table.lock().waiting(queue, ready_since);
+            match waiting {
+                Some(messages) if messages > known => known = messages,
+                _ => break,
             }
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Sends a round, unless another one has served `queue`. What remains is left to the thread,
+    /// so that a task neither waits for another round nor works through a backlog.
+    fn flush(&self, queue: u64, ready_since: Instant) {
+        if self.table.lock().waiting(queue, ready_since).is_none() {
+            return;
+        }
+
+        let has_more = match self.publishers.try_lock().as_deref_mut() {
+            Some(Some(publishers)) => self.send_round(publishers),
+            _ => true,
+        };
+        if has_more {
+            self.wake_thread();
+        }
+    }
+
+    /// The loop of the thread.
+    fn run(&self) {
+        let mut next_tick = Instant::now() + TICK;
+        while self.wait_until_ready(next_tick)
+            && let Some(publishers) = &mut *self.publishers.lock()
+        {
+            self.send_round(publishers);
 
             if Instant::now() >= next_tick {
                 next_tick = Instant::now() + TICK;
                 let closed = self.table.lock().tick();
-                publishers.retain(|queue, _| !closed.contains(queue));
+                publishers
+                    .by_queue
+                    .retain(|queue, _| !closed.contains(queue));
             }
         }
+        *self.publishers.lock() = None;
     }
 
-    /// Waits until `deadline` for ready queues, and adds a frame of each to `round`. Returns
-    /// `false` when the sender is closed.
-    fn next_round(&self, deadline: Instant, round: &mut Vec<Outgoing>) -> bool {
+    /// Waits until `deadline` for a ready queue. Returns `false` when the sender is closed.
+    fn wait_until_ready(&self, deadline: Instant) -> bool {
         let mut table = self.table.lock();
         if table.ready.is_empty() {
             if table.is_closed {
@@ -225,32 +329,58 @@ impl Shared {
             }
             self.became_ready.wait_until(&mut table, deadline);
         }
+        true
+    }
 
-        let now_us = self.now_us();
-        let QueueTable { queues, ready, .. } = &mut *table;
-        ready.retain(|id| {
-            let Some(queue) = queues.get_mut(id) else {
+    /// Sends a frame of each ready queue. Returns whether one of them had further frames.
+    fn send_round(&self, publishers: &mut Publishers) -> bool {
+        let mut table = self.table.lock();
+        let round = table.next_round(self.id, self.now_us());
+        let has_more = !table.ready.is_empty();
+        drop(table); // Zenoh may run a subscriber of this process
+
+        for outgoing in round {
+            let send = publishers
+                .by_queue
+                .entry(outgoing.queue)
+                .or_insert_with(|| (publishers.open_route)(&outgoing.route));
+            send(outgoing.frame);
+        }
+        has_more
+    }
+}
+
+impl QueueTable {
+    /// The number of messages in `queue`; `None` unless it has been ready since that time.
+    fn waiting(&self, queue: u64, ready_since: Instant) -> Option<usize> {
+        let messages = self.queues.get(&queue)?.messages();
+        (self.ready.get(&queue) == Some(&ready_since)).then_some(messages)
+    }
+
+    /// Takes a frame from each ready queue: see [`SendQueue::next_frame`].
+    fn next_round(&mut self, reply_to: u64, now_us: u64) -> Vec<Outgoing> {
+        let mut round = Vec::new();
+        self.ready.retain(|id, _| {
+            let Some(queue) = self.queues.get_mut(id) else {
                 return false;
             };
-            round.extend(queue.next_frame(self.id, now_us).map(|frame| Outgoing {
+            round.extend(queue.next_frame(reply_to, now_us).map(|frame| Outgoing {
                 queue: *id,
                 route: queue.route.clone(),
                 frame,
             }));
             queue.is_ready()
         });
-        true
+        round
     }
-}
 
-impl QueueTable {
     /// Lets a [`TICK`] pass in all queues, and closes the idle ones. Returns their ids.
     fn tick(&mut self) -> BTreeSet<u64> {
         let mut closed = BTreeSet::new();
         for (id, queue) in &mut self.queues {
             queue.tick();
             if queue.is_ready() {
-                self.ready.insert(*id);
+                self.ready.entry(*id).or_insert_with(Instant::now);
             } else if queue.is_idle() {
                 self.ids.remove(&queue.route);
                 closed.insert(*id);
@@ -319,6 +449,29 @@ mod tests {
             (0..IDLE_TICKS_MAX).for_each(|_| drop(table.tick()));
             assert!(table.ids.is_empty() && table.queues.is_empty());
         }
+    }
+
+    /// The test blocks the only thread of its runtime.
+    #[tokio::test]
+    async fn message_leaves_although_its_task_cannot_run() {
+        let route = Route::Requests(NodeId(1));
+        let (sender, messages) = sender(route.clone());
+        sender.push(&route, "a".into()).unwrap();
+        assert_eq!(messages.recv().unwrap(), "a");
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn messages_keep_their_order_when_tasks_and_the_thread_send() {
+        let route = Route::Datagrams(NodeId(1), Priority::Data);
+        let (sender, messages) = sender(route.clone());
+        let pushed: Vec<_> = (0..2_000).map(|n| Bytes::from(n.to_string())).collect();
+        for message in &pushed {
+            sender.push(&route, message.clone()).unwrap();
+            sender.shared.wake_thread();
+        }
+
+        sender.close().await;
+        assert_eq!(Vec::from_iter(messages), pushed);
     }
 
     #[tokio::test]

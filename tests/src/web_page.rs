@@ -138,9 +138,11 @@ impl WebPage {
         self.see_no("[aria-busy]", "").await;
     }
 
-    /// Clicks the first element that `selector` matches and that contains `text`.
+    /// Clicks the first element that `selector` matches and that contains `text`. Waits while it
+    /// is busy with an earlier click.
     pub async fn click(&mut self, selector: &str, text: &str) {
-        self.find(selector, text, "found.click()").await;
+        let action = "if (found.ariaDisabled) return false; found.click()";
+        self.find(selector, text, action).await;
     }
 
     /// Types into the input whose label contains `label`.
@@ -257,12 +259,14 @@ impl WebPage {
             .expect("the picture is in base64")
     }
 
-    /// Waits for an element, and runs `action` once: a script that has it as `found`.
+    /// Waits for an element that is not hidden, and runs `action` once: a script that has it as
+    /// `found`.
     pub async fn find(&mut self, selector: &str, text: &str, action: &str) {
         let script = format!(
             "(() => {{
                 const all = [...document.querySelectorAll({})];
-                const found = all.find((element) => element.textContent.includes({}));
+                const shown = all.filter((element) => !element.closest('[hidden]'));
+                const found = shown.find((element) => element.textContent.includes({}));
                 if (found) {{ {action} }}
                 return Boolean(found);
             }})()",

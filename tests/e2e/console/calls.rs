@@ -56,8 +56,7 @@ fn object_shows_its_history_its_outcomes_and_what_waits_for_it() {
 
         napping.abort();
         drop(waiting.await);
-        page.see("#work .empty:not([hidden])", "No work is unfinished")
-            .await;
+        page.see("#work .empty", "No work is unfinished").await;
     });
 }
 
@@ -93,8 +92,7 @@ fn class_shows_its_work_and_its_indexes() {
         page.see_no("li button", "Cancel").await;
         class.http.delete(&read_only).send().await.expect(204);
         page.fill("Kind", "").await;
-        page.see(".empty:not([hidden])", "No work is unfinished")
-            .await;
+        page.see(".empty", "No work is unfinished").await;
         class.object("carol").get().await.expect(404);
 
         // The index of so few objects is built at once, so the test changes the state in the

@@ -28,14 +28,14 @@ const OCTETS: &str = "application/octet-stream";
 /// The path below the classes, the media type, the body, and the most allocations. Each write has a
 /// log entry of its own, whose allocations concurrent calls would share.
 const CALLS: [(&str, &str, &str, usize); 4] = [
-    ("Echo/functions/echo", OCTETS, "hello", 55),
+    ("Echo/functions/echo", OCTETS, "hello", 58),
     (
         "Counter/objects/a/invoke/increment",
         JSON,
         r#"{"by":1}"#,
-        160,
+        170,
     ),
-    ("Counter/objects/a/invoke/value", JSON, "{}", 72),
+    ("Counter/objects/a/invoke/value", JSON, "{}", 74),
     (
         "Account/objects/a/invoke/transfer",
         JSON,

@@ -30,10 +30,11 @@ pub(crate) struct BenchArgs {
     /// Number of rounds into which a measurement is divided
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=ROUNDS_MAX))]
     pub(crate) rounds: u32,
-    /// End each measurement after this number of requests, if that is earlier
+    /// End each measurement after this number of requests, if that is earlier; those of the
+    /// warm-up do not count
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) requests: Option<u64>,
-    /// Number of objects
+    /// Number of objects; their numbers begin at 0
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=OBJECTS_MAX))]
     pub(crate) objects: u32,
     /// Measure this call: CLASS/ID METHOD [JSON]
@@ -61,6 +62,9 @@ pub(crate) struct BenchArgs {
     #[arg(long)]
     pub(crate) raw: bool,
     /// Give each client a WebSocket to the first server, with this number of calls in flight
+    ///
+    /// A gateway runs 64 of them at once. Each round waits for its last replies, so slow methods
+    /// need long rounds.
     #[arg(long, value_name = "N", conflicts_with_all = ["post", "get", "raw", "factor"], value_parser = clap::value_parser!(u8).range(1..))]
     pub(crate) pipeline: Option<u8>,
     /// Report the processor time that these processes and their descendants use for each request

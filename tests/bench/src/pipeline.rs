@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use futures::future::try_join_all;
 use futures::{FutureExt as _, SinkExt as _, StreamExt as _};
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 use tokio::net::TcpStream;
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use tokio_tungstenite::tungstenite::{ClientRequestBuilder, Message};
@@ -27,7 +26,12 @@ type Failure = Box<dyn Error + Send + Sync>;
 #[derive(Deserialize)]
 struct Reply<'a> {
     id: &'a str,
-    error: Option<IgnoredAny>,
+    error: Option<Problem>,
+}
+
+#[derive(Deserialize)]
+struct Problem {
+    status: u16,
 }
 
 /// Connects the clients to the first server, and sends calls until one of the limits is reached.
@@ -113,7 +117,7 @@ async fn send_calls(
             let slot: usize = reply.id.parse()?;
             let latency = sent_at.get(slot).ok_or_else(unexpected)?.elapsed();
 
-            let status = if reply.error.is_some() { 500 } else { 200 };
+            let status = reply.error.map_or(200, |problem| problem.status);
             sample.count(latency, status, text.as_bytes());
             free.push(slot);
         }

@@ -135,6 +135,7 @@ async fn pipelined_calls_and_their_failures_are_counted(server: Server) {
     let failures = bench(&server, &[&options[..], &["NoSuchClass/$1 value"]].concat()).await;
     let complaint = failures.fails(1);
     assert!(complaint.contains("100 of 100"), "{complaint}");
+    assert!(complaint.contains("the first with 404"), "{complaint}");
 }
 
 async fn invalid_targets_are_reported(server: Server) {

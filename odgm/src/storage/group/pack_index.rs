@@ -6,7 +6,7 @@
 //!
 //! `apply` decides by this index, so it must equal the stored packs before each entry. It is loaded
 //! whenever a replica generation comes into use. An entry changes it before the database: a reader
-//! in between is told of a pack that does not exist yet, and so finds no outcome.
+//! in between gets the key of a pack that does not exist yet, and so finds no outcome.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};

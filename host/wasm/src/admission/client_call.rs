@@ -22,6 +22,9 @@ const PROFILES_MAX: usize = 1_024;
 /// the overload by many seconds. A single burst of twice as many calls does not meet this.
 const STANDING_CALLS: usize = 512;
 const STANDING_DELAY: Duration = Duration::from_secs(1);
+/// An older call has probably waited for its object. It does not let other requests go first, or a
+/// busy object would get only one turn in each round of the thread.
+const JUST_ARRIVED: Duration = Duration::from_micros(100);
 /// When a rejected call should be tried again.
 const RETRY_AFTER_MS: u64 = 1_000;
 
@@ -42,6 +45,8 @@ struct ClassEntry {
 struct ClassLoad {
     /// The calls that have neither started nor ended.
     waiting: AtomicUsize,
+    /// The calls that have not ended.
+    in_progress: AtomicUsize,
     shedder: Mutex<LoadShedder>,
 }
 
@@ -96,6 +101,7 @@ impl Arrivals {
         let load = Arc::clone(load);
         drop(classes);
 
+        load.in_progress.fetch_add(1, Relaxed);
         let call = ClientCall {
             waiting_at_arrival: load.waiting.fetch_add(1, Relaxed),
             profile,
@@ -128,9 +134,12 @@ impl ClientCall {
         self.is_atomic.store(true, Relaxed);
     }
 
-    /// See [`Self::mark_atomic`].
-    pub(crate) fn is_atomic(&self) -> bool {
-        self.is_atomic.load(Relaxed)
+    /// Whether the thread should read other requests before it runs this call. For the only call
+    /// of a class, looking for them would just add latency.
+    pub(crate) fn should_yield(&self, now: Instant) -> bool {
+        self.load.in_progress.load(Relaxed) > 1
+            && !self.is_atomic.load(Relaxed)
+            && self.delay(now) < JUST_ARRIVED
     }
 
     /// Waits for [`Self::make_urgent`].
@@ -211,6 +220,8 @@ impl ClientGuard {
 
 impl Drop for ClientGuard {
     fn drop(&mut self) {
+        self.call.load.in_progress.fetch_sub(1, Relaxed);
+
         let now = Instant::now();
         let total = now - self.call.arrived;
         let (delay, mut outcome) = self.call.dequeue(total, Outcome::Served);
@@ -273,6 +284,25 @@ mod tests {
             let served = overload.join_all().await.into_iter().flatten().count();
             assert!(served > 1_200, "{patience:?}: {served} of 1,500");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn new_call_yields_only_while_its_class_has_another() {
+        let arrivals = Arrivals::new(1, 0);
+        let class = ClassName::parse("A").unwrap();
+        let method = MethodName::parse("m").unwrap();
+        let now = Instant::now();
+
+        let first = arrivals.add(&class, &method, now + PATIENT).unwrap();
+        assert!(!first.call().should_yield(now));
+        first.call().start(now);
+
+        let second = arrivals.add(&class, &method, now + PATIENT).unwrap();
+        assert!(second.call().should_yield(now));
+        assert!(!second.call().should_yield(now + JUST_ARRIVED));
+
+        drop(first);
+        assert!(!second.call().should_yield(now));
     }
 
     #[tokio::test(start_paused = true)]

@@ -20,9 +20,6 @@ use crate::limits::{CallPermit, ExecutionTime};
 const WAIT_MIN: Duration = Duration::from_secs(5);
 /// It does not wait in this part of its client's time, so the client learns that it has not run.
 const REPLY_DIVISOR: u32 = 8;
-/// An older call has probably waited for its object. It does not let other requests go first, or a
-/// busy object would get only one turn in each round of the thread.
-const JUST_ARRIVED: Duration = Duration::from_micros(100);
 
 /// The part of a run before its first wait. A guest that waits needs no processor, and may wait for
 /// a call that does.
@@ -58,7 +55,7 @@ pub(crate) async fn admit<'c>(
     // The thread first reads the other requests that are ready. Their guests then run back to back,
     // while the code of the engine is in the caches of the processor.
     let profile = &*client.profile;
-    if !profile.is_costly() && !client.is_atomic() && client.delay(since) < JUST_ARRIVED {
+    if !profile.is_costly() && client.should_yield(since) {
         yield_now().await;
         since = Instant::now();
     }

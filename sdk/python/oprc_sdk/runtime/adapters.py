@@ -68,6 +68,12 @@ def _tempfile(tempfile: Any) -> None:
     tempfile.SpooledTemporaryFile.rollover = lambda _: None
 
 
+def _uuid(uuid: Any) -> None:
+    # A class has no hardware address. The random one is not kept, because the replay of a workflow
+    # would skip the step that has drawn it.
+    uuid.getnode = uuid._random_getnode
+
+
 def _adapter_in(module: str, function: str) -> Callable[[Any], None]:
     return lambda adapted: getattr(import_module(f".{module}", __package__), function)(adapted)
 
@@ -105,5 +111,6 @@ _ADAPTERS: dict[str, Callable[[Any], object]] = {
     "threading": _threading,
     "urllib.request": _adapter_in("http_client", "adapt_urllib"),
     "urllib3.connection": _adapter_in("http_client", "adapt_urllib3"),
+    "uuid": _uuid,
     "zoneinfo": _imports_ahead("importlib.readers", "tzdata.zoneinfo"),
 }

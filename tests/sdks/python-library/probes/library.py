@@ -128,6 +128,7 @@ def random_values(_):
             random.random(),
             UNSEEDED.random(),
             str(uuid.uuid4()),
+            uuid.uuid1().node,
             secrets.token_hex(),
         ]
     )

@@ -5,6 +5,7 @@ use reqwest::Url;
 use serde_json::Value;
 
 use crate::call_template::{CallTemplate, RequestTemplate, fill};
+use crate::processor_time;
 
 /// Each client has a connection of its own.
 const CLIENTS_MAX: i64 = 4_096;
@@ -69,7 +70,7 @@ pub(crate) struct BenchArgs {
     pub(crate) pipeline: Option<u8>,
     /// Report the processor time that these processes and their descendants use for each request
     /// (Linux)
-    #[arg(long, value_name = "PID,...", value_delimiter = ',')]
+    #[arg(long, value_name = "PID,...", value_delimiter = ',', value_parser = pid)]
     pub(crate) pids: Vec<u32>,
     /// URL of the server, or several of one cluster with commas between them
     #[arg(long, env = "OPRC_SERVER", value_name = "URL", value_delimiter = ',', default_value = "http://127.0.0.1:8080", value_parser = server)]
@@ -124,6 +125,12 @@ impl BenchArgs {
 fn server(text: &str) -> Result<Url, &'static str> {
     let url = Url::parse(text).ok().filter(|url| url.scheme() == "http");
     url.ok_or("expected a URL that begins with http://")
+}
+
+fn pid(text: &str) -> Result<u32, &'static str> {
+    let pid: Option<u32> = text.parse().ok();
+    let running = pid.filter(|pid| processor_time::of(&[*pid]).is_some());
+    running.ok_or("expected the id of a running process")
 }
 
 fn seconds(text: &str) -> Result<f64, String> {

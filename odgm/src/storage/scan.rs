@@ -27,7 +27,7 @@ use rocksdb::{DBPinnableSlice, DBRawIterator, ErrorKind, ReadOptions, Snapshot};
 
 use super::dense_deletions::SKIPPED_KEYS_MAX;
 use super::key_encoding::{last_number, prefix_end};
-use super::key_layout::STATE_PREFIX_BYTES;
+use super::key_layout::{OWN_RECORDS, STATE_PREFIX_BYTES};
 use super::read_meter::{self, SKIPPED_KEY_BYTES, skipped_keys};
 use super::state_db::StateDb;
 use crate::error::OdgmError;
@@ -186,13 +186,8 @@ impl<'db> Records<'db> {
 
     fn open(&self) -> DBRawIterator<'db> {
         let ScanSource { db, snapshot } = self.source;
-        let Range { start, end } = &self.range;
         let mut options = ReadOptions::default();
-        // The filters exclude files without the class of the first key. They do not support the
-        // reverse order.
-        let class = start.get(..STATE_PREFIX_BYTES);
-        let is_one_class = class.is_some_and(|class| end.starts_with(class));
-        options.set_total_order_seek(self.is_reversed || !is_one_class);
+        options.set_total_order_seek(!self.uses_filters());
         options.set_iterate_range(self.range.clone());
         options.fill_cache(self.fills_cache);
         if let Some(snapshot) = snapshot {
@@ -203,7 +198,20 @@ impl<'db> Records<'db> {
             // limit.
             options.set_max_skippable_internal_keys(2 * (bytes / SKIPPED_KEY_BYTES + 1));
         }
-        db.db.raw_iterator_cf_opt(db.family_of(start), options)
+        let family = db.family_of(&self.range.start);
+        db.db.raw_iterator_cf_opt(family, options)
+    }
+
+    /// Whether Bloom filters should exclude the files without the class of the first key. They do
+    /// not support the reverse order. Most files have [`OWN_RECORDS`], such as index rows, so
+    /// looking for these in a filter only takes time.
+    fn uses_filters(&self) -> bool {
+        let Some(prefix) = self.range.start.get(..STATE_PREFIX_BYTES) else {
+            return false;
+        };
+        !self.is_reversed
+            && self.range.end.starts_with(prefix)
+            && !prefix.ends_with(&OWN_RECORDS.0.to_be_bytes())
     }
 
     /// What `read` makes of each key and value. Stop at the first error: one of the database

@@ -7,7 +7,8 @@ use std::path::PathBuf;
 use oprc_gateway::GatewayConfig;
 use oprc_host::{CompilerConfig, CompilerProgram};
 use oprc_odgm::OdgmConfig;
-use oprc_types::limits::{BURST, CALLS_PER_S, CONCURRENCY, LimitSetting, MIB_U64};
+use oprc_system::linux::memory_bytes;
+use oprc_types::limits::{BURST, CALLS_PER_S, CONCURRENCY, LimitSetting, MIB, MIB_U64};
 use oprc_types::rate_limits::RateLimits;
 use toml::Table;
 
@@ -16,6 +17,10 @@ use crate::failure::{Failure, Result};
 
 /// Subjects of JWTs are often end users. Without a limit, one of them can take all call slots.
 const JWT_CONCURRENCY_DEFAULT: u64 = 64;
+/// By default, the block cache has one part in this many of the host's memory.
+const BLOCK_CACHE_DIVISOR: usize = 32;
+/// The largest default. It has capacity for the index rows of a few million objects.
+const BLOCK_CACHE_MIB_MAX: usize = 128;
 
 /// The configurations of a server's parts, before its flags are applied.
 pub(crate) struct Tuning {
@@ -72,17 +77,23 @@ impl Reader {
         self.set("compile-cpu-time", &mut compiler.cpu_time, duration::parse);
         // The compiler itself needs some of the memory.
         self.set("compile-memory-mib", &mut compiler.memory_mib, at_least(64));
+        let host_memory_mib = self.get("host-memory-mib", at_least(512));
         Tuning {
-            store: self.store(),
+            store: self.store(host_memory_mib),
             compiler,
-            host_memory_mib: self.get("host-memory-mib", at_least(512)),
+            host_memory_mib,
             gateway: self.gateway(),
             jwt: self.jwt(),
         }
     }
 
-    fn store(&mut self) -> OdgmConfig {
+    fn store(&mut self, host_memory_mib: Option<u32>) -> OdgmConfig {
         let mut store = OdgmConfig::new(PathBuf::new());
+        let machine_mib = || memory_bytes().unwrap_or(0) / MIB;
+        let memory_mib = host_memory_mib.map_or_else(machine_mib, |mib| mib as usize);
+        store.block_cache_mib =
+            (memory_mib / BLOCK_CACHE_DIVISOR).clamp(store.block_cache_mib, BLOCK_CACHE_MIB_MAX);
+
         let boolean = |text: &str| text.parse().map_err(|_| "expected true or false".into());
         let bytes = |min| move |text: &str| at_least(min)(text).map(|mib: u64| mib * MIB_U64);
         self.set("block-cache-mib", &mut store.block_cache_mib, at_least(1));
@@ -210,6 +221,19 @@ mod tests {
         assert!(!tuning.store.split_groups);
         assert_eq!(tuning.store.split_group_bytes, 3 << 20);
         assert_eq!(tuning.jwt.values(), [1, 2, 3, 0]);
+    }
+
+    #[test]
+    fn block_cache_follows_the_memory_of_the_host_unless_it_is_set() {
+        for (table, cache_mib) in [
+            ("host-memory-mib = 512", 32),
+            ("host-memory-mib = 2048", 64),
+            ("host-memory-mib = 65536", 128),
+            ("host-memory-mib = 65536\nblock-cache-mib = 8", 8),
+        ] {
+            let store = read(table).unwrap().store;
+            assert_eq!(store.block_cache_mib, cache_mib, "{table}");
+        }
     }
 
     #[test]

@@ -29,8 +29,8 @@ const CACHE_METRICS: [&str; 3] = [
     "oprc_odgm_object_cache_bytes",
     "oprc_odgm_memtable_bytes",
 ];
-/// The sum of their default limits.
-const CACHES_MIB_MAX: f64 = 128.0;
+/// The sum of their default limits on a large machine.
+const CACHES_MIB_MAX: f64 = 224.0;
 /// A host evicts loaded components only beyond this number.
 const COMPONENTS_MAX: f64 = 512.0;
 

@@ -207,9 +207,6 @@ impl TurnExecutor {
             && class.class.settings.is_atomic(method.as_str())
         {
             call.role = TransactionRole::Beginning;
-            if let Some(client) = request.client() {
-                client.mark_atomic();
-            }
         }
         Ok(QueuedTurn {
             ticket: self.mailboxes.ticket(location.class, object, call)?,

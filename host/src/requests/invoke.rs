@@ -123,6 +123,9 @@ async fn run(
     result
 }
 
+/// Runs a call. It pauses before and after its guest, so that the guests of concurrent calls run
+/// back to back, without the system calls of requests and replies between them. For a turn, the
+/// second pause is the wait for its commit.
 async fn dispatch(
     turns: &TurnExecutor,
     name: &ClassName,
@@ -130,13 +133,17 @@ async fn dispatch(
     object: Option<&ObjectId>,
     call: MethodCall<'_>,
 ) -> Result<Invoked, Problem> {
+    call.yield_to_other_calls().await;
+
     let method = call.method;
     let invoke = call.invoke;
     let Some(object) = object else {
         if invoke.only_authorize {
             return Ok(Invoked::default()); // a function has no object that could refuse it
         }
-        return run_function(&turns.guests, &class, &call).await;
+        let result = run_function(&turns.guests, &class, &call).await;
+        call.yield_to_other_calls().await;
+        return result;
     };
     let readonly = invoke.only_authorize || class.is_readonly(method);
     call.check_readonly(readonly)?;
@@ -144,7 +151,9 @@ async fn dispatch(
         return Box::pin(connections::run_call(turns, &class, object, call)).await;
     }
     if readonly {
-        return run_read_only(turns, &class, object, &call).await;
+        let result = run_read_only(turns, &class, object, &call).await;
+        call.yield_to_other_calls().await;
+        return result;
     }
     if invoke.consistency() == Consistency::Stale {
         return Err(not_readonly(method));

@@ -111,6 +111,13 @@ pub(crate) struct Delivery {
 }
 
 impl MethodCall<'_> {
+    /// See [`ClientCall::yield_to_other_calls`]. The call of a guest or of the host does not pause.
+    pub(crate) async fn yield_to_other_calls(&self) {
+        if let Some(client) = self.client {
+            client.yield_to_other_calls().await;
+        }
+    }
+
     /// How the call must run. It fails if its class, which has these `settings`, declares the
     /// method otherwise.
     pub(crate) fn kind(&self, settings: &ClassSettings) -> MethodKind {

@@ -1,8 +1,8 @@
 //! Follows the call of a client from its arrival at the host to its end.
 
 use std::collections::HashMap;
+use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, MethodName};
 use parking_lot::Mutex;
 use tokio::sync::SetOnce;
+use tokio::task::yield_now;
 use tokio::time::Instant;
 
 use super::load_shedder::{DELAY_MIN, LoadShedder, Outcome};
@@ -22,9 +23,6 @@ const PROFILES_MAX: usize = 1_024;
 /// the overload by many seconds. A single burst of twice as many calls does not meet this.
 const STANDING_CALLS: usize = 512;
 const STANDING_DELAY: Duration = Duration::from_secs(1);
-/// An older call has probably waited for its object. It does not let other requests go first, or a
-/// busy object would get only one turn in each round of the thread.
-const JUST_ARRIVED: Duration = Duration::from_micros(100);
 /// When a rejected call should be tried again.
 const RETRY_AFTER_MS: u64 = 1_000;
 
@@ -61,7 +59,6 @@ pub struct ClientCall {
     /// The delay of the call and its outcome so far, once it has left the queues.
     dequeued: OnceLock<(Duration, Outcome)>,
     urgent: SetOnce<()>,
-    is_atomic: AtomicBool,
 }
 
 /// Reports the end of a call. If it is dropped without [`Self::finish`], the client has left.
@@ -110,7 +107,6 @@ impl Arrivals {
             arrived: Instant::now(),
             dequeued: OnceLock::new(),
             urgent: SetOnce::new(),
-            is_atomic: AtomicBool::new(false),
         };
         let guard = ClientGuard {
             call: Arc::new(call),
@@ -128,18 +124,16 @@ impl ClientCall {
         let _already_set = self.urgent.set(());
     }
 
-    /// Notes that the method is atomic. It then lets no other requests go first: it has its object
-    /// already, and transactions that call it would wait with their locks.
-    pub fn mark_atomic(&self) {
-        self.is_atomic.store(true, Relaxed);
-    }
-
-    /// Whether the thread should read other requests before it runs this call. For the only call
-    /// of a class, looking for them would just add latency.
-    pub(crate) fn should_yield(&self, now: Instant) -> bool {
-        self.load.in_progress.load(Relaxed) > 1
-            && !self.is_atomic.load(Relaxed)
-            && self.delay(now) < JUST_ARRIVED
+    /// Lets the other ready tasks of the thread run first, so that concurrent calls pass each stage
+    /// back to back, while its code is in the caches of the processor. The call must not have its
+    /// object, because others would wait for that.
+    ///
+    /// The only call of a class goes on at once, since the pause would just add latency. So does a
+    /// costly one: its guest fills the caches alone.
+    pub async fn yield_to_other_calls(&self) {
+        if self.load.in_progress.load(Relaxed) > 1 && !self.profile.is_costly() {
+            yield_now().await;
+        }
     }
 
     /// Waits for [`Self::make_urgent`].
@@ -148,7 +142,7 @@ impl ClientCall {
     }
 
     /// The time since the arrival of the call.
-    pub(crate) fn delay(&self, now: Instant) -> Duration {
+    fn delay(&self, now: Instant) -> Duration {
         now - self.arrived
     }
 
@@ -240,6 +234,7 @@ fn rejection(detail: &str) -> Problem {
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt as _;
     use tokio::task::JoinSet;
     use tokio::time::{sleep, timeout};
 
@@ -287,22 +282,29 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn new_call_yields_only_while_its_class_has_another() {
+    async fn cheap_call_yields_only_while_its_class_has_another() {
         let arrivals = Arrivals::new(1, 0);
-        let class = ClassName::parse("A").unwrap();
         let method = MethodName::parse("m").unwrap();
-        let now = Instant::now();
+        let add = |class| {
+            let class = ClassName::parse(class).unwrap();
+            let deadline = Instant::now() + PATIENT;
+            arrivals.add(&class, &method, deadline).unwrap()
+        };
+        let yields = |guard: &ClientGuard| {
+            let pause = guard.call().yield_to_other_calls();
+            pause.now_or_never().is_none()
+        };
 
-        let first = arrivals.add(&class, &method, now + PATIENT).unwrap();
-        assert!(!first.call().should_yield(now));
-        first.call().start(now);
+        let [call, other, _of_other_class] = ["A", "A", "B"].map(add);
+        assert!(!yields(&call), "a new method counts as costly");
 
-        let second = arrivals.add(&class, &method, now + PATIENT).unwrap();
-        assert!(second.call().should_yield(now));
-        assert!(!second.call().should_yield(now + JUST_ARRIVED));
+        for _ in 0..100 {
+            call.call().profile.record_computing(Duration::ZERO);
+        }
+        assert!(yields(&call));
 
-        drop(first);
-        assert!(!second.call().should_yield(now));
+        drop(other);
+        assert!(!yields(&call));
     }
 
     #[tokio::test(start_paused = true)]

@@ -52,14 +52,7 @@ pub(crate) async fn admit<'c>(
     let mut since = Instant::now();
     client.check_delay(since)?;
 
-    // The thread first reads the other requests that are ready. Their guests then run back to back,
-    // while the code of the engine is in the caches of the processor.
     let profile = &*client.profile;
-    if !profile.is_costly() && client.should_yield(since) {
-        yield_now().await;
-        since = Instant::now();
-    }
-
     let at_once = if profile.is_costly() {
         None
     } else {

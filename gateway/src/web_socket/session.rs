@@ -2,15 +2,14 @@
 //! shuts down.
 
 use std::convert::Infallible;
-use std::future::poll_fn;
 use std::iter::{from_fn, once};
 use std::pin::pin;
 use std::sync::Arc;
-use std::task::Poll;
 
 use axum::extract::ws::{Message, close_code};
 use futures::StreamExt as _;
 use oprc_types::error::Code;
+use oprc_types::future::yield_to_ready_tasks;
 use tokio::task::{JoinError, JoinSet};
 
 use super::client_message::{ClientMessage, ClientRequest};
@@ -196,18 +195,4 @@ impl Session {
             reply.await.unwrap_or_else(failed)
         });
     }
-}
-
-/// Moves the task to the end of its thread's queue. Unlike [`tokio::task::yield_now`], it does not
-/// wait for tasks that become ready later.
-async fn yield_to_ready_tasks() {
-    let mut has_yielded = false;
-    poll_fn(|cx| {
-        if std::mem::replace(&mut has_yielded, true) {
-            return Poll::Ready(());
-        }
-        cx.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await;
 }

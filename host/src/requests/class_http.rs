@@ -130,6 +130,8 @@ async fn run_handler(
             .component
             .register_client(&name, &context.method, deadline)?;
         context.client = Some(client.call().clone());
+        client.call().yield_to_other_calls().await;
+
         let result = run_http_handler(&turns.guests, &class, context, request).await;
         client.finish(&result);
         result

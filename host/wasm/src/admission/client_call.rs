@@ -7,10 +7,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use oprc_types::error::{Code, Problem};
+use oprc_types::future::yield_to_ready_tasks;
 use oprc_types::id::{ClassName, MethodName};
 use parking_lot::Mutex;
 use tokio::sync::SetOnce;
-use tokio::task::yield_now;
 use tokio::time::Instant;
 
 use super::load_shedder::{DELAY_MIN, LoadShedder, Outcome};
@@ -128,11 +128,11 @@ impl ClientCall {
     /// back to back, while its code is in the caches of the processor. The call must not have its
     /// object, because others would wait for that.
     ///
-    /// The only call of a class goes on at once, since the pause would just add latency. So does a
-    /// costly one: its guest fills the caches alone.
+    /// The only call of a class goes on at once, since the pause would just add latency. All others
+    /// pause, so they keep their order.
     pub async fn yield_to_other_calls(&self) {
-        if self.load.in_progress.load(Relaxed) > 1 && !self.profile.is_costly() {
-            yield_now().await;
+        if self.load.in_progress.load(Relaxed) > 1 {
+            yield_to_ready_tasks().await;
         }
     }
 
@@ -281,30 +281,40 @@ mod tests {
         }
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn cheap_call_yields_only_while_its_class_has_another() {
-        let arrivals = Arrivals::new(1, 0);
+    fn add(arrivals: &Arrivals, class: &str) -> ClientGuard {
+        let class = ClassName::parse(class).unwrap();
         let method = MethodName::parse("m").unwrap();
-        let add = |class| {
-            let class = ClassName::parse(class).unwrap();
-            let deadline = Instant::now() + PATIENT;
-            arrivals.add(&class, &method, deadline).unwrap()
-        };
-        let yields = |guard: &ClientGuard| {
-            let pause = guard.call().yield_to_other_calls();
-            pause.now_or_never().is_none()
-        };
+        let deadline = Instant::now() + PATIENT;
+        arrivals.add(&class, &method, deadline).unwrap()
+    }
 
-        let [call, other, _of_other_class] = ["A", "A", "B"].map(add);
-        assert!(!yields(&call), "a new method counts as costly");
-
-        for _ in 0..100 {
-            call.call().profile.record_computing(Duration::ZERO);
-        }
-        assert!(yields(&call));
+    #[tokio::test(start_paused = true)]
+    async fn call_yields_only_while_its_class_has_another() {
+        let arrivals = Arrivals::new(1, 0);
+        let [call, other, _of_other_class] = ["A", "A", "B"].map(|class| add(&arrivals, class));
+        let yields = || call.call().yield_to_other_calls().now_or_never().is_none();
+        assert!(yields());
 
         drop(other);
-        assert!(!yields(&call));
+        assert!(!yields());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn calls_that_yield_keep_their_order() {
+        let arrivals = Arrivals::new(1, 0);
+        let order = Arc::new(Mutex::new(Vec::new()));
+        let mut calls = JoinSet::new();
+        for number in 0..10 {
+            let guard = add(&arrivals, "A");
+            let order = Arc::clone(&order);
+            calls.spawn(async move {
+                guard.call().yield_to_other_calls().await;
+                order.lock().push(number);
+            });
+        }
+
+        calls.join_all().await;
+        assert_eq!(*order.lock(), Vec::from_iter(0..10));
     }
 
     #[tokio::test(start_paused = true)]

@@ -31,11 +31,11 @@ use std::io;
 use std::process::ExitCode;
 
 use mimalloc::MiMalloc;
-use tokio::runtime::Runtime;
+use tokio::runtime::{Builder, Runtime};
 
 use crate::client::crypto_provider;
 use crate::command_line::Cli;
-use crate::failure::{Failure, during};
+use crate::failure::{Failure, Result, during};
 use crate::server::{compiler_program, panic_hook, zenoh_threads};
 use crate::terminal::message;
 
@@ -43,6 +43,11 @@ use crate::terminal::message;
 /// allocator.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
+
+/// Tasks that a runtime thread runs before it polls the network. Tokio's default is 61, but a task
+/// can execute a guest for milliseconds, and rejections of an overloaded gateway must not wait for
+/// dozens of them.
+const TASKS_PER_IO_POLL: u32 = 8;
 
 fn main() -> ExitCode {
     if let Some(value) = zenoh_threads::default_value() {
@@ -66,8 +71,7 @@ fn main() -> ExitCode {
     let json = cli.prints_json;
     let can_restart = cli.is_server();
     let result = cli.start_logging().and_then(|logging| {
-        let runtime = Runtime::new().map_err(during("starting threads"));
-        let result = runtime.and_then(|runtime| runtime.block_on(Box::pin(cli.run())));
+        let result = runtime().and_then(|runtime| runtime.block_on(Box::pin(cli.run())));
         drop(logging); // writes the queued log lines before the error below
         result
     });
@@ -76,6 +80,14 @@ fn main() -> ExitCode {
         Err(Failure::Restart(_)) if can_restart => report(&compiler_program::restart(), json),
         Err(failure) => report(&failure, json),
     }
+}
+
+fn runtime() -> Result<Runtime> {
+    Builder::new_multi_thread()
+        .enable_all()
+        .event_interval(TASKS_PER_IO_POLL)
+        .build()
+        .map_err(during("starting threads"))
 }
 
 /// Prints the error that ends the process, and returns the exit code. A closed pipe on standard

@@ -55,8 +55,8 @@ pub(crate) struct BenchArgs {
     /// Exponent of Zipf's law, by which --call chooses objects: 0 chooses all equally often
     #[arg(long, value_name = "N", default_value = "0", requires = "calls", value_parser = exponent)]
     pub(crate) zipf: f64,
-    /// Create the objects of the first --call with these fields before the measurement; $1 is the
-    /// number of each
+    /// Create or replace the objects of the first --call with these fields before the measurement;
+    /// $1 is the number of each
     #[arg(long, value_name = "JSON", requires = "calls", value_parser = fields)]
     pub(crate) create: Option<String>,
     /// Send and accept raw bytes instead of JSON

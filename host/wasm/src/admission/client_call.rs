@@ -314,7 +314,7 @@ mod tests {
         }
 
         calls.join_all().await;
-        assert_eq!(*order.lock(), Vec::from_iter(0..10));
+        assert_eq!(*order.lock(), (0..10).collect::<Vec<_>>());
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,7 +1,7 @@
 //! A call has the same result within a process and over a real Zenoh link.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
@@ -16,7 +16,7 @@ use oprc_types::wire::{
 use tokio::sync::Barrier;
 use tokio::time::Instant;
 
-use crate::common::exclusive_zenoh;
+use crate::common::{exclusive_zenoh, free_endpoint};
 
 const NODE: NodeId = NodeId(7);
 const LEADERSHIP: Leadership = Leadership {
@@ -68,19 +68,6 @@ impl OperationHandler for Host {
 
 fn soon(ms: u64) -> Instant {
     Instant::now() + Duration::from_millis(ms)
-}
-
-/// The port is below the range of ephemeral ports, so that no client gets it before the host uses
-/// it.
-fn free_endpoint() -> String {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let begin = 10_000 + (std::process::id() % 2_000) as u16;
-    loop {
-        let port = begin + NEXT.fetch_add(1, Ordering::Relaxed) % 2_000;
-        if std::net::TcpListener::bind(("127.0.0.1", port)).is_ok() {
-            return format!("tcp/127.0.0.1:{port}");
-        }
-    }
 }
 
 async fn host(listen: &str) -> Mesh {

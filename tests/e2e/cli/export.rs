@@ -55,9 +55,11 @@ fn objects_reach_another_cluster_with_their_bytes_and_times() {
         let target = Class::deploy(&new, "Target", guests::counter(), manifest).await;
 
         let small = source.object("a");
+        // The field outlasts the object. If both expired at the restart below, the object's
+        // deletion would wait a minute for that of the field.
         let document = json!({
             "fields": { "count": 5, "tokens/x/y": true },
-            "expires_at_ms": { "tokens/x/y": now_ms() + HOUR_MS },
+            "expires_at_ms": { "tokens/x/y": now_ms() + 10 * HOUR_MS },
         });
         source
             .http

@@ -9,8 +9,8 @@ help:
 	@echo 'make cluster        the same with three hosts, a router and a gateway (OPRC_HOSTS=4 adds one)'
 	@echo 'make cluster-stop   stop that cluster'
 	@echo 'make board          run the main example, a kanban board with sign-in, until Ctrl-C'
-	@echo 'make test           build, and run the quick suite: unit, crate, end-to-end and essential cluster tests'
-	@echo 'make test-all       also run the long suite: browsers, guest languages, S3, the guide, more clusters, fuzzing'
+	@echo 'make test           build, and run the quick suite: unit, crate, end-to-end and three cluster tests'
+	@echo 'make test-all       run all tests: also browsers, guest languages, S3, the guide, more clusters, fuzzing'
 	@echo 'make fuzz           give random input to every parser of outside bytes, for a minute each'
 	@echo 'make simulate       run 10,000 simulated clusters with random faults'
 	@echo 'make soak           run all kinds of work in one cluster for an hour, among random faults (OPRC_SOAK_SECONDS=300)'
@@ -26,7 +26,7 @@ help:
 	@echo 'make deny           check licences, sources and known vulnerabilities of dependencies'
 	@echo 'make openapi-check  validate the OpenAPI documents, and send the requests that they describe'
 	@echo 'make proto-check    lint the gRPC interface, and check that older clients still work'
-	@echo 'make ci             run all checks before a change is merged'
+	@echo 'make ci             run the checks before a merge: lints, quick and merge suite, one share of the long suite'
 
 setup:
 	@scripts/setup

@@ -1,16 +1,19 @@
-# Checks each pull request. The runs for the main branch fill the caches that pull requests read.
+# Checks each pull request, and runs all tests each night. The runs for the main branch fill the
+# caches that pull requests read.
 name: checks
 
 on:
   pull_request:
   push:
     branches: [main]
+  schedule:
+    - cron: "17 2 * * *"
 
 permissions:
   contents: read
 
 concurrency:
-  group: checks-${{ github.ref }}
+  group: checks-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 defaults:
@@ -73,4 +76,11 @@ jobs:
             /usr/local/cargo/registry
             /usr/local/cargo/build/oprc/debug
             ~/.cache/oprc
-      - run: make ci
+      - if: github.event_name != 'schedule'
+        run: make ci
+      # With the settings of .ci/run, whose dependencies are in the cache.
+      - if: github.event_name == 'schedule'
+        run: make test-all
+        env:
+          CARGO_INCREMENTAL: "0"
+          CARGO_PROFILE_DEV_CODEGEN_UNITS: "1"

@@ -8,6 +8,7 @@ use oprc_types::id::Digest;
 const HOSTS: usize = 3;
 
 #[test]
+#[ignore = "merge: a cluster"]
 fn new_cluster_continues_with_a_backup() {
     run(continue_with_a_backup(Plan::of(HOSTS)));
 }
@@ -57,6 +58,7 @@ async fn continue_with_a_backup(plan: Plan) {
 }
 
 #[test]
+#[ignore = "merge: a cluster"]
 fn new_host_and_backup_get_the_component_of_an_earlier_version() {
     run(async {
         let cluster = Plan::of(HOSTS).own_compiled_code().start().await;

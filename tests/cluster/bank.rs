@@ -13,16 +13,19 @@ const KILLS: usize = 2;
 const TRANSFERS: usize = 300;
 
 #[test]
+#[ignore = "merge: a cluster"]
 fn durable_transfers() {
     run(transfers(TransferKind::Durable, Plan::of(HOSTS)));
 }
 
 #[test]
+#[ignore = "merge: a cluster"]
 fn atomic_transfers() {
     run(transfers(TransferKind::Atomic, Plan::of(HOSTS)));
 }
 
 #[test]
+#[ignore = "merge: a cluster"]
 fn durable_transfers_over_quic() {
     run(transfers(TransferKind::Durable, Plan::of(HOSTS).quic()));
 }

@@ -15,6 +15,7 @@ fn calls_resume_after_a_kill() {
 
 /// Nothing closes the links of a killed process here: the others only notice its silence.
 #[test]
+#[ignore = "merge: a cluster"]
 fn calls_resume_after_a_kill_over_quic() {
     run(kill_leaders(Plan::of(3).quic()));
 }
@@ -65,6 +66,7 @@ async fn kill_leaders(plan: Plan) {
 /// A host that has just started may not have applied the deployment again. Clients retry
 /// `unavailable`, but not `not-found`.
 #[test]
+#[ignore = "merge: a cluster"]
 fn class_is_never_missing_after_a_restart_of_all_processes() {
     run(async {
         let cluster = Plan::of(3).start().await;

@@ -90,6 +90,7 @@ fn under_sigkill_with_several_logs() {
 }
 
 #[test]
+#[ignore = "merge: a cluster"]
 fn under_pauses_longer_than_the_lease() {
     run(under(
         "under_pauses",
@@ -112,6 +113,7 @@ fn under_pauses_longer_than_the_lease() {
 }
 
 #[test]
+#[ignore = "merge: a cluster"]
 fn under_partitions_of_every_shape() {
     under_partitions(Plan::of(HOSTS).cuttable());
 }

@@ -1,5 +1,5 @@
 //! Many hosts, and what goes wrong between them: one promise per module, which stands at its head.
-//! The essential tests are in the quick suite, and the others are ignored as slow.
+//! The quick suite has three of them: failover, exactly-once calls and linearizability under kills.
 
 #![allow(
     clippy::unwrap_used,

@@ -31,6 +31,7 @@ async fn drain_and_remove(cluster: &Cluster, host: usize) {
 }
 
 #[test]
+#[ignore = "merge: a cluster"]
 fn cluster_grows_and_shrinks_under_load() {
     run(grow_and_shrink(Plan::of(1)));
 }
@@ -72,6 +73,7 @@ async fn grow_and_shrink(plan: Plan) {
 
 /// A removed host cannot rejoin with its old data directory.
 #[test]
+#[ignore = "merge: a cluster"]
 fn removed_host_cannot_rejoin() {
     run(async {
         let cluster = Plan::of(3).own_compiled_code().start().await;

@@ -6,6 +6,7 @@ use oprc_tests::{Ledger, Party, Plan, Registers, run, seed};
 
 /// Zenoh names each thread after its runtime.
 #[test]
+#[ignore = "merge: a cluster"]
 fn zenoh_receives_in_one_runtime_and_sends_in_another() {
     run(async {
         let cluster = Plan::of(1).start().await;
@@ -25,6 +26,7 @@ fn zenoh_receives_in_one_runtime_and_sends_in_another() {
 }
 
 #[test]
+#[ignore = "merge: a cluster"]
 fn single_host_serves_and_restarts() {
     run(async {
         let cluster = Plan::of(1).start().await;

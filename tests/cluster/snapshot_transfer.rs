@@ -148,6 +148,7 @@ async fn holds_everything(cluster: &Cluster, gateway: usize, host: usize, class:
 }
 
 #[test]
+#[ignore = "merge: a cluster"]
 fn wiped_host_is_rebuilt_under_load() {
     run(async {
         let mut rng = seed::rng("wiped_host_is_rebuilt_under_load");
@@ -181,6 +182,7 @@ fn wiped_host_is_rebuilt_under_load() {
 
 /// The host kept its disk, but missed more writes than the logs of the others retain.
 #[test]
+#[ignore = "merge: a cluster"]
 fn lagging_host_catches_up_under_load() {
     run(async {
         let mut rng = seed::rng("lagging_host_catches_up_under_load");

@@ -6,6 +6,7 @@ use oprc_tests::{Ledger, Plan, run, seed};
 use crate::fault_injection::{Fault, hold};
 
 #[test]
+#[ignore = "merge: a cluster"]
 fn writes_survive_random_faults() {
     run(async {
         let mut rng = seed::rng("writes_survive_random_faults");

@@ -102,7 +102,8 @@ macro_rules! embedded {
 }
 
 /// Like [`embedded!`](crate::embedded), and also makes `name::apart`, which runs against
-/// `oprc host` and `oprc gateway` joined over TCP.
+/// `oprc host` and `oprc gateway` joined over TCP. That test is in the merge suite, unless an
+/// attribute gives another reason to ignore it.
 ///
 /// It is for tests in which the transport matters: deadlines, cancellation, streams, large messages
 /// and restarts. Each feature also has one such test, because only these encode its requests for
@@ -118,7 +119,9 @@ macro_rules! both {
             }
 
             #[test]
+            #[allow(unused_attributes, reason = "the first `ignore` counts")]
             $(#[$attribute])*
+            #[ignore = "merge: a separate gateway"]
             fn apart() {
                 $crate::TestArgument::run($crate::Kind::Apart, super::$name);
             }

@@ -80,12 +80,22 @@ fn check_part(part: &str) {
     check(&pages);
 }
 
-/// Runs the pages that build a component with `tool`.
-pub(crate) fn check_pages_with(tool: Tool) {
+/// Runs the page at `path`, which is relative to the repository.
+pub(crate) fn check_guide_page(path: &str) {
     let mut pages = Page::all();
-    pages.retain(|page| page.tool() == Some(tool));
-    assert!(!pages.is_empty(), "no page uses {tool:?}");
+    pages.retain(|page| page.path == path);
+    assert!(!pages.is_empty(), "{path} is not a page with commands");
     check(&pages);
+}
+
+/// The path and the package manager of each page that builds a component, ordered by path.
+pub(crate) fn pages_with_tools() -> Vec<(String, Tool)> {
+    let mut pages: Vec<_> = Page::all()
+        .into_iter()
+        .filter_map(|page| page.tool().map(|tool| (page.path, tool)))
+        .collect();
+    pages.sort_by(|one, other| one.0.cmp(&other.0));
+    pages
 }
 
 /// Runs all `pages`, and then reports each one that has failed.

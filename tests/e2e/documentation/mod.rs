@@ -4,5 +4,4 @@ pub(crate) mod documented_commands;
 mod examples;
 pub(crate) mod guide_commands;
 mod installed_rocksdb;
-mod packages;
 mod site;

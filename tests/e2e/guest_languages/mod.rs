@@ -2,9 +2,12 @@
 //! their unit tests. A guest in C runs.
 
 mod board;
+mod build_cache;
 mod evolution;
 mod generated_types;
+mod guide_pages;
 mod jobs;
+mod packages;
 mod project_deployments;
 mod projects;
 mod schemas;
@@ -19,22 +22,6 @@ use serde_json::json;
 
 use self::projects::{NODE_VERSION_CHECK, PYTHON_VERSION_CHECK};
 use crate::documentation::documented_commands::{Network, check_page};
-use crate::documentation::guide_commands::{Tool, check_pages_with};
-
-#[test]
-#[ignore = "needs cargo-component"]
-fn rust_pages_work_as_printed() {
-    require_program("cargo-component", &["--version"]);
-    check_pages_with(Tool::Cargo);
-}
-
-#[test]
-#[ignore = "needs Node.js"]
-fn typescript_pages_work_as_printed() {
-    require_program("node", &["-e", NODE_VERSION_CHECK]);
-    require_program("npm", &["--version"]);
-    check_pages_with(Tool::Npm);
-}
 
 #[test]
 #[ignore = "needs Node.js"]
@@ -46,13 +33,6 @@ fn assistant_page_works_as_printed() {
 #[ignore = "needs Node.js"]
 fn chat_page_works_as_printed() {
     check_typescript_page("guest-examples/chat/README.md");
-}
-
-#[test]
-#[ignore = "needs Python"]
-fn python_pages_work_as_printed() {
-    require_program("python3", &["-c", PYTHON_VERSION_CHECK]);
-    check_pages_with(Tool::Pip);
 }
 
 #[test]

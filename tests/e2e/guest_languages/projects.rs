@@ -30,7 +30,8 @@ pub(super) struct Components {
     pub(super) sagas: [Bytes; 2],
 }
 
-/// Declares a test for each language, which runs `$test` with it and its components.
+/// Declares a test for each language, which runs `$test` with it and its components. These tests
+/// are the shared suite of the SDKs, which runs before each merge.
 macro_rules! in_each_language {
     ($test:ident) => {
         mod $test {
@@ -38,23 +39,23 @@ macro_rules! in_each_language {
 
             fn run(language: Language) {
                 let components = language.components();
-                oprc_tests::run(super::$test(language, components));
+                oprc_tests::run(Box::pin(super::$test(language, components)));
             }
 
             #[test]
-            #[ignore = "slow"]
+            #[ignore = "merge: the shared suite of the SDKs"]
             fn rust() {
                 run(Language::Rust);
             }
 
             #[test]
-            #[ignore = "needs Node.js"]
+            #[ignore = "merge: the shared suite of the SDKs, which needs Node.js"]
             fn typescript() {
                 run(Language::TypeScript);
             }
 
             #[test]
-            #[ignore = "needs Python"]
+            #[ignore = "merge: the shared suite of the SDKs, which needs Python"]
             fn python() {
                 run(Language::Python);
             }
@@ -127,20 +128,14 @@ impl Language {
             }
             Self::TypeScript => {
                 shell(project, "rm -r test");
-                let build = |_: &str| {
-                    shell(project, "npm run build");
-                    "target/sample.wasm"
-                };
+                let build = |_: &str| build_once(project, "npm run build");
                 let sagas = build_sagas(project, "typescript/saga.ts", "src/index.ts", build);
                 build_each(project, "typescript/*.ts", "src/index.ts", sagas, build)
             }
             Self::Python => {
                 let build = |class: &str| {
-                    shell(
-                        project,
-                        &format!(".venv/bin/python -m oprc_sdk.build {class}"),
-                    );
-                    "target/sample.wasm"
+                    let command = format!(".venv/bin/python -m oprc_sdk.build {class}");
+                    build_once(project, &command)
                 };
                 let sagas = build_sagas(project, "python/saga.py", "app.py", build);
                 build_each(project, "python/*.py", "app.py", sagas, build)
@@ -149,9 +144,20 @@ impl Language {
     }
 }
 
+/// Runs the build `command` unless the cache has its component, and returns the path of that.
+fn build_once(project: &Path, command: &str) -> &'static str {
+    const COMPONENT: &str = "target/sample.wasm";
+    let script = root().join("tests/sdks/build-once");
+    shell(
+        project,
+        &format!("{} {COMPONENT} {command}", script.display()),
+    );
+    COMPONENT
+}
+
 /// The path is fixed, so that neither the disk nor Cargo's target folder gains a project in each
 /// run.
-fn empty_folder(name: &str) -> PathBuf {
+pub(super) fn empty_folder(name: &str) -> PathBuf {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     let _ = fs::remove_dir_all(&folder); // it exists after an earlier run
     fs::create_dir_all(&folder).unwrap();

@@ -1,9 +1,10 @@
 //! Builds the test binaries, runs them, and reports the result and the time of each test.
 //! `scripts/test` starts it in the root of the repository.
 //!
-//! The quick suite is what `cargo test` runs. The long suite adds fuzzing, and the tests that have
-//! `#[ignore]` because they are slow or need more than the build tools: see [`Suite`].
+//! The [`Suite`] of a test decides whether it runs, and its [`Lane`] decides when.
 
+mod lane;
+mod options;
 mod priority;
 mod report;
 mod stopwatch;
@@ -13,28 +14,22 @@ mod test_run;
 
 use std::num::NonZero;
 use std::process::{Command, ExitCode};
-use std::sync::LazyLock;
+use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use std::{env, fs, io, panic, thread};
+use std::{env, fs, io, thread};
 
+use lane::Lane;
+use options::Options;
 use priority::Priority;
 use report::{Outcome, Report, TestResult};
 use stopwatch::Stopwatch;
-use suite::Suite;
-use test_binary::TestBinary;
-use test_run::Test;
+use suite::{Share, Suite};
+use test_binary::{Test, TestBinary};
 
-const USAGE: &str = "usage: scripts/test [--all] [--lib | --bins | --test NAME]... [FILTER]...";
-/// The module whose tests build components of up to 19 MB, and have hosts compile them.
-///
-/// A host compiles with low priority, so beside other work of normal priority a compilation takes
-/// 10 to 40 times as long. These tests therefore run after the others, and with the lowest
-/// priority: then their build tools and the compilers get equal shares.
-const LANGUAGE_TESTS: &str = "guest_languages";
 /// The options of Cargo that select the tests of real processes.
 const PROCESS_TESTS: [&str; 4] = ["--test", "cluster", "--test", "e2e"];
-/// The binary whose tests run in simulated time, so that they can wait for a processor.
-const SIMULATOR: &str = "simulator/seeds";
+/// Fuzzing counts as one long test.
+const FUZZING_SUITE: Suite = Suite::Long(Share::in_turn(0));
 /// A test that takes longer is stopped, with the rest of its binary.
 const TEST_TIME_MAX: Duration = Duration::from_mins(15);
 
@@ -46,68 +41,19 @@ static HAS_NETWORK_NAMESPACES: LazyLock<bool> = LazyLock::new(|| {
         .is_ok_and(|done| done.status.success())
 });
 
-/// The passes over the test binaries, in their order. A test runs in at most one.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Pass {
-    Quick,
-    Long,
-    /// See [`LANGUAGE_TESTS`].
-    Languages,
-}
-
-/// The command line.
-#[derive(Default)]
-struct Options {
-    /// Runs the long suite too.
-    all: bool,
-    /// The options of Cargo that select test binaries.
-    targets: Vec<String>,
-    /// Runs only the tests whose names contain one of these texts.
-    filters: Vec<String>,
-}
-
-impl Options {
-    fn parse(mut args: impl Iterator<Item = String>) -> io::Result<Self> {
-        let mut options = Self::default();
-        while let Some(arg) = args.next() {
-            match arg.as_str() {
-                "--all" => options.all = true,
-                "--lib" | "--bins" => options.targets.push(arg),
-                "--test" => options.targets.extend([arg].into_iter().chain(args.next())),
-                _ if arg.starts_with('-') => {
-                    return Err(io::Error::other(format!("unknown option {arg}\n{USAGE}")));
-                }
-                _ => options.filters.push(arg),
-            }
-        }
-        Ok(options)
-    }
-
-    /// Whether the filters accept `test`.
-    fn selects(&self, test: &Test) -> bool {
-        self.filters.is_empty() || self.filters.iter().any(|text| test.name.contains(text))
-    }
-
-    /// The pass that runs `test`. `None` if it does not run.
-    fn pass_of(&self, test: &Test) -> Option<Pass> {
-        match test.suite() {
-            Suite::Quick => Some(Pass::Quick),
-            Suite::Manual => None,
-            _ if !self.all => None,
-            Suite::Root if !*HAS_NETWORK_NAMESPACES => None,
-            _ if test.name.contains(LANGUAGE_TESTS) => Some(Pass::Languages),
-            Suite::Long | Suite::Root => Some(Pass::Long),
-        }
-    }
-}
-
 fn main() -> ExitCode {
     let stopwatch = Stopwatch::start();
-    let mut report = Report::default();
-    let ran = Options::parse(env::args().skip(1))
-        .and_then(|options| run(&options, &mut report))
-        .and_then(|()| fs::write(report::TIMES_FILE, report.times()));
-    if let Err(error) = ran {
+    let report = Mutex::default();
+    let ran = Options::parse(env::args().skip(1)).and_then(|options| {
+        let runner = Runner {
+            options,
+            report: &report,
+        };
+        runner.run()
+    });
+
+    let mut report: Report = report.into_inner().unwrap_or_else(PoisonError::into_inner);
+    if let Err(error) = ran.and_then(|()| fs::write(report::TIMES_FILE, report.times())) {
         report.add(TestResult::failed("the test run", error.to_string()));
     }
     println!("all tests: {stopwatch}");
@@ -119,179 +65,166 @@ fn main() -> ExitCode {
     }
 }
 
-/// Runs the selected tests, and adds their results to `report`. Fails if the tests do not build, or
-/// if none is selected.
-fn run(options: &Options, report: &mut Report) -> io::Result<()> {
-    let binaries = if options.targets.is_empty() && options.filters.is_empty() {
-        run_whole_suites(options, report)?
-    } else {
-        let binaries = TestBinary::build(&options.targets, Priority::Normal)?;
-        run_suites(&binaries, options, report)?;
+/// Runs the tests that `options` select, and adds their results to `report`.
+struct Runner<'r> {
+    options: Options,
+    report: &'r Mutex<Report>,
+}
+
+impl Runner<'_> {
+    /// Fails if the first tests do not build, or if no test has the requested name.
+    fn run(&self) -> io::Result<()> {
+        // Without targets, the tests of processes begin while the other binaries are built.
+        let is_whole = self.options.targets.is_empty();
+        let first = if is_whole {
+            TestBinary::build(&PROCESS_TESTS.map(str::to_owned), Priority::Normal)?
+        } else {
+            TestBinary::build(&self.options.targets, Priority::Normal)?
+        };
+        let rest = LazyLock::new(|| {
+            if is_whole {
+                self.build_all_except(&first)
+            } else {
+                Vec::new()
+            }
+        });
+        // Its iterator waits for the second build when it has passed the binaries of the first.
+        let all = || first.iter().chain([&rest].into_iter().flat_map(|it| &**it));
+
+        thread::scope(|scope| {
+            scope.spawn(|| self.run_lane(Lane::Waiting, &first));
+            scope.spawn(|| self.run_lane(Lane::Waiting, &*rest));
+            scope.spawn(|| {
+                if !rest.is_empty() {
+                    self.run_cargo_steps();
+                }
+                self.run_lane(Lane::Computing, all());
+            });
+
+            self.run_lane(Lane::Cluster, &first);
+            thread::scope(|scope| {
+                scope.spawn(|| self.run_lane(Lane::Crates, all()));
+                self.run_lane(Lane::EndToEnd, &first);
+            });
+            self.run_lane(Lane::Languages, &first);
+        });
+
+        self.count_left_out(all());
+        let mut report = self.report();
+        report.set_advice(self.options.advice());
+        if report.is_empty() {
+            return Err(io::Error::other("no test has such a name"));
+        }
+        Ok(())
+    }
+
+    /// Builds the binaries that `built` lacks. A failed build counts as a failed test.
+    fn build_all_except(&self, built: &[TestBinary]) -> Vec<TestBinary> {
+        let mut binaries = TestBinary::build(&[], Priority::Idle).unwrap_or_else(|error| {
+            let failure = TestResult::failed("the build", error.to_string());
+            self.report().add(failure);
+            Vec::new()
+        });
+        binaries.retain(|binary| built.iter().all(|other| other.name != binary.name));
         binaries
-    };
-    for binary in &binaries {
-        run_pass(Pass::Languages, binary, options, report)?;
     }
 
-    count_ignored(&binaries, options, report)?;
-    if report.is_empty() {
-        return Err(io::Error::other("no test has such a name"));
-    }
-    Ok(())
-}
-
-/// Runs everything but [`Pass::Languages`], and returns the binaries.
-///
-/// Most tests often wait, but have deadlines, so more of them at once would make them fail. Work
-/// that only computes runs beside them instead, with a lower priority.
-fn run_whole_suites(options: &Options, report: &mut Report) -> io::Result<Vec<TestBinary>> {
-    let of_processes = TestBinary::build(&PROCESS_TESTS.map(str::to_owned), Priority::Normal)?;
-    let all = side_by_side(
-        report,
-        |report| run_suites(&of_processes, options, report),
-        |report| run_cargo_steps(options, report),
-    )?;
-
-    let (simulator, others): (Vec<_>, Vec<_>) = all
-        .iter()
-        .filter(|binary| !of_processes.contains(binary))
-        .partition(|binary| binary.name == SIMULATOR);
-    side_by_side(
-        report,
-        |report| run_suites(others, options, report),
-        |report| run_suites(simulator, options, report),
-    )?;
-    Ok(all)
-}
-
-/// Runs both functions to their ends, and returns the value of `background`. Fails if either does.
-fn side_by_side<T: Send>(
-    report: &mut Report,
-    foreground: impl FnOnce(&mut Report) -> io::Result<()>,
-    background: impl FnOnce(&mut Report) -> io::Result<T> + Send,
-) -> io::Result<T> {
-    let mut of_background = Report::default();
-    let result = thread::scope(|scope| {
-        let thread = scope.spawn(|| background(&mut of_background));
-        let ran = foreground(report);
-        let joined = thread.join();
-        ran.and(joined.unwrap_or_else(|cause| panic::resume_unwind(cause)))
-    });
-    report.merge(of_background);
-    result
-}
-
-/// Does all that locks the build directory: builds the remaining binaries, and runs the doc tests
-/// and the fuzzer. Returns all binaries.
-fn run_cargo_steps(options: &Options, report: &mut Report) -> io::Result<Vec<TestBinary>> {
-    let all = TestBinary::build(&[], Priority::Idle)?;
-
-    let mut cargo = Priority::Idle.command("cargo");
-    cargo.args(["test", "--workspace", "--locked", "--doc"]);
-    report.add(run_command("doc tests", &mut cargo)?);
-    if options.all {
+    /// Runs the doc tests and the fuzzer, if they are selected. Each counts as one test.
+    fn run_cargo_steps(&self) {
+        let mut cargo = Priority::Idle.command("cargo");
+        cargo.args(["test", "--workspace", "--locked", "--doc"]);
         // Each input has a time limit, so the fuzzer must not starve.
         let mut fuzzer = Priority::Low.command("scripts/fuzz");
-        report.add(run_command("fuzzing", fuzzer.arg("1"))?);
-    }
+        fuzzer.arg("1");
 
-    // .ci/run waits for this line
-    println!("the build directory is free");
-    Ok(all)
-}
-
-/// Runs [`Pass::Quick`] and [`Pass::Long`], one binary after another.
-fn run_suites<'b>(
-    binaries: impl IntoIterator<Item = &'b TestBinary>,
-    options: &Options,
-    report: &mut Report,
-) -> io::Result<()> {
-    for binary in binaries {
-        run_pass(Pass::Quick, binary, options, report)?;
-        run_pass(Pass::Long, binary, options, report)?;
-    }
-    Ok(())
-}
-
-/// Runs the selected tests that `binary` has in `pass`.
-fn run_pass(
-    pass: Pass,
-    binary: &TestBinary,
-    options: &Options,
-    report: &mut Report,
-) -> io::Result<()> {
-    let mut tests = selected_tests(binary, options)?;
-    tests.retain(|test| options.pass_of(test) == Some(pass));
-    if tests.is_empty() {
-        return Ok(());
-    }
-
-    let priority = if pass == Pass::Languages || binary.name == SIMULATOR {
-        Priority::Lowest
-    } else {
-        Priority::Normal
-    };
-    let cores = thread::available_parallelism().map_or(1, NonZero::get);
-    // More builds at once would only bring each closer to its time limit.
-    let threads = match pass {
-        Pass::Languages => 2 * cores,
-        _ => binary.concurrent_tests(cores),
-    };
-    let mut command = binary.command(priority);
-    command.arg(format!("--test-threads={threads}"));
-    if pass != Pass::Quick {
-        command.arg("--ignored");
-    }
-    command.arg("--exact");
-    command.args(tests.iter().map(|test| &test.name));
-
-    let stopwatch = Stopwatch::start();
-    let results = test_run::run(&binary.name, command, TEST_TIME_MAX)?;
-    println!("{}: {} tests in {stopwatch}", binary.name, results.len());
-    for result in results {
-        report.add(result);
-    }
-    Ok(())
-}
-
-/// Adds the selected tests that no pass has run to `report`.
-fn count_ignored(
-    binaries: &[TestBinary],
-    options: &Options,
-    report: &mut Report,
-) -> io::Result<()> {
-    for binary in binaries {
-        let tests = selected_tests(binary, options)?;
-        let left_out = tests.iter().filter(|test| options.pass_of(test).is_none());
-        for reason in left_out.filter_map(Test::ignore_reason) {
-            report.add_ignored(reason);
+        for (name, suite, command) in [
+            ("doc tests", Suite::Quick, cargo),
+            ("fuzzing", FUZZING_SUITE, fuzzer),
+        ] {
+            if self.options.runs(suite) && self.options.accepts(name) {
+                let result = run_command(name, command);
+                self.report().add(result);
+            }
         }
     }
-    Ok(())
-}
 
-/// The tests of `binary` that the filters accept, without the manual ones.
-fn selected_tests(binary: &TestBinary, options: &Options) -> io::Result<Vec<Test>> {
-    let mut tests = test_run::list(binary.command(Priority::Normal))?;
-    tests.retain(|test| options.selects(test) && test.suite() != Suite::Manual);
-    Ok(tests)
+    /// Runs the selected tests that `binaries` have in `lane`.
+    fn run_lane<'b>(&self, lane: Lane, binaries: impl IntoIterator<Item = &'b TestBinary>) {
+        for binary in binaries {
+            let tests = binary.tests.iter();
+            let tests = tests.filter(|test| Lane::of(&test.full_name) == lane && self.runs(test));
+            // The quick tests run without `--ignored`, by which `oprc_tests::require` knows them.
+            let (quick, ignored): (Vec<_>, Vec<_>) =
+                tests.partition(|test| test.suite == Suite::Quick);
+            self.run_tests(lane, binary, &quick, &[]);
+            self.run_tests(lane, binary, &ignored, &["--ignored"]);
+        }
+    }
+
+    /// Starts `binary` with the options `flags`, unless `tests` is empty.
+    fn run_tests(&self, lane: Lane, binary: &TestBinary, tests: &[&Test], flags: &[&str]) {
+        if tests.is_empty() {
+            return;
+        }
+        let cores = thread::available_parallelism().map_or(1, NonZero::get);
+        let mut command = binary.command(lane.priority());
+        command.arg(format!("--test-threads={}", cores * lane.tests_per_core()));
+        command.args(flags).arg("--exact");
+        command.args(tests.iter().map(|test| &test.name));
+
+        let stopwatch = Stopwatch::start();
+        let results = test_run::run(&binary.name, command, TEST_TIME_MAX)
+            .unwrap_or_else(|error| vec![TestResult::failed(&binary.name, error.to_string())]);
+        println!("{}: {} tests in {stopwatch}", binary.name, results.len());
+        let mut report = self.report();
+        for result in results {
+            report.add(result);
+        }
+    }
+
+    fn runs(&self, test: &Test) -> bool {
+        self.options.accepts(&test.full_name)
+            && self.options.runs(test.suite)
+            && (!test.needs_root || *HAS_NETWORK_NAMESPACES)
+    }
+
+    /// Counts the tests that the filters accept, but that have not run.
+    fn count_left_out<'b>(&self, binaries: impl Iterator<Item = &'b TestBinary>) {
+        for test in binaries.flat_map(|binary| &binary.tests) {
+            if self.runs(test) || !self.options.accepts(&test.full_name) {
+                continue;
+            }
+            let reason = match test.suite {
+                suite if self.options.runs(suite) => "needs root",
+                Suite::Quick => "in the quick suite",
+                Suite::Merge => "in the merge suite",
+                Suite::Long(_) => "in the long suite",
+                Suite::Manual => continue,
+            };
+            self.report().add_ignored(reason);
+        }
+    }
+
+    fn report(&self) -> MutexGuard<'_, Report> {
+        self.report.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// Runs a command that counts as one test.
-fn run_command(name: &str, command: &mut Command) -> io::Result<TestResult> {
+fn run_command(name: &str, mut command: Command) -> TestResult {
     let stopwatch = Stopwatch::start();
-    let done = command.output()?;
-    let time = stopwatch.elapsed();
-    println!("{name}: {stopwatch}");
-    let outcome = if done.status.success() {
-        Outcome::Passed
-    } else {
-        let output = [done.stderr, done.stdout].concat();
-        Outcome::Failed(String::from_utf8_lossy(&output).into_owned())
+    let outcome = match command.output() {
+        Ok(done) if done.status.success() => Outcome::Passed,
+        Ok(done) => {
+            let output = [done.stderr, done.stdout].concat();
+            Outcome::Failed(String::from_utf8_lossy(&output).into_owned())
+        }
+        Err(error) => Outcome::Failed(error.to_string()),
     };
-    Ok(TestResult {
+    println!("{name}: {stopwatch}");
+    TestResult {
         name: name.to_owned(),
-        time,
+        time: stopwatch.elapsed(),
         outcome,
-    })
+    }
 }

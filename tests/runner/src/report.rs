@@ -7,7 +7,7 @@ use std::time::Duration;
 
 /// Has the time of each test of the last run. The path is relative to the repository.
 pub(crate) const TIMES_FILE: &str = "target/test-times.tsv";
-const SLOWEST_SHOWN: usize = 20;
+const SLOWEST_SHOWN: usize = 10;
 /// The output of a failed test is cut to this many lines from its start, where the panic is, and as
 /// many from its end.
 const OUTPUT_LINES_SHOWN: usize = 80;
@@ -44,8 +44,10 @@ impl TestResult {
 #[derive(Default)]
 pub(crate) struct Report {
     results: Vec<TestResult>,
-    /// How many tests did not run, by the reason in their `#[ignore]`.
+    /// How many tests did not run, by the reason.
     ignored: BTreeMap<String, usize>,
+    /// Lines that say how to run other tests.
+    advice: Vec<String>,
 }
 
 impl Report {
@@ -53,12 +55,8 @@ impl Report {
         self.results.push(result);
     }
 
-    /// Adds all of `other`.
-    pub(crate) fn merge(&mut self, other: Self) {
-        self.results.extend(other.results);
-        for (reason, count) in other.ignored {
-            *self.ignored.entry(reason).or_default() += count;
-        }
+    pub(crate) fn set_advice(&mut self, lines: Vec<String>) {
+        self.advice = lines;
     }
 
     /// Counts a test that did not run.
@@ -104,6 +102,9 @@ impl fmt::Display for Report {
             writeln!(f, "\n---- {name} ----\n{}", shortened(output))?;
         }
         writeln!(f)?;
+        for line in &self.advice {
+            writeln!(f, "{line}")?;
+        }
         for (reason, count) in &self.ignored {
             writeln!(f, "ignored: {reason} ({count})")?;
         }

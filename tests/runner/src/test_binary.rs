@@ -7,15 +7,29 @@ use std::process::{Command, Stdio};
 use serde::Deserialize;
 
 use crate::priority::Priority;
+use crate::suite::Suite;
+use crate::test_run::{self, ListedTest};
 
 /// A program with the tests of one target.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TestBinary {
     /// The folder of its package, and the name of its target unless it has the unit tests: `odgm`,
     /// `tests/e2e`.
     pub(crate) name: String,
+    /// All its tests, in the order of their names.
+    pub(crate) tests: Vec<Test>,
     program: PathBuf,
     package_dir: PathBuf,
+}
+
+/// A test of a binary.
+pub(crate) struct Test {
+    /// Its path in the binary: `calls::turns::name`.
+    pub(crate) name: String,
+    /// With the name of the binary, as reports have it: `tests/e2e calls::turns::name`.
+    pub(crate) full_name: String,
+    pub(crate) suite: Suite,
+    /// It runs only if the user may create network namespaces. Its reason is `needs root`.
+    pub(crate) needs_root: bool,
 }
 
 /// A line of `cargo --message-format=json` with the reason `compiler-artifact`.
@@ -40,7 +54,7 @@ struct Profile {
 
 impl TestBinary {
     /// Builds the binaries that the options `targets` of Cargo select, or all. Fails if one does
-    /// not compile.
+    /// not compile, or cannot list its tests.
     pub(crate) fn build(targets: &[String], priority: Priority) -> io::Result<Vec<Self>> {
         let done = priority
             .command("cargo")
@@ -56,7 +70,10 @@ impl TestBinary {
             .lines()
             .filter_map(|line| Self::of(serde_json::from_str(line).ok()?))
             .collect();
-        binaries.sort();
+        binaries.sort_by(|one, other| one.name.cmp(&other.name));
+        for binary in &mut binaries {
+            binary.tests = binary.list()?;
+        }
         Ok(binaries)
     }
 
@@ -68,19 +85,23 @@ impl TestBinary {
         }
         artifact.profile.test.then_some(Self {
             name,
+            tests: Vec::new(),
             program: artifact.executable,
             package_dir,
         })
     }
 
-    /// How many of its tests run at a time. Most tests wait for much of their time, but one of a
-    /// cluster has five processes under load.
-    pub(crate) fn concurrent_tests(&self, cores: usize) -> usize {
-        match self.name.as_str() {
-            "tests/cluster" => cores,
-            "tests/e2e" | "odgm" => 3 * cores,
-            _ => 2 * cores,
-        }
+    fn list(&self) -> io::Result<Vec<Test>> {
+        let mut listed = test_run::list(self.command(Priority::Normal))?;
+        listed.sort_by(|one, other| one.name.cmp(&other.name));
+        let suites = Suite::of_each(&self.name, listed.iter().map(ListedTest::ignore_reason));
+        let tests = listed.into_iter().zip(suites).map(|(test, suite)| Test {
+            full_name: format!("{} {}", self.name, test.name),
+            needs_root: test.ignore_reason() == Some("needs root"),
+            name: test.name,
+            suite,
+        });
+        Ok(tests.collect())
     }
 
     /// The command that starts the binary as `cargo test` does.

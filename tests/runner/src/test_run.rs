@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 use serde::Deserialize;
 
 use crate::report::{Outcome, TestResult};
-use crate::suite::Suite;
 
 /// How often a long run prints its progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
@@ -47,20 +46,16 @@ enum Change {
 
 /// A test, as a line of `--list --format=json` describes it.
 #[derive(Deserialize)]
-pub(crate) struct Test {
+pub(crate) struct ListedTest {
     pub(crate) name: String,
     ignore: bool,
     ignore_message: String,
 }
 
-impl Test {
+impl ListedTest {
     /// The text of its `#[ignore]`, if it has this attribute.
     pub(crate) fn ignore_reason(&self) -> Option<&str> {
         self.ignore.then_some(&self.ignore_message)
-    }
-
-    pub(crate) fn suite(&self) -> Suite {
-        Suite::of(self.ignore_reason())
     }
 }
 
@@ -69,12 +64,12 @@ impl Test {
 #[serde(tag = "type", rename_all = "lowercase")]
 enum Listed {
     Suite,
-    Test(Test),
+    Test(ListedTest),
 }
 
 /// Returns the tests of the binary of `command`. Fails if the binary does, or if a line of its list
 /// has an unknown format.
-pub(crate) fn list(mut command: Command) -> io::Result<Vec<Test>> {
+pub(crate) fn list(mut command: Command) -> io::Result<Vec<ListedTest>> {
     request_json(&mut command);
     let done = command.arg("--list").stderr(Stdio::inherit()).output()?;
     if !done.status.success() {

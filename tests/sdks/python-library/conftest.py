@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import subprocess
 import sys
 
 import pytest
@@ -11,19 +12,18 @@ from oprc_sdk.testing import TestServer
 from probes.connections import Servers
 from sources import HERE, ROOT
 
+COMPONENT = "target/app.wasm"
 LIBRARY_MANIFEST = """
 [class]
 name = "Probe"
-component = "target/probe.wasm"
-build = "'{python}' -m oprc_sdk.build"
+component = "{component}"
 limits.wall_ms = 30000
 allow.http = ["{api}"]
 """
 NETWORK_MANIFEST = """
 [[class]]
 name = "Client"
-component = "target/network.wasm"
-build = "'{python}' -m oprc_sdk.build"
+component = "{component}"
 messages.attempts = 1
 allow.http = ["{api}"]
 allow.tcp = {tcp}
@@ -65,8 +65,13 @@ def server(tmp_path_factory, api, servers):
         shutil.copytree(HERE, folder, dirs_exist_ok=True)
         shutil.copytree(ROOT / "sdk/python/oprc_sdk", folder / "oprc_sdk")
         shutil.copy(HERE / app, folder / "app.py")
-        text = manifest.format(python=sys.executable, api=api.url, tcp=tcp)
-        (folder / "oprc.toml").write_text(text)
+
+        # The ports change with each run, so the build gets a manifest without them.
+        file = folder / "oprc.toml"
+        file.write_text(manifest.format(component=COMPONENT, api="", tcp=[]))
+        build = [sys.executable, "-m", "oprc_sdk.build"]
+        subprocess.run([HERE.parent / "build-once", COMPONENT, *build], cwd=folder, check=True)
+        file.write_text(manifest.format(component=COMPONENT, api=api.url, tcp=tcp))
         return folder
 
     library = project("app.py", LIBRARY_MANIFEST)

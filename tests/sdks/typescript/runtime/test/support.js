@@ -12,8 +12,14 @@ import { TestServer } from "oprc-sdk/testing";
 /** Determines the generated inputs. `OPRC_TEST_SEED=2 npm test` tries others. */
 export const seed = process.env.OPRC_TEST_SEED ?? 1;
 
-export const build = (source, component) =>
-  promisify(execFile)("node_modules/.bin/oprc-sdk", ["build", source, component]);
+const SDK = "node_modules/.bin/oprc-sdk";
+const run = promisify(execFile);
+
+export const build = (source, component) => run(SDK, ["build", source, component]);
+
+/** Like `build`, unless the cache has the component. */
+const buildOnce = (source, component) =>
+  run("../../build-once", [component, SDK, "build", source, component]);
 
 /**
  * Deploys `src/NAME.ts` as the class `Cases`, which can reach these origins and TCP addresses. Its
@@ -23,7 +29,7 @@ export async function deploy(name, ...targets) {
   const isOrigin = (target) => target.startsWith("http:");
   const folder = `target/${name}`;
   mkdirSync(folder, { recursive: true });
-  await build(`src/${name}.ts`, `${folder}/cases.wasm`);
+  await buildOnce(`src/${name}.ts`, `${folder}/cases.wasm`);
   const manifest = `[class]
     name = "Cases"
     component = "cases.wasm"

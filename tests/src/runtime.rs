@@ -40,7 +40,11 @@ pub fn run<T>(test: impl Future<Output = T>) -> T {
         }));
     });
     let _logs_on_panic = ShowTaskPanics(task_panics().len());
-    RUNTIME.block_on(test)
+
+    // Zenoh opens and drops a session with a `block_on` of its own. Within `Runtime::block_on`,
+    // that consumes the wake-ups of the test's other futures, and the test never continues.
+    let _context = RUNTIME.enter();
+    futures::executor::block_on(test)
 }
 
 /// Prints the task panics since the start of its test, if the test fails.
@@ -127,4 +131,30 @@ macro_rules! both {
             }
         }
     )+};
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    #[test]
+    fn future_is_woken_while_its_sibling_blocks() {
+        run(async {
+            let (sender, receiver) = oneshot::channel();
+            let block = async {
+                let wake_and_park = async {
+                    sender.send(()).unwrap();
+                    tokio::time::sleep(Duration::from_millis(10)).await;
+                };
+                tokio::task::block_in_place(|| RUNTIME.block_on(wake_and_park));
+            };
+
+            let (received, ()) = tokio::join!(receiver, block);
+            received.unwrap();
+        });
+    }
 }

@@ -1,12 +1,11 @@
 //! The packages of `make dist` work for a new user. `scripts/check-install` has the steps.
 
+use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::LazyLock;
 
 use oprc_tests::{oprc, require_program, root};
-
-use super::projects::empty_folder;
 
 #[test]
 #[ignore = "needs Node.js and Python"]
@@ -29,7 +28,9 @@ fn archive_and_crate_lead_to_a_first_call() {
 /// Installs the packages by one route of `scripts/check-install`.
 fn check_route(route: &str) {
     static PACKAGES: LazyLock<PathBuf> = LazyLock::new(|| {
-        let folder = empty_folder("packages");
+        let folder = root().join("target/test-packages");
+        let _ = fs::remove_dir_all(&folder); // it exists after an earlier run
+        fs::create_dir_all(&folder).unwrap();
         succeeds(Command::new(root().join("scripts/dist")).arg(&folder));
         folder
     });

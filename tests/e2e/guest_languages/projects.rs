@@ -240,8 +240,11 @@ fn test_project(language: Language, sources: &str, command: &str) {
 async fn web_platform_and_npm_packages_work_as_in_node() {
     require_program("node", &["-e", NODE_VERSION_CHECK]);
     let databases = Databases::start().await;
+    // npm copies the SDK, which `scripts/typescript-sdk` compiles afresh under this lock.
+    let lock = "${XDG_CACHE_HOME:-$HOME/.cache}/oprc/typescript-sdk.lock";
     let commands = format!(
-        "npm ci && OPRC_BINARY={} POSTGRES_URL={} REDIS_URL={} CERTIFICATES={} npm test && \
+        "mkdir -p \"$(dirname \"{lock}\")\" && flock \"{lock}\" npm ci && \
+         OPRC_BINARY={} POSTGRES_URL={} REDIS_URL={} CERTIFICATES={} npm test && \
          rm -r node_modules target",
         oprc().display(),
         databases.postgres_url(),

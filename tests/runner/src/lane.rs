@@ -10,6 +10,8 @@
 //! low priority      | builds, doc tests, fuzzing | Computing ...
 //! ```
 
+use std::time::Duration;
+
 use crate::priority::Priority;
 
 /// Parts of the names of tests that wait for half a minute or more, and compute next to nothing.
@@ -69,6 +71,15 @@ impl Lane {
         match self {
             Self::Computing | Self::Languages => Priority::Lowest,
             _ => Priority::Normal,
+        }
+    }
+
+    /// A test that takes longer is stopped, with the rest of its binary.
+    pub(crate) fn test_time_max(self) -> Duration {
+        match self {
+            // Most of this time can pass while other lanes have the processors.
+            Self::Computing => Duration::from_mins(45),
+            _ => Duration::from_mins(15),
         }
     }
 

@@ -15,7 +15,6 @@ mod test_run;
 use std::num::NonZero;
 use std::process::{Command, ExitCode};
 use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 use std::{env, fs, io, thread};
 
 use lane::Lane;
@@ -30,8 +29,6 @@ use test_binary::{Test, TestBinary};
 const PROCESS_TESTS: [&str; 4] = ["--test", "cluster", "--test", "e2e"];
 /// Fuzzing counts as one long test.
 const FUZZING_SUITE: Suite = Suite::Long(Share::in_turn(0));
-/// A test that takes longer is stopped, with the rest of its binary.
-const TEST_TIME_MAX: Duration = Duration::from_mins(15);
 
 /// Whether this user may create networks. In a container, even root may lack the permission.
 static HAS_NETWORK_NAMESPACES: LazyLock<bool> = LazyLock::new(|| {
@@ -113,7 +110,8 @@ impl Runner<'_> {
         let mut report = self.report();
         report.set_advice(self.options.advice());
         if report.is_empty() {
-            return Err(io::Error::other("no test has such a name"));
+            let reason = "no test of these suites has such a name; --all selects every suite";
+            return Err(io::Error::other(reason));
         }
         Ok(())
     }
@@ -173,7 +171,7 @@ impl Runner<'_> {
         command.args(tests.iter().map(|test| &test.name));
 
         let stopwatch = Stopwatch::start();
-        let results = test_run::run(&binary.name, command, TEST_TIME_MAX)
+        let results = test_run::run(&binary.name, command, lane.test_time_max())
             .unwrap_or_else(|error| vec![TestResult::failed(&binary.name, error.to_string())]);
         println!("{}: {} tests in {stopwatch}", binary.name, results.len());
         let mut report = self.report();

@@ -64,8 +64,9 @@ impl Report {
         *self.ignored.entry(reason.to_owned()).or_default() += 1;
     }
 
+    /// Whether no test has run.
     pub(crate) fn is_empty(&self) -> bool {
-        self.results.is_empty() && self.ignored.is_empty()
+        self.results.is_empty()
     }
 
     pub(crate) fn is_success(&self) -> bool {

@@ -54,10 +54,10 @@ fn complete(given: &mut Value, defaults: &Value) {
 pub(crate) fn cluster_document(given: Value) -> ClusterDocument {
     let verification = json!({ "index": 0, "at_ms": 0, "silent": [] });
     let defaults = json!({
-        "revision": 1, "grids": [], "logs": [], "spare_hosts": 0, "warnings": [], "suspended": [], "exceeded_quotas": [],
+        "revision": 1, "grids": [], "groups": [], "spare_hosts": 0, "warnings": [], "suspended": [], "exceeded_quotas": [],
         "join_faults": [], "placement_warnings": [],
         "workers": [], "worker_warnings": [],
-        "nodes": [{ "zone": "", "cluster_version": 0 }],
+        "hosts": [{ "zone": "", "cluster_version": 0 }],
         "catalog": { "leader": "a1", "replicas": [], "verification?": verification },
         "partitions": [{ "grid": "default", "partition": 0, "replicas": [], "verification?": verification }],
     });

@@ -87,9 +87,16 @@ fn calls_stay_within_their_allocations() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let (address, odgm, host) = runtime.block_on(start(dir.path()));
     let mut client = Client(BufReader::new(TcpStream::connect(address).unwrap()));
-    let classes = ["Echo", "Counter?readonly=value", "Account?atomic=transfer"];
-    for (class, component) in classes.iter().zip(components) {
-        client.send("PUT", class, "application/wasm", &component);
+    let classes = [
+        ("Echo", ""),
+        ("Counter", "class.readonly = ['value']"),
+        ("Account", "class.atomic = ['transfer']"),
+    ];
+    for ((class, manifest), component) in classes.into_iter().zip(components) {
+        let part = |name| format!("--b\r\nContent-Disposition: form-data; name={name}\r\n\r\n");
+        let head = format!("{}{manifest}\r\n{}", part("manifest"), part("component"));
+        let form = [head.as_bytes(), &component, b"\r\n--b--\r\n"].concat();
+        client.send("PUT", class, "multipart/form-data; boundary=b", &form);
     }
     client.send(
         "POST",

@@ -7,7 +7,7 @@ const LAG_MAX = 10_000;
 
 /** A list of the alerts, most urgent first. */
 export function alerts(cluster) {
-  const found = [...ofHosts(cluster.nodes), ...ofLogs(cluster)];
+  const found = [...ofHosts(cluster.hosts), ...ofGroups(cluster)];
   const warnings = [
     ...cluster.warnings,
     ...cluster.placement_warnings,
@@ -39,21 +39,20 @@ export function alerts(cluster) {
   );
 }
 
-function ofHosts(nodes) {
+function ofHosts(hosts) {
   const urgent = ["lost", "down", "failed"];
   const alert = ({ id, state, reason, conditions }) => {
     const text = `Host ${id} is ${conditions && state === "alive" ? "unhealthy" : state}${reason ? `: ${reason}` : ""}`;
     if (urgent.includes(state)) return [["bad", text]];
     return reason ? [["warning", text]] : [];
   };
-  return nodes.flatMap(alert);
+  return hosts.flatMap(alert);
 }
 
-function ofLogs({ catalog, partitions }) {
-  // partitions with the same group share a log
+function ofGroups({ catalog, partitions }) {
   const groups = new Map([
     ["the catalog", catalog],
-    ...partitions.map((partition) => [`log ${partition.group}`, partition]),
+    ...partitions.map((partition) => [`group ${partition.group}`, partition]),
   ]);
   return [...groups].flatMap(([name, { leader, replicas, verification }]) =>
     [
@@ -62,16 +61,16 @@ function ofLogs({ catalog, partitions }) {
         "bad",
         `The replicas of ${name} differ.`,
       ],
-      ...replicas.flatMap(({ node, lag, halted, quarantined, stalled }) => [
-        halted && ["bad", `Host ${node} no longer serves ${name}: ${halted}`],
+      ...replicas.flatMap(({ host, lag, halted, quarantined, stalled }) => [
+        halted && ["bad", `Host ${host} no longer serves ${name}: ${halted}`],
         quarantined && [
           "warning",
-          `Host ${node} rebuilds its replica of ${name}, which differed from the others.`,
+          `Host ${host} rebuilds its replica of ${name}, which differed from the others.`,
         ],
-        stalled && !halted && ["bad", `Host ${node} does not catch up in ${name}.`],
+        stalled && !halted && ["bad", `Host ${host} does not catch up in ${name}.`],
         lag > LAG_MAX && [
           "warning",
-          `Host ${node} is ${lag.toLocaleString()} entries behind in ${name}.`,
+          `Host ${host} is ${lag.toLocaleString()} entries behind in ${name}.`,
         ],
       ]),
     ].filter(Boolean),

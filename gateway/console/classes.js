@@ -91,10 +91,10 @@ async function methods({ name, signal }) {
 
 async function versions({ name, signal, reload }) {
   const { version, canary } = await describe(name, signal);
-  const change = (label, question, action, body) =>
+  const change = (label, question, action, options) =>
     button(label, async () => {
       if (!(await confirmed(question, label))) return;
-      await send("POST", path(["classes", name, action]), { body });
+      await send("POST", path(["deployments", action]), { body: { classes: [name], ...options } });
       notify(`${name} has changed.`);
       await reload();
     });

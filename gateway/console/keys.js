@@ -20,7 +20,7 @@ const GRACE_S = 3600;
 const ACTIONS = [
   ["read", "Read objects, fields and events"],
   ["call", "Call methods"],
-  ["invoke", "Call methods and write objects"],
+  ["write", "Call all methods without authorize, and write objects"],
   ["deploy", "Deploy classes and read their output"],
   ["admin", "Everything, in all classes"],
 ];

@@ -56,7 +56,7 @@ export async function failedCalls({ name, signal, reload }) {
   for (const line of items) {
     // A line of the host ends a failed run. The next attempt has the same invocation id, but its
     // own output.
-    const run = JSON.stringify([line.node, line.object, line.method, line.invocation]);
+    const run = JSON.stringify([line.host, line.object, line.method, line.invocation]);
     const output = outputs.get(run) ?? [];
     if (line.stream === "host") calls.unshift(failedCall(name, line, output));
     outputs.set(run, line.stream === "host" ? [] : [...output, line.line]);

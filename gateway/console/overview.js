@@ -27,13 +27,13 @@ export async function overview({ signal }) {
 }
 
 function describe(cluster) {
-  const { nodes, logs, partitions, catalog } = cluster;
-  // partitions with the same group share a log, and so its replicas
-  const groups = new Map(partitions.map((partition) => [partition.group, partition]));
-  const alive = nodes.filter(({ state }) => state === "alive").length;
-  const zones = [...new Set(nodes.map(({ zone }) => zone))].sort();
-  const commits = logs.reduce((sum, log) => sum + log.commits_per_minute, 0);
-  const lags = [catalog, ...groups.values()].flatMap((group) =>
+  const { hosts, groups, partitions, catalog } = cluster;
+  // the partitions of a group have the same replicas
+  const statuses = new Map(partitions.map((partition) => [partition.group, partition]));
+  const alive = hosts.filter(({ state }) => state === "alive").length;
+  const zones = [...new Set(hosts.map(({ zone }) => zone))].sort();
+  const commits = groups.reduce((sum, group) => sum + group.commits_per_minute, 0);
+  const lags = [catalog, ...statuses.values()].flatMap((group) =>
     group.replicas.map(({ lag }) => lag ?? 0),
   );
   return [
@@ -42,9 +42,9 @@ function describe(cluster) {
       "div",
       { class: "numbers" },
       facts([
-        ["Hosts alive", `${alive} of ${nodes.length}`],
+        ["Hosts alive", `${alive} of ${hosts.length}`],
         ["Hosts that may be lost", cluster.spare_hosts],
-        ["Partitions", `${partitions.length} in ${count(logs.length, "log")}`],
+        ["Partitions", `${partitions.length} in ${count(groups.length, "group")}`],
         ["Commits per second", perSecond(commits)],
         ["Largest lag, in entries", Math.max(0, ...lags).toLocaleString()],
       ]),
@@ -58,22 +58,22 @@ function describe(cluster) {
           "section",
           {},
           zone && h("h3", {}, `Zone ${zone}`),
-          h("ul", { class: "cards" }, nodes.filter((node) => node.zone === zone).map(host)),
+          h("ul", { class: "cards" }, hosts.filter((host) => host.zone === zone).map(hostCard)),
         ),
       ),
     ),
-    h("h2", {}, "Raft logs"),
+    h("h2", {}, "Raft groups"),
     table(
-      "Raft logs",
-      ["Log", "Partitions", "Leader", "Lag of each replica", "Commits per second"],
+      "Raft groups",
+      ["Group", "Partitions", "Leader", "Lag of each replica", "Commits per second"],
       [
         ["–", "catalog", leader(catalog), replicas(catalog), "–"],
-        ...logs.map((log) => [
-          log.group,
-          `${log.grid} ${ranges(log.partitions)}`,
-          leader(log),
-          replicas(groups.get(log.group)),
-          perSecond(log.commits_per_minute),
+        ...groups.map((group) => [
+          group.group,
+          `${group.grid} ${ranges(group.partitions)}`,
+          leader(group),
+          replicas(statuses.get(group.group)),
+          perSecond(group.commits_per_minute),
         ]),
       ],
     ),
@@ -85,7 +85,7 @@ const perSecond = (perMinute) =>
   (perMinute / 60).toLocaleString(undefined, { maximumFractionDigits: 1 });
 
 /** The beginning of a host's id, as in `oprc status`. */
-const short = (node) => h("code", { title: node }, node.slice(0, 4));
+const short = (host) => h("code", { title: host }, host.slice(0, 4));
 
 const leader = (group) => (group.leader ? short(group.leader) : badge("none", "bad"));
 
@@ -95,8 +95,8 @@ function hostLabels({ labels, reserved_for: reserved }) {
   return labels && h("p", { class: "labels" }, labels.map(item));
 }
 
-function host(node) {
-  const { id, state, leads, holds, processor_percent: processor, reason, conditions = [] } = node;
+function hostCard(host) {
+  const { id, state, leads, holds, processor_percent: processor, reason, conditions = [] } = host;
   return h(
     "li",
     {},
@@ -107,7 +107,7 @@ function host(node) {
       badge(state, HOST_TONES[state]),
       conditions.filter((name) => name !== state).map((name) => badge(name, "bad")),
     ),
-    hostLabels(node),
+    hostLabels(host),
     reason && h("p", {}, reason),
     leads != null && h("p", {}, `leads ${leads} of ${count(holds, "replica")}`),
     processor != null &&
@@ -128,7 +128,7 @@ function replicas(group) {
   return h(
     "ul",
     { class: "replicas" },
-    group.replicas.map((replica) => h("li", {}, short(replica.node), ": ", state(replica))),
+    group.replicas.map((replica) => h("li", {}, short(replica.host), ": ", state(replica))),
   );
 }
 

@@ -10,19 +10,15 @@ const SVG = "http://www.w3.org/2000/svg";
 const [BAR_WIDTH, CHART_HEIGHT] = [10, 32];
 
 export async function statistics({ name, signal }) {
-  const { methods } = await get(path(["classes", name]), signal);
-  const names = new Map(methods.map((method) => [method.name, method.schema.name]));
-  names.set("_other", "other methods");
   const content = h("div");
   const read = async () =>
-    update(content, describe(await get(path(["classes", name, "statistics"]), signal), names));
+    update(content, describe(await get(path(["classes", name, "statistics"]), signal)));
   await read();
   return [refresh(signal, REFRESH_MS, read), content];
 }
 
-/** `names` has the name to show for each exported name of a method. */
-function describe({ items, missing, interval_ms: interval }, names) {
-  const shown = (method) => names.get(method) ?? method;
+function describe({ items, missing, interval_ms: interval }) {
+  const shown = (method) => (method === "_other" ? "other methods" : method);
   const row = ({ method, calls, failed, errors, p50_us: half, p99_us: most, intervals }) => [
     h("code", {}, shown(method)),
     calls.toLocaleString(),

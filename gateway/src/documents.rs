@@ -14,12 +14,12 @@ pub use crate::admin::classes::indexes::{IndexDocument, IndexState};
 pub use crate::admin::classes::statistics::{
     CallSummary, IntervalDocument, MethodStatisticsDocument, StatisticsDocument, StorageDocument,
 };
-pub use crate::admin::cluster::backup::{BackupDocument, LogStateDocument, RestorePointDocument};
+pub use crate::admin::cluster::backup::{BackupDocument, GroupStateDocument, RestorePointDocument};
 pub use crate::admin::cluster::grids::{CreateGridRequest, GridDocument, UpdateGridRequest};
-pub use crate::admin::cluster::hosts::NodeStateDocument;
+pub use crate::admin::cluster::hosts::HostStateDocument;
 pub use crate::admin::cluster::resize::BegunSplitDocument;
 pub use crate::admin::cluster::status::{
-    ClusterDocument, GroupDocument, HostState, LogDocument, NodeCounters, NodeDocument,
+    ClusterDocument, GroupDocument, GroupStatusDocument, HostCounters, HostDocument, HostState,
     PartitionDocument, ReplicaDocument,
 };
 pub use crate::admin::cluster::verify::{
@@ -36,8 +36,8 @@ pub use crate::admin::work::documents::{
 pub use crate::http::page::Listing;
 pub use crate::logs::line::LogLineDocument;
 pub use crate::logs::recent::LogLineList;
-pub use crate::rest::calls::asynchronous::{InvocationDocument, ResultDocument};
-pub use crate::rest::objects::count::ObjectCount;
-pub use crate::rest::objects::fields::{FieldDocument, FieldListing};
-pub use crate::rest::objects::json::{FieldValue, ObjectDocument};
-pub use crate::rest::objects::listing::ObjectSummary;
+pub use crate::operations::async_calls::{InvocationDocument, ResultDocument};
+pub use crate::operations::fields::{FieldDocument, FieldListing};
+pub use crate::operations::listing::ObjectSummary;
+pub use crate::operations::object_json::{FieldValue, ObjectDocument};
+pub use crate::operations::query::ObjectCount;

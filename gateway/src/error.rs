@@ -40,7 +40,7 @@ struct ErrorParts {
     status: Option<StatusCode>,
     allow: Option<String>,
     invocation: Option<HeaderValue>,
-    /// The last lines that the function printed before it trapped.
+    /// The last lines that the method printed before it trapped.
     output: Vec<String>,
     /// The texts are already those for an end user.
     is_redacted: bool,
@@ -134,7 +134,7 @@ impl ApiError {
         self
     }
 
-    /// Adds the last lines that the function printed before it trapped.
+    /// Adds the last lines that the method printed before it trapped.
     pub(crate) fn output(mut self, lines: Vec<String>) -> Self {
         self.0.output = lines;
         self
@@ -326,18 +326,18 @@ pub(crate) struct ProblemDocument<'a> {
     /// implies it
     #[serde(skip_serializing_if = "Option::is_none")]
     outcome: Option<&'static str>,
-    /// Error value that the function returned
+    /// Error value that the method returned
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Value>)]
     error: Option<FunctionErrorDocument<'a>>,
-    /// Id under which the logs have the cause; absent for the function's own error, and for a
+    /// Id under which the logs have the cause; absent for the method's own error, and for a
     /// problem of the request
     #[serde(skip_serializing_if = "Option::is_none")]
     invocation_id: Option<&'a str>,
-    /// Backtrace of a trap in the function
+    /// Backtrace of a trap in the method
     #[serde(skip_serializing_if = "Option::is_none")]
     backtrace: Option<&'a str>,
-    /// Last lines that a trapped function printed on standard error, if the caller may read the
+    /// Last lines that a trapped method printed on standard error, if the caller may read the
     /// logs of the class
     #[serde(skip_serializing_if = "Option::is_none")]
     output: Option<&'a [String]>,
@@ -353,7 +353,7 @@ fn code_schema() -> Object {
         .build()
 }
 
-/// Error value of a function: JSON if it parses as such, otherwise a string.
+/// Error value of a method: JSON if it parses as such, otherwise a string.
 #[derive(Serialize)]
 #[serde(untagged)]
 enum FunctionErrorDocument<'a> {
@@ -420,14 +420,14 @@ const fn default_hint(code: Code) -> &'static str {
         }
         Code::PayloadTooLarge => "send a smaller body",
         Code::ObjectTooLarge => "list the fields instead: GET .../fields?limit=100",
-        Code::FunctionError => "see member error for the error that the function returned",
+        Code::FunctionError => "see member error for the error that the method returned",
         Code::IdempotencyMismatch => "use a new Idempotency-Key for another call",
         Code::InvalidComponent => {
             "build a WebAssembly component that imports only interfaces of the platform"
         }
         Code::Overloaded => "retry after the time in Retry-After, with fewer concurrent requests",
-        Code::Trap => "see member backtrace for where the function failed",
-        Code::CpuLimit => "reduce the function's computation, or raise cpu_ms in the manifest",
+        Code::Trap => "see member backtrace for where the method failed",
+        Code::CpuLimit => "reduce the method's computation, or raise cpu_ms in the manifest",
         Code::MemoryLimit => "use less memory, or raise memory_mib in the manifest",
         Code::WriteLimit => "write less per call, or raise the limit in the manifest",
         Code::NoQuorum | Code::NotLeader => {
@@ -440,7 +440,7 @@ const fn default_hint(code: Code) -> &'static str {
             "allow more time with X-Request-Timeout-Ms, and read the state before you retry"
         }
         Code::WallLimit => {
-            "reduce the time that the function waits, or raise wall_ms in the manifest"
+            "reduce the time that the method waits, or raise wall_ms in the manifest"
         }
         Code::CallTimeout => {
             "retry with the same Idempotency-Key; check why the called method did not answer in time"

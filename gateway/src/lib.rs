@@ -8,13 +8,12 @@
 //! 2. [`routes`] lists every route with the scope that it needs, and builds the router.
 //! 3. [`layers`] trace the request, reject those of foreign web pages, identify and authorise the
 //!    caller, apply the [`limits`], and read the body.
-//! 4. The handler takes its extractors from [`http`], and calls the cluster through its
-//!    [`context`], which finds the leader and retries where that is safe.
+//! 4. The handler takes its extractors from [`http`], and calls one of the [`operations`]. These
+//!    reach the cluster through a [`context`], which finds the leader and retries if that is safe.
 //!
 //! The handlers are in [`rest`] (calls and objects), [`admin`], [`logs`], [`events`] and
-//! [`web_socket`]. [`grpc`], [`mcp`] and [`zenoh_api`] parse their requests into the same types and
-//! call the same functions. [`openapi`] completes the API documents. [`live`] repeats the calls
-//! that clients subscribe to.
+//! [`web_socket`]. [`grpc`], [`mcp`] and [`zenoh_api`] call the same operations. [`openapi`]
+//! completes the API documents. [`live`] repeats the calls that clients subscribe to.
 #![allow(
     rustdoc::private_intra_doc_links,
     reason = "this page is a map for readers of the code"
@@ -43,6 +42,7 @@ mod logs;
 mod mcp;
 mod metrics;
 mod openapi;
+mod operations;
 mod redaction;
 mod rest;
 mod routes;

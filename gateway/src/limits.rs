@@ -318,7 +318,7 @@ impl Limits {
                 ("the subject of this JWT".to_owned(), "subject")
             }
         };
-        (rates.calls_per_s > 0 || rates.concurrency > 0)
+        (rates.rate > 0 || rates.concurrency > 0)
             .then(|| limiter(&self.callers, caller.name(), rates, owner))
     }
 }
@@ -359,7 +359,7 @@ impl Limiter {
     fn new(limits: RateLimits, owner: (String, &'static str)) -> Self {
         // 0 stands for no limit
         let non_zero = |limit| NonZeroU32::new(u32::try_from(limit).unwrap_or(u32::MAX));
-        let quota = non_zero(limits.calls_per_s).map(|rate| {
+        let quota = non_zero(limits.rate).map(|rate| {
             Quota::per_second(rate).allow_burst(non_zero(limits.burst).unwrap_or(rate))
         });
         let slots = non_zero(limits.concurrency)
@@ -376,15 +376,15 @@ impl Limiter {
     fn admit(&self) -> Result<Permit> {
         let (owner, kind) = &self.owner;
         let RateLimits {
-            calls_per_s,
-            concurrency,
-            ..
+            rate, concurrency, ..
         } = self.limits;
         let slot = self.slots.clone().try_acquire_owned().map_err(|_| {
-            ApiError::overloaded(format!("{owner} has {concurrency} calls in progress at this gateway, the {kind}'s limit concurrency"))
+            ApiError::overloaded(format!("{owner} has {concurrency} calls in progress at this gateway, the {kind}'s limit `concurrency`"))
         })?;
         self.count_call().map_err(|wait| {
-            let detail = format!("{owner} exceeds {calls_per_s} calls per second at this gateway, the {kind}'s limit calls_per_s");
+            let detail = format!(
+                "{owner} exceeds {rate} calls per second at this gateway, the {kind}'s limit `rate`"
+            );
             ApiError::overloaded(detail).retry_after_ms(wait.as_millis() as u64 + 1)
         })?;
         Ok(slot)
@@ -467,7 +467,7 @@ mod tests {
     fn rate_admits_a_burst_and_follows_a_change() {
         let limits = limits(16);
         let rates = |burst| RateLimits {
-            calls_per_s: 1,
+            rate: 1,
             burst,
             ..RateLimits::default()
         };

@@ -119,6 +119,23 @@ impl GatewayState {
         Ok(hosts)
     }
 
+    /// # Errors
+    /// `unavailable`, with the reason why the gateway cannot serve calls.
+    pub(crate) fn check_ready(&self) -> Result<()> {
+        let reason = if self.shutdown.is_cancelled() {
+            "the gateway is shutting down"
+        } else if self.live_hosts().is_empty() {
+            "no host is alive"
+        } else if self.catalog().revision == 0 {
+            "the gateway has not received the catalog yet"
+        } else if self.mesh.is_cut_off() {
+            "the gateway reaches no majority of working hosts in any partition"
+        } else {
+            return Ok(());
+        };
+        Err(ApiError::new(Code::Unavailable, reason).execution(Execution::NotRun))
+    }
+
     /// The consistency of a request that has asked for this one, or for none.
     pub(crate) fn consistency(&self, requested: Option<Consistency>) -> Consistency {
         requested.unwrap_or(self.config.default_consistency)

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use oprc_types::id::Label;
-use oprc_types::limits::{MIB_U64, SPLIT_LOG_MIB_DEFAULT};
+use oprc_types::limits::{MIB_U64, SPLIT_GROUP_MIB_DEFAULT};
 
 /// How a host without a cluster gets one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -92,7 +92,7 @@ impl OdgmConfig {
             partitions: None,
             groups: 1,
             split_groups: true,
-            split_group_bytes: SPLIT_LOG_MIB_DEFAULT * MIB_U64,
+            split_group_bytes: SPLIT_GROUP_MIB_DEFAULT * MIB_U64,
             replace_after: Duration::from_mins(5),
             moves_max: 2,
             verify_interval: Duration::from_hours(24),

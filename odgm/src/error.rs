@@ -98,7 +98,7 @@ pub enum OdgmError {
     #[error("the read has reached its limit")]
     ReadLimit,
     /// An earlier write has failed, so this node no longer serves requests.
-    #[error("this node serves no requests, because its storage failed: {reason}")]
+    #[error("this host serves no requests, because its storage failed: {reason}")]
     Poisoned {
         /// The first failure.
         reason: String,

@@ -34,7 +34,9 @@ fn files_and_top_level_modules_form_no_cycles() {
 fn modules_import_only_from_the_layers_below() {
     let page = fs::read_to_string(root().join("docs/ARCHITECTURE.md")).unwrap();
     let tables = layer_tables(&page);
-    assert!(tables.contains_key("odgm/src/") && tables.contains_key("host/src/"));
+    for folder in ["gateway/src/", "host/src/", "odgm/src/"] {
+        assert!(tables.contains_key(folder), "no table for {folder}");
+    }
 
     let mut found = Vec::new();
     for (path, rows) in tables {

@@ -54,7 +54,7 @@ fn no_unfinished_work_is_marked() {
 }
 
 /// The program sets an environment variable before it has threads, a test counts allocations, and
-/// the host loads code that it compiled itself and trims the stacks of guests.
+/// the host loads code that it compiled itself.
 #[test]
 fn only_listed_files_may_use_unsafe() {
     let lint = ["unsafe", "_code"].concat();
@@ -66,7 +66,6 @@ fn only_listed_files_may_use_unsafe() {
         "cli/src/main.rs",
         "cli/tests/allocations.rs",
         "host/wasm/src/compiler/compiled_cache.rs",
-        "host/wasm/src/limits/stack_trimmer.rs",
         "tests/simulator/src/libc_overrides.rs",
     ];
     assert_eq!(allowed, expected.map(|path| root().join(path)));

@@ -16,7 +16,7 @@ fn new_cluster_continues_with_a_backup() {
 #[test]
 #[ignore = "slow"]
 fn new_cluster_continues_with_a_backup_of_several_logs() {
-    run(continue_with_a_backup(Plan::of(HOSTS).logs("3")));
+    run(continue_with_a_backup(Plan::of(HOSTS).groups("3")));
 }
 
 async fn continue_with_a_backup(plan: Plan) {

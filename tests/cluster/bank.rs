@@ -34,13 +34,16 @@ fn durable_transfers_over_quic() {
 #[test]
 #[ignore = "slow"]
 fn durable_transfers_between_logs() {
-    run(transfers(TransferKind::Durable, Plan::of(HOSTS).logs("3")));
+    run(transfers(
+        TransferKind::Durable,
+        Plan::of(HOSTS).groups("3"),
+    ));
 }
 
 #[test]
 #[ignore = "slow"]
 fn atomic_transfers_between_logs() {
-    run(transfers(TransferKind::Atomic, Plan::of(HOSTS).logs("3")));
+    run(transfers(TransferKind::Atomic, Plan::of(HOSTS).groups("3")));
 }
 
 async fn transfers(kind: TransferKind, plan: Plan) {

@@ -48,7 +48,7 @@ fn of_canary(class: &Class, share: u32) -> BTreeSet<String> {
 fn restarted_host_runs_the_same_versions() {
     run(async {
         let cluster = Plan::of(3)
-            .logs("3")
+            .groups("3")
             .gateways(2)
             .own_compiled_code()
             .start()
@@ -83,7 +83,10 @@ fn restarted_host_runs_the_same_versions() {
             })
             .await;
         assert_eq!(running(&cluster, &class, 2).await, of_canary(&class, 30));
-        assert_eq!(class.promote().await.expect(201).json()["version"], 2);
+        assert_eq!(
+            class.promote().await.expect(201).json()["classes"][0]["version"],
+            2
+        );
         assert_eq!(running(&cluster, &class, 2).await.len(), OBJECTS);
     });
 }
@@ -94,7 +97,7 @@ fn restarted_host_runs_the_same_versions() {
 fn partitioned_host_runs_the_same_versions() {
     run(async {
         let cluster = Plan::of(3)
-            .logs("3")
+            .groups("3")
             .gateways(1)
             .cuttable()
             .own_compiled_code()
@@ -134,7 +137,7 @@ fn partitioned_host_runs_the_same_versions() {
 fn interrupted_canary_deployment_is_atomic() {
     run(async {
         let cluster = Plan::of(3)
-            .logs("3")
+            .groups("3")
             .gateways(2)
             .own_compiled_code()
             .start()

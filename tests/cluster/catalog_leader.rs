@@ -12,7 +12,7 @@ fn killed_during_a_placement_change() {
     run(async {
         let mut rng = seed::rng("killed_during_a_placement_change");
         // With one log, nothing would move to a fourth host.
-        let cluster = Plan::of(3).logs("8").start().await;
+        let cluster = Plan::of(3).groups("8").start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let ledger = Ledger::open(&cluster).await;
         let load = ledger.load(&cluster.gateways()[0], 6);

@@ -33,7 +33,7 @@ async fn generations(cluster: &Cluster, class: &Class) -> BTreeSet<String> {
 fn interrupted_deployment_is_atomic() {
     run(async {
         let cluster = Plan::of(3)
-            .logs("3")
+            .groups("3")
             .gateways(2)
             .own_compiled_code()
             .start()
@@ -82,7 +82,7 @@ fn interrupted_deployment_is_atomic() {
 fn hosts_get_components_that_they_never_had() {
     run(async {
         let cluster = Plan::of(3)
-            .logs("4")
+            .groups("4")
             .gateways(2)
             .own_compiled_code()
             .start()
@@ -109,7 +109,10 @@ fn hosts_get_components_that_they_never_had() {
             generations(&cluster, &class).await,
             BTreeSet::from([guests::generation(2)])
         );
-        assert_eq!(class.roll_back(None).await.expect(201).json()["version"], 3);
+        assert_eq!(
+            class.roll_back(None).await.expect(201).json()["classes"][0]["version"],
+            3
+        );
         assert_eq!(
             generations(&cluster, &class).await,
             BTreeSet::from([guests::generation(1)])

@@ -19,7 +19,7 @@ async fn node(cluster: &Cluster) -> Option<Value> {
         .await
         .ok()?;
     let document = reply.expect(200).json();
-    document["nodes"]
+    document["hosts"]
         .as_array()?
         .iter()
         .find(|node| node["id"] == id.as_str())
@@ -32,7 +32,7 @@ fn host_with_a_wrong_clock_leads_nothing() {
     run(async {
         // With three logs, each host would lead one.
         let cluster = Plan::of(3)
-            .logs("3")
+            .groups("3")
             .host_env(WRONG, "OPRC_TEST_CLOCK_OFFSET_MS", DAY_MS)
             .start()
             .await;

@@ -25,7 +25,7 @@ async fn say(class: &Class, at: usize, text: &str) {
 fn nodes(lines: &[Value]) -> BTreeSet<String> {
     lines
         .iter()
-        .map(|line| line["node"].as_str().unwrap().to_owned())
+        .map(|line| line["host"].as_str().unwrap().to_owned())
         .collect()
 }
 
@@ -59,7 +59,7 @@ async fn take(events: &mut Events, beginning: &str) -> Vec<Value> {
 #[ignore = "slow"]
 fn lines_of_all_hosts_are_one_list_and_one_stream() {
     run(async {
-        let cluster = Plan::of(3).logs("3").start().await;
+        let cluster = Plan::of(3).groups("3").start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let class = Class::deploy(&cluster, "Said", guests::prober(), "").await;
         let path = format!("/classes/{}/logs", class.name);
@@ -116,7 +116,7 @@ fn trace_spans_several_hosts() {
         let endpoint = collector.endpoint();
         let args = ["--otlp-endpoint", &endpoint];
         let cluster = Plan::of(3)
-            .logs("3")
+            .groups("3")
             .host_args(&args)
             .gateway_args(&args)
             .start()
@@ -151,7 +151,7 @@ fn trace_spans_several_hosts() {
             let names = way.each_ref().map(|span| span.name.as_str());
             assert_eq!(names, ["mesh call", "guest", &*outer, "mesh call"]);
             let [call, .., caller_parent] = way;
-            let [here, there] = [&caller_parent, &call].map(|span| &span.attributes["oprc.node"]);
+            let [here, there] = [&caller_parent, &call].map(|span| &span.attributes["oprc.host"]);
             assert_eq!(call.attributes["oprc.local"], (here == there).to_string());
             if here != there {
                 return;

@@ -84,7 +84,7 @@ fn under_partitions_of_quic_links() {
 fn under_sigkill_with_several_logs() {
     run(under(
         "under_sigkill",
-        Plan::of(HOSTS).logs("3"),
+        Plan::of(HOSTS).groups("3"),
         kill_hosts,
     ));
 }

@@ -21,7 +21,7 @@ async fn start() -> Cluster {
 /// The logs that the partitions use.
 pub(crate) async fn logs(cluster: &Cluster) -> Vec<Value> {
     let status = cluster.cli(&["status", "--output", "json"]).await.json();
-    status["logs"].as_array().unwrap().clone()
+    status["groups"].as_array().unwrap().clone()
 }
 
 /// Begins to split a partition's log, once its hosts do not change.
@@ -89,7 +89,7 @@ fn a_split_refuses_no_call() {
 fn large_log_splits_by_itself() {
     run(async {
         let plan = Plan::of(3);
-        let cluster = plan.env(&[("OPRC_SPLIT_LOG_MIB", "16")]).start().await;
+        let cluster = plan.env(&[("OPRC_SPLIT_GROUP_MIB", "16")]).start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let ledger = Ledger::open(&cluster).await.deadline_ms(60_000);
         let class = Class::deploy(&cluster, "Blob", guests::prober(), "").await;

@@ -116,7 +116,7 @@ pub(crate) async fn restart(cluster: &Cluster, host: usize, env: &[(&str, &str)]
                 .await
                 .ok()?;
             let document = reply.json();
-            let node = document["nodes"]
+            let node = document["hosts"]
                 .as_array()?
                 .iter()
                 .find(|node| node["id"] == id.as_str())?;

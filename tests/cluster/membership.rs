@@ -40,7 +40,7 @@ fn cluster_grows_and_shrinks_under_load() {
 #[test]
 #[ignore = "slow"]
 fn cluster_with_several_logs_grows_and_shrinks() {
-    run(grow_and_shrink(Plan::of(1).logs("8")));
+    run(grow_and_shrink(Plan::of(1).groups("8")));
 }
 
 async fn grow_and_shrink(plan: Plan) {

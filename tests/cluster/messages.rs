@@ -22,7 +22,7 @@ fn hosts_are_killed_with_messages_in_flight() {
 #[test]
 #[ignore = "slow"]
 fn hosts_are_killed_with_messages_between_logs() {
-    run(exchange_messages(Plan::of(3).logs("3")));
+    run(exchange_messages(Plan::of(3).groups("3")));
 }
 
 async fn exchange_messages(plan: Plan) {

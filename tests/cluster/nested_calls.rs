@@ -14,7 +14,7 @@ const OBJECTS: u32 = 64;
 #[ignore = "slow"]
 fn call_chain_crosses_all_hosts() {
     run(async {
-        let cluster = Plan::of(3).logs("3").start().await;
+        let cluster = Plan::of(3).groups("3").start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let limits = format!("[class.limits]\nwall_ms = {WALL_MS}");
         let class = Class::deploy(&cluster, "Call", guests::caller(), &limits).await;

@@ -15,11 +15,11 @@ const BALANCE_SLACK: usize = 2;
 fn three_hosts_a_router_and_a_gateway() {
     run(async {
         // Hosts can be balanced only if there are many logs.
-        let cluster = Plan::of(3).logs("16").router().start().await;
+        let cluster = Plan::of(3).groups("16").router().start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let status = cluster.cli(&["status", "--output", "json"]).await.json();
         assert_eq!(
-            status["nodes"].as_array().map(Vec::len),
+            status["hosts"].as_array().map(Vec::len),
             Some(3),
             "{status}"
         );
@@ -56,7 +56,7 @@ fn three_hosts_a_router_and_a_gateway() {
 fn replicas_are_spread_over_zones() {
     run(async {
         let cluster = Plan::of(4)
-            .logs("4")
+            .groups("4")
             .zones(&["east", "west", "north"])
             .start()
             .await;

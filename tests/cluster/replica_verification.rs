@@ -28,7 +28,7 @@ async fn equal_replicas(cluster: &Cluster) {
 fn damaged_replicas_are_found_and_rebuilt_under_load() {
     run(async {
         let cluster = Plan::of(3)
-            .logs("3")
+            .groups("3")
             .host_env(FAULTY, "OPRC_TEST_DAMAGED_VALUE", VALUE)
             .start()
             .await;

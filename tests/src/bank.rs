@@ -24,8 +24,8 @@ use crate::{
 /// Few, so that transfers often wait for each other.
 const ACCOUNTS: usize = 8;
 /// Prefixes of accounts. Atomic transfers within a branch stay in one partition, all others need
-/// two. These are the partitions 0, 13, 1 and 12: with two or three logs, some pairs share a log
-/// and others do not.
+/// two. These are the partitions 0, 13, 1 and 12: with two or three groups, some pairs share a
+/// group and others do not.
 const BRANCHES: [&str; 4] = ["north", "south", "west", "center"];
 /// The balance at the beginning. Half of the transfers of a poor account fail.
 const BALANCE: i64 = 50;

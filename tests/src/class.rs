@@ -90,8 +90,8 @@ impl Class {
     #[must_use]
     pub async fn roll_back(&self, to: Option<u64>) -> Reply {
         self.http
-            .post(format!("{}/rollback", self.path()))
-            .json(&json!({ "to": to }))
+            .post("/api/v1/deployments/rollback")
+            .json(&json!({ "classes": [self.name], "to": to }))
             .send()
             .await
     }
@@ -123,7 +123,8 @@ impl Class {
     #[must_use]
     pub async fn promote(&self) -> Reply {
         self.http
-            .post(format!("{}/promote", self.path()))
+            .post("/api/v1/deployments/promote")
+            .json(&json!({ "classes": [self.name] }))
             .send()
             .await
     }

@@ -204,7 +204,7 @@ impl Cluster {
             let mut env: Vec<_> = env.map(|(_, name, value)| (*name, *value)).collect();
             env.extend_from_slice(own_env);
             env.extend(&self.0.plan.env);
-            env.extend(self.0.plan.logs.map(|count| ("OPRC_LOGS", count)));
+            env.extend(self.0.plan.groups.map(|count| ("OPRC_GROUPS", count)));
             let lease_ms = self.0.plan.lease.map(|lease| lease.as_millis().to_string());
             env.extend(lease_ms.as_deref().map(|ms| ("OPRC_TEST_LEASE_MS", ms)));
             *slot = Some(Process::spawn_as(
@@ -389,7 +389,7 @@ impl Cluster {
 
     /// The node id of a host.
     pub fn node_id(&self, host: usize) -> Option<String> {
-        let text = std::fs::read_to_string(self.data_dir(host).join("node-id")).ok()?;
+        let text = std::fs::read_to_string(self.data_dir(host).join("host-id")).ok()?;
         Some(text.trim().to_owned())
     }
 

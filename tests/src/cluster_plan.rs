@@ -18,8 +18,8 @@ pub struct Plan {
     pub(crate) round_trip: Option<Duration>,
     pub(crate) shares_compiled_code: bool,
     pub(crate) protocol: Protocol,
-    /// The value of `OPRC_LOGS`; `None` is the product's default.
-    pub(crate) logs: Option<&'static str>,
+    /// The value of `OPRC_GROUPS`; `None` is the product's default.
+    pub(crate) groups: Option<&'static str>,
     /// The lease of leaders; `None` is the product's default.
     pub(crate) lease: Option<Duration>,
     pub(crate) zones: Vec<String>,
@@ -33,7 +33,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// A number of hosts and one gateway, with default settings. All partitions share one log, so
+    /// A number of hosts and one gateway, with default settings. All partitions share one group, so
     /// one host leads them.
     pub fn of(hosts: usize) -> Self {
         Self {
@@ -44,7 +44,7 @@ impl Plan {
             round_trip: None,
             shares_compiled_code: true,
             protocol: Protocol::from_environment(),
-            logs: None,
+            groups: None,
             lease: None,
             zones: Vec::new(),
             host_args: Vec::new(),
@@ -120,11 +120,11 @@ impl Plan {
         }
     }
 
-    /// With a number of logs that the partitions share, as in a cluster that has grown. It is for
+    /// With a number of groups that the partitions share, as in a cluster that has grown. It is for
     /// tests that need several leaders.
-    pub fn logs(self, count: &'static str) -> Self {
+    pub fn groups(self, count: &'static str) -> Self {
         Self {
-            logs: Some(count),
+            groups: Some(count),
             ..self
         }
     }

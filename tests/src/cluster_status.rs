@@ -55,7 +55,7 @@ impl ClusterStatus {
                 .iter()
                 .map(|replica| {
                     (
-                        text(&replica["node"]).expect("a node"),
+                        text(&replica["host"]).expect("a node"),
                         replica["lag"].as_u64(),
                     )
                 })
@@ -68,7 +68,7 @@ impl ClusterStatus {
             )
         };
         Self {
-            nodes: items(&document["nodes"]).iter().map(node).collect(),
+            nodes: items(&document["hosts"]).iter().map(node).collect(),
             partitions: items(&document["partitions"])
                 .iter()
                 .map(partition)
@@ -177,7 +177,7 @@ mod tests {
         let partition = |place: u64, leader: &str, lag: &Value| {
             let replicas: Vec<_> = ["a", "b", "c"]
                 .iter()
-                .map(|node| json!({ "node": node, "lag": lag }))
+                .map(|node| json!({ "host": node, "lag": lag }))
                 .collect();
             json!({ "grid": "default", "partition": place, "group": place + 1, "leader": leader, "term": 2,
                 "applied": 7, "replicas": replicas })
@@ -185,7 +185,7 @@ mod tests {
         let node = |id: &str| json!({ "id": id, "zone": "", "state": "alive" });
         ClusterStatus::read(&json!({
             "revision": 3,
-            "nodes": [node("a"), node("b"), node("c")],
+            "hosts": [node("a"), node("b"), node("c")],
             "grids": [{ "name": "default", "partitions": 2, "replicas": 3 }],
             "partitions": [partition(0, "a", &json!(0)), partition(1, second_leader, lag)],
         }))

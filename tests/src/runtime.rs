@@ -153,8 +153,8 @@ mod tests {
                 tokio::task::block_in_place(|| RUNTIME.block_on(wake_and_park));
             };
 
-            let (received, ()) = tokio::join!(receiver, block);
-            received.unwrap();
+            let (woken, ()) = tokio::join!(receiver, block);
+            woken.unwrap();
         });
     }
 }

@@ -1,4 +1,4 @@
-//! The archive of one location: the entries of all logs after its backups.
+//! The archive of one location: the entries of all groups after its backups.
 //!
 //! | file | content |
 //! | --- | --- |
@@ -179,8 +179,7 @@ mod tests {
     async fn segment_of_another_cluster_version_is_refused() {
         let temp = tempfile::tempdir().unwrap();
         let store = BackupStore::open(temp.path()).unwrap();
-        let restore_point =
-            r#"{"created_at_ms":9,"origin":{"cluster":"a","time_ms":9},"logs":[],"components":[]}"#;
+        let restore_point = r#"{"created_at_ms":9,"origin":{"cluster":"a","time_ms":9},"groups":[],"components":[]}"#;
         let segment = Segment {
             restore_point: serde_json::from_str(restore_point).unwrap(),
             entries: Vec::new(),
@@ -215,7 +214,7 @@ mod fuzz_tests {
     use super::*;
 
     const SEGMENT: &str = r#"{"mark":{"created_at_ms":9,"cluster_version":16,"origin":{"cluster":"a","time_ms":9},
-        "logs":[{"log":0,"term":1,"index":5}],"components":[]},"entries":[]}"#;
+        "groups":[{"group":0,"term":1,"index":5}],"components":[]},"entries":[]}"#;
 
     proptest! {
         #[test]

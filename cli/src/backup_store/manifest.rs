@@ -16,7 +16,7 @@ pub(crate) struct Manifest {
     /// When the hosts took the states, in milliseconds since the Unix epoch.
     pub(crate) created_at_ms: u64,
     pub(crate) origin: Origin,
-    pub(crate) logs: Vec<LogState>,
+    pub(crate) groups: Vec<GroupState>,
     /// The digests of the components.
     pub(crate) components: Vec<String>,
 }
@@ -30,17 +30,17 @@ pub(crate) struct Origin {
     pub(crate) time_ms: u64,
 }
 
-/// The state of one log, after the entry with this term and index.
+/// The state of one group, after the entry with this term and index.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct LogState {
-    pub(crate) log: GroupId,
+pub(crate) struct GroupState {
+    pub(crate) group: GroupId,
     pub(crate) term: u64,
     pub(crate) index: u64,
     #[serde(default)]
     pub(crate) pieces: Vec<Piece>,
 }
 
-/// A part of a log's state.
+/// A part of a group's state.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Piece {
     pub(crate) digest: String,
@@ -49,7 +49,7 @@ pub(crate) struct Piece {
     pub(crate) bytes: u64,
 }
 
-impl LogState {
+impl GroupState {
     /// The digests of the pieces, in order.
     pub(crate) fn digests(&self) -> impl Iterator<Item = &String> {
         self.pieces.iter().map(|piece| &piece.digest)
@@ -70,7 +70,7 @@ impl Manifest {
     }
 
     pub(crate) fn pieces(&self) -> impl Iterator<Item = &Piece> {
-        self.logs.iter().flat_map(|log| &log.pieces)
+        self.groups.iter().flat_map(|group| &group.pieces)
     }
 
     /// The size of all states.

@@ -13,7 +13,7 @@ mod store;
 mod writer;
 
 pub(crate) use archive::Segment;
-pub(crate) use manifest::{LogState, Manifest, Origin, Piece};
+pub(crate) use manifest::{GroupState, Manifest, Origin, Piece};
 pub(crate) use restorable_times::{ReplayPlan, SegmentName, TimeRange, Timeline};
 pub(crate) use store::{BackupStore, TRANSFERS_MAX};
 pub(crate) use writer::BackupWriter;

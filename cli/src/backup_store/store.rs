@@ -3,7 +3,7 @@
 //! | file | content |
 //! | --- | --- |
 //! | `backups/NAME` | the digest of the backup's manifest |
-//! | `pieces/DIGEST` | a manifest, a component, or a part of a log's state |
+//! | `pieces/DIGEST` | a manifest, a component, or a part of a group's state |
 //!
 //! The name of a piece is the SHA-256 of its content. So backups share what has not changed between
 //! them, and damage is always noticed.
@@ -181,7 +181,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use std::fs;
 
-    use super::super::manifest::{LogState, Piece};
+    use super::super::manifest::{GroupState, Piece};
     use super::*;
 
     #[tokio::test]
@@ -239,7 +239,7 @@ mod tests {
                 cluster: "a".to_owned(),
                 time_ms: 5,
             },
-            logs: Vec::new(),
+            groups: Vec::new(),
             components,
         };
         for name in ["2026-02", "2026-01"] {
@@ -296,8 +296,8 @@ mod tests {
             let change = prop::option::of((any::<Index>(), any::<u8>()));
             (prop::collection::vec(piece, 0..4), change).prop_map(|(pieces, change)| {
                 let components = pieces.iter().map(|piece| piece.digest.clone()).collect();
-                let logs = vec![LogState {
-                    log: GroupId(1),
+                let groups = vec![GroupState {
+                    group: GroupId(1),
                     term: 2,
                     index: 3,
                     pieces,
@@ -309,7 +309,7 @@ mod tests {
                         cluster: "a".to_owned(),
                         time_ms: 5,
                     },
-                    logs,
+                    groups,
                     components,
                 };
                 let mut bytes = serde_json::to_vec(&manifest).unwrap();

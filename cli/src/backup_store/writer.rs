@@ -104,7 +104,7 @@ mod tests {
 
     fn manifest() -> Manifest {
         let text = format!(
-            r#"{{ "cluster_version": {CLUSTER_VERSION}, "created_at_ms": 5, "origin": {{ "cluster": "a", "time_ms": 5 }}, "logs": [], "components": [] }}"#
+            r#"{{ "cluster_version": {CLUSTER_VERSION}, "created_at_ms": 5, "origin": {{ "cluster": "a", "time_ms": 5 }}, "groups": [], "components": [] }}"#
         );
         serde_json::from_str(&text).unwrap()
     }

@@ -137,7 +137,7 @@ mod tests {
             ("oprc doctor", "`oprc cluster doctor`"),
             ("oprc verify", "`oprc backup verify`"),
             ("oprc class retry A/b", "`oprc work retry`"),
-            ("oprc up --logs 2", "set logs in [tuning]"),
+            ("oprc up --groups 2", "set groups in [tuning]"),
             ("oprc gateway --idle-timeout=2s", "OPRC_IDLE_TIMEOUT"),
             ("oprc classes", "'class'"),
         ] {

@@ -109,7 +109,7 @@ enum Command {
     Watch(Remote<WatchArgs>),
     /// Show the output of a class's methods
     Logs(Remote<LogsArgs>),
-    /// Show nodes, partitions, leaders and replication lag
+    /// Show hosts, partitions, leaders and replication lag
     Status(ClientArgs),
     /// Inspect, configure, upgrade and roll back the deployed classes
     Class(RemoteGroup<ClassCommand>),

@@ -9,7 +9,7 @@ use oprc_gateway::documents::{
 };
 use oprc_types::access::{Scope, Scopes};
 use oprc_types::id::KeyName;
-use oprc_types::limits::{BURST, CALLS_PER_S, CONCURRENCY, LimitSetting, PAYLOAD_KIB};
+use oprc_types::limits::{BURST, CONCURRENCY, LimitSetting, PAYLOAD_KIB, RATE};
 use reqwest::Method;
 use serde_json::json;
 
@@ -44,9 +44,9 @@ pub(crate) enum KeyCommand {
 pub(crate) struct CreateKeyArgs {
     /// Name of the key
     pub(crate) name: KeyName,
-    /// What the key allows: read, call, invoke, deploy, http, metrics or admin; can be repeated
+    /// What the key allows: read, call, write, deploy, http, metrics or admin; can be repeated
     ///
-    /// `call` runs methods; `invoke` can also write objects directly.
+    /// `call` runs methods; `write` can also write objects directly.
     /// `read:Counter` is limited to one class, `read:Shop*` to the classes
     /// whose names begin with Shop. `http:https://api.example.com` lets the classes that the key
     /// deploys send requests there.
@@ -56,7 +56,7 @@ pub(crate) struct CreateKeyArgs {
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     pub(crate) expires_in: Option<Duration>,
     /// Maximum rate of calls at each gateway [default: no limit]
-    #[arg(long, value_name = "CALLS_PER_S", value_parser = up_to(CALLS_PER_S))]
+    #[arg(long, value_name = "CALLS_PER_S", value_parser = up_to(RATE))]
     pub(crate) rate: Option<u64>,
     /// Maximum burst of calls after a pause [default: the calls of one second]
     #[arg(long, value_name = "CALLS", requires = "rate", value_parser = up_to(BURST))]
@@ -116,7 +116,7 @@ async fn create(client: &Client, args: CreateKeyArgs) -> Result<()> {
         scopes: args.scopes,
         expires_in_s: args.expires_in.map(|time| time.as_secs()),
         limits: Some(LimitsDocument {
-            calls_per_s: args.rate,
+            rate: args.rate,
             burst: args.burst,
             concurrency: args.concurrency,
             payload_kib: args.payload_kib,
@@ -165,7 +165,7 @@ fn table(keys: &[KeyDocument]) -> String {
 }
 
 fn limits(of: &LimitsDocument) -> String {
-    let rate = of.calls_per_s.map(|calls| match of.burst {
+    let rate = of.rate.map(|calls| match of.burst {
         Some(burst) => format!("{calls}/s (burst {burst})"),
         None => format!("{calls}/s"),
     });
@@ -264,11 +264,11 @@ mod tests {
         const DAY_MS: u64 = 86_400_000;
         let now_ms = now_ms();
         let keys = json!([
-            { "name": "shop", "scopes": ["invoke:Order", "read:Shop*"], "created_at_ms": now_ms - 3 * DAY_MS,
+            { "name": "shop", "scopes": ["write:Order", "read:Shop*"], "created_at_ms": now_ms - 3 * DAY_MS,
               "expires_at_ms": now_ms + 91 * DAY_MS - 60_000, "tokens": [{ "id": "0011" }, { "id": "0022" }],
-              "limits": { "calls_per_s": 100, "burst": 200, "concurrency": 20, "payload_kib": 64 } },
+              "limits": { "rate": 100, "burst": 200, "concurrency": 20, "payload_kib": 64 } },
             { "name": "slow", "scopes": ["read"], "created_at_ms": now_ms - 3 * DAY_MS, "expires_at_ms": 1,
-              "tokens": [{ "id": "0033", "unconfirmed": true }], "limits": { "calls_per_s": 5 } },
+              "tokens": [{ "id": "0033", "unconfirmed": true }], "limits": { "rate": 5 } },
             { "name": "root", "scopes": ["admin"], "created_at_ms": now_ms - 3 * DAY_MS, "tokens": [], "limits": {} },
         ]);
         insta::assert_snapshot!(table(&serde_json::from_value::<Vec<_>>(keys).unwrap()));

@@ -32,7 +32,7 @@ impl Problem {
         })
     }
 
-    /// The member `error`: what the function itself returned.
+    /// The member `error`: what the method itself returned.
     pub(crate) fn function_error(&self) -> Option<&Value> {
         self.document.get("error")
     }

@@ -8,7 +8,7 @@ use crate::quoting::shell_word;
 pub(super) fn for_problem(problem: &Problem) -> String {
     let server_hint = problem.member("hint");
     let hint = match problem.member("code") {
-        "function-error" => "", // the text shows the function's error
+        "function-error" => "", // the text shows the method's error
         "trap" => return trap(problem),
         "not-found"
             if server_hint.is_empty()
@@ -99,7 +99,7 @@ mod tests {
             hint(
                 "function-error",
                 "A/b.c",
-                "member error holds what the function answered"
+                "member error holds what the method answered"
             ),
             ""
         );

@@ -157,7 +157,6 @@ mod tests {
         let other = [
             "target",
             "node_modules",
-            "types",
             "__pycache__",
             ".venv",
             ".pytest_cache",

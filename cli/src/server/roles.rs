@@ -28,7 +28,7 @@ pub(super) async fn host(args: HostArgs, tuning: Tuning) -> Result<()> {
     let Some(node) = Node::join(node, &mut signals).await? else {
         return Ok(());
     };
-    tracing::info!(node = %node.odgm.node_id(), version = VERSION, "the host is ready");
+    tracing::info!(host = %node.odgm.node_id(), version = VERSION, "the host is ready");
     let stop = CancellationToken::new();
     let serving = stop.clone().cancelled_owned();
     serve(&mut signals, stop, serving, node.failed(), node.close()).await

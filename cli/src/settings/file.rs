@@ -192,7 +192,7 @@ mod tests {
             ("listen = ['a', 'b']", "one value"),
             ("listen = 1979-05-27", "a text"),
             ("[up]\nlisten = 'nowhere'", "nowhere"),
-            ("[up]\nlogs = 2", "up.logs: it belongs in [tuning]"),
+            ("[up]\ngroups = 2", "up.groups: it belongs in [tuning]"),
         ] {
             let error = value(file, "oprc up", "listen").unwrap_err();
             assert!(error.contains(part), "{file}: {error}");

@@ -8,7 +8,7 @@ use oprc_gateway::GatewayConfig;
 use oprc_host::{CompilerConfig, CompilerProgram};
 use oprc_odgm::OdgmConfig;
 use oprc_system::linux::memory_bytes;
-use oprc_types::limits::{BURST, CALLS_PER_S, CONCURRENCY, LimitSetting, MIB, MIB_U64};
+use oprc_types::limits::{BURST, CONCURRENCY, LimitSetting, MIB, MIB_U64, RATE};
 use oprc_types::rate_limits::RateLimits;
 use toml::Table;
 
@@ -98,9 +98,9 @@ impl Reader {
         let bytes = |min| move |text: &str| at_least(min)(text).map(|mib: u64| mib * MIB_U64);
         self.set("block-cache-mib", &mut store.block_cache_mib, at_least(1));
         store.disk_reserve_bytes = self.get("disk-reserve-mib", bytes(0));
-        self.set("logs", &mut store.groups, within(1, 16));
-        self.set("split-logs", &mut store.split_groups, boolean);
-        self.set("split-log-mib", &mut store.split_group_bytes, bytes(1));
+        self.set("groups", &mut store.groups, within(1, 16));
+        self.set("split-groups", &mut store.split_groups, boolean);
+        self.set("split-group-mib", &mut store.split_group_bytes, bytes(1));
         self.set("replace-after", &mut store.replace_after, duration::parse);
         self.set(
             "verify-interval",
@@ -122,9 +122,9 @@ impl Reader {
         self.set("body-timeout", &mut config.body_ms, milliseconds);
 
         let visitors = &mut config.visitor_limits;
-        let rate = within(1, CALLS_PER_S.cap);
+        let rate = within(1, RATE.cap);
         let concurrency = within(1, CONCURRENCY.cap);
-        self.set("public-rate", &mut visitors.calls_per_s, rate);
+        self.set("public-rate", &mut visitors.rate, rate);
         self.set("public-concurrency", &mut visitors.concurrency, concurrency);
         config
     }
@@ -132,12 +132,12 @@ impl Reader {
     fn jwt(&mut self) -> RateLimits {
         let mut limit = |key, setting: LimitSetting| self.get(key, within(1, setting.cap));
         let limits = RateLimits {
-            calls_per_s: limit("jwt-rate", CALLS_PER_S).unwrap_or(0),
+            rate: limit("jwt-rate", RATE).unwrap_or(0),
             burst: limit("jwt-burst", BURST).unwrap_or(0),
             concurrency: limit("jwt-concurrency", CONCURRENCY).unwrap_or(JWT_CONCURRENCY_DEFAULT),
             payload_kib: 0,
         };
-        if limits.burst > 0 && limits.calls_per_s == 0 {
+        if limits.burst > 0 && limits.rate == 0 {
             self.errors.push("jwt-burst needs jwt-rate".to_owned());
         }
         limits
@@ -208,8 +208,8 @@ mod tests {
             "compile-cpu-time = '2m'",
             "compile-memory-mib = 64",
             "header-timeout = '2s'",
-            "split-logs = false",
-            "split-log-mib = 3",
+            "split-groups = false",
+            "split-group-mib = 3",
             "jwt-rate = 1",
             "jwt-burst = 2",
             "jwt-concurrency = 3",
@@ -239,14 +239,14 @@ mod tests {
     #[test]
     fn error_names_the_key_and_what_is_allowed() {
         for (table, part) in [
-            ("log = 2", "[tuning] has no key log; its keys are "),
+            ("group = 2", "[tuning] has no key group; its keys are "),
             (
-                "logs = 17",
-                "logs in [tuning] is 17: expected a whole number from 1 to 16",
+                "groups = 17",
+                "groups in [tuning] is 17: expected a whole number from 1 to 16",
             ),
             ("compile-memory-mib = 63", "from 64"),
             ("idle-timeout = 5", "such as 500ms"),
-            ("split-logs = [1]", "true or false"),
+            ("split-groups = [1]", "true or false"),
             ("jwt-burst = 2", "jwt-burst needs jwt-rate"),
         ] {
             let error = read(table).err().unwrap().to_string();

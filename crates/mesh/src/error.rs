@@ -56,7 +56,7 @@ pub enum MeshError {
         source: std::io::Error,
     },
     /// Only a host can do this, and this process has no node id.
-    #[error("a process without a node id is no host")]
+    #[error("a process without a host id is no host")]
     NoNode,
     /// This process has left the mesh.
     #[error("this process has left the mesh")]

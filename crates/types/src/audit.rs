@@ -66,7 +66,7 @@ fn of_one_subject(op: &Op) -> Option<AuditedOperation> {
         Op::SetHost(set) => of_host(*set),
         Op::SplitGroup(split) => new(
             "split-partitions",
-            json!({ "log": split.group, "partitions": split.partitions }),
+            json!({ "group": split.group, "partitions": split.partitions }),
         ),
         Op::ChangeKey(change) => of_key(change)?,
         Op::ChangeGrid(change) => of_grid(change)?,

@@ -200,7 +200,7 @@ fn changes_of_keys_are_described_without_their_secrets() {
     let hash = token.hash();
     let key = ApiKey {
         name: "shop".into(),
-        scopes: vec!["read".into(), "invoke:Order".into()],
+        scopes: vec!["read".into(), "write:Order".into()],
         tokens: vec![hash.clone()],
         ..ApiKey::default()
     };
@@ -213,7 +213,7 @@ fn changes_of_keys_are_described_without_their_secrets() {
         (
             KeyChange::Create(key),
             "create-key",
-            r#"{"scopes":["read","invoke:Order"],"token":"oprc_00000000000000ab"}"#,
+            r#"{"scopes":["read","write:Order"],"token":"oprc_00000000000000ab"}"#,
         ),
         (
             KeyChange::Rotate(rotate),

@@ -73,8 +73,8 @@ codes! {
     PayloadTooLarge = 8, "payload-too-large", 413, 11, "too large";
     /// The object is too large to be read as a whole.
     ObjectTooLarge = 9, "object-too-large", 413, 11, "the object is too large to be read whole";
-    /// The function returned an error, which is in member `error`.
-    FunctionError = 10, "function-error", 422, 9, "the function returned an error";
+    /// The method returned an error, which is in member `error`.
+    FunctionError = 10, "function-error", 422, 9, "the method returned an error";
     /// The idempotency key was used for another call.
     IdempotencyMismatch = 11, "idempotency-mismatch", 422, 3, "the idempotency key belongs to another call";
     /// The component cannot be deployed.
@@ -82,7 +82,7 @@ codes! {
     /// A limit of concurrency, rate or memory is reached; retry later.
     Overloaded = 13, "overloaded", 429, 8, "overloaded";
     /// The guest trapped; `backtrace` shows where.
-    Trap = 14, "trap", 500, 13, "the function trapped";
+    Trap = 14, "trap", 500, 13, "the method trapped";
     /// The turn exceeded its processor time.
     CpuLimit = 15, "cpu-limit", 500, 8, "out of processor time";
     /// The turn exceeded its memory.
@@ -96,7 +96,7 @@ codes! {
     /// The deadline of the request passed.
     Deadline = 20, "deadline", 504, 4, "the deadline passed";
     /// The turn took longer than its class allows.
-    WallLimit = 21, "wall-limit", 504, 4, "the function took too long";
+    WallLimit = 21, "wall-limit", 504, 4, "the method took too long";
     /// A nested call or an HTTP request did not respond in time.
     CallTimeout = 22, "call-timeout", 504, 4, "a nested call or request timed out";
     /// Only within the mesh: this host does not lead the partition; `leader` may name the leader.
@@ -107,7 +107,7 @@ codes! {
     /// A chain of nested calls exceeds the limit of its class.
     CallDepth = 26, "call-depth", 500, 8, "the chain of calls is too deep";
     /// A replay of a turn made another nested call than the first run.
-    NondeterministicReplay = 27, "nondeterministic-replay", 500, 9, "run again, the function called something else";
+    NondeterministicReplay = 27, "nondeterministic-replay", 500, 9, "run again, the method called something else";
     /// Only within the mesh: the called object waits for the caller, which must abort and run
     /// again.
     Yield = 28, "yield", 503, 14, "another turn goes first";
@@ -158,7 +158,7 @@ pub struct Problem {
     /// When to retry, in milliseconds; 0 if not specified.
     #[prost(uint64, tag = "7")]
     pub retry_after_ms: u64,
-    /// For `function-error`: the error value of the function, as JSON; otherwise empty.
+    /// For `function-error`: the error value of the method, as JSON; otherwise empty.
     #[prost(string, tag = "8")]
     pub error: String,
     /// For `trap`: the WebAssembly backtrace; otherwise empty.

@@ -45,7 +45,7 @@ fn manifest() -> impl Strategy<Value = String> {
         "expire_after_hours",
         "instances",
         "cpu_ms",
-        "calls_per_s",
+        "rate",
         "burst",
         "http",
         "tcp",

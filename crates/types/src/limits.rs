@@ -20,7 +20,7 @@ pub const GRID_PARTITIONS_MAX: u32 = 256;
 /// Replicas of each partition of a grid; more is `invalid`.
 pub const GRID_REPLICAS_MAX: u32 = 7;
 /// Disk space of the partitions that share a group, by default. Beyond it, the group is split.
-pub const SPLIT_LOG_MIB_DEFAULT: u64 = 8 * 1024;
+pub const SPLIT_GROUP_MIB_DEFAULT: u64 = 8 * 1024;
 
 /// Length of class, method and function names; longer is `invalid`.
 pub const CLASS_NAME_BYTES_MAX: usize = 64;
@@ -399,8 +399,8 @@ pub const IDEMPOTENCY_RETENTION_HOURS: LimitSetting = LimitSetting {
 };
 /// Rate of calls that a gateway accepts for a class or from a caller; more is `overloaded`. 0 for
 /// no limit.
-pub const CALLS_PER_S: LimitSetting = LimitSetting {
-    key: "calls_per_s",
+pub const RATE: LimitSetting = LimitSetting {
+    key: "rate",
     default: 0,
     cap: 1_000_000,
 };
@@ -433,7 +433,7 @@ pub const LIMIT_SETTINGS: [LimitSetting; 20] = [
     MESSAGES_MAX,
     CALL_DEPTH,
     IDEMPOTENCY_RETENTION_HOURS,
-    CALLS_PER_S,
+    RATE,
     BURST,
     CONCURRENCY,
     UPLOAD_MIB,

@@ -3,12 +3,20 @@
 
 use std::cmp::Ordering;
 
+/// What all spellings of a name have in common.
+pub fn letters(name: &str) -> impl Iterator<Item = u8> {
+    let kept = name.bytes().filter(|byte| !b"-_".contains(byte));
+    kept.map(|byte| byte.to_ascii_lowercase())
+}
+
+/// What stands for a method in the ids of effects and in fingerprints. These must stay the same if
+/// a deployment between two attempts changes only the spelling.
+pub fn identity(name: &str) -> Vec<u8> {
+    letters(name).collect()
+}
+
 /// Orders names so that all spellings of one name are equal.
 pub fn compare(left: &str, right: &str) -> Ordering {
-    fn letters(name: &str) -> impl Iterator<Item = u8> {
-        let kept = name.bytes().filter(|byte| !b"-_".contains(byte));
-        kept.map(|byte| byte.to_ascii_lowercase())
-    }
     letters(left).cmp(letters(right))
 }
 

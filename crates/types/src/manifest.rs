@@ -475,8 +475,7 @@ pub fn resolve_limits(given: &BTreeMap<String, u64>) -> Result<ClassLimits, Prob
         }
     }
     let limits = ClassLimits::from_values(values);
-    check_burst(limits.calls_per_s, limits.burst)
-        .map_err(|problem| problem.on("parse", "manifest"))?;
+    check_burst(limits.rate, limits.burst).map_err(|problem| problem.on("parse", "manifest"))?;
     Ok(limits)
 }
 

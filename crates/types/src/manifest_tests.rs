@@ -59,7 +59,7 @@ fn limit_above_cap_is_rejected() {
     for setting in LIMIT_SETTINGS {
         // a burst needs a rate
         let rate = if setting.key == "burst" {
-            "calls_per_s = 1\n"
+            "rate = 1\n"
         } else {
             ""
         };
@@ -133,7 +133,7 @@ fn time_until_objects_expire_is_limited() {
 fn misspelled_keys_are_rejected() {
     assert!(error("[class]\nreadOnly = []").contains("readOnly"));
     assert!(error("[class.limits]\ncpu = 1").contains("cpu_ms"));
-    assert!(error("[class.limits]\nburst = 1").contains("calls_per_s"));
+    assert!(error("[class.limits]\nburst = 1").contains("rate"));
     assert!(error("[class]\ngrid = \"a/b\"").contains("grid name"));
     assert!(error("[class]\ngrid = { partitions = 257, replicas = 1 }").contains("1 to 256"));
     assert!(error("[class]\nname = \"9\"").contains("class name"));

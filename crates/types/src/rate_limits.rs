@@ -2,11 +2,11 @@
 //! coordination for every call.
 
 use crate::error::{Code, Problem};
-use crate::limits::{BURST, CALLS_PER_S, CONCURRENCY, LimitSetting, PAYLOAD_KIB};
+use crate::limits::{BURST, CONCURRENCY, LimitSetting, PAYLOAD_KIB, RATE};
 
 /// The limits that an API key can have, in the order of [`RateLimits::values`].
 pub const RATE_SETTINGS: [LimitSetting; 4] = [
-    CALLS_PER_S,
+    RATE,
     BURST,
     CONCURRENCY,
     LimitSetting {
@@ -20,7 +20,7 @@ pub const RATE_SETTINGS: [LimitSetting; 4] = [
 pub struct RateLimits {
     /// Average rate of calls, in calls per second.
     #[prost(uint64, tag = "1")]
-    pub calls_per_s: u64,
+    pub rate: u64,
     /// Calls that may arrive at once after a pause; 0 for those of one second.
     #[prost(uint64, tag = "2")]
     pub burst: u64,
@@ -35,12 +35,7 @@ pub struct RateLimits {
 impl RateLimits {
     /// One value per entry of [`RATE_SETTINGS`], in that order.
     pub const fn values(&self) -> [u64; RATE_SETTINGS.len()] {
-        [
-            self.calls_per_s,
-            self.burst,
-            self.concurrency,
-            self.payload_kib,
-        ]
+        [self.rate, self.burst, self.concurrency, self.payload_kib]
     }
 
     /// Checks the values.
@@ -54,7 +49,7 @@ impl RateLimits {
                 return Err(Problem::new(Code::Invalid, detail));
             }
         }
-        check_burst(self.calls_per_s, self.burst)
+        check_burst(self.rate, self.burst)
     }
 }
 
@@ -62,9 +57,9 @@ impl RateLimits {
 ///
 /// # Errors
 /// `invalid`.
-pub fn check_burst(calls_per_s: u64, burst: u64) -> Result<(), Problem> {
-    if burst > 0 && calls_per_s == 0 {
-        let detail = "a burst is allowed only together with calls_per_s";
+pub fn check_burst(rate: u64, burst: u64) -> Result<(), Problem> {
+    if burst > 0 && rate == 0 {
+        let detail = "a burst is allowed only together with rate";
         return Err(Problem::new(Code::Invalid, detail));
     }
     Ok(())
@@ -77,7 +72,7 @@ mod tests {
     #[test]
     fn value_above_cap_is_rejected() {
         let most = RateLimits {
-            calls_per_s: CALLS_PER_S.cap,
+            rate: RATE.cap,
             burst: BURST.cap,
             concurrency: CONCURRENCY.cap,
             payload_kib: PAYLOAD_KIB.cap,
@@ -85,7 +80,7 @@ mod tests {
         assert!(most.check().is_ok() && RateLimits::default().check().is_ok());
         for past in [
             RateLimits {
-                calls_per_s: most.calls_per_s + 1,
+                rate: most.rate + 1,
                 ..most
             },
             RateLimits {
@@ -100,10 +95,7 @@ mod tests {
                 payload_kib: most.payload_kib + 1,
                 ..most
             },
-            RateLimits {
-                calls_per_s: 0,
-                ..most
-            },
+            RateLimits { rate: 0, ..most },
         ] {
             assert_eq!(
                 past.check().map_err(|problem| problem.kind()),

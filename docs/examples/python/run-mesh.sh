@@ -38,5 +38,5 @@ until curl --silent --fail "http://127.0.0.1:$port/readyz" >/dev/null; do
 done
 export OPRC_SERVER=http://127.0.0.1:$port OPRC_KEY_FILE=$work/data/root-key
 "$oprc" deploy "$component" --class Counter >/dev/null
-"$oprc" key create python --scope invoke:Counter,read:Counter >"$work/key"
+"$oprc" key create python --scope write:Counter,read:Counter >"$work/key"
 "$work/venv/bin/python" "$here/mesh_client.py" "$mesh" "$work/mesh-secret" "$work/key"

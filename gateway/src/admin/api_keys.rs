@@ -34,7 +34,7 @@ const LIFETIME_S_MAX: u64 = 10 * 365 * 24 * 3_600;
 pub struct CreateKeyRequest {
     /// A letter, then up to 63 letters, digits, `_` or `-`.
     pub name: String,
-    /// Each scope is `admin`, or one of `read`, `invoke` and `deploy`. The latter can be restricted
+    /// Each scope is `admin`, or one of `read`, `write` and `deploy`. The latter can be restricted
     /// to a class (`read:Counter`) or to classes with a common prefix (`read:Shop*`).
     pub scopes: Vec<String>,
     /// Lifetime in seconds; by default the key does not expire.
@@ -51,8 +51,8 @@ pub struct LimitsDocument {
     /// Average number of calls per second.
     #[schema(minimum = 1)]
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub calls_per_s: Option<u64>,
-    /// Number of calls that may arrive at once; requires `calls_per_s`, which is also the default.
+    pub rate: Option<u64>,
+    /// Number of calls that may arrive at once; requires `rate`, which is also the default.
     #[schema(minimum = 1)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub burst: Option<u64>,
@@ -69,13 +69,13 @@ pub struct LimitsDocument {
 impl LimitsDocument {
     fn new(limits: &RateLimits) -> Self {
         let RateLimits {
-            calls_per_s,
+            rate,
             burst,
             concurrency,
             payload_kib,
         } = *limits;
         Self {
-            calls_per_s: nonzero(calls_per_s),
+            rate: nonzero(rate),
             burst: nonzero(burst),
             concurrency: nonzero(concurrency),
             payload_kib: nonzero(payload_kib),
@@ -86,7 +86,7 @@ impl LimitsDocument {
     /// all.
     fn to_rate_limits(&self) -> Result<Option<RateLimits>> {
         let members = [
-            ("calls_per_s", self.calls_per_s),
+            ("rate", self.rate),
             ("burst", self.burst),
             ("concurrency", self.concurrency),
             ("payload_kib", self.payload_kib),
@@ -97,10 +97,9 @@ impl LimitsDocument {
                     .hint("omit the member for no limit"),
             );
         }
-        let [calls_per_s, burst, concurrency, payload_kib] =
-            members.map(|(_, value)| value.unwrap_or(0));
+        let [rate, burst, concurrency, payload_kib] = members.map(|(_, value)| value.unwrap_or(0));
         let limits = RateLimits {
-            calls_per_s,
+            rate,
             burst,
             concurrency,
             payload_kib,

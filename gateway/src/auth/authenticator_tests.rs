@@ -151,7 +151,7 @@ fn only_one_valid_bearer_token_is_accepted() {
 #[test]
 fn missing_scope_is_named() {
     let authenticator = with_root_key();
-    let scopes = &["read:Pay*", "invoke:Counter"];
+    let scopes = &["read:Pay*", "write:Counter"];
     let view = view(1, vec![key("ci", scopes, vec![token(3).hash()], 0)]);
     let caller = authenticator.find_key(&token(3), &view, 0).unwrap();
     let class = |name: &str| ClassName::parse(name).unwrap();

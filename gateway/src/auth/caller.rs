@@ -100,7 +100,7 @@ impl Caller {
         self.scopes.allow(Action::Admin, None)
     }
 
-    /// The name that functions see, such as `key:ci` or `jwt:alice`; empty for an anonymous caller.
+    /// The name that methods see, such as `key:ci` or `jwt:alice`; empty for an anonymous caller.
     pub(crate) fn name(&self) -> &str {
         match &self.principal {
             None | Some(Principal::Visitor(_)) => "",
@@ -171,7 +171,7 @@ impl Caller {
     /// or can neither write its objects nor replace it.
     pub(crate) fn is_outside_caller(&self, class: &ClassName) -> bool {
         let allows = |action| self.scopes.allow(action, Some(class));
-        !allows(Action::Invoke) && (!allows(Action::Deploy) || self.is_user(class))
+        !allows(Action::Write) && (!allows(Action::Deploy) || self.is_user(class))
     }
 
     /// Returns whether the caller is an end user of `class`: it has a JWT without the scope `call`.

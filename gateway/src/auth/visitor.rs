@@ -61,7 +61,7 @@ fn within_half(visitors: RateLimits, class: RateLimits) -> RateLimits {
         _ => (of_class / 2).clamp(1, own),
     };
     RateLimits {
-        calls_per_s: lowered(visitors.calls_per_s, class.calls_per_s),
+        rate: lowered(visitors.rate, class.rate),
         burst: lowered(visitors.burst, class.burst),
         concurrency: lowered(visitors.concurrency, class.concurrency),
         ..visitors

@@ -107,7 +107,7 @@ impl Default for GatewayConfig {
             has_local_sites: false,
             made_up_users: None,
             visitor_limits: RateLimits {
-                calls_per_s: 1_000,
+                rate: 1_000,
                 concurrency: 256,
                 ..RateLimits::default()
             },

@@ -12,7 +12,7 @@ use oprc_types::wire::{OutputStart, ReadEvents};
 
 use super::filter::position_in;
 use super::hub::Hub;
-use super::item::{Gap, Item};
+use super::item::Item;
 use super::partition_reader::read_events;
 use crate::context::Context;
 use crate::error::Result;
@@ -70,17 +70,13 @@ impl EarlierOutput {
         event.seq > self.end || self.running.iter().any(is_output)
     }
 
-    /// Reduces a replayed page to the output, and names the tasks that a gap concerns.
+    /// Reduces a replayed page to the output, and marks a gap in it.
     pub(super) fn select(&self, page: &mut Vec<Item>) {
         page.retain(|item| self.keeps(item));
         if let Some(Item::Gap(gap)) = page.first_mut() {
-            let Gap {
-                position, tasks, ..
-            } = Arc::make_mut(gap);
-            let end = EventCursor::parse(position)
+            let end = EventCursor::parse(&gap.position)
                 .map_or(u64::MAX, |end| position_in(&end, self.partition));
-            let incomplete = self.running.iter().filter(|start| start.after < end);
-            tasks.extend(incomplete.map(|start| start.task.clone()));
+            Arc::make_mut(gap).is_before_start = self.running.iter().any(|start| start.after < end);
         }
     }
 }

@@ -71,7 +71,7 @@ impl Filter {
             class: class.clone(),
             object: self.object().cloned(),
             reason,
-            tasks: Vec::new(),
+            is_before_start: false,
         }))
     }
 }

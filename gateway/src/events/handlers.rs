@@ -14,7 +14,6 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::item::{Item, Subscription};
-use super::live_query;
 use super::registry::Hubs;
 use super::schema::Event;
 use super::subscribe::subscribe;
@@ -83,16 +82,6 @@ pub(crate) struct PrefixParam {
     prefix: Option<String>,
 }
 
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct LiveQueryParams {
-    /// Only objects that meet all these conditions, as in a listing of objects. The class needs an
-    /// index for them.
-    #[serde(default, rename = "where")]
-    #[param(required = true, min_items = 1, example = json!(["status=open"]))]
-    conditions: Vec<String>,
-}
-
 /// Stream the commits of an object
 ///
 /// Server-Sent Events. Blocks without a name contain an `Event`. `event: gap` reports that events
@@ -135,27 +124,6 @@ pub(crate) async fn of_class(
     Ok(respond(subscription.await?))
 }
 
-/// Stream the objects that a query finds, and how the result changes
-///
-/// Server-Sent Events. `event: reset` begins a new result. `event: enter` adds an object,
-/// `event: change` reports a new version and `event: leave` removes it, each with an
-/// `ObjectSummary`. `event: ready` follows the objects that the query has found. `event: end` is
-/// the last block.
-#[utoipa::path(
-    get, path = "/api/v1/classes/{class}/live-query", operation_id = "watchQuery", params(LiveQueryParams),
-    responses((status = 200, description = "The stream. It continues until the client closes it.",
-        body = String, content_type = EVENT_STREAM, headers(("Cache-Control"))))
-)]
-pub(crate) async fn of_query(
-    context: Context,
-    State(hubs): State<Arc<Hubs>>,
-    Path(class): Path<ClassName>,
-    Query(params): Query<LiveQueryParams>,
-) -> Result<Response> {
-    let subscription = live_query::open(&context, &hubs, &class, params.conditions);
-    Ok(respond(subscription.await?))
-}
-
 fn respond(subscription: Subscription) -> Response {
     let chunks = subscription.ready_chunks(CHUNK_ITEMS_MAX).map(|items| {
         let mut text = String::new();
@@ -176,9 +144,8 @@ fn write_block(text: &mut String, item: &Item) {
     // the milliseconds after which a disconnected client reconnects
     let retry = matches!(item, Item::Opened(_)).then_some("1000");
     let comment = match item {
-        Item::Opened(Some(_)) => Some("watching"),
-        Item::Heartbeat(Some(_)) => Some("heartbeat"),
-        Item::Opened(None) | Item::Heartbeat(None) => Some("alive"),
+        Item::Opened(_) => Some("watching"),
+        Item::Heartbeat(_) => Some("heartbeat"),
         _ => None,
     };
     let data = item.json();
@@ -205,7 +172,7 @@ mod tests {
     use oprc_types::id::{ClassId, PartitionId};
 
     use super::*;
-    use crate::events::item::{Gap, GapReason, ResultChange};
+    use crate::events::item::{Gap, GapReason};
     use crate::testing::headers;
 
     #[test]
@@ -231,7 +198,7 @@ mod tests {
     #[test]
     fn items_become_blocks() {
         let gap = Gap {
-            tasks: Vec::new(),
+            is_before_start: false,
             position: "AQ".into(),
             class: "C".parse().unwrap(),
             object: Some("o".parse().unwrap()),
@@ -239,25 +206,13 @@ mod tests {
         };
         for (item, expected) in [
             (
-                Item::Opened(Some("AQ".into())),
+                Item::Opened("AQ".into()),
                 "retry: 1000\nid: AQ\n: watching\n\n",
             ),
-            (
-                Item::Heartbeat(Some("AQ".into())),
-                "id: AQ\n: heartbeat\n\n",
-            ),
-            (Item::Opened(None), "retry: 1000\n: alive\n\n"),
+            (Item::Heartbeat("AQ".into()), "id: AQ\n: heartbeat\n\n"),
             (
                 Item::Gap(gap.into()),
                 "event: gap\nid: AQ\ndata: {\"id\":\"AQ\",\"class\":\"C\",\"object\":\"o\",\"reason\":\"trimmed\"}\n\n",
-            ),
-            (
-                Item::Result(ResultChange::Enter("x".into(), 2)),
-                "event: enter\ndata: {\"id\":\"x\",\"version\":2}\n\n",
-            ),
-            (
-                Item::Result(ResultChange::Ready(0)),
-                "event: ready\ndata: {\"objects\":0}\n\n",
             ),
         ] {
             let mut text = String::new();

@@ -13,7 +13,7 @@ use oprc_types::events::EventCursor;
 use oprc_types::id::{ClassId, ClassName, PartitionId};
 use oprc_types::indexes::IndexField;
 use oprc_types::read_set::Dependency;
-use oprc_types::wire::{Condition, Event, EventPage, ReadEvents};
+use oprc_types::wire::{Event, EventPage, ReadEvents};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -41,8 +41,6 @@ pub(super) enum EventContent {
     Changes,
     /// Also the values of these fields.
     Values,
-    /// Only whether the object meets these conditions, for live queries.
-    Matches(Vec<Condition>),
     /// Only the field with this path, for the queries of live methods.
     Field(String),
 }
@@ -89,10 +87,6 @@ impl Hub {
 
     /// The request for events of a partition. The caller adds the position.
     pub(super) fn read_request(&self, partition: PartitionId) -> ReadEvents {
-        let conditions = match &self.key.content {
-            EventContent::Matches(conditions) => conditions.clone(),
-            EventContent::Changes | EventContent::Values | EventContent::Field(_) => Vec::new(),
-        };
         let values = self.key.content == EventContent::Values;
         let field = self
             .field()
@@ -102,7 +96,6 @@ impl Hub {
             class: self.key.class.to_string(),
             values,
             field: field.to_owned(),
-            conditions,
             ..ReadEvents::default()
         }
     }
@@ -244,7 +237,7 @@ impl Hub {
         let state = self.state.lock();
         for queue in state.queues().filter(|queue| queue.is_empty()) {
             let position = queue.filter.position(&state.position);
-            queue.push([Item::Heartbeat(Some(position.id()))]);
+            queue.push([Item::Heartbeat(position.id())]);
         }
     }
 

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use oprc_types::events::EventCursor;
 use oprc_types::id::{ClassId, PartitionId};
-use oprc_types::indexes::parse_condition;
 use oprc_types::wire::{Emitted, Event, EventPage, FieldAction, FieldChange, ObjectAction, Tag};
 use proptest::prelude::*;
 
@@ -333,16 +332,13 @@ fn hub_stops_with_its_last_lease() {
 #[test]
 fn each_content_has_a_hub_of_its_own() {
     let hubs = Hubs::default();
-    let open = EventContent::Matches(vec![parse_condition("status=open").unwrap()]);
-    let contents = [EventContent::Changes, EventContent::Values, open.clone()];
+    let contents = [EventContent::Changes, EventContent::Values];
     let leases = contents.map(|content| hubs.lease(key(content), drop));
-    assert!(
-        Arc::ptr_eq(&hubs.lease(key(open), drop), &leases[2]),
-        "equal queries share a hub"
-    );
-    let requests = leases.map(|lease| lease.hub.read_request(PartitionId(1)));
-    let options = requests.map(|read| (read.values, read.conditions.len()));
-    assert_eq!(options, [(false, 0), (true, 0), (false, 1)]);
+    let again = hubs.lease(key(EventContent::Values), drop);
+    assert!(Arc::ptr_eq(&again, &leases[1]));
+
+    let has_values = leases.map(|lease| lease.hub.read_request(PartitionId(1)).values);
+    assert_eq!(has_values, [false, true]);
 }
 
 proptest! {

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use futures::stream::{self, BoxStream, Stream, StreamExt as _};
 use oprc_types::events::write_members;
 use oprc_types::id::{ClassName, ObjectId};
-use oprc_types::wire::{Event, TaskRun};
+use oprc_types::wire::Event;
 use serde_json::json;
 
 /// An open stream of events. Its last item is [`Item::End`]. Dropping it unsubscribes.
@@ -28,14 +28,12 @@ pub(super) fn until_end(items: impl Stream<Item = Item> + Send + 'static) -> Sub
 /// A part of a subscription.
 #[derive(Debug, Clone)]
 pub(crate) enum Item {
-    /// The stream contains all events after this position. Live queries have no positions.
-    Opened(Option<String>),
+    /// The stream contains all events after this position.
+    Opened(String),
     /// The stream is alive, and has reached this position.
-    Heartbeat(Option<String>),
+    Heartbeat(String),
     Commit(Arc<Commit>),
     Gap(Arc<Gap>),
-    /// Only in live queries.
-    Result(ResultChange),
     /// It has no position, so that the client resumes after the last event that it received.
     End(StreamEnd),
 }
@@ -46,11 +44,6 @@ impl Item {
         match self {
             Self::Opened(_) | Self::Heartbeat(_) | Self::Commit(_) => None,
             Self::Gap(_) => Some("gap"),
-            Self::Result(ResultChange::Reset) => Some("reset"),
-            Self::Result(ResultChange::Enter(..)) => Some("enter"),
-            Self::Result(ResultChange::Change(..)) => Some("change"),
-            Self::Result(ResultChange::Leave(..)) => Some("leave"),
-            Self::Result(ResultChange::Ready(_)) => Some("ready"),
             Self::End(_) => Some("end"),
         }
     }
@@ -58,10 +51,10 @@ impl Item {
     /// The position from which a client resumes that has received this item.
     pub(crate) fn position(&self) -> Option<&str> {
         match self {
-            Self::Opened(position) | Self::Heartbeat(position) => position.as_deref(),
+            Self::Opened(position) | Self::Heartbeat(position) => Some(position),
             Self::Commit(commit) => Some(&commit.position),
             Self::Gap(gap) => Some(&gap.position),
-            Self::Result(_) | Self::End(_) => None,
+            Self::End(_) => None,
         }
     }
 
@@ -71,7 +64,6 @@ impl Item {
             Self::Opened(_) | Self::Heartbeat(_) => None,
             Self::Commit(commit) => Some(commit.json().into()),
             Self::Gap(gap) => Some(gap.json().into()),
-            Self::Result(change) => Some(change.json().into()),
             Self::End(end) => Some(
                 format!(
                     r#"{{"reason":"{}","detail":"{}"}}"#,
@@ -132,9 +124,8 @@ pub(crate) struct Gap {
     /// `None` in the stream of a class.
     pub(crate) object: Option<ObjectId>,
     pub(crate) reason: GapReason,
-    /// If the gap precedes the start of the subscription: the running tasks whose output so far is
-    /// incomplete.
-    pub(crate) tasks: Vec<TaskRun>,
+    /// It is in the earlier output of tasks, which precedes the start of the subscription.
+    pub(crate) is_before_start: bool,
 }
 
 impl Gap {
@@ -173,30 +164,6 @@ impl GapReason {
     }
 }
 
-/// How the result of a live query changes. Objects have their id and their version.
-#[derive(Debug, Clone)]
-pub(crate) enum ResultChange {
-    /// A new result begins.
-    Reset,
-    Enter(String, u64),
-    Change(String, u64),
-    Leave(String, u64),
-    /// The first result is complete, with this number of objects.
-    Ready(usize),
-}
-
-impl ResultChange {
-    fn json(&self) -> String {
-        match self {
-            Self::Reset => "{}".to_owned(),
-            Self::Enter(id, version) | Self::Change(id, version) | Self::Leave(id, version) => {
-                json!({ "id": id, "version": version }).to_string()
-            }
-            Self::Ready(objects) => json!({ "objects": objects }).to_string(),
-        }
-    }
-}
-
 /// Why the gateway ends a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum StreamEnd {
@@ -210,10 +177,6 @@ pub(crate) enum StreamEnd {
     Moved,
     /// The caller lost its permission.
     Denied,
-    /// A live query found too many objects.
-    TooManyObjects,
-    /// Events are missing, so the result of a live query is unknown.
-    Outdated,
 }
 
 impl StreamEnd {
@@ -224,8 +187,6 @@ impl StreamEnd {
             Self::Removed => "class-removed",
             Self::Moved => "class-moved",
             Self::Denied => "denied",
-            Self::TooManyObjects => "too-many-objects",
-            Self::Outdated => "outdated",
         }
     }
 
@@ -236,10 +197,6 @@ impl StreamEnd {
             Self::Removed => "the class was removed",
             Self::Moved => "the class's objects have moved; reconnect with the last id",
             Self::Denied => "the key or token no longer permits this stream",
-            Self::TooManyObjects => {
-                "the query finds more objects than a stream can follow; add conditions"
-            }
-            Self::Outdated => "changes of objects are missing; reconnect for a new result",
         }
     }
 }

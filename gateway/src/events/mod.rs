@@ -9,8 +9,7 @@
 //! earlier event first gets the missed events from the same log ([`replay`]), and then joins the
 //! hub. A new subscriber of an object first gets the [`earlier_output`] of its running tasks.
 //!
-//! [`live_query`] converts a subscription to the changes of a query's result. A [`Watch`] gets no
-//! events, and only learns that one has touched what a live method has read.
+//! A [`Watch`] gets no events, and only learns that one has touched what a live method has read.
 
 mod earlier_output;
 mod filter;
@@ -19,9 +18,6 @@ mod hub;
 #[cfg(test)]
 mod hub_tests;
 mod item;
-pub(crate) mod live_query;
-#[cfg(test)]
-mod live_query_tests;
 mod partition_reader;
 mod queue;
 mod registry;

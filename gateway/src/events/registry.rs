@@ -7,16 +7,11 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 
 use super::hub::{Hub, HubKey};
-use crate::limits::Pool;
-
-/// Partitions that all live queries together may read. Each query with other conditions has its own
-/// hub, with its own readers.
-const LIVE_QUERY_PARTITIONS_MAX: usize = 1_024;
 
 /// All hubs of a gateway.
+#[derive(Default)]
 pub(crate) struct Hubs {
     leases: Mutex<HashMap<HubKey, Weak<HubLease>>>,
-    pub(super) live_queries: Pool,
 }
 
 /// The subscribers of a hub share this, and the hub stops with the last of them. Its own tasks hold
@@ -28,15 +23,6 @@ pub(super) struct HubLease {
 impl Drop for HubLease {
     fn drop(&mut self) {
         self.hub.stop.cancel();
-    }
-}
-
-impl Default for Hubs {
-    fn default() -> Self {
-        Self {
-            leases: Mutex::default(),
-            live_queries: Pool::new(LIVE_QUERY_PARTITIONS_MAX, "partitions in live queries"),
-        }
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use utoipa::ToSchema;
 
-use crate::rest::objects::json::FieldValue;
+use crate::operations::object_json::FieldValue;
 
 /// A commit.
 #[derive(ToSchema)]
@@ -28,7 +28,7 @@ pub(super) struct Event {
     values: Option<EventValues>,
     #[schema(nullable = false)]
     task: Option<TaskRun>,
-    /// Events that the function emitted, in order.
+    /// Events that the method emitted, in order.
     emitted: Vec<EmittedEvent>,
 }
 
@@ -64,7 +64,7 @@ struct EventValues {
     omitted: Option<Vec<String>>,
 }
 
-/// An event that a function has emitted.
+/// An event that a method has emitted.
 #[derive(ToSchema)]
 struct EmittedEvent {
     topic: String,

@@ -89,7 +89,7 @@ pub(crate) async fn subscribe(
             .any(|class| !class.settings.tasks.is_empty());
         subscriber.begin(context, has_tasks).await?
     };
-    let opened = Item::Opened(Some(start.id()));
+    let opened = Item::Opened(start.id());
     subscriber.ready_items.push_front(opened);
     let items = stream::unfold(subscriber, |mut subscriber| async move {
         Some((subscriber.next().await, subscriber))

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use oprc_types::access::Action;
 use oprc_types::events::EventCursor;
 use oprc_types::id::{ClassId, FieldKey, ObjectId, PartitionId};
-use oprc_types::wire::Condition;
 
 use super::hub::EventContent;
 use crate::error::{ApiError, Result};
@@ -95,21 +94,6 @@ impl SubscriptionRequest {
             EventContent::Changes
         };
         Self { content, ..self }
-    }
-
-    /// A subscription that begins now, and only contains which objects changed and whether they
-    /// meet the conditions.
-    pub(super) fn for_query(conditions: Vec<Condition>) -> Self {
-        let content = EventContent::Matches(conditions);
-        Self {
-            prefix: String::new(),
-            keys: String::new(),
-            group: None,
-            since: StartPosition::Now,
-            content,
-            action: Action::Read,
-            is_for_connection: false,
-        }
     }
 }
 

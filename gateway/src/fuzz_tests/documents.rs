@@ -6,8 +6,8 @@ use bytes::Bytes;
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
 use proptest::prelude::*;
 
-use crate::rest::calls::invoke::InvokeDocument;
-use crate::rest::objects::json::{WriteDocument, WriteKind, read_object};
+use crate::operations::call_document::InvokeDocument;
+use crate::operations::object_json::{WriteDocument, WriteKind, read_object};
 
 /// Elements of documents in any order.
 fn elements() -> impl Strategy<Value = String> {
@@ -47,7 +47,7 @@ fn document() -> impl Strategy<Value = String> {
         1 => elements().prop_map(|fields| format!("{{\"fields\":{{{fields}}}}}")),
         2 => elements().prop_map(|value| format!("{{\"fields\":{{\"a\":{value},\"b\":{{{value}}}}}}}")),
         1 => elements().prop_map(|payload| {
-            format!("{{\"class\":\"A\",\"function\":\"f\",\"payload\":{payload}}}")
+            format!("{{\"class\":\"A\",\"method\":\"f\",\"payload\":{payload}}}")
         }),
     ]
 }

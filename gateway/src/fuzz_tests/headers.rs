@@ -15,7 +15,7 @@ use crate::http::idempotency_key::{IdempotencyKey, is_valid_id};
 use crate::http::media_type::{accepted_form, body_form, expect_json, expect_no_encoding};
 use crate::http::prefers_async;
 use crate::layers::origin;
-use crate::rest::calls::guest_headers::guest_headers;
+use crate::operations::guest_headers::guest_headers;
 use crate::rest::class_http::redirects::{check_target, refresh_target};
 
 /// The headers that the gateway parses.

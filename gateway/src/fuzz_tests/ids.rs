@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use crate::http::page_token::{self, ListingKind};
 use crate::http::path::Segment as _;
-use crate::rest::calls::async_id::AsyncInvocationId;
+use crate::operations::async_id::AsyncInvocationId;
 
 /// Replaces the byte at `position`, unless the result is no longer text.
 fn damage(text: &str, position: prop::sample::Index, byte: u8) -> String {

@@ -1,6 +1,5 @@
 //! `oprc.v1.EventService`: the same streams and event ids as in REST.
 
-use std::future::ready;
 use std::sync::Arc;
 
 use futures::StreamExt as _;
@@ -40,8 +39,8 @@ impl EventService for Events {
         };
         let response = respond(open(&self.0, request).await, "watch", &subject)?;
         let failed = move |error: ApiError| status_of(error.on("watch", &subject));
-        let convert = move |item| ready(message(&item).map_err(&failed).transpose());
-        Ok(response.map(|items| items.filter_map(convert).boxed()))
+        let convert = move |item| message(&item).map_err(&failed);
+        Ok(response.map(|items| items.map(convert).boxed()))
     }
 }
 
@@ -59,7 +58,7 @@ async fn open(hubs: &Hubs, request: Request<pb::WatchRequest>) -> Result<Subscri
 }
 
 /// The message for an item. The end of the stream becomes an error with its reason.
-fn message(item: &Item) -> Result<Option<pb::WatchResponse>> {
+fn message(item: &Item) -> Result<pb::WatchResponse> {
     let content = match item {
         Item::Opened(_) | Item::Heartbeat(_) => Content::Heartbeat(pb::Heartbeat {}),
         Item::Commit(commit) => Content::Event(event_message(commit)),
@@ -72,8 +71,6 @@ fn message(item: &Item) -> Result<Option<pb::WatchResponse>> {
                 reason: reason as i32,
             })
         }
-        // gRPC has no live queries
-        Item::Result(_) => return Ok(None),
         Item::End(end) => {
             let code = match end {
                 StreamEnd::Slow => Code::Overloaded,
@@ -84,10 +81,10 @@ fn message(item: &Item) -> Result<Option<pb::WatchResponse>> {
             return Err(ApiError::new(code, end.detail()).execution(Execution::NotRun));
         }
     };
-    Ok(Some(pb::WatchResponse {
+    Ok(pb::WatchResponse {
         id: item.position().unwrap_or_default().to_owned(),
         content: Some(content),
-    }))
+    })
 }
 
 fn event_message(commit: &Commit) -> pb::Event {
@@ -150,19 +147,19 @@ mod tests {
         let class = "C".parse().unwrap();
         let commit = Commit::new("Ag".into(), &class, event_with_all_parts());
         let gap = Gap {
-            tasks: Vec::new(),
+            is_before_start: false,
             position: "Aw".into(),
             class,
             object: None,
             reason: GapReason::Trimmed,
         };
         let items = [
-            Item::Opened(Some("AQ".into())),
+            Item::Opened("AQ".into()),
             Item::Commit(commit),
             Item::Gap(gap.into()),
             Item::End(StreamEnd::Removed),
         ];
-        let mut messages = items.iter().filter_map(|item| message(item).transpose());
+        let mut messages = items.iter().map(message);
         let first = messages.next().unwrap().unwrap();
         assert_eq!(
             (first.id.as_str(), first.content),
@@ -272,7 +269,6 @@ mod tests {
                     value: b"\xff".as_slice().into(),
                 }],
                 omitted: vec!["m".into()],
-                is_match: None,
             }),
             emitted: vec![
                 emit(b"{\"a\":1}"),

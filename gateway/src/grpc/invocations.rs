@@ -19,10 +19,10 @@ use crate::context::Context;
 use crate::error::{ApiError, Result};
 use crate::http::{JSON, OCTETS, Segment as _};
 use crate::metrics::Protocol;
-use crate::rest::calls::async_id::AsyncInvocationId;
-use crate::rest::calls::asynchronous;
-use crate::rest::calls::guest_headers::guest_headers;
-use crate::rest::calls::request::{InvocationRequest, MethodAddress};
+use crate::operations::async_calls;
+use crate::operations::async_id::AsyncInvocationId;
+use crate::operations::call::{InvocationRequest, MethodAddress};
+use crate::operations::guest_headers::guest_headers;
 
 /// The implementation of the service.
 pub(super) struct Invocations;
@@ -74,7 +74,7 @@ async fn submit(request: Request<pb::SubmitRequest>) -> Result<pb::SubmitRespons
     let (metadata, extensions, message) = request.into_parts();
     let mut call = ParsedCall::parse(message.call)?;
     let mut request = call.authorize(&metadata.into_headers(), &extensions)?;
-    let (id, invocation) = asynchronous::submit(&mut request).await?;
+    let (id, invocation) = async_calls::submit(&mut request).await?;
     Ok(pb::SubmitResponse {
         replayed: invocation.replayed,
         invocation: Some(invocation_message(&id, invocation)),
@@ -92,7 +92,7 @@ async fn read(request: &Request<pb::GetInvocationRequest>) -> Result<pb::GetInvo
         return Err(ApiError::invalid(detail).hint("repeat the request to wait longer"));
     }
     let wait = Duration::from_millis(message.wait_ms);
-    let invocation = asynchronous::wait_until_finished(context, &id, wait).await?;
+    let invocation = async_calls::wait_until_finished(context, &id, wait).await?;
     let invocation = Some(invocation_message(&id, invocation));
     Ok(pb::GetInvocationResponse { invocation })
 }

@@ -23,7 +23,7 @@ use crate::context::Context;
 use crate::error::{ApiError, Result};
 use crate::http::Page;
 use crate::limits::{Load, RequestPermit, StreamPermit};
-use crate::rest::objects::{fields, listing};
+use crate::operations::{fields, listing};
 
 /// The messages of a listing.
 pub(super) type Pages<T> = BoxStream<'static, Result<T, Status>>;

@@ -18,10 +18,10 @@ use super::request_parsing::{
 use super::status::{respond, subject};
 use crate::error::{ApiError, Result};
 use crate::http::{ReadCondition, etag};
-use crate::rest::objects::count::{ObjectCount, count_objects};
-use crate::rest::objects::json::FieldWrites;
-use crate::rest::objects::whole::{self, ObjectWrite};
-use crate::rest::objects::{fields, query};
+use crate::operations::object_json::FieldWrites;
+use crate::operations::objects::{self, ObjectWrite};
+use crate::operations::query::{ObjectCount, count_objects};
+use crate::operations::{fields, query};
 
 /// The implementation of the service.
 pub(super) struct Objects;
@@ -173,7 +173,7 @@ async fn read(request: Request<pb::GetRequest>) -> Result<pb::GetResponse> {
     let object = ObjectId::parse(&message.object)?;
     let conditions = precondition_headers(message.precondition.as_ref())?;
     let mut found =
-        whole::fetch(context, &class, &object, consistency(message.consistency)?).await?;
+        objects::fetch(context, &class, &object, consistency(message.consistency)?).await?;
     let not_modified = etag::for_read(&conditions, found.tag)? == ReadCondition::NotModified;
     if not_modified {
         found.fields.clear();
@@ -306,7 +306,7 @@ impl WriteRequest {
     ) -> Result<Response<Option<pb::WriteResult>>, Status> {
         let subject = subject(&[&self.class, "/", &self.object]);
         let result = async {
-            let (context, class) = authorize(extensions, Action::Invoke, &self.class)?;
+            let (context, class) = authorize(extensions, Action::Write, &self.class)?;
             let object = ObjectId::parse(&self.object)?;
             let options = self.options.unwrap_or_default();
             let headers = metadata.into_headers();
@@ -314,8 +314,8 @@ impl WriteRequest {
             let conditions = precondition_headers(options.precondition.as_ref())?;
             let write = ObjectWrite::new(self.mode, field_writes(self.set, self.delete)?)
                 .only_if(etag::for_write(&conditions)?);
-            let written = whole::apply_write(context, &class, &object, write, &id).await?;
-            let deferred = whole::DeferredDeletion::of(&class, &object, &written);
+            let written = objects::apply_write(context, &class, &object, write, &id).await?;
+            let deferred = objects::DeferredDeletion::of(&class, &object, &written);
             Ok(Some(pb::WriteResult {
                 deferred: deferred.map(|deletion| deletion.detail),
                 state: written.tag.map(object_state).transpose()?,

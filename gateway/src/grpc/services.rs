@@ -30,7 +30,6 @@ use super::status::status_code;
 use crate::events::Hubs;
 use crate::http::operation::{Operation, Scope};
 use crate::limits::Load::{self, Call, Probe, Stream};
-use crate::rest::probes::check_ready;
 use crate::state::GatewayState;
 
 const HEALTH: &str = "grpc.health.v1.Health";
@@ -181,7 +180,7 @@ async fn report_health(state: Arc<GatewayState>, reporter: HealthReporter) {
     let mut detours = state.mesh.directory().watch_detours();
     let mut last = None;
     loop {
-        let status = match check_ready(&state) {
+        let status = match state.check_ready() {
             Ok(()) => ServingStatus::Serving,
             Err(_) => ServingStatus::NotServing,
         };

@@ -20,7 +20,7 @@ const DOMAIN: &str = "oprc";
 /// Maximum size of each text in a status. Statuses are sent as headers, and clients accept headers
 /// of up to 8 KiB in total.
 const TEXT_BYTES_MAX: usize = 384;
-/// Maximum size of a function's own error or backtrace in a status.
+/// Maximum size of a method's own error or backtrace in a status.
 const FUNCTION_ERROR_BYTES_MAX: usize = 1_536;
 
 /// The status of a failed call.

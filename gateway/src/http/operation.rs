@@ -136,7 +136,7 @@ impl Operation {
             let _ = match name {
                 "id" => write!(subject, "/{text}"),
                 "method" | "function" | "key" | "timer" => write!(subject, ".{text}"),
-                "class" | "grid" | "invocation" | "name" | "node" => write!(subject, "{text}"),
+                "class" | "grid" | "invocation" | "name" | "host" => write!(subject, "{text}"),
                 _ => Ok(()),
             };
         }

@@ -31,7 +31,7 @@ use crate::events::{Hubs, Watch};
 use crate::http::IdempotencyKey;
 use crate::limits::Load;
 use crate::metrics::Protocol;
-use crate::rest::calls::request::{InvocationRequest, MethodAddress};
+use crate::operations::call::{InvocationRequest, MethodAddress};
 
 /// The pause after a transient failure. It doubles up to [`RETRY_PAUSE_MAX`].
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(50);

@@ -40,11 +40,11 @@ pub(super) fn follow(context: Context, class: ClassName, mut read: ReadLogs) -> 
     let permit = context.state.limits.admit_stream(&context.caller)?;
     read.wait_ms = WAIT_MS;
     let end = wait_for_end(context.clone(), class.clone()).shared();
-    let lines = appearing_hosts(&context).flat_map_unordered(None, move |node| {
+    let lines = appearing_hosts(&context).flat_map_unordered(None, move |host| {
         let host = HostLines {
             context: context.clone(),
             class: class.clone(),
-            node,
+            host,
             read: read.clone(),
         };
         stream::unfold(host, HostLines::next_page)
@@ -84,10 +84,10 @@ fn appearing_hosts(context: &Context) -> impl Stream<Item = NodeId> + use<> {
     let live = context.state.mesh.directory().watch_live_nodes();
     stream::unfold((live, BTreeSet::new()), |(mut live, mut seen)| async {
         let now = live.wait_for(|now| !now.is_subset(&seen)).await.ok()?;
-        let node = *now.difference(&seen).next()?;
+        let host = *now.difference(&seen).next()?;
         drop(now);
-        seen.insert(node);
-        Some((node, (live, seen)))
+        seen.insert(host);
+        Some((host, (live, seen)))
     })
 }
 
@@ -95,7 +95,7 @@ fn appearing_hosts(context: &Context) -> impl Stream<Item = NodeId> + use<> {
 struct HostLines {
     context: Context,
     class: ClassName,
-    node: NodeId,
+    host: NodeId,
     /// The next request, with the position in the host's lines.
     read: ReadLogs,
 }
@@ -104,22 +104,22 @@ impl HostLines {
     /// Waits for the next lines, also while the host is lost, because it may return. `None` once
     /// the mesh is closed.
     async fn next_page(mut self) -> Option<(Vec<Event>, Self)> {
-        let node = self.node;
+        let host = self.host;
         let mut live = self.context.state.mesh.directory().watch_live_nodes();
-        live.wait_for(|live| live.contains(&node)).await.ok()?;
+        live.wait_for(|live| live.contains(&host)).await.ok()?;
         let deadline = Instant::now() + TIMEOUT;
-        let Some(page) = read_host(&self.context, node, self.read.clone(), deadline).await else {
+        let Some(page) = read_host(&self.context, host, self.read.clone(), deadline).await else {
             sleep(RETRY_PAUSE).await;
             return Some((Vec::new(), self));
         };
         self.read.after = Some(page.read_up_to);
         let mut events = Vec::new();
         if page.gap {
-            let data = json!({ "node": node.to_string() });
+            let data = json!({ "host": host.to_string() });
             events.push(Event::default().event("gap").data(data.to_string()));
         }
         for line in page.items {
-            let document = LogLineDocument::new(&self.class, node, line);
+            let document = LogLineDocument::new(&self.class, host, line);
             // serialization cannot fail: the document contains only strings and numbers
             events.extend(Event::default().json_data(document));
         }

@@ -27,7 +27,7 @@ pub(super) async fn read_hosts(
     timeout: Duration,
 ) -> Vec<(NodeId, Option<LogPage>)> {
     let deadline = context.deadline.at.min(Instant::now() + timeout);
-    let ask = |node| async move { (node, read_host(context, node, read.clone(), deadline).await) };
+    let ask = |host| async move { (host, read_host(context, host, read.clone(), deadline).await) };
     let hosts = context.state.hosts_to_ask_about(&read.class);
     join_all(hosts.into_iter().map(ask)).await
 }
@@ -35,7 +35,7 @@ pub(super) async fn read_hosts(
 /// Reads lines from a host; `None` if the host does not return them before `deadline`.
 pub(super) async fn read_host(
     context: &Context,
-    node: NodeId,
+    host: NodeId,
     mut read: ReadLogs,
     deadline: Instant,
 ) -> Option<LogPage> {
@@ -43,10 +43,10 @@ pub(super) async fn read_host(
     // the host may not know yet that an earlier class of this name was purged
     let class_id = state.catalog().class(&read.class).map(|class| class.id);
     read.class_id = class_id.unwrap_or(ClassId::NONE);
-    match state.mesh.request(node, read, deadline).await {
+    match state.mesh.request(host, read, deadline).await {
         Ok(page) => Some(page),
         Err(problem) => {
-            tracing::debug!(%node, %problem, "cannot read log lines from the host");
+            tracing::debug!(%host, %problem, "cannot read log lines from the host");
             None
         }
     }

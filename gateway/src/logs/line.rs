@@ -12,7 +12,7 @@ pub struct LogLineDocument {
     /// The time on the host's clock, in microseconds since the Unix epoch.
     pub time_us: u64,
     /// The host.
-    pub node: String,
+    pub host: String,
     pub class: String,
     /// The id of the object, or of a task's owner; absent for another function.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -36,11 +36,11 @@ pub struct LogLineDocument {
 }
 
 impl LogLineDocument {
-    pub(super) fn new(class: &ClassName, node: NodeId, line: LogLine) -> Self {
+    pub(super) fn new(class: &ClassName, host: NodeId, line: LogLine) -> Self {
         let nonempty = |text: String| Some(text).filter(|text| !text.is_empty());
         Self {
             time_us: line.time_us,
-            node: node.to_string(),
+            host: host.to_string(),
             class: class.as_str().to_owned(),
             stream: line.stream().as_str().to_owned(),
             object: nonempty(line.object),
@@ -60,11 +60,11 @@ pub(super) fn merge_newest(
     count: usize,
 ) -> Vec<LogLineDocument> {
     let mut lines = Vec::new();
-    for (node, page) in pages {
+    for (host, page) in pages {
         lines.extend(
             page.items
                 .into_iter()
-                .map(|line| LogLineDocument::new(class, node, line)),
+                .map(|line| LogLineDocument::new(class, host, line)),
         );
     }
     lines.sort_by_key(|line| line.time_us);
@@ -117,7 +117,7 @@ mod tests {
         let text = serde_json::to_string(&LogLineDocument::new(&class, NodeId(1), line)).unwrap();
         assert_eq!(
             text,
-            r#"{"time_us":0,"node":"0000000000000001","class":"C","method":"f","invocation":"","stream":"stderr","line":"x"}"#
+            r#"{"time_us":0,"host":"0000000000000001","class":"C","method":"f","invocation":"","stream":"stderr","line":"x"}"#
         );
     }
 }

@@ -82,10 +82,10 @@ pub(crate) async fn read(
     context.state.require_live_hosts()?;
     let mut pages = Vec::new();
     let mut missing = Vec::new();
-    for (node, page) in read_hosts(&context, &read, TIMEOUT).await {
+    for (host, page) in read_hosts(&context, &read, TIMEOUT).await {
         match page {
-            Some(page) => pages.push((node, page)),
-            None => missing.push(node.to_string()),
+            Some(page) => pages.push((host, page)),
+            None => missing.push(host.to_string()),
         }
     }
     let items = merge_newest(&class, pages, read.tail as usize);

@@ -35,8 +35,8 @@ use super::tool_list::tools;
 use crate::context::Context;
 use crate::error::{ApiError, Result};
 use crate::http::{Json, Path};
-use crate::rest::calls::asynchronous::{cancel, wait_until_finished};
-use crate::rest::calls::guest_headers::guest_headers;
+use crate::operations::async_calls::{cancel_call, wait_until_finished};
+use crate::operations::guest_headers::guest_headers;
 
 /// Maximum size of a message. It is less than for REST, because the gateway parses all of it.
 pub(crate) const BODY_BYTES_MAX: usize = MIB;
@@ -217,7 +217,7 @@ impl ServerHandler for ClassServer {
         request: RequestContext<RoleServer>,
     ) -> Result<(), ErrorData> {
         let id = TaskId::parse(&params.task_id, &self.class).map_err(protocol_error)?;
-        let cancelled = Box::pin(cancel(self.context.clone(), Path(id.call)));
+        let cancelled = Box::pin(cancel_call(&self.context, &id.call));
         self.within_request(&request, cancelled)
             .await
             .map(drop)

@@ -20,7 +20,7 @@ use serde_json::json;
 use super::results;
 use crate::error::{ApiError, Result};
 use crate::http::Segment;
-use crate::rest::calls::async_id::AsyncInvocationId;
+use crate::operations::async_id::AsyncInvocationId;
 
 /// A workflow can take days, so clients poll after a tenth of its age, within these bounds.
 const POLL_MS_MIN: u64 = 500;

@@ -18,8 +18,8 @@ use crate::error::{ApiError, Result};
 use crate::http::IdempotencyKey;
 use crate::logs;
 use crate::metrics::Protocol;
-use crate::rest::calls::asynchronous::{submit, wait_until_finished};
-use crate::rest::calls::request::{InvocationRequest, MethodAddress};
+use crate::operations::async_calls::{submit, wait_until_finished};
+use crate::operations::call::{InvocationRequest, MethodAddress};
 
 /// With `object = "caller"`, the object of all callers of a gateway without `--auth`. The names of
 /// other callers have a colon.

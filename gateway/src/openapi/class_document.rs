@@ -125,7 +125,7 @@ struct MethodTypes<'a> {
     arguments: Value,
     /// The content of a successful response; `None` without a result.
     result: Option<Value>,
-    /// The schema of the function's own error, if its type has one.
+    /// The schema of the method's own error, if its type has one.
     error: Option<Value>,
 }
 

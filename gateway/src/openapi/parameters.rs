@@ -28,7 +28,7 @@ pub(super) fn in_path(name: &str) -> Value {
             "^[0-9a-f]{32}$",
             "The id of a deployment, from `Location` or member `id` of its response.",
         ),
-        "node" => (
+        "host" => (
             "^[0-9A-Fa-f]{1,16}$",
             "The host's id, from `GET /api/v1/cluster`.",
         ),

@@ -116,6 +116,16 @@ fn documents() -> [Value; 3] {
 }
 
 /// `make openapi-check` validates the documents as a whole.
+/// The glossary says host, Raft group and method.
+#[test]
+fn document_has_one_word_for_each_thing() {
+    let text = gateway_document().to_string().to_lowercase();
+    for word in ["node", r#""log""#, r#""logs""#, "a log ", r#""function":"#] {
+        let found = text.find(word).map(|at| &text[at..at + 80]);
+        assert_eq!(found, None);
+    }
+}
+
 #[test]
 fn schemas_are_valid_and_references_exist() {
     let meta =

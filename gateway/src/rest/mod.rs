@@ -1,5 +1,4 @@
-//! The REST handlers of calls and objects. The gRPC services and the Zenoh API call the same
-//! functions.
+//! The REST handlers of calls and objects, which translate to [`crate::operations`].
 
 pub(crate) mod calls;
 pub(crate) mod class_http;

@@ -9,7 +9,6 @@ use utoipa::ToSchema;
 use crate::context::Context;
 use crate::error::{ApiError, Result};
 use crate::http::{Json, bytes};
-use crate::state::GatewayState;
 
 /// The state of the gateway.
 #[derive(Serialize, ToSchema)]
@@ -31,25 +30,8 @@ pub(crate) async fn health() -> Json<Health> {
 #[utoipa::path(get, path = "/readyz", operation_id = "readiness",
     responses((status = 200, description = "The gateway can serve calls.", body = Health)))]
 pub(crate) async fn ready(context: Context) -> Result<Json<Health>> {
-    check_ready(&context.state)?;
+    context.state.check_ready()?;
     Ok(Json(Health { status: "ready" }))
-}
-
-/// # Errors
-/// `unavailable`, with the reason why the gateway cannot serve calls.
-pub(crate) fn check_ready(state: &GatewayState) -> Result<()> {
-    let reason = if state.shutdown.is_cancelled() {
-        "the gateway is shutting down"
-    } else if state.live_hosts().is_empty() {
-        "no host is alive"
-    } else if state.catalog().revision == 0 {
-        "the gateway has not received the catalog yet"
-    } else if state.mesh.is_cut_off() {
-        "the gateway reaches no majority of working hosts in any partition"
-    } else {
-        return Ok(());
-    };
-    Err(ApiError::new(Code::Unavailable, reason).execution(Execution::NotRun))
 }
 
 /// Read the metrics of this process for Prometheus

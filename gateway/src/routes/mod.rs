@@ -16,7 +16,7 @@ use utoipa_axum::routes;
 use self::table::{AppState, Table};
 use crate::admin::classes::{catalog, config, statistics, suspension};
 use crate::admin::cluster::{archive, backup, grids, hosts, resize, status, verify};
-use crate::admin::deploy::{self, project, versions};
+use crate::admin::deploy::{self, project};
 use crate::admin::work::handlers as work;
 use crate::admin::{api_keys, audit_log};
 use crate::events::{self, Hubs};
@@ -25,7 +25,7 @@ use crate::layers::Layers;
 use crate::limits::Load;
 use crate::rest::calls::{asynchronous, invoke, readonly};
 use crate::rest::class_http::serve;
-use crate::rest::objects::{count, fields, query, whole};
+use crate::rest::objects::{fields, query, whole};
 use crate::rest::{console, probes};
 use crate::state::GatewayState;
 use crate::{grpc, logs, mcp, openapi, web_socket};
@@ -33,7 +33,7 @@ use crate::{grpc, logs, mcp, openapi, web_socket};
 const READ: Scope = Scope::InClass(Action::Read);
 const CALL: Scope = Scope::InClass(Action::Call);
 /// Direct writes bypass the rules in the code of the class, so they need more than `call`.
-const WRITE: Scope = Scope::InClass(Action::Invoke);
+const WRITE: Scope = Scope::InClass(Action::Write);
 const DEPLOY: Scope = Scope::InClass(Action::Deploy);
 
 /// The application: all routes, inside the layers.
@@ -92,7 +92,7 @@ fn objects(table: Table) -> Table {
     table
         .group("objects", Load::Call)
         .route("list objects", READ, routes!(query::list))
-        .route("count objects", READ, routes!(count::read))
+        .route("count objects", READ, routes!(query::count))
         .route("read object", READ, routes!(whole::read))
         .route("replace object", WRITE, routes!(whole::replace))
         .route("change object", WRITE, routes!(whole::change))
@@ -109,7 +109,6 @@ fn streams(table: Table) -> Table {
         .group("events", Load::Stream)
         .route("watch", READ, routes!(events::handlers::of_object))
         .route("watch", READ, routes!(events::handlers::of_class))
-        .route("watch query", READ, routes!(events::handlers::of_query))
         // the socket checks each of its requests
         .route(
             "open web socket",
@@ -139,11 +138,9 @@ fn classes(table: Table) -> Table {
             AnyInClass,
             routes!(openapi::handlers::of_class),
         )
-        .route("deploy", DEPLOY, routes!(versions::deploy))
+        .route("deploy", DEPLOY, routes!(deploy::class::deploy))
         .with_body(None)
         .route("read deployment", DEPLOY, routes!(deploy::status::read))
-        .route("roll back", DEPLOY, routes!(versions::roll_back))
-        .route("promote", DEPLOY, routes!(versions::promote))
         // these three check the scope `deploy` for each class in the body
         .route("deploy", Authenticated, routes!(project::deploy))
         .with_body(None)
@@ -191,7 +188,7 @@ fn cluster(table: Table) -> Table {
         .route("split partitions of", Admin, routes!(resize::split))
         .route("create backup of", Admin, routes!(backup::create))
         .route("read backup of", Admin, routes!(backup::read))
-        .route("mark logs of", Admin, routes!(archive::restore_point))
+        .route("mark groups of", Admin, routes!(archive::restore_point))
         .route("read log entries of", Admin, routes!(archive::read))
         .route("pin log entries of", Admin, routes!(archive::pin))
         .with_body(Some(archive::BODY_BYTES_MAX))

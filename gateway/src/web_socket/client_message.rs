@@ -10,11 +10,17 @@ use super::output_request::{OutputDocument, OutputRequest};
 use crate::error::{ApiError, Result};
 use crate::events::SubscriptionRequest;
 use crate::http::Segment as _;
-use crate::rest::calls::async_id::AsyncInvocationId;
-use crate::rest::calls::invoke::{InvokeDocument, ParsedCall};
+use crate::operations::async_id::AsyncInvocationId;
+use crate::operations::call_document::{InvokeDocument, ParsedCall};
 
 /// Maximum length of an id.
 pub(super) const ID_BYTES_MAX: usize = 128;
+
+/// The id of a message that is malformed otherwise. Its client waits for a response with it.
+#[derive(Deserialize)]
+struct OnlyId {
+    id: String,
+}
 
 /// A message with the id for its response. Without a valid id there is only an error.
 #[derive(Debug)]
@@ -69,16 +75,9 @@ pub(super) enum SendRequest {
 #[derive(Debug)]
 pub(super) struct SubscribeRequest {
     pub(super) class: ClassName,
-    pub(super) source: EventSource,
-}
-
-/// The events that a client subscribes to.
-#[derive(Debug)]
-pub(super) enum EventSource {
-    /// Those of an object, or of all objects of the class.
-    Objects(Option<ObjectId>, SubscriptionRequest),
-    /// The changes in the result of a query with these conditions.
-    Query(Vec<String>),
+    /// `None` for all objects of the class.
+    pub(super) object: Option<ObjectId>,
+    pub(super) events: SubscriptionRequest,
 }
 
 /// A call of a method or function.
@@ -136,7 +135,7 @@ enum SendDocument {
     Bytes(String),
 }
 
-/// The options of event streams and live queries in REST.
+/// The options of event streams in REST.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct SubscribeDocument {
@@ -150,31 +149,30 @@ struct SubscribeDocument {
     since: String,
     #[serde(default)]
     values: bool,
-    #[serde(default, rename = "where")]
-    conditions: Vec<String>,
 }
 
 impl ClientMessage {
     pub(super) fn parse(text: &[u8]) -> Self {
-        let document: MessageDocument<'_> = match serde_json::from_slice(text) {
-            Ok(document) => document,
-            Err(error) => return Self::invalid(&format!("invalid message: {error}")),
-        };
-        if document.id.is_empty() || document.id.len() > ID_BYTES_MAX {
-            return Self::invalid(&format!(
-                "the id of a message must have 1 to {ID_BYTES_MAX} bytes"
-            ));
-        }
-        let id = Some(document.id.clone());
-        Self {
-            id,
-            request: ClientRequest::parse(document),
+        let is_valid = |id: &String| (1..=ID_BYTES_MAX).contains(&id.len());
+        match serde_json::from_slice::<MessageDocument<'_>>(text) {
+            Ok(document) if is_valid(&document.id) => Self {
+                id: Some(document.id.clone()),
+                request: ClientRequest::parse(document),
+            },
+            Ok(_) => Self::invalid(
+                None,
+                &format!("the id of a message must have 1 to {ID_BYTES_MAX} bytes"),
+            ),
+            Err(error) => {
+                let id = serde_json::from_slice(text).ok().map(|OnlyId { id }| id);
+                Self::invalid(id.filter(is_valid), &format!("invalid message: {error}"))
+            }
         }
     }
 
-    fn invalid(detail: &str) -> Self {
+    fn invalid(id: Option<String>, detail: &str) -> Self {
         Self {
-            id: None,
+            id,
             request: Err(malformed(detail)),
         }
     }
@@ -289,35 +287,20 @@ impl SubscribeRequest {
             keys,
             since,
             values,
-            conditions,
         } = document;
         let class = ClassName::parse(&class)?;
         let object = object.as_deref().map(ObjectId::parse).transpose()?;
-        if conditions.is_empty() {
-            if object.is_some() && !prefix.is_empty() {
-                return Err(ApiError::invalid(
-                    "prefix selects objects of a class, not of a single object",
-                ));
-            }
-            let request = SubscriptionRequest::new(prefix, keys, &since)?.with_values(values);
-            return Ok(Self {
-                class,
-                source: EventSource::Objects(object, request),
-            });
-        }
-        if object.is_some()
-            || values
-            || [&prefix, &keys, &since]
-                .iter()
-                .any(|option| !option.is_empty())
-        {
+        if object.is_some() && !prefix.is_empty() {
             return Err(ApiError::invalid(
-                "a subscription with where can have no other option than class",
+                "prefix selects objects of a class, not of a single object",
             ));
         }
+
+        let events = SubscriptionRequest::new(prefix, keys, &since)?.with_values(values);
         Ok(Self {
             class,
-            source: EventSource::Query(conditions),
+            object,
+            events,
         })
     }
 }
@@ -341,10 +324,9 @@ mod tests {
                     request.timeout_ms
                 )
             }
-            Ok(ClientRequest::Subscribe(SubscribeRequest { class, source })) => match source {
-                EventSource::Objects(object, _) => format!("{class} {}", object.is_some()),
-                EventSource::Query(conditions) => format!("{class} {}", conditions.len()),
-            },
+            Ok(ClientRequest::Subscribe(SubscribeRequest { class, object, .. })) => {
+                format!("{class} {}", object.is_some())
+            }
             Ok(other) => format!("{other:?}"),
         };
         (message.id, request)
@@ -362,11 +344,7 @@ mod tests {
                 "A true",
             ),
             (
-                r#"{"id":"1","subscribe":{"class":"A","where":["a=1","b<2"]}}"#,
-                "A 2",
-            ),
-            (
-                r#"{"id":"1","call":{"class":"A","object":"b","function":"f","payload":{"x": 1}},"timeout_ms":5}"#,
+                r#"{"id":"1","call":{"class":"A","object":"b","method":"f","payload":{"x": 1}},"timeout_ms":5}"#,
                 r#"A/b.f {"x": 1} Some(5)"#,
             ),
         ] {
@@ -383,6 +361,10 @@ mod tests {
         for (text, error) in [
             (r#"{"id":"1"}"#, "exactly one request"),
             (
+                r#"{"id":"1","call":{"class":"A","name":"f"}}"#,
+                "unknown field",
+            ),
+            (
                 r#"{"id":"1","unsubscribe":true,"subscribe":{"class":"A"}}"#,
                 "exactly one request",
             ),
@@ -395,10 +377,6 @@ mod tests {
                 r#"{"id":"1","subscribe":{"class":"A","object":"b","prefix":"c"}}"#,
                 "not of a single object",
             ),
-            (
-                r#"{"id":"1","subscribe":{"class":"A","where":["a=1"],"since":"oldest"}}"#,
-                "no other option",
-            ),
         ] {
             let (id, request) = parse(text);
             assert!(id.is_some() && request.contains(error), "{text}: {request}");
@@ -410,13 +388,7 @@ mod tests {
         let with_id =
             |bytes: usize| format!(r#"{{"id":"{}","unsubscribe":true}}"#, "x".repeat(bytes));
         assert!(parse(&with_id(ID_BYTES_MAX)).0.is_some());
-        for text in [
-            "{}",
-            "5",
-            r#"{"id":"1","x":1}"#,
-            &with_id(0),
-            &with_id(ID_BYTES_MAX + 1),
-        ] {
+        for text in ["{}", "5", &with_id(0), &with_id(ID_BYTES_MAX + 1)] {
             assert_eq!(parse(text).0, None, "{text}");
         }
     }

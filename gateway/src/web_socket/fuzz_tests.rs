@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use proptest::sample::Index;
 use serde::de::IgnoredAny;
 
-use super::client_message::{ClientMessage, ClientRequest, EventSource, ID_BYTES_MAX};
+use super::client_message::{ClientMessage, ClientRequest, ID_BYTES_MAX};
 
 /// Documents with any members of messages, some of them with a changed byte.
 fn message() -> impl Strategy<Value = Vec<u8>> {
@@ -15,9 +15,8 @@ fn message() -> impl Strategy<Value = Vec<u8>> {
         r#""subscribe":{"class":"A"}"#,
         r#""subscribe":{"class":"A","object":"b","keys":"k","since":"oldest","values":true}"#,
         r#""subscribe":{"class":"A","prefix":"é","since":"AQID"}"#,
-        r#""subscribe":{"class":"A","where":["a=1",""]}"#,
-        r#""call":{"class":"A","function":"f"}"#,
-        r#""call":{"class":"A","object":"b","function":"f","payload": [1e999, "\ud800", {"x": null}] }"#,
+        r#""call":{"class":"A","method":"f"}"#,
+        r#""call":{"class":"A","object":"b","method":"f","payload": [1e999, "\ud800", {"x": null}] }"#,
         r#""describe":{"class":"A","object":"b","version":2}"#,
         r#""wait":"AQID""#,
         r#""connect":{"class":"A","object":"b"}"#,
@@ -44,15 +43,9 @@ proptest! {
         let ClientMessage { id, request } = ClientMessage::parse(&message);
         prop_assert!(id.as_ref().is_none_or(|id| (1..=ID_BYTES_MAX).contains(&id.len())));
         prop_assert!(id.is_some() || request.is_err());
-        match request {
-            Ok(ClientRequest::Call(request)) => {
-                let payload = request.call.payload;
-                prop_assert!(payload.is_empty() || serde_json::from_slice::<IgnoredAny>(&payload).is_ok());
-            }
-            Ok(ClientRequest::Subscribe(request)) => {
-                prop_assert!(!matches!(request.source, EventSource::Query(conditions) if conditions.is_empty()));
-            }
-            _ => {}
+        if let Ok(ClientRequest::Call(request)) = request {
+            let payload = request.call.payload;
+            prop_assert!(payload.is_empty() || serde_json::from_slice::<IgnoredAny>(&payload).is_ok());
         }
     }
 }

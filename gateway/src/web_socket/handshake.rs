@@ -18,7 +18,7 @@ use crate::context::Context;
 use crate::error::{ApiError, Result};
 use crate::events::Hubs;
 use crate::http::Path;
-use crate::rest::calls::guest_headers::guest_headers;
+use crate::operations::guest_headers::guest_headers;
 
 /// The subprotocol that the gateway selects if the client offers it.
 const PROTOCOL: &str = "oprc.v1";

@@ -17,8 +17,8 @@ use crate::error::{ApiError, Result};
 use crate::events::Hubs;
 use crate::limits::StreamPermit;
 use crate::live::{LiveCall, Outcome, Runs};
-use crate::rest::calls::asynchronous::ResultDocument;
-use crate::rest::calls::invoke::ParsedCall;
+use crate::operations::async_calls::ResultDocument;
+use crate::operations::call_document::ParsedCall;
 
 /// From one run to the next, so that the commits of a busy object share runs.
 const RUN_INTERVAL_MIN: Duration = Duration::from_millis(20);

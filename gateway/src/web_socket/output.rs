@@ -127,10 +127,8 @@ impl Reader {
             },
             // boxed, so that a stream uses little memory
             Item::Gap(gap) => vec![Box::pin(self.gap(gap.reason)).await],
-            Item::End(_) => {
-                Vec::from_iter(server_message::item(&self.id, item).map(StreamMessage::Last))
-            }
-            Item::Opened(_) | Item::Heartbeat(_) | Item::Result(_) => Vec::new(),
+            Item::End(_) => vec![StreamMessage::Last(server_message::item(&self.id, item))],
+            Item::Opened(_) | Item::Heartbeat(_) => Vec::new(),
         }
     }
 

@@ -1,7 +1,6 @@
 //! Carries out the requests of a WebSocket, each with the checks and the errors of the same request
 //! in REST.
 
-use std::future::ready;
 use std::sync::Arc;
 
 use axum::http::header::{AUTHORIZATION, HeaderMap, HeaderValue};
@@ -14,19 +13,19 @@ use oprc_types::limits::DEADLINE_MS_MAX;
 use oprc_types::wire::{Header, PayloadForm};
 use tokio::time::Instant;
 
-use super::client_message::{CallRequest, EventSource, SubscribeRequest};
+use super::client_message::{CallRequest, SubscribeRequest};
 use super::server_message;
 use super::streams::{Messages, StreamMessage};
 use crate::auth::Permission;
 use crate::context::Context;
 use crate::deadline::Deadline;
 use crate::error::{ApiError, Result};
-use crate::events::{Hubs, Item, live_query, subscribe};
+use crate::events::{Hubs, Item, subscribe};
 use crate::http::IdempotencyKey;
 use crate::limits::{Load, RequestPermit};
 use crate::metrics::Protocol;
-use crate::rest::calls::asynchronous::submit;
-use crate::rest::calls::request::{InvocationRequest, MethodAddress};
+use crate::operations::async_calls::submit;
+use crate::operations::call::{InvocationRequest, MethodAddress};
 
 /// The client of a WebSocket.
 pub(super) struct Client {
@@ -44,28 +43,25 @@ impl Client {
         id: String,
         request: SubscribeRequest,
     ) -> Result<Messages> {
-        let SubscribeRequest { class, source } = request;
+        let SubscribeRequest {
+            class,
+            object,
+            events,
+        } = request;
         let subscription = async {
             let deadline = Deadline::default_from(Instant::now());
             let (context, _permit) = self.admit(Load::Stream, Action::Read, &class, deadline)?;
-            match source {
-                EventSource::Objects(object, request) => {
-                    subscribe(&context, &hubs, &class, object.as_ref(), request).await
-                }
-                EventSource::Query(conditions) => {
-                    live_query::open(&context, &hubs, &class, conditions).await
-                }
-            }
+            subscribe(&context, &hubs, &class, object.as_ref(), events).await
         };
         let subscription = subscription.await;
         let items = subscription.map_err(|error| self.failed(error.on("watch", &class)))?;
 
-        let messages = items.filter_map(move |item| {
+        let messages = items.map(move |item| {
             let text = server_message::item(&id, &item);
-            ready(match item {
-                Item::End(_) => text.map(StreamMessage::Last),
-                _ => text.map(StreamMessage::Next),
-            })
+            match item {
+                Item::End(_) => StreamMessage::Last(text),
+                _ => StreamMessage::Next(text),
+            }
         });
         Ok(messages.boxed())
     }

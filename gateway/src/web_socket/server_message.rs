@@ -9,8 +9,8 @@ use serde_json::value::RawValue;
 
 use crate::error::{ApiError, retry_after_ms};
 use crate::events::Item;
-use crate::rest::calls::async_id::AsyncInvocationId;
-use crate::rest::calls::asynchronous::{InvocationDocument, ResultDocument};
+use crate::operations::async_calls::{InvocationDocument, ResultDocument};
+use crate::operations::async_id::AsyncInvocationId;
 
 /// The result of a call.
 #[derive(Serialize)]
@@ -109,9 +109,8 @@ pub(super) fn unsubscribed(id: &str) -> String {
 }
 
 /// An item of the subscription `id`. A commit is a `message`, as in browsers. A heartbeat only has
-/// the position to resume from, and so there is no message for that of a live query.
-pub(super) fn item(id: &str, item: &Item) -> Option<String> {
-    let position = item.position();
+/// the position to resume from.
+pub(super) fn item(id: &str, item: &Item) -> String {
     let data = item.json();
     let default_name = if data.is_some() {
         "message"
@@ -119,7 +118,7 @@ pub(super) fn item(id: &str, item: &Item) -> Option<String> {
         "position"
     };
     let name = item.name().unwrap_or(default_name);
-    (position.is_some() || data.is_some()).then(|| event(id, name, position, data.as_deref()))
+    event(id, name, item.position(), data.as_deref())
 }
 
 /// `data` is JSON. Names and positions have no characters that need an escape.
@@ -146,22 +145,21 @@ mod tests {
     #[test]
     fn items_become_messages_with_the_id_of_the_subscription() {
         let message = |of: Item| item("a\"", &of);
-        let opened = message(Item::Opened(Some("AQ".into()))).unwrap();
+        let opened = message(Item::Opened("AQ".into()));
         assert_eq!(opened, r#"{"id":"a\"","event":"position","position":"AQ"}"#);
         let commit = Commit::new("Ag".into(), &"C".parse().unwrap(), Event::default());
-        let commit = message(Item::Commit(commit)).unwrap();
+        let commit = message(Item::Commit(commit));
         let begin =
             r#"{"id":"a\"","event":"message","position":"Ag","data":{"id":"Ag","class":"C","#;
         assert!(
             commit.starts_with(begin) && commit.ends_with("]}}"),
             "{commit}"
         );
-        let end = message(Item::End(StreamEnd::Moved)).unwrap();
+        let end = message(Item::End(StreamEnd::Moved));
         assert!(
             end.contains(r#""event":"end","data":{"reason":"class-moved""#),
             "{end}"
         );
-        assert_eq!(message(Item::Heartbeat(None)), None);
     }
 
     #[test]

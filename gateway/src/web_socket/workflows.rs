@@ -13,8 +13,8 @@ use super::streams::{Messages, StreamMessage};
 use crate::deadline::Deadline;
 use crate::error::Result;
 use crate::limits::Load;
-use crate::rest::calls::async_id::AsyncInvocationId;
-use crate::rest::calls::asynchronous::{cancel_call, wait_until_finished};
+use crate::operations::async_calls::{cancel_call, wait_until_finished};
+use crate::operations::async_id::AsyncInvocationId;
 
 /// After this time, a wait returns the state of a call that has not finished.
 const WAIT: Duration = Duration::from_secs(10);

@@ -15,7 +15,7 @@ use oprc_types::limits::{FIELD_VALUE_BYTES_MAX, REQUEST_BYTES_MAX};
 use crate::error::{ApiError, Result};
 use crate::http::path;
 use crate::limits::Load;
-use crate::rest::calls::async_id::AsyncInvocationId;
+use crate::operations::async_id::AsyncInvocationId;
 
 /// The prefix of all keys.
 const ROOT: &str = "oprc/api/";
@@ -74,7 +74,7 @@ impl Operation {
         };
         let write = |name, payload_bytes_max| Rules {
             name,
-            action: Some(Action::Invoke),
+            action: Some(Action::Write),
             load: Load::Call,
             payload_bytes_max,
             options: &["idempotency-key", "if-match", "if-none-match"],

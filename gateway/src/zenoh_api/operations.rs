@@ -15,12 +15,12 @@ use crate::http::{
     IdempotencyKey, JSON, ListingKind, OCTETS, Page, accepted_form, body_form, etag, json_text,
 };
 use crate::metrics::Protocol;
-use crate::rest::calls::asynchronous;
-use crate::rest::calls::guest_headers::guest_headers;
-use crate::rest::calls::request::{InvocationRequest, MethodAddress};
-use crate::rest::objects::fields::{self, FieldListing};
-use crate::rest::objects::json::{FieldValue, ObjectDocument, WriteKind};
-use crate::rest::objects::whole::{self, DeferredDeletion, ObjectWrite};
+use crate::operations::async_calls;
+use crate::operations::call::{InvocationRequest, MethodAddress};
+use crate::operations::fields::{self, FieldListing};
+use crate::operations::guest_headers::guest_headers;
+use crate::operations::object_json::{FieldValue, ObjectDocument, WriteKind};
+use crate::operations::objects::{self, DeferredDeletion, ObjectWrite};
 
 /// A query that has passed the access control and the limits.
 pub(super) struct AdmittedQuery<'a> {
@@ -40,7 +40,7 @@ impl AdmittedQuery<'_> {
         } = *self;
         match operation {
             Operation::ReadObject(object) => {
-                let found = whole::fetch(context, class, object, options.consistency).await?;
+                let found = objects::fetch(context, class, object, options.consistency).await?;
                 let document =
                     ObjectDocument::new(class, object, found.tag.version, &found.fields)?;
                 let text = reply::to_json(&document)?;
@@ -69,16 +69,16 @@ impl AdmittedQuery<'_> {
             Operation::Invoke(object, method) => self.invoke(object.as_ref(), method).await,
             Operation::Submit(object, method) => {
                 let mut request = self.call(object.as_ref(), method)?;
-                let (id, invocation) = asynchronous::submit(&mut request).await?;
+                let (id, invocation) = async_calls::submit(&mut request).await?;
                 reply::invocation(&id, &invocation)
             }
             Operation::ReadInvocation(id) => {
-                let finished = asynchronous::wait_until_finished(context, id, options.wait);
+                let finished = async_calls::wait_until_finished(context, id, options.wait);
                 // boxed, to keep the future of the common call small
                 reply::invocation(id, &Box::pin(finished).await?)
             }
             Operation::CancelInvocation(id) => {
-                reply::invocation(id, &asynchronous::cancel_call(context, id).await?)
+                reply::invocation(id, &async_calls::cancel_call(context, id).await?)
             }
         }
     }
@@ -106,7 +106,7 @@ impl AdmittedQuery<'_> {
         let write = write.only_if(etag::for_write(&self.options.headers)?);
         let id = self.idempotency_key()?;
 
-        let written = whole::apply_write(self.context, self.class, object, write, &id).await?;
+        let written = objects::apply_write(self.context, self.class, object, write, &id).await?;
         let deferred = DeferredDeletion::of(self.class, object, &written);
         reply::written(&written, deferred, &id)
     }

@@ -10,9 +10,9 @@ use serde::Serialize;
 
 use crate::error::{ApiError, Result};
 use crate::http::{IdempotencyKey, JSON, OCTETS, etag};
-use crate::rest::calls::async_id::AsyncInvocationId;
-use crate::rest::calls::asynchronous::InvocationDocument;
-use crate::rest::objects::whole::DeferredDeletion;
+use crate::operations::async_calls::InvocationDocument;
+use crate::operations::async_id::AsyncInvocationId;
+use crate::operations::objects::DeferredDeletion;
 
 /// The attachment of a reply. Members without a value are omitted.
 #[derive(Default, Serialize)]

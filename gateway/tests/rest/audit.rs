@@ -25,7 +25,7 @@ async fn record_names_the_client_and_where_it_is() {
             ..GatewayConfig::default()
         };
         let server = start_with(config).await;
-        let drain = server.post(&format!("/cluster/nodes/{NODE}/drain"), "");
+        let drain = server.post(&format!("/cluster/hosts/{NODE}/drain"), "");
         json(
             drain
                 .bearer_auth(token.reveal())

@@ -101,12 +101,12 @@ async fn function_call_has_no_object_version() {
 #[tokio::test]
 async fn body_can_name_the_method() {
     let server = start().await;
-    let body = r#"{"class":"Counter","object":"alice","function":"echo","payload": {"by" : 5}}"#;
+    let body = r#"{"class":"Counter","object":"alice","method":"echo","payload": {"by" : 5}}"#;
     assert_eq!(
         text(server.post("/invoke", body), 200).await,
         r#"{"by" : 5}"#
     );
-    let body = r#"{"class":"Counter","function":"echo"}"#;
+    let body = r#"{"class":"Counter","method":"echo"}"#;
     assert_eq!(text(server.post("/invoke", body), 200).await, "");
     let invocations = server.host.invocations();
     assert_eq!(invocations[0].object.as_deref(), Some("alice"));
@@ -116,12 +116,12 @@ async fn body_can_name_the_method() {
         "",
         "[]",
         r#"{"class":"Counter"}"#,
-        r#"{"class":"Counter","function":"1"}"#,
+        r#"{"class":"Counter","method":"1"}"#,
         r#"{"klass":"A"}"#,
     ] {
         problem(server.post("/invoke", invalid), 400, "invalid").await;
     }
-    let body = r#"{"class":"Counter","object":"bob","function":"refuse"}"#;
+    let body = r#"{"class":"Counter","object":"bob","method":"refuse"}"#;
     let error = problem(server.post("/invoke", body), 422, "function-error").await;
     assert_eq!(error["subject"], "Counter/bob.refuse");
 }

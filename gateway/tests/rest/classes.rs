@@ -3,7 +3,7 @@
 use oprc_types::catalog::CallTarget;
 use oprc_types::id::Digest;
 use reqwest::Method;
-use serde_json::json as value;
+use serde_json::{Value, json as value};
 
 use crate::fake_host::settings;
 use crate::test_gateway::{cluster, json, problem, serve, start, text};
@@ -115,47 +115,38 @@ async fn rollback_deploys_the_given_or_the_previous_version() {
             .put_class("Counter", Digest::of(name), settings());
     }
     let digest = |name: &[u8]| Digest::of(name).to_string();
-    let deployed = json(server.post("/classes/Counter/rollback", ""), 201).await;
-    assert_eq!(
-        (&deployed["version"], &deployed["digest"]),
-        (&4.into(), &digest(b"two").into())
-    );
+    let roll_back = |body: Value| server.post("/deployments/rollback", body.to_string());
+    let to = |version: u64| roll_back(value!({ "classes": ["Counter"], "to": version }));
+
+    let deployed = json(roll_back(value!({ "classes": ["Counter"] })), 201).await;
+    assert_eq!(deployed["classes"][0]["version"], 4);
+    assert_eq!(deployed["classes"][0]["digest"], digest(b"two"));
     // the next request finds the new version
     assert_eq!(
         json(server.get("/classes/Counter"), 200).await["version"],
         4
     );
-    let deployed = json(server.post("/classes/Counter/rollback", "{\"to\": 3}"), 201).await;
-    assert_eq!(
-        (&deployed["version"], &deployed["digest"]),
-        (&5.into(), &digest(b"three").into())
-    );
-    let same = json(server.post("/classes/Counter/rollback", "{\"to\": 5}"), 200).await;
-    assert_eq!(same["version"], 5);
+    let deployed = json(to(3), 201).await;
+    assert_eq!(deployed["classes"][0]["version"], 5);
+    assert_eq!(deployed["classes"][0]["digest"], digest(b"three"));
+    assert_eq!(json(to(5), 200).await["classes"][0]["version"], 5);
+
+    assert_eq!(problem(to(9), 404, "not-found").await["subject"], "Counter");
     problem(
-        server.post("/classes/Counter/rollback", "{\"to\": 9}"),
+        roll_back(value!({ "classes": ["Unknown"] })),
         404,
         "not-found",
     )
     .await;
-    problem(
-        server.post("/classes/Unknown/rollback", ""),
-        404,
-        "not-found",
-    )
-    .await;
-    problem(
-        server.post("/classes/Counter/rollback", "{\"version\": 3}"),
-        400,
-        "invalid",
-    )
-    .await;
-    problem(
-        server.post("/classes/Counter/rollback?to=3", ""),
-        400,
-        "invalid",
-    )
-    .await;
+    for body in [
+        value!({ "classes": ["Counter"], "version": 3 }),
+        value!({ "classes": ["Counter"], "to": 0 }),
+        value!({ "classes": ["Counter"], "to": "1" }),
+        value!({ "classes": ["Counter", "Other"], "to": 1 }),
+        value!({ "classes": [] }),
+    ] {
+        problem(roll_back(body), 400, "invalid").await;
+    }
 }
 
 #[tokio::test]
@@ -175,9 +166,21 @@ async fn canary_is_deployed_listed_and_promoted() {
     ] {
         problem(put(query, b"two"), 400, "invalid").await;
     }
-    problem(server.post("/classes/Counter/promote", ""), 409, "conflict").await;
+    let promote = |class: &str| {
+        let body = value!({ "classes": [class] });
+        server.post("/deployments/promote", body.to_string())
+    };
+    problem(promote("Counter"), 409, "conflict").await;
     let digest = Digest::of(b"two").to_string();
-    let response = json(put("?canary=10&readonly=increment", b"two"), 201).await;
+    let response = json(
+        server.deploy(
+            "/classes/Counter?canary=10",
+            b"two",
+            "readonly = ['increment']",
+        ),
+        201,
+    )
+    .await;
     assert_eq!(
         (
             &response["version"],
@@ -216,25 +219,14 @@ async fn canary_is_deployed_listed_and_promoted() {
             == 2;
         assert_eq!(invoke.readonly, Some(canary), "{id}");
     }
-    let promoted = json(server.post("/classes/Counter/promote", ""), 201).await;
+    let promoted = json(promote("Counter"), 201).await["classes"][0].take();
     assert_eq!(
         (&promoted["version"], promoted.get("canary")),
         (&2.into(), None)
     );
     let class = json(server.get("/classes/Counter"), 200).await;
     assert_eq!((&class["version"], class.get("canary")), (&2.into(), None));
-    problem(
-        server.post("/classes/Unknown/promote", ""),
-        404,
-        "not-found",
-    )
-    .await;
-    problem(
-        server.post("/classes/Counter/promote?to=1", ""),
-        400,
-        "invalid",
-    )
-    .await;
+    problem(promote("Unknown"), 404, "not-found").await;
 }
 
 #[tokio::test]
@@ -293,7 +285,7 @@ async fn statistics_are_read_from_hosts() {
         (&"increment".into(), &3.into())
     );
     assert_eq!(statistics["items"][0]["p99_us"], 1_000);
-    assert_eq!(statistics["missing"], serde_json::json!([]));
+    assert_eq!(statistics["missing"], value!([]));
     server.host.fail_with([oprc_types::error::Problem::new(
         oprc_types::error::Code::Unavailable,
         "gone",

@@ -17,7 +17,7 @@ async fn cluster_shows_leaders_and_lag() {
     let node = NODE.to_string();
     let work = value!({"commits": 0, "fsyncs": 0, "entries": 0, "bytes": 0});
     assert_eq!(
-        cluster["nodes"],
+        cluster["hosts"],
         value!([{
             "id": node, "zone": "here", "state": "alive", "leads": PARTITIONS, "holds": PARTITIONS,
             "cluster_version": 0, "work": work
@@ -25,7 +25,7 @@ async fn cluster_shows_leaders_and_lag() {
     );
     assert_eq!(
         cluster["catalog"],
-        value!({"leader": node, "term": 2, "applied": 9, "replicas": [{"node": node, "lag": 0}]})
+        value!({"leader": node, "term": 2, "applied": 9, "replicas": [{"host": node, "lag": 0}]})
     );
     assert_eq!(
         cluster["grids"],
@@ -35,7 +35,7 @@ async fn cluster_shows_leaders_and_lag() {
         }])
     );
     assert_eq!(
-        cluster["logs"][1],
+        cluster["groups"][1],
         value!({"group": 2, "grid": "default", "partitions": [1], "leader": node, "commits_per_minute": 90, "size_bytes": 4096})
     );
     assert_eq!(
@@ -51,7 +51,7 @@ async fn cluster_shows_leaders_and_lag() {
             "leader": node,
             "term": 3,
             "applied": 40,
-            "replicas": [{"node": node, "lag": 2}]
+            "replicas": [{"host": node, "lag": 2}]
         })
     );
 }
@@ -127,7 +127,7 @@ async fn gateway_without_a_catalog_is_healthy_but_not_ready() {
 }
 
 #[tokio::test]
-async fn split_names_the_log_of_the_partition() {
+async fn split_names_the_group_of_the_partition() {
     let server = start().await;
     let mut view = server.host.view();
     view.revision += 1;
@@ -137,7 +137,7 @@ async fn split_names_the_log_of_the_partition() {
         .for_each(|info| info.group = GroupId(9));
     server.mesh.announce_catalog(view.into());
     let begun = json(server.post("/cluster/split?partition=default/3", ""), 202).await;
-    assert_eq!(begun, value!({"log": 9, "partitions": PARTITIONS}));
+    assert_eq!(begun, value!({"group": 9, "partitions": PARTITIONS}));
     for absent in ["default/4", "other/0", "default", ""] {
         problem(
             server.post(&format!("/cluster/split?partition={absent}"), ""),
@@ -184,9 +184,9 @@ async fn verification_trusts_only_one_replica_on_a_live_host() {
 async fn entries_for_the_archive_need_a_host_and_a_range() {
     let server = start().await;
     for query in [
-        "?log=0&first=1&last=1".to_owned(),
-        format!("?host={NODE}&log=0&first=1"),
-        format!("?host={NODE}&log=0&first=2&last=1"),
+        "?group=0&first=1&last=1".to_owned(),
+        format!("?host={NODE}&group=0&first=1"),
+        format!("?host={NODE}&group=0&first=2&last=1"),
     ] {
         problem(
             server.get(&format!("/cluster/archive{query}")),
@@ -201,7 +201,7 @@ async fn entries_for_the_archive_need_a_host_and_a_range() {
 async fn positions_of_the_archive_have_at_most_one_mib() {
     let server = start().await;
     let pin = |bytes: usize| {
-        let mut body = br#"{"logs":[]}"#.to_vec();
+        let mut body = br#"{"groups":[]}"#.to_vec();
         body.resize(bytes, b' ');
         server
             .put("/cluster/archive", body)
@@ -220,8 +220,8 @@ async fn piece_of_a_backup_needs_its_state_or_component() {
     let server = start().await;
     for query in [
         "",
-        "?backup=1&log=0",
-        "?backup=1&log=0&host=x",
+        "?backup=1&group=0",
+        "?backup=1&group=0&host=x",
         "?component=x",
     ] {
         problem(

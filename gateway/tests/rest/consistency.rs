@@ -101,10 +101,10 @@ async fn configured_consistency_applies_to_requests_that_name_none() {
 #[tokio::test]
 async fn call_named_in_the_body_has_a_consistency() {
     let server = start().await;
-    let body = r#"{"class":"Counter","object":"alice","function":"echo","payload":1}"#;
+    let body = r#"{"class":"Counter","object":"alice","method":"echo","payload":1}"#;
     text(server.post("/invoke?consistency=linearizable", body), 200).await;
     assert_eq!(requested(&server).0, Consistency::Linearizable);
-    let function = r#"{"class":"Counter","function":"echo"}"#;
+    let function = r#"{"class":"Counter","method":"echo"}"#;
     problem(
         server.post("/invoke?consistency=stale", function),
         400,

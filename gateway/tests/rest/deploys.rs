@@ -11,7 +11,7 @@ use reqwest::Body;
 use reqwest::header::CONTENT_TYPE;
 
 use crate::fake_host::settings;
-use crate::test_gateway::{TestGateway, json, problem, start, text};
+use crate::test_gateway::{TestGateway, json, multipart, problem, start, text};
 
 /// Offset and total size of the chunks that the host received, in order.
 fn chunks(server: &TestGateway) -> Vec<(u64, u64)> {
@@ -87,39 +87,15 @@ async fn response_waits_until_the_gateway_has_the_new_catalog() {
 }
 
 #[tokio::test]
-async fn settings_can_be_query_parameters() {
-    let server = start().await;
-    json(
-        server.put(
-            "/classes/New?readonly=value&cpu_ms=800&partitions=2&replicas=1",
-            "component",
-        ),
-        201,
-    )
-    .await;
-    let deploy = server.host.deployments().pop().unwrap();
-    assert_eq!(deploy.settings.readonly, ["value"]);
-    assert_eq!(deploy.settings.limits.cpu_ms, 800);
-    assert_eq!(deploy.settings.own_grid.unwrap().partitions, 2);
-}
-
-#[tokio::test]
 async fn invalid_settings_are_rejected_before_the_upload() {
     let server = start().await;
-    for query in [
-        "cpu=5",
-        "cpu_ms=10001",
-        "readonly=1",
-        "grid=9",
-        "manifest=%5Bclass%5D%0Aname=%22Other%22",
-    ] {
-        problem(
-            server.put(&format!("/classes/New?{query}"), "component"),
-            400,
-            "invalid",
-        )
-        .await;
+    // A setting in the query would otherwise be lost without an error.
+    for query in ["cpu_ms=5", "readonly=value", "manifest=%5Bclass%5D"] {
+        let request = server.put(&format!("/classes/New?{query}"), "component");
+        problem(request, 400, "invalid").await;
     }
+    let request = server.deploy("/classes/New", b"component", "limits.cpu_ms = 10001");
+    problem(request, 400, "invalid").await;
     assert!(chunks(&server).is_empty());
     problem(
         server
@@ -186,21 +162,6 @@ async fn oversized_upload_is_rejected_before_100_continue() {
                 Expect: 100-continue\r\nConnection: close\r\n\r\n";
     let response = server.raw(head.as_bytes()).await;
     assert!(response.starts_with("HTTP/1.1 413 "), "{response}");
-}
-
-fn multipart(parts: &[(&str, &[u8])]) -> Vec<u8> {
-    let mut body = Vec::new();
-    for (name, content) in parts {
-        body.extend_from_slice(b"--frontier\r\nContent-Disposition: form-data; name=\"");
-        body.extend_from_slice(name.as_bytes());
-        body.extend_from_slice(
-            b"\"; filename=\"x\"\r\nContent-Type: application/octet-stream\r\n\r\n",
-        );
-        body.extend_from_slice(content);
-        body.extend_from_slice(b"\r\n");
-    }
-    body.extend_from_slice(b"--frontier--\r\n");
-    body
 }
 
 fn put_parts(server: &TestGateway, body: Vec<u8>) -> reqwest::RequestBuilder {
@@ -306,7 +267,11 @@ async fn component_part_past_64_mib_is_rejected() {
 async fn dry_run_lists_changes_and_deploys_nothing() {
     let server = start().await;
     let preview = json(
-        server.put("/classes/Counter?dry_run=true&cpu_ms=777", "component"),
+        server.deploy(
+            "/classes/Counter?dry_run=true",
+            b"component",
+            "limits.cpu_ms = 777",
+        ),
         200,
     )
     .await;

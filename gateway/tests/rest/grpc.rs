@@ -137,7 +137,7 @@ async fn pages_of_a_listing_wait_for_the_rate_of_their_key() {
             scopes: vec!["read".into()],
             tokens: vec![token.hash()],
             rates: Some(RateLimits {
-                calls_per_s: 1,
+                rate: 1,
                 burst: 3,
                 ..RateLimits::default()
             }),

@@ -52,10 +52,10 @@ async fn error_of_a_trap_has_the_output_for_callers_who_may_read_logs() {
     })
     .await;
     for (id, scopes, expected) in [
-        (1, vec!["invoke"], serde_json::json!(null)),
+        (1, vec!["write"], serde_json::json!(null)),
         (
             2,
-            vec!["invoke", "deploy"],
+            vec!["write", "deploy"],
             serde_json::json!(["printed by Counter"]),
         ),
     ] {

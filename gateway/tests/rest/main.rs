@@ -22,7 +22,6 @@ mod grpc;
 mod http;
 mod limits;
 mod listings;
-mod live_queries;
 mod logs;
 mod multiple_hosts;
 mod objects;

@@ -92,7 +92,7 @@ async fn method_with_unknown_outcome_is_retried_with_the_same_id() {
 #[tokio::test]
 async fn change_by_an_operator_keeps_its_unknown_outcome() {
     let server = start().await;
-    let drain = format!("/cluster/nodes/{NODE}/drain");
+    let drain = format!("/cluster/hosts/{NODE}/drain");
     // Changes outside the catalog begin with a record in the audit log.
     for (method, path, records) in [
         (Method::POST, "/cluster/split?partition=default/0", 0),
@@ -147,7 +147,7 @@ async fn reads_with_unknown_outcome_are_retried() {
 async fn read_only_method_with_unknown_outcome_is_retried() {
     let server = start().await;
     text(
-        server.put("/classes/Counter?readonly=echo", "component"),
+        server.deploy("/classes/Counter", b"component", "readonly = ['echo']"),
         201,
     )
     .await;

@@ -100,6 +100,14 @@ impl TestGateway {
         self.request(Method::PUT, path).body(body)
     }
 
+    /// A form with a component, and a manifest with these keys of `[class]`.
+    pub(crate) fn deploy(&self, path: &str, component: &[u8], keys: &str) -> RequestBuilder {
+        let manifest = format!("[class]\n{keys}");
+        let parts = [("manifest", manifest.as_bytes()), ("component", component)];
+        self.put(path, multipart(&parts))
+            .header("content-type", "multipart/form-data; boundary=frontier")
+    }
+
     pub(crate) fn post(&self, path: &str, body: impl Into<reqwest::Body>) -> RequestBuilder {
         self.request(Method::POST, path).body(body)
     }
@@ -184,4 +192,20 @@ pub(crate) async fn until_accepted(what: &str, request: impl Fn() -> RequestBuil
         request().send().await.unwrap().status() == 200
     })
     .await;
+}
+
+/// A form with the boundary `frontier`.
+pub(crate) fn multipart(parts: &[(&str, &[u8])]) -> Vec<u8> {
+    let mut body = Vec::new();
+    for (name, content) in parts {
+        body.extend_from_slice(b"--frontier\r\nContent-Disposition: form-data; name=\"");
+        body.extend_from_slice(name.as_bytes());
+        body.extend_from_slice(
+            b"\"; filename=\"x\"\r\nContent-Type: application/octet-stream\r\n\r\n",
+        );
+        body.extend_from_slice(content);
+        body.extend_from_slice(b"\r\n");
+    }
+    body.extend_from_slice(b"--frontier--\r\n");
+    body
 }

@@ -343,7 +343,7 @@ impl WriteSet {
     /// Adds or removes the connection that a successful call opens or closes, if any. The notice
     /// comes first, so a connection gets the messages of `on_connect`, and none of `on_close`.
     pub(crate) fn change_connection(&mut self, snapshot: &TurnSnapshot, invoke: &Invoke) {
-        let Some(call) = &invoke.connection else {
+        let Some(call) = invoke.connection() else {
             return;
         };
         let kind = match call.step() {

@@ -177,7 +177,7 @@ impl Shared {
                 upload: "fetch".to_owned(),
             };
             if self.components.put_fetched(chunk).await?.complete {
-                tracing::info!(%digest, %node, "fetched a component");
+                tracing::info!(%digest, host = %node, "fetched a component");
                 return Ok(());
             }
             offset += length;

@@ -4,7 +4,7 @@ use oprc_types::access::CONNECT_METHOD;
 use oprc_types::catalog::CallTarget;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, MethodName, ObjectId};
-use oprc_types::wire::{CloseConnection, ConnectionCall, ConnectionStep, Invoke, Invoked};
+use oprc_types::wire::{CloseConnection, ConnectionCall, ConnectionStep, Invoke, Invoked, Purpose};
 use tokio::time::Instant;
 
 use crate::components::class_registry::LoadedClass;
@@ -69,6 +69,7 @@ pub(crate) async fn close(turns: &TurnExecutor, request: &CloseConnection) -> Re
         .as_ref()
         .and_then(|socket| socket.close.as_ref());
     let method = MethodName::parse(on_close.map_or(CONNECT_METHOD, String::as_str))?;
+    let close = ConnectionCall::new(id, ConnectionStep::Close);
     let invoke = Invoke {
         class: name.shared(),
         class_id: request.class_id,
@@ -80,7 +81,7 @@ pub(crate) async fn close(turns: &TurnExecutor, request: &CloseConnection) -> Re
         caller: connection.caller,
         claims: connection.claims,
         readonly: on_close.map(|name| settings.readonly.contains(name)),
-        connection: Some(Box::new(ConnectionCall::new(id, ConnectionStep::Close))),
+        purpose: Some(Purpose::Connection(Box::new(close))),
         ..Invoke::default()
     };
     let call = MethodCall {

@@ -139,7 +139,7 @@ async fn compile_on(host: &DeployContext, node: NodeId, fetch: FetchComponent, d
         () = gone => {}
         answer = host.peers.request(node, fetch, deadline) => {
             if let Err(problem) = answer {
-                tracing::info!(%node, %problem, "a host has not compiled a component in advance");
+                tracing::info!(host = %node, %problem, "a host has not compiled a component in advance");
             }
         }
     }

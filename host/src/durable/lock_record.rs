@@ -6,7 +6,7 @@ use oprc_odgm::ReadyKey;
 use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, MethodName, ObjectId, PartitionId};
-use oprc_types::wire::{Admission, Invoke, Transaction, TurnAge};
+use oprc_types::wire::{Admission, Invoke, Purpose, Transaction, TurnAge};
 use oprc_wasm::CallContext;
 use oprc_wasm::journal::Journal;
 use prost::Message as _;
@@ -129,7 +129,7 @@ impl LockRecord {
             keyed: call.keyed,
             chain: call.chain.clone(),
             age: Some(age),
-            connection: call.connection.clone(),
+            purpose: call.connection.clone().map(Purpose::Connection),
             sending_class: sending_class.unwrap_or_default(),
             ..Invoke::default()
         };

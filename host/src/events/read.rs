@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use oprc_odgm::{EventFilter, Partition};
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassId, ClassName, ObjectId};
+use oprc_types::id::{ClassId, ClassName};
 use oprc_types::limits::EVENT_WAIT_MS_MAX;
 use oprc_types::wire::{Consistency, EventPage, ReadEvents};
 use tokio::time::{Instant, sleep_until};
@@ -14,8 +14,6 @@ use tokio_util::sync::CancellationToken;
 use super::values::add_values;
 use crate::components::class_registry::find_class;
 use crate::executor::TurnExecutor;
-use crate::executor::idle_upgrades::upgrade_object;
-use crate::problems::is_unfinished;
 use crate::turn::object_location::no_replica;
 
 /// When a reader retries after the host closed its request because it drains. By then another host
@@ -65,35 +63,10 @@ pub(crate) async fn read_events(
         });
     }
     let mut page = next_page(turns, &partition, class, read, after, deadline, draining).await?;
-    if !read.conditions.is_empty() {
-        Box::pin(upgrade_changed(turns, &name, &mut page, deadline)).await?;
-    }
-    if read.values || !read.conditions.is_empty() || !read.field.is_empty() {
+    if read.values || !read.field.is_empty() {
         add_values(&partition, &mut page, read)?;
     }
     Ok(page)
-}
-
-/// Upgrades the objects of these events, so that a live query compares no earlier shape. Removes
-/// the events of objects whose hook fails: a later upgrade has an event of its own.
-async fn upgrade_changed(
-    turns: &TurnExecutor,
-    class: &ClassName,
-    page: &mut EventPage,
-    deadline: Instant,
-) -> Result<(), Problem> {
-    if find_class(&turns.locator.catalog(), class)?.state_version() <= 1 {
-        return Ok(());
-    }
-    for event in std::mem::take(&mut page.items) {
-        let object = ObjectId::parse(&event.object)?;
-        match upgrade_object(turns, class, &object, None, deadline).await {
-            Ok(()) => page.items.push(event),
-            Err(problem) if is_unfinished(&problem) => return Err(problem),
-            Err(_) => {}
-        }
-    }
-    Ok(())
 }
 
 async fn next_page(

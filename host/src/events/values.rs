@@ -1,5 +1,5 @@
-//! Adds the values of the changed fields to events, for readers that request them; or whether the
-//! objects meet conditions, for live queries; or one field, for the queries of live methods.
+//! Adds the values of the changed fields to events, for readers that request them; or one field,
+//! for the queries of live methods.
 //!
 //! An event does not contain values: they are read from the object, which may have changed again
 //! since. So each event gets the version that was read.
@@ -13,12 +13,12 @@ use oprc_types::wire::{Event, EventPage, EventValues, Field, FieldChange, ReadEv
 use prost::Message as _;
 
 /// Size of the values that the host reads for one event. Beyond it, the other fields are omitted
-/// unread. A page ends after the event with which its reads exceed this size, because omitted and
-/// compared values do not count for its own size.
+/// unread. A page ends after the event with which its reads exceed this size, because omitted
+/// values do not count for its own size.
 const READ_BYTES_MAX: usize = 4 * MIB;
 
-/// Adds the values to the events of a page; with conditions, whether the objects meet them. Ends
-/// the page early if the values or the reads are large, but keeps at least one event.
+/// Adds the values to the events of a page. Ends the page early if the values or the reads are
+/// large, but keeps at least one event.
 ///
 /// # Errors
 /// The database cannot be read.
@@ -57,39 +57,35 @@ pub(super) fn add_values(
 }
 
 /// Reads the fields that an event changed, or the requested one, all from the same state of the
-/// object; or checks the conditions, if there are any.
+/// object.
 fn read_values(
     partition: &Partition,
     event: &Event,
     read: &ReadEvents,
 ) -> Result<EventValues, Problem> {
-    let conditions = &read.conditions;
     let object = ObjectId::parse(&event.object)?;
     let reader = partition.object_snapshot(event.class, &object)?;
-    let mut values = EventValues::default();
     let Some(head) = reader.head(event.class, &object)? else {
-        values.is_match = (!conditions.is_empty()).then_some(false);
-        return Ok(values);
+        return Ok(EventValues::default());
     };
-    if conditions.is_empty() {
-        let now_ms = partition.now_ms();
-        let requested = [FieldChange {
-            key: read.field.clone(),
-            ..FieldChange::default()
-        }];
-        let fields = if read.values {
-            &event.changes[..]
-        } else {
-            &requested[..]
-        };
-        values = select_values(fields, |key| {
-            Ok(reader.live_field(event.class, &object, &head, key.as_str(), now_ms)?)
-        })?;
+
+    let now_ms = partition.now_ms();
+    let requested = [FieldChange {
+        key: read.field.clone(),
+        ..FieldChange::default()
+    }];
+    let fields = if read.values {
+        &event.changes[..]
     } else {
-        values.is_match = Some(reader.meets(event.class, &object, &head, conditions)?);
-    }
-    values.tag = head.tag;
-    Ok(values)
+        &requested[..]
+    };
+    let values = select_values(fields, |key| {
+        Ok(reader.live_field(event.class, &object, &head, key.as_str(), now_ms)?)
+    })?;
+    Ok(EventValues {
+        tag: head.tag,
+        ..values
+    })
 }
 
 /// Returns the values that fit into an event, and the keys of the others.

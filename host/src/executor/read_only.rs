@@ -27,7 +27,7 @@ pub(crate) async fn run_read_only(
     object: &ObjectId,
     call: &MethodCall<'_>,
 ) -> Result<Invoked, Problem> {
-    let only_authorizes = call.invoke.only_authorize;
+    let only_authorizes = call.invoke.only_authorizes();
     if only_authorizes && call.authorization(&class.class.settings).is_none() {
         return Ok(Invoked::default());
     }

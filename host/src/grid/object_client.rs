@@ -526,7 +526,7 @@ fn index_not_ready(class: &ClassName, query: &QueryObjects) -> Problem {
 
 fn cannot_find(class: &ClassName, problem: Problem) -> Problem {
     let detail = format!(
-        "the function cannot find objects of {class}: {}",
+        "the method cannot find objects of {class}: {}",
         problem.detail
     );
     Problem { detail, ..problem }

@@ -64,7 +64,7 @@ impl DurableCall {
     /// # Errors
     /// What ends the run: the outcome is not known yet, the turn must abort, or an earlier run made
     /// another call at this point.
-    pub(super) async fn run(self, plan: CallPlan) -> Result<CallOutcome, Problem> {
+    pub(super) async fn run(mut self, plan: CallPlan) -> Result<CallOutcome, Problem> {
         let subject = &self.subject;
         let journal = &self.turn.journal;
         let question = match journal.ask(&[b"call", subject.as_bytes(), &self.callee.payload])? {
@@ -93,6 +93,8 @@ impl DurableCall {
                 return self.record(question, CallOutcome::Failed(problem));
             }
         };
+        // The journal knows the call by the guest's spelling. People see that of the callee.
+        self.subject = outgoing.callee.to_string();
         // A client may use its key again when the outcome of its call has expired. The turn then
         // has another seed, so that the outcomes of the earlier turn's calls do not answer its own.
         outgoing.salt_id(&journal.seed());
@@ -106,7 +108,7 @@ impl DurableCall {
         outgoing.invoke.age = Some(self.turn.age());
         let effect = journal
             .effects()
-            .begin(subject, &outgoing.invoke.invocation);
+            .begin(&self.subject, &outgoing.invoke.invocation);
         let outcome = if let Some(object) = &self.callee.object {
             match self.call_method(object, outgoing).await? {
                 // The callee stores the outcome of a run. It does not store why there was none,

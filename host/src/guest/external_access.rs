@@ -14,7 +14,7 @@ use oprc_types::catalog::MethodKind;
 use oprc_types::clock::now_ms;
 use oprc_types::error::Problem;
 use oprc_types::read_set::Dependency;
-use oprc_types::wire::{Invoke, PayloadForm};
+use oprc_types::wire::{Invoke, Purpose};
 use oprc_wasm::journal::EffectList;
 use oprc_wasm::{
     CallContext, CallOutcome, Callee, EffectPermission, InstanceReuse, KeyBasis, OutgoingContext,
@@ -102,9 +102,6 @@ pub(crate) struct ExternalAccess {
     pub(super) retried_since_ms: Option<u64>,
     /// Set if the run is one of a live method.
     pub(super) live: Option<LiveReads>,
-    /// The run is on a worker. That has no signatures to tell bytes from JSON, so its calls ask for
-    /// JSON.
-    pub(super) is_on_worker: bool,
     calls: u64,
     function_calls: FunctionCalls,
     /// Computed once, because the arguments can be large.
@@ -124,7 +121,6 @@ impl ExternalAccess {
             authorization: AuthorizationState::NotAsked,
             retried_since_ms: None,
             live: None,
-            is_on_worker: false,
             calls: 0,
             function_calls: FunctionCalls::default(),
             arguments_digest: OnceLock::new(),
@@ -135,8 +131,8 @@ impl ExternalAccess {
 
     /// If the call is live, restricts the run to reads, and returns their record.
     pub(crate) fn record_if_live(&mut self, invoke: &Invoke) -> Option<LiveReads> {
-        self.reads_only |= invoke.is_live;
-        self.live = invoke.is_live.then(LiveReads::default);
+        self.reads_only |= invoke.is_live();
+        self.live = invoke.is_live().then(LiveReads::default);
         self.live.clone()
     }
 
@@ -196,11 +192,8 @@ impl ExternalAccess {
         let mut plan = from.plan(callee, &client.catalog());
         plan = client.check_not_purged(call.class_id).and(plan);
         if let Ok(CallPlan::Send(outgoing)) = &mut plan {
-            outgoing.invoke.is_live = self.live.is_some();
+            outgoing.invoke.purpose = self.live.as_ref().map(|_| Purpose::Live(()));
             outgoing.live.clone_from(&self.live);
-            if self.is_on_worker {
-                outgoing.invoke.set_result_form(PayloadForm::Json);
-            }
         }
         if let Ok(CallPlan::Send(outgoing)) = &mut plan
             && from.is_outside_turns()

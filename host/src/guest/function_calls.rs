@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use oprc_types::catalog::{CatalogView, MethodKind};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ObjectId;
+use oprc_types::loose_names;
 use oprc_wasm::Callee;
 
 use super::nested_calls::{OutgoingCall, short_hash};
@@ -37,6 +38,7 @@ impl FunctionCalls {
     /// which then rejects another call under a known id instead of running it too.
     fn count(&mut self, kind: MethodKind, callee: &Callee, reads_only: bool) -> (u128, u64) {
         let is_task = kind == MethodKind::Task;
+        let method = loose_names::identity(callee.method.as_str());
         let mut parts = vec![
             callee.class.as_str().as_bytes(),
             callee
@@ -46,7 +48,7 @@ impl FunctionCalls {
                 .as_bytes(),
         ];
         if is_task || reads_only || callee.object.is_none() {
-            parts.push(callee.method.as_str().as_bytes());
+            parts.push(&method);
         }
         if is_task {
             parts.push(&callee.payload);
@@ -117,6 +119,17 @@ mod tests {
         let second = ids(MethodKind::Task, [("b", 1), ("a", 2), ("a", 1), ("a", 1)]);
         assert_eq!(second, [2, 1, 0, 3].map(|n| first[n]));
         assert!((1..4).all(|n| !first[..n].contains(&first[n])));
+    }
+
+    #[test]
+    fn call_of_a_task_keeps_its_id_if_its_method_is_spelled_anew() {
+        let [before, after, other] = ["payOut", "pay_out", "pay"].map(|name| {
+            let mut callee = payment("a", 1);
+            callee.method = MethodName::parse(name).unwrap();
+            FunctionCalls::default().count(MethodKind::Task, &callee, false)
+        });
+        assert_eq!(before, after);
+        assert_ne!(before, other);
     }
 
     #[test]

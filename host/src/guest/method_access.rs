@@ -379,10 +379,6 @@ impl ObjectAccess for MethodAccess {
         self.external.client.record_memory(class, bytes);
     }
 
-    fn signature(&self, call: &CallContext, class: &ClassName, method: &str) -> Option<String> {
-        self.external.signature(call, class, method)
-    }
-
     fn read<'a>(
         &self,
         call: &'a CallContext,

@@ -15,6 +15,7 @@ use oprc_types::catalog::{CallTarget, CatalogView, Class, ClassUse, MethodKind};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ObjectId;
 use oprc_types::limits::KIB;
+use oprc_types::loose_names;
 use oprc_types::text::SharedText;
 use oprc_types::wire::{Invoke, Invoked, PayloadForm, WaitingCaller};
 use oprc_wasm::{CallContext, CallOutcome, Callee, call_deadline};
@@ -197,7 +198,7 @@ impl CallingRun<'_> {
             method: callee.method.shared(),
             payload: callee.payload.clone(),
             form: payload_form(&callee.payload) as i32,
-            result_form: PayloadForm::Raw as i32,
+            result_form: PayloadForm::Json as i32,
             invocation: self.invocation(),
             caller: self.call.caller.clone(),
             claims: self.call.claims.clone(),
@@ -237,7 +238,7 @@ impl CallingRun<'_> {
         nested_id(&[
             call.class.as_str().as_bytes(),
             self.object.map_or("", ObjectId::as_str).as_bytes(),
-            call.method.as_str().as_bytes(),
+            &loose_names::identity(call.method.as_str()),
             call.effects_id().as_bytes(),
             &call.attempts.to_le_bytes(),
             &self.number.to_le_bytes(),

@@ -396,6 +396,18 @@ fn guest_gets_only_certain_outcomes() {
 }
 
 #[test]
+fn call_keeps_its_id_if_its_caller_is_spelled_anew() {
+    let [before, after, other] = ["payOut", "pay_out", "pay"].map(|name| {
+        let call = sample("C", name).unwrap();
+        planned(&call, false, callee(Some("b"), "m"))
+            .sent()
+            .invocation
+    });
+    assert_eq!(before, after);
+    assert_ne!(before, other);
+}
+
+#[test]
 fn rules_apply_to_any_spelling_of_a_method() {
     let mut view = catalog();
     let mut class = Class::clone(view.class("C").unwrap());

@@ -22,20 +22,6 @@ use crate::turn::output_gate::OutputGate;
 use crate::turn::snapshot::TurnSnapshot;
 
 impl ExternalAccess {
-    /// See [`oprc_wasm::ObjectAccess::signature`].
-    pub(super) fn signature(
-        &self,
-        call: &CallContext,
-        class: &ClassName,
-        method: &str,
-    ) -> Option<String> {
-        let catalog = self.client.catalog();
-        let allowed = catalog.check_use(&call.class, &call.access, class, ClassUse::Call);
-        let class = allowed.ok().and(catalog.class(class.as_str()))?;
-        let method = class.method_like(method)?;
-        (!class.settings.is_external(&method.name)).then(|| method.signature())
-    }
-
     /// Answers a read in `class`: from the journal if an earlier run has made it, otherwise from
     /// the grid if it is allowed.
     pub(super) fn read<'a>(

@@ -237,7 +237,7 @@ pub(crate) fn call_context(class: &LoadedClass, call: &MethodCall<'_>) -> CallCo
         chain: invoke.chain.clone(),
         age: invoke.age,
         calling_class: calling_class(invoke),
-        connection: invoke.connection.clone(),
+        connection: invoke.connection().copied().map(Box::new),
         access: class.access.clone(),
         egress: class.egress.clone(),
         config: class.config.clone(),
@@ -285,7 +285,6 @@ pub(crate) async fn run_function(
 
     let reads_only = class.is_readonly(call.method);
     let mut access = Box::new(FunctionAccess::new(guests.objects.clone(), reads_only));
-    access.external.is_on_worker = class.class.settings.is_external(call.method.as_str());
     let live = access.external.record_if_live(call.invoke);
     let mut context = call_context(class, call);
     let is_trusted_message = matches!(call.source, TurnSource::Message { .. })
@@ -355,8 +354,7 @@ pub(crate) async fn run_task(
         incarnation,
     });
 
-    let mut access = FunctionAccess::of_task(guests.objects.clone(), task);
-    access.external.is_on_worker = class.class.settings.is_external(call.method.as_str());
+    let access = FunctionAccess::of_task(guests.objects.clone(), task);
     let (result, access) = guests.call(class, context.into(), Box::new(access)).await;
     result.map_err(|problem| {
         let problem = with_effects(problem, &access.listed_effects(), false);

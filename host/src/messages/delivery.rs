@@ -60,6 +60,8 @@ pub(super) async fn deliver(
     partition_id: PartitionId,
     ready: &ReadyMessage,
 ) -> Result<DeliveryOutcome, Problem> {
+    let respelled = with_exported_name(turns, ready);
+    let ready = respelled.as_deref().unwrap_or(ready);
     let message = &ready.message;
     if message.class_number.is_some() && is_for_purged_class(turns, message) {
         return Ok(DeliveryOutcome::Ran); // settles it without a run
@@ -110,6 +112,22 @@ pub(super) async fn deliver(
     let Message { class, method, .. } = message;
     turns.record_call(class, method, CallSource::Message, failed, begun);
     outcome
+}
+
+/// The message with the present name of its method, if a deployment has changed the spelling.
+fn with_exported_name(turns: &TurnExecutor, ready: &ReadyMessage) -> Option<Box<ReadyMessage>> {
+    let message = &ready.message;
+    let class = message.class.parse().ok()?;
+    let method = message.method.parse().ok()?;
+    let object = receiver(message).ok()?;
+
+    let catalog = turns.locator.catalog();
+    let name = catalog.exported_name(&class, object.as_ref(), &method);
+    (name != method).then(|| {
+        let mut respelled = Box::new(ready.clone());
+        respelled.message.method = name.to_string();
+        respelled
+    })
 }
 
 /// Runs a message of an object.

@@ -115,6 +115,9 @@ impl StoredTurn<'_> {
             return Err(Problem::not_run(Code::Conflict, detail));
         }
         let version = class.class.version;
+        if let Some(exported) = class.class.method_like(&turn.record.invoke.method) {
+            turn.record.invoke.method = exported.name.as_str().into();
+        }
         let method = &turn.record.invoke.method;
         if !class.component.has_method(&class.name, method)
             || class.class.settings.is_readonly(method)

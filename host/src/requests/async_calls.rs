@@ -15,7 +15,7 @@ use oprc_types::id::{ClassId, ClassName, MethodName, ObjectId};
 use oprc_types::limits::{PENDING_ASYNC_BYTES_MAX, PENDING_ASYNC_CALLS_MAX};
 use oprc_types::wire::{
     Admission, Consistency, FINGERPRINT_BYTES, Invocation, InvocationState, Invoke, JobKind,
-    ReadInvocation, Submit,
+    Purpose, ReadInvocation, Submit,
 };
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -124,7 +124,7 @@ async fn authorize(
     deadline: Instant,
 ) -> Result<(), Problem> {
     let question = Invoke {
-        only_authorize: true,
+        purpose: Some(Purpose::Authorization(())),
         ..invoke.clone()
     };
     let client = class

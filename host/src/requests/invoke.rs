@@ -105,7 +105,7 @@ async fn run(
         .resolve(name, CallTarget::new(object, &invoke.invocation))
         .await?;
     check_class(invoke.class_id, class.class.id)?;
-    if invoke.is_live && !invoke.only_authorize && !class.is_readonly(method) {
+    if invoke.is_live() && !invoke.only_authorizes() && !class.is_readonly(method) {
         return Err(cannot_be_live(method));
     }
 
@@ -138,16 +138,16 @@ async fn dispatch(
     let method = call.method;
     let invoke = call.invoke;
     let Some(object) = object else {
-        if invoke.only_authorize {
+        if invoke.only_authorizes() {
             return Ok(Invoked::default()); // a function has no object that could refuse it
         }
         let result = run_function(&turns.guests, &class, &call).await;
         call.yield_to_other_calls().await;
         return result;
     };
-    let readonly = invoke.only_authorize || class.is_readonly(method);
+    let readonly = invoke.only_authorizes() || class.is_readonly(method);
     call.check_readonly(readonly)?;
-    if invoke.connection.is_some() {
+    if invoke.connection().is_some() {
         return Box::pin(connections::run_call(turns, &class, object, call)).await;
     }
     if readonly {

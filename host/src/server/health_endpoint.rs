@@ -215,7 +215,7 @@ mod tests {
             key(1, "read", 0),
             key(2, "admin", 200),
             key(3, "read:A*", 0),
-            key(4, "invoke", 0),
+            key(4, "write", 0),
             replaced,
         ];
         let view = CatalogView {

@@ -345,7 +345,7 @@ fn subject_of(op: &Op) -> (&'static str, String) {
         Op::RecordOperation(operation) => ("record", operation.name.clone()),
         Op::ReadAuditLog(_) => ("read", "the audit log".to_owned()),
         Op::ChangeGrid(change) => ("change grid", change.name.clone()),
-        Op::SplitGroup(split) => ("split", format!("log {}", split.group)),
+        Op::SplitGroup(split) => ("split", format!("group {}", split.group)),
         Op::ChangeKey(change) => ("change key", key_name(change).to_owned()),
         Op::Transaction(request) => ("end the transaction", request.transaction.id.clone()),
         // requests between hosts: the part that sends them names the operation

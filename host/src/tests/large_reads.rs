@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use oprc_types::id::{ClassName, ObjectId, PartitionId};
-use oprc_types::wire::{Condition, EventPage, ReadEvents, WriteMode};
+use oprc_types::wire::{EventPage, ReadEvents, WriteMode};
 use tokio_util::sync::CancellationToken;
 
 use super::old_values::{fill, write};
@@ -24,7 +24,7 @@ fn partition(host: &TestHost) -> PartitionId {
     location.partition.id()
 }
 
-async fn events(host: &TestHost, after: u64, conditions: &[Condition]) -> EventPage {
+async fn events(host: &TestHost, after: u64) -> EventPage {
     let read = ReadEvents {
         partition: partition(host),
         class: "C".into(),
@@ -32,7 +32,6 @@ async fn events(host: &TestHost, after: u64, conditions: &[Condition]) -> EventP
         wait_ms: 10_000,
         revision: host.revision,
         values: true,
-        conditions: conditions.to_vec(),
         ..ReadEvents::default()
     };
     read_events(&host.turns, &read, soon(), &CancellationToken::new())
@@ -48,22 +47,15 @@ async fn page_of_events_ends_by_the_bytes_that_it_reads() {
         let written = write(&host, WriteMode::Merge, 0..FIELDS, value);
         written.await.unwrap();
     }
-    assert!(!events(&host, 0, &[]).await.items.is_empty());
+    assert!(!events(&host, 0).await.items.is_empty());
     fill(&host, FIELDS).await;
-    // a field above 64 KiB counts as no value, so each condition is met and the next one is read
-    let condition = |number| Condition {
-        field: format!("k{number}"),
-        value: "null".into(),
-        ..Condition::default()
-    };
-    for conditions in [Vec::new(), (0..FIELDS).map(condition).collect()] {
-        let mut after = 0;
-        for version in 1..=3 {
-            let page = events(&host, after, &conditions).await;
-            let versions: Vec<_> = page.items.iter().map(|event| event.tag.version).collect();
-            assert_eq!(versions, [version]);
-            after = page.read_up_to;
-        }
+
+    let mut after = 0;
+    for version in 1..=3 {
+        let page = events(&host, after).await;
+        let versions: Vec<_> = page.items.iter().map(|event| event.tag.version).collect();
+        assert_eq!(versions, [version]);
+        after = page.read_up_to;
     }
     host.odgm.shutdown().await;
 }

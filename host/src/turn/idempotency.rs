@@ -15,6 +15,7 @@ use oprc_types::limits::{
     IDEMPOTENCY_RETENTION_HOURS, NESTED_CALL_RETENTION_MS, RETENTION_PAST_DEADLINE_MS,
     STORED_RESULT_BYTES_MAX,
 };
+use oprc_types::loose_names;
 use oprc_types::wire::{Invoke, Invoked, Tag, WriteObject, Written};
 use oprc_wasm::journal::hash_parts;
 use prost::Message as _;
@@ -57,7 +58,7 @@ impl<'a> IdempotencyKey<'a> {
         key.is_for_replay = invoke.chain.iter().any(|caller| caller.is_replay);
         if key.origin != KeyOrigin::Gateway {
             key.fingerprint = fingerprint(&[
-                invoke.method.as_bytes(),
+                &loose_names::identity(&invoke.method),
                 &invoke.payload,
                 &invoke.form.to_le_bytes(),
                 &invoke.result_form.to_le_bytes(),
@@ -197,7 +198,7 @@ fn bounded(result: StoredResult) -> StoredResult {
         }
         StoredResult::Failed(problem) => {
             let detail = format!(
-                "{} (the function's error was too large to be stored)",
+                "{} (the method's error was too large to be stored)",
                 problem.detail
             );
             StoredResult::Failed(Problem {

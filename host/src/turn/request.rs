@@ -138,11 +138,11 @@ impl MethodCall<'_> {
             return None;
         }
 
-        let connection = self.invoke.connection.as_ref();
+        let connection = self.invoke.connection();
         let is_connect = connection.is_some_and(|call| call.step() == ConnectionStep::Open);
         Some(Authorization {
             is_for_connection: is_connect || self.method.as_str() == CONNECT_METHOD,
-            runs_method: !self.invoke.only_authorize,
+            runs_method: !self.invoke.only_authorizes(),
         })
     }
 
@@ -177,7 +177,7 @@ impl MethodCall<'_> {
         object: Option<&ObjectId>,
     ) -> Result<(), Problem> {
         let invoke = self.invoke;
-        if invoke.only_authorize && self.method.as_str() == CONNECT_METHOD {
+        if invoke.only_authorizes() && self.method.as_str() == CONNECT_METHOD {
             return Ok(());
         }
         if invoke.is_from_outside && invoke.admission() == Admission::User {
@@ -267,7 +267,7 @@ impl<'a> TurnRequest<'a> {
     pub(crate) fn connection(&self) -> Option<&ConnectionCall> {
         match self.body {
             TurnBody::Method(MethodCall { invoke, .. }) | TurnBody::Connection(invoke) => {
-                invoke.connection.as_deref()
+                invoke.connection()
             }
             TurnBody::Write(_) | TurnBody::FieldExpiry(_) => None,
         }

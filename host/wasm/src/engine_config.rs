@@ -49,9 +49,9 @@ const TABLES_PER_SLOT: u32 = 4;
 const ASYNC_STACKS_PER_SLOT: u32 = 2;
 /// What a stack has beyond the limit of the guest, for the functions of the host that it calls.
 const HOST_STACK_BYTES: usize = 1_536 * KIB;
-/// Bytes of a stack that stay resident in a free slot of the async engine. Overwriting them for the
-/// next turn is cheaper than returning them to the system and faulting them in again. No permit
-/// counts them, and each slot that was ever used keeps them.
+/// Bytes of a stack that stay resident in a free slot. Overwriting them for the next turn is
+/// cheaper than returning them to the system and faulting them in again. No permit counts them, and
+/// each slot that was ever used keeps them.
 const STACK_RESIDENT_BYTES: usize = 32 * KIB;
 /// The same for a table, in both engines.
 const TABLE_RESIDENT_BYTES: usize = 128 * KIB;
@@ -107,10 +107,7 @@ pub(crate) fn new_async_engine(slots: u32, memory: TotalMemory) -> wasmtime::Res
     let mut pool = pool(slots, memory);
     pool.total_stacks(slots.saturating_mul(ASYNC_STACKS_PER_SLOT));
 
-    let mut config = host_config(pool);
-    // otherwise the pool never returns the pages of a stack
-    config.async_stack_zeroing(true);
-    Engine::new(config.concurrency_support(true))
+    Engine::new(host_config(pool).concurrency_support(true))
 }
 
 fn host_config(pool: PoolingAllocationConfig) -> Config {
@@ -118,7 +115,9 @@ fn host_config(pool: PoolingAllocationConfig) -> Config {
     config
         .allocation_strategy(InstanceAllocationStrategy::Pooling(pool))
         .max_wasm_stack(GUEST_STACK_BYTES)
-        .async_stack_size(GUEST_STACK_BYTES + HOST_STACK_BYTES);
+        .async_stack_size(GUEST_STACK_BYTES + HOST_STACK_BYTES)
+        // otherwise the pool never returns the pages of a stack
+        .async_stack_zeroing(true);
     config
 }
 
@@ -205,7 +204,6 @@ mod tests {
     use wasmtime::{Caller, Func, Instance, Module, Store};
 
     use super::*;
-    use crate::limits::set_hook_and_trim_stack;
 
     /// Its function `descend` calls the host from a recursion, and traps if that returns 1.
     const DEEP_GUEST: &str = r#"(module
@@ -235,7 +233,6 @@ mod tests {
     fn descend(module: &Module, levels: u32, end: End) -> usize {
         let mut store = Store::new(module.engine(), 0_usize);
         store.set_epoch_deadline(1);
-        set_hook_and_trim_stack(&mut store, |_, _| Ok(()));
         let bottom = Func::wrap_async(&mut store, move |mut caller: Caller<'_, usize>, (): ()| {
             let on_stack = std::hint::black_box(1_u8);
             *caller.data_mut() = std::ptr::from_ref(&on_stack).addr();

@@ -44,7 +44,7 @@ pub(crate) fn busy(detail: &str) -> Problem {
 
 /// Returns the problem of an import that the guest called in a wrong way.
 pub(crate) fn misuse(operation: &str, what: impl Display) -> Problem {
-    let detail = format!("the function misused {operation}: {what}");
+    let detail = format!("the method misused {operation}: {what}");
     Problem::new(Code::Invalid, detail)
 }
 

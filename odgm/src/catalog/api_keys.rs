@@ -296,7 +296,7 @@ mod tests {
             with_scopes(0),
             with_scopes(SCOPES_MAX + 1),
             ApiKey {
-                scopes: vec!["write".to_owned()],
+                scopes: vec!["invoke".to_owned()],
                 ..key("a", 1)
             },
             ApiKey {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use oprc_types::catalog::{Class, Method, STATE_VERSION_FIELD, StateShape};
 use oprc_types::error::{Code, Problem};
+use oprc_types::loose_names;
 use oprc_types::wire::ClassDeployment;
 
 use crate::catalog::records::DeployRecord;
@@ -121,19 +122,33 @@ pub(super) fn check_rollback(current: &Class, target: &Class) -> Result<(), Prob
 }
 
 /// Rejects a canary with another state version. Objects move between it and `stable`, so both must
-/// read what the other stores.
+/// read what the other stores. Also rejects one that spells a method differently, because a call of
+/// a function has one name, and can run in either.
 pub(super) fn check_canary(stable: &Class, deploy: &DeployRecord) -> Result<(), Problem> {
     let stored = version_of(stable.state.as_ref());
     let next = version_of(deploy.state.as_ref());
-    if next == stored {
-        return Ok(());
+    if next != stored {
+        let detail = format!(
+            "the canary has the state version {next}, and class {} has {stored}",
+            stable.name
+        );
+        return Err(Problem::new(Code::Conflict, detail)
+            .hint("deploy a new state version for all objects, without a canary"));
     }
-    let detail = format!(
-        "the canary has the state version {next}, and class {} has {stored}",
-        stable.name
-    );
-    Err(Problem::new(Code::Conflict, detail)
-        .hint("deploy a new state version for all objects, without a canary"))
+
+    for method in &deploy.methods {
+        if let Some(before) = stable.method_like(&method.name)
+            && deploy.methods.iter().all(|kept| kept.name != before.name)
+        {
+            let detail = format!(
+                "the canary spells the method {} of class {} as {}",
+                before.name, stable.name, method.name
+            );
+            return Err(Problem::new(Code::Conflict, detail)
+                .hint("keep the spelling, or deploy the new one without a canary"));
+        }
+    }
+    Ok(())
 }
 
 /// The objects of a class that declares no state count as those of version 1.
@@ -144,7 +159,9 @@ fn version_of(state: Option<&StateShape>) -> u32 {
 /// Describes what breaks callers of a method, if anything does.
 fn breaking_change(before: &Method, after: &[Method]) -> Option<String> {
     let schema = before.parsed_schema();
-    let Some(now) = after.iter().find(|method| method.name == before.name) else {
+    let same = after.iter().find(|method| method.name == before.name);
+    let respelled = || loose_names::find(after, |method| &method.name, &before.name);
+    let Some(now) = same.or_else(respelled) else {
         return Some(format!("{schema} is removed"));
     };
     let changes = schema.breaking_changes(&now.parsed_schema());

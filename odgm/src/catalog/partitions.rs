@@ -110,7 +110,7 @@ pub(crate) fn split_group(
     let reject = |detail: &str| {
         Err(Problem::new(
             Code::Conflict,
-            format!("the log {} {detail}", split.group),
+            format!("the group {} {detail}", split.group),
         ))
     };
     let users = grid

@@ -56,7 +56,7 @@ impl LoadMonitor {
             if let Some(split) = self.choose_split(&load, &bytes)
                 && let Err(problem) = self.catalog.run(CatalogCommand::SplitGroup(split)).await
             {
-                tracing::debug!(%problem, "a log is split later");
+                tracing::debug!(%problem, "a group is split later");
             }
         }
     }
@@ -120,7 +120,7 @@ impl LoadMonitor {
         {
             return None;
         }
-        tracing::info!(log = split.group.0, "splitting a log by {cause}");
+        tracing::info!(group = split.group.0, "splitting a group by {cause}");
         Some(split)
     }
 }

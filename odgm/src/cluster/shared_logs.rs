@@ -92,7 +92,11 @@ async fn manage_group(
     if operation.partitions.is_empty() || !split(partitions, group, operation).await {
         return None;
     }
-    tracing::info!(log = group.id().0, new_log = new_group.0, "split a log");
+    tracing::info!(
+        group = group.id().0,
+        new_group = new_group.0,
+        "split a group"
+    );
     Some(new_group)
 }
 
@@ -105,7 +109,7 @@ async fn add_partitions(group: &Arc<Group>, users: &[&PartitionInfo]) {
     });
     let added = run_command(group, operation.into()).await;
     if let Err(problem) = added {
-        tracing::debug!(log = group.id().0, %problem, "a new log gets its partitions later");
+        tracing::debug!(group = group.id().0, %problem, "a new group gets its partitions later");
     }
 }
 
@@ -136,7 +140,7 @@ async fn split(partitions: &LocalPartitions, group: &Arc<Group>, split: SplitGro
         }
     }
     if let Err(problem) = result {
-        tracing::debug!(log = group.id().0, %problem, "a log is split later");
+        tracing::debug!(group = group.id().0, %problem, "a group is split later");
     }
     have_left
 }

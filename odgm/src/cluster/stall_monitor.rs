@@ -132,10 +132,10 @@ fn log_changes(before: &[StalledReplica], now: &[StalledReplica]) {
     let before = hosts(before);
     let now = hosts(now);
     for node in now.difference(&before) {
-        tracing::warn!(%node, "replicas of a host are unhealthy or do not catch up; see `oprc status`");
+        tracing::warn!(host = %node, "replicas of a host are unhealthy or do not catch up; see `oprc status`");
     }
     for node in before.difference(&now) {
-        tracing::info!(%node, "a host has no stalled replicas in the groups that this host leads");
+        tracing::info!(host = %node, "a host has no stalled replicas in the groups that this host leads");
     }
 }
 

@@ -107,15 +107,9 @@ pub(crate) fn commit_event(
 
 /// Adds [`Event::emitted`] and [`Event::to_connections`] to an encoded event.
 fn encode_emitted(commit: &Commit, event: &mut Vec<u8>) {
-    let is_mixed_output =
-        commit.task().is_some() && commit.emitted.iter().any(|piece| piece.notice.is_some());
     for emitted in &commit.emitted {
-        if emitted.notice.is_none() {
-            message::encode(7, emitted, event);
-        }
-        if emitted.notice.is_some() || is_mixed_output {
-            message::encode(16, emitted, event);
-        }
+        let tag = if emitted.notice.is_some() { 16 } else { 7 };
+        message::encode(tag, emitted, event);
     }
 }
 

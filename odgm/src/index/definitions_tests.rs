@@ -15,7 +15,6 @@ use oprc_types::wire::{QueryObjects, Tag};
 use super::*;
 use crate::index::keys::MAIN_SECTION;
 use crate::index::query::QueryReader;
-use crate::objects::reader::Reader;
 use crate::records::{AppliedRecord, Change, LogIdRecord, PurgeClass};
 use crate::testing::{TestDataDir, applied, commit};
 
@@ -189,35 +188,6 @@ fn query_has_the_order_of_its_index() {
         find(&["status=open", "due>3", "due<2"], false),
         Vec::<String>::new()
     );
-    // the check of a single object agrees with the query
-    let reader = Reader::snapshot(&state);
-    for texts in [
-        &["status=open"][..],
-        &["status=open", "due>=2"],
-        &["status^=d"],
-        &["status=null"],
-    ] {
-        let conditions: Vec<_> = texts
-            .iter()
-            .map(|text| parse_condition(text).unwrap())
-            .collect();
-        let meets = |id: &&str| {
-            let object = id.parse().unwrap();
-            let head = reader.head(ClassId(1), &object).unwrap().unwrap();
-            reader
-                .meets(ClassId(1), &object, &head, &conditions)
-                .unwrap()
-        };
-        let mut found = find(texts, false);
-        found.sort();
-        assert_eq!(
-            ["a", "b", "c", "d", "e"]
-                .into_iter()
-                .filter(meets)
-                .collect::<Vec<_>>(),
-            found
-        );
-    }
 }
 
 #[test]

@@ -10,9 +10,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use oprc_types::id::{ClassId, ObjectId, PartitionId};
 use oprc_types::limits::{COUNT_STEP_MAX, PAGE_BYTES_MAX, QUERY_VALUES_BYTES_MAX};
-use oprc_types::wire::{Condition, Field, ObjectEntry, QueryMatch, QueryObjects};
+use oprc_types::wire::{Field, ObjectEntry, QueryMatch, QueryObjects};
 
-use super::keys::{field_of, meets_condition};
+use super::keys::field_of;
 use super::query_rows::{QueriedPartition, RowMerge};
 use crate::error::OdgmError;
 use crate::objects::CommittedState as _;
@@ -206,29 +206,5 @@ impl Reader {
             }
         }
         Ok(read_bytes)
-    }
-
-    /// Whether an object meets all conditions. A query with these conditions finds the same
-    /// objects.
-    ///
-    /// `head` is the object's head from the same reader, which must read the same state at all
-    /// calls.
-    ///
-    /// # Errors
-    /// The database cannot be read.
-    pub fn meets(
-        &self,
-        class: ClassId,
-        object: &ObjectId,
-        head: &Head,
-        conditions: &[Condition],
-    ) -> Result<bool, OdgmError> {
-        for condition in conditions {
-            let value = self.value(class, object, head, field_of(condition).key())?;
-            if !meets_condition(condition, value.as_deref()) {
-                return Ok(false);
-            }
-        }
-        Ok(true)
     }
 }

@@ -401,7 +401,7 @@ impl LocalPartitions {
             tracing::info!(
                 group = group.0,
                 is_group_deleted,
-                "deleting the replica of a log that was moved or removed"
+                "deleting the replica of a group that was moved or removed"
             );
             destroy_replica(&self.context, group).await?;
             if is_group_deleted {

@@ -192,7 +192,7 @@ impl Partition {
             for (partition, (_, commit)) in partitions().zip(&commits) {
                 // The term fence would compare the terms of two groups.
                 if !self.can_commit_with(partition) {
-                    let detail = "the parts of a commit need one log";
+                    let detail = "the parts of a commit need one group";
                     return Err(Problem::not_run(Code::Internal, detail));
                 }
                 log_bytes += commit.bytes();

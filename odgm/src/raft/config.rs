@@ -86,5 +86,5 @@ pub(super) fn config(group: GroupId) -> Result<Arc<Config>, OdgmError> {
     config
         .validate()
         .map(Arc::new)
-        .map_err(|error| OdgmError::raft("configure the log", group, error))
+        .map_err(|error| OdgmError::raft("configure the group", group, error))
 }

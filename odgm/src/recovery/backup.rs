@@ -43,7 +43,7 @@ const IDLE_MAX: Duration = Duration::from_mins(5);
 /// time.
 const BACKUPS_MAX: usize = 8;
 
-const OTHER_LEADER: &str = "a log may have another leader since the pause";
+const OTHER_LEADER: &str = "a group may have another leader since the pause";
 
 /// The states of a backup, by group.
 type States = BTreeMap<GroupId, StateView>;
@@ -163,7 +163,7 @@ impl HostBackup {
             BackupStep::ReadEntries(read) => {
                 let group = groups.into_iter().find(|group| group.id() == read.group);
                 let group =
-                    group.ok_or_else(|| unavailable("this host has no replica of the log"))?;
+                    group.ok_or_else(|| unavailable("this host has no replica of the group"))?;
                 answer_to(&read)(blocking(move || group.read_for_archive(&read)).await??)
             }
             BackupStep::PinEntries(pin) => {
@@ -281,7 +281,7 @@ impl HostBackup {
 fn kept_catalog(content: &CatalogContent, time_ms: u64) -> Result<KeptCatalog, Problem> {
     let CatalogContent { view, versions } = content;
     if view.partitions().any(PartitionInfo::is_changing_group) {
-        return Err(unavailable("a log is being split"));
+        return Err(unavailable("a group is being split"));
     }
     let groups = view
         .partitions()

@@ -26,7 +26,7 @@ pub(super) const DATABASES: [&str; 2] = ["log", "state"];
 const FORMAT: &str = "format";
 const CLUSTER: &str = "cluster";
 const BOOTSTRAP_VOTE: &str = "enlisted";
-const NODE_ID: &str = "node-id";
+const NODE_ID: &str = "host-id";
 const STARTS: &str = "starts";
 const START_WRITES: &str = "start-writes";
 const RESTORING: &str = "restoring";
@@ -368,7 +368,7 @@ pub(super) fn check_contents(dir: &Path) -> Result<Option<NodeId>, OdgmError> {
         return Err(OdgmError::InterruptedRestore { path });
     }
     let id = |text: &str| hexadecimal(text).filter(|id| *id != 0).map(NodeId);
-    let node = read(dir, NODE_ID, "a node id of 16 hexadecimal digits", id)?;
+    let node = read(dir, NODE_ID, "a host id of 16 hexadecimal digits", id)?;
     // Each RocksDB database has a file `CURRENT` from its creation on.
     let is_missing = |name: &&str| !dir.join(name).join("CURRENT").is_file();
     match DATABASES.into_iter().find(is_missing) {

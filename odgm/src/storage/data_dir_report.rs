@@ -203,7 +203,7 @@ mod tests {
             OdgmError::InterruptedRestore { .. }
         ));
         assert!(matches!(
-            error("node-id", "00000000000000ab"),
+            error("host-id", "00000000000000ab"),
             OdgmError::Incomplete { missing: "log", .. }
         ));
         assert!(matches!(error("cluster", "x"), OdgmError::Corrupt { .. }));

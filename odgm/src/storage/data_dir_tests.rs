@@ -55,7 +55,7 @@ fn interrupted_first_start_is_repeated() {
 
 #[test]
 fn incomplete_directory_is_rejected_with_the_name_of_the_missing_part() {
-    for lost in ["log", "state", "node-id"] {
+    for lost in ["log", "state", "host-id"] {
         let temp = tempfile::tempdir().unwrap();
         let mut dir = DataDir::open(temp.path()).unwrap();
         create_databases(temp.path());
@@ -167,7 +167,7 @@ fn other_cluster_version_is_rejected() {
 fn damaged_node_id_is_rejected() {
     let temp = tempfile::tempdir().unwrap();
     fs::create_dir_all(temp.path()).unwrap();
-    fs::write(temp.path().join("node-id"), "garbage").unwrap();
+    fs::write(temp.path().join("host-id"), "garbage").unwrap();
     assert!(matches!(
         DataDir::open(temp.path()).err().unwrap(),
         OdgmError::Corrupt { .. }

@@ -88,7 +88,7 @@ async fn directory_without_its_node_id_is_rejected() {
     let odgm = open(temp.path()).await;
     odgm.shutdown().await;
     drop(odgm);
-    std::fs::remove_file(temp.path().join("node-id")).unwrap();
+    std::fs::remove_file(temp.path().join("host-id")).unwrap();
     let error = Odgm::open(OdgmConfig::new(temp.path()))
         .await
         .err()
@@ -97,7 +97,7 @@ async fn directory_without_its_node_id_is_rejected() {
         matches!(
             error,
             OdgmError::Incomplete {
-                missing: "node-id",
+                missing: "host-id",
                 ..
             }
         ),

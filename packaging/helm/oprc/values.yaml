@@ -48,7 +48,7 @@ hosts:
     limits: { memory: 8Gi }
   # More flags of `oprc host`, such as --replicas=5.
   args: []
-  # Keys of the table [tuning], such as `logs: 3`: see docs/reference/settings.md.
+  # Keys of the table [tuning], such as `groups: 3`: see docs/reference/settings.md.
   tuning: {}
   # More fields of the pods, such as nodeSelector, tolerations or imagePullSecrets.
   podSpec: {}

@@ -68,7 +68,7 @@ export async function prepare(
   try {
     const isTyped = method && !method.schema.untyped;
     const payload = isTyped ? byName(encoder, method, args) : encoder.part("arguments", ANY, args);
-    const call = { ...target.address, function: method?.name ?? target.method, payload };
+    const call = { ...target.address, method: method?.name ?? target.method, payload };
     if (wanted === "fresh" || (method && encoder.undeclared === 0)) {
       return { version, method, call };
     }

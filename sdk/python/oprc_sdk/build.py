@@ -1,9 +1,10 @@
 """Builds the component that oprc.toml names: `python -m oprc_sdk.build`.
 
 The module `app` contains the classes, which have the names in oprc.toml. Arguments replace these
-names: `python -m oprc_sdk.build Sensor Alerts`. The WIT is derived from the classes, unless the
-project has a `wit/world.wit`. With `OPRC_DEV=1`, which `oprc dev` sets, the build takes the
-shortcut of the module `development`.
+names: `python -m oprc_sdk.build Sensor Alerts`. The WIT is derived from the classes.
+
+With `OPRC_DEV=1`, which `oprc dev` sets, the build takes the shortcut of the module `development`.
+`OPRC_ENGINE_TUNING=0` leaves out the changes of the interpreter that only make calls faster.
 """
 
 import functools
@@ -20,18 +21,17 @@ import zlib
 from contextlib import suppress
 from importlib import metadata
 from pathlib import Path
-from typing import Any
 
 from . import development, hash_seed, host, immortal, json_text, packages
 from .access import check_access, has_authorize
 from .classes import exported_methods, marks_of, with_module_tasks
-from .declarations import DeclarationError, Interface, interfaces_of, section_entry
+from .declarations import DeclarationError, Interface, interfaces_of
 from .environment import unreadable_for
 from .handlers import handlers
 from .lazy_table import with_lazy_table
 from .wasm import custom_section
 
-_WORLD = Path("wit/world.wit")
+_IS_TUNED = os.environ.get("OPRC_ENGINE_TUNING") != "0"
 
 _ENTRY = """\
 from oprc_sdk import runtime
@@ -71,6 +71,7 @@ _AUTHORIZATION_WIT = "include oprc:odgm/authorizing@0.1.0;"
 
 # The files in `wit`, each after those that it uses.
 _PACKAGES = [
+    "odgm.wit",
     "config.wit",
     "io.wit",
     "clocks.wit",
@@ -102,34 +103,17 @@ def _package_text(name: str) -> str:
     return text.replace("@0.2.12", "@0.2.1")
 
 
-def _has_package(text: str) -> bool:
-    """Whether the project has its own copy of the package in this text of the SDK.
-
-    A second one would be an error.
-    """
-    lines = text.splitlines()
-    declaration = next(line for line in lines if line.startswith("package "))
-    files = [*Path("wit/deps").glob("*.wit"), *Path("wit/deps").glob("*/*.wit")]
-    return any(declaration in file.read_text(encoding="utf-8") for file in files)
-
-
 def failure_message(output: str) -> str:
     """Returns the error that componentize-py has printed, without the traceback of this program
     itself.
     """
     if native := re.search(r"^\s+NativeExtensionError: (.*)", output, re.MULTILINE):
         return f"error: {native[1]}"
-    message = "error: " + output.split("AssertionError: ", 1)[-1].strip()
-    if "found keyword" in message:
-        message += "\nhint: in WIT, write % before a keyword that is a name, such as %list"
-    return message
+    return "error: " + output.split("AssertionError: ", 1)[-1].strip()
 
 
 def _import_classes(names: list[str]) -> dict[str, type]:
-    """Imports `app` with the Python that runs the build.
-
-    Returns no classes if only the component can import it.
-    """
+    """Imports `app` with the Python that runs the build."""
     # Python takes a cached module for current if its source has kept its size, and was saved in the
     # same second.
     sys.dont_write_bytecode = True
@@ -137,10 +121,6 @@ def _import_classes(names: list[str]) -> dict[str, type]:
         with host.importing(), unreadable_for(development.project_files()):
             app = importlib.import_module("app")
     except Exception as error:
-        # Generated bindings, and extensions that are compiled for WASI, exist only in the
-        # component.
-        if isinstance(error, ImportError) and _WORLD.exists():
-            return {}
         sys.exit(_import_failure(error))
     for name in names:
         if not isinstance(getattr(app, name, None), type):
@@ -170,17 +150,6 @@ def _import_failure(error: Exception) -> str:
     )
 
 
-def _declarations(classes: dict[str, type], interfaces: dict[str, Interface]) -> dict[str, Any]:
-    """Returns the content of the section `oprc:classes`."""
-    if interfaces:
-        return {name: interface.entry() for name, interface in interfaces.items()}
-    text = "\n".join(file.read_text(encoding="utf-8") for file in _WORLD.parent.glob("*.wit"))
-    exports = re.findall(
-        r"\bexport\s+%?([\w-]+)\s*:\s*func\b", re.sub(r"//.*|/\*(?s:.*?)\*/", "", text)
-    )
-    return {name: section_entry(cls, exports) for name, cls in classes.items()}
-
-
 def _write_wit(
     folder: Path,
     interfaces: list[Interface],
@@ -188,7 +157,7 @@ def _write_wit(
     has_sockets: bool,
     has_authorization: bool,
 ) -> list[str | Path]:
-    """Writes the WIT that the project lacks into `folder`.
+    """Writes the WIT into `folder`.
 
     Returns the options of componentize-py for it.
     """
@@ -197,22 +166,12 @@ def _write_wit(
         (folder / name).write_text(text, encoding="utf-8")
         return ["--wit-path", folder / name]
 
-    def package(name: str) -> list[str | Path]:
-        text = _package_text(name)
-        return [] if not interfaces and _has_package(text) else written(name, text)
-
-    options = package("odgm.wit")
-    guest = "include local:guest/guest;"
-    if interfaces:
-        options += written(
-            "guest.wit",
-            "\n".join(["package local:guest;\n", *(interface.text() for interface in interfaces)]),
-        )
-        guest = " ".join(f"export local:guest/%{interface.name};" for interface in interfaces)
-    else:
-        options += ["--wit-path", _WORLD.parent]
+    options = []
     for name in _PACKAGES:
-        options += package(name)
+        options += written(name, _package_text(name))
+    texts = [interface.text() for interface in interfaces]
+    options += written("guest.wit", "\n".join(["package local:guest;\n", *texts]))
+    guest = " ".join(f"export local:guest/%{interface.name};" for interface in interfaces)
 
     optional = _SOCKETS_WIT if has_sockets else ""
     if has_authorization:
@@ -289,6 +248,8 @@ def _componentize(folder: Path, world: list[str | Path]) -> bytes:
     if done.returncode != 0:
         sys.exit(failure_message(done.stderr))
     sys.stderr.write(done.stderr)
+    if not _IS_TUNED:
+        return output.read_bytes()
     addresses = (folder / immortal.FILE).read_bytes()
     return with_lazy_table(immortal.with_immortal_objects(output.read_bytes(), addresses))
 
@@ -325,19 +286,14 @@ def _build(component: Path, names: list[str], folder: Path) -> bytes:
     classes = _import_classes(names)
     files = development.project_files()
     sources = (
-        development.packed_sources(files, [*opened])
-        if classes and os.environ.get("OPRC_DEV") == "1"
-        else None
+        development.packed_sources(files, [*opened]) if os.environ.get("OPRC_DEV") == "1" else None
     )
     try:
-        interfaces = {} if _WORLD.exists() else interfaces_of(classes)
-        section = (
-            custom_section("oprc:classes", json_text.write(_declarations(classes, interfaces)))
-            if classes
-            else b""
-        )
+        interfaces = interfaces_of(classes)
+        entries = {name: interface.entry() for name, interface in interfaces.items()}
     except DeclarationError as error:
         sys.exit(f"error: {error}")
+    section = custom_section("oprc:classes", json_text.write(entries))
     if any(map(_has_workflow, classes.values())):
         hash_seed.fix(folder)
     servers = sorted({handlers[cls].protocol for cls in classes.values() if cls in handlers})
@@ -347,14 +303,12 @@ def _build(component: Path, names: list[str], folder: Path) -> bytes:
         folder, list(interfaces.values()), bool(servers), has_sockets, has_authorization
     )
     arguments = {
-        "names": names,
-        "signatures": {name: interface.signatures for name, interface in interfaces.items()}
-        or None,
-        "has_marks": bool(classes),
+        "classes": {name: list(interface.schemas) for name, interface in interfaces.items()},
         "is_base": bool(sources),
         "servers": servers,
         "has_sockets": has_sockets,
         "has_authorization": has_authorization,
+        "is_tuned": _IS_TUNED,
     }
     (folder / "oprc_entry.py").write_text(_ENTRY.format(arguments=arguments), encoding="utf-8")
     if not sources:
@@ -373,6 +327,10 @@ def main() -> None:
     tables = [table for table in tables if table.get("component", inherited) != "none"]
     if not tables:
         sys.exit("oprc.toml names no component to build")
+
+    # It would otherwise be ignored, although it looks as if it declared the methods.
+    if Path("wit/world.wit").exists():
+        sys.exit("error: the methods and their types come from app.py; remove wit/world.wit")
 
     component = Path(tables[0]["component"])
     names = sys.argv[1:] or [

@@ -14,19 +14,15 @@ from .codec import each, passing, tolerantly
 from .errors import CallError, ValueMismatch
 from .hints import hints_of
 from .host import imports
-from .names import letters, wit_name
+from .names import wit_name
 from .outcomes import Outcome, returned_error
 from .state import note_write, running, save_before_effect
-from .values import codec_of, from_json, plain, to_json
-from .wit_values import JsonTree, Signature, WitType, from_tree, to_tree
+from .values import codec_of, plain
 
 T = TypeVar("T")
 
 # Stands for an argument that a call leaves out.
 _ABSENT = object()
-
-# A replay prepares the same call for many steps.
-_parsed = functools.cache(Signature)
 
 
 def remote(cls: type[T], id: str) -> T:
@@ -89,7 +85,7 @@ def message(
         to = _reference(cls.__name__, id)
         imports().messages.request(to, call.method, call.payload, reply_name, key or id)
 
-    return cast(T, Methods(cls, lambda name: imports().objects.signature(cls.__name__, name), send))
+    return cast(T, Methods(cls, send))
 
 
 def timer(
@@ -154,85 +150,43 @@ def due_of(time: timedelta | datetime | None) -> Any:
 
 
 class Call:
-    """Converts the arguments and the outcome of one call, by the signature of the method and its
-    annotations.
+    """Converts the arguments and the outcome of one call, by the annotations of the method.
 
-    Without `signature`, only the annotations count: the function is external, or the class has the
-    generic handler or is not deployed yet.
+    A worker's function is `is_external`. It has no schema, so it gets the arguments as Python
+    passes them: `*args` one by one, and each default.
     """
 
     def __init__(
         self,
         cls: type,
         name: str,
-        signature: Signature | None,
         args: tuple[Any, ...],
         kwargs: dict[str, Any],
+        is_external: bool = False,
     ) -> None:
-        self._signature = signature
+        #: the name of the method in the source
+        self.name = name
+        #: that name in ASCII; the host finds the method in any spelling
+        self.method = wit_name(name)
         #: the annotation of the result
         self.returned = hints_of(getattr(cls, name)).get("return", Any)
-        #: the name in WIT
-        self.method: str = signature.name if signature else wit_name(name)
+
+        bound = _declared(cls, name).bind(*args, **kwargs)
+        convert = _external_arguments if is_external else _arguments
         try:
-            self.payload = self._payload(_declared(cls, name), args, kwargs)
+            self.payload = json_text.write(convert(bound, bool(kwargs) and not args))
         except ValueMismatch as error:
             raise error.within(name) from None
 
-    def _payload(
-        self, method: inspect.Signature, args: tuple[Any, ...], kwargs: dict[str, Any]
-    ) -> bytes:
-        parameters = method.parameters.values()
-        bound = method.bind(*args, **kwargs)
-        if self._signature is None:
-            given = [
-                (one.name, one.annotation) for one in parameters if one.name in bound.arguments
-            ]
-            bound.arguments.update(
-                each(given, lambda name, hint: (name, _tree(hint, bound.arguments[name])), "({})")
-            )
-            bound.apply_defaults()
-            is_named = bound.kwargs or (kwargs and not args)
-            return to_json(
-                {wit_name(name): value for name, value in bound.arguments.items()}
-                if is_named
-                else bound.args
-            )
-        params = self._signature.params
-        if len(parameters) > len(params):
-            raise ValueMismatch(f"expected {len(params)} arguments, found {len(parameters)}")
-        declared = {
-            letters(wit_name(one.name) if one.kind is one.KEYWORD_ONLY else name): one
-            for one, (name, _) in zip(parameters, params, strict=False)
-        }
-        for unknown in declared.keys() - {letters(name) for name, _ in params}:
-            raise ValueMismatch(f"the deployed method has no parameter {declared[unknown].name}")
-
-        def argument(name: str, wit: WitType) -> tuple[str, Any]:
-            return name, _argument(wit, declared.get(letters(name)), bound.arguments)
-
-        trees = {name: tree for name, tree in each(params, argument, "({})") if tree is not _ABSENT}
-        # Only an object can leave an argument out.
-        return json_text.write(list(trees.values()) if len(trees) == len(params) else trees)
-
-    def result(self, body: bytes, is_json: bool) -> Any:
-        """`is_json` is false if a `list<u8>` arrives as the bytes themselves."""
-        if self._signature is None:
-            return _annotated_result(self.method, body, self.returned)
-        wit = self._signature.ok
-        if wit is None or self.returned is NoneType:
+    def result(self, body: bytes) -> Any:
+        """Converts the JSON of the result, which is empty if the method has returned nothing."""
+        if self.returned is NoneType:
             return None
-        is_raw = wit.kind == "list" and wit.parts[0].kind == "u8" and not is_json
-        tree = body if is_raw else json_text.parse(body)
-        return tolerantly(lambda: from_tree(wit, tree, self.returned))
-
-    def failure(self, callee: str, tree: Any) -> CallError:
-        """Returns the exception for the error that the method has returned."""
-        wit = self._signature and self._signature.err
-        error = returned_error(callee, tree)
-        if wit and wit.kind != "json":
-            error.payload = from_tree(wit, tree, JsonTree)
-        return error
+        try:
+            tree = _parsed(body)
+            return tolerantly(lambda: passing(codec_of(self.returned).decode, tree))
+        except ValueMismatch as error:
+            raise error.within(f"the result of {self.name}") from None
 
 
 @functools.cache
@@ -240,56 +194,69 @@ def _declared(cls: type, name: str) -> inspect.Signature:
     return inspect.Signature(parameters_of(cls, name))
 
 
+def _parsed(body: bytes) -> Any:
+    try:
+        return json_text.parse(body or b"null")
+    except ValueError:
+        raise ValueMismatch("it is not JSON") from None
+
+
 def _tree(hint: Any, value: Any) -> Any:
-    """Returns the JSON of an argument for a method without a signature."""
-    is_untyped = hint in (Any, list[Any], dict[str, Any])
-    return plain(value) if is_untyped else passing(codec_of(hint).encode, value)
+    """Returns the JSON of an argument."""
+    return passing(codec_of(hint).encode, value)
 
 
-def _annotated_result(method: str, body: bytes, hint: Any) -> Any:
-    """Returns the result of a method without a signature."""
-    if not body or hint is NoneType:
-        return None
-    try:
-        return tolerantly(lambda: passing(lambda text: from_json(text, hint), body))
-    except ValueMismatch as error:
-        raise error.within(f"the result of {method}") from None
+def _arguments(bound: inspect.BoundArguments, is_by_name: bool) -> Any:
+    """Returns the JSON of the arguments: an array, or an object if their order does not suffice."""
+    parameters = bound.signature.parameters
+    converted = each(
+        parameters.items(), lambda name, one: (name, _argument(one, bound.arguments)), "({})"
+    )
+    trees = {name: tree for name, tree in converted if tree is not _ABSENT}
+
+    has_gap = list(trees) != list(parameters)[: len(trees)]
+    has_keywords = any(parameters[name].kind >= inspect.Parameter.KEYWORD_ONLY for name in trees)
+    if is_by_name or has_gap or has_keywords:
+        return {wit_name(name): tree for name, tree in trees.items()}
+    return list(trees.values())
 
 
-def _argument(wit: WitType, parameter: inspect.Parameter | None, given: dict[str, Any]) -> Any:
-    """Returns the JSON of an argument, or `_ABSENT`. `parameter` is the caller's declaration."""
-    is_optional = wit.kind == "option"
-    if parameter is None:
-        return _ABSENT if is_optional else to_tree(wit, None)
+def _argument(parameter: inspect.Parameter, given: dict[str, Any]) -> Any:
+    """Returns the JSON of an argument, or `_ABSENT`.
 
-    if parameter.name in given:
-        value = given[parameter.name]
-        # Only JSON has a null. For the other types, None is the absence of a value.
-        if value is None and is_optional and wit.parts[0].kind != "json":
-            return _ABSENT
-        return to_tree(wit, value, parameter.annotation)
-
-    empty: dict[Any, Any] = {parameter.VAR_POSITIONAL: [], parameter.VAR_KEYWORD: {}}
-    default = empty.get(parameter.kind, parameter.default)
-    if not is_optional:
-        return to_tree(wit, default, parameter.annotation)
-    # None marks absence, and so does a default that does not have the type, such as `...`.
-    try:
-        return _ABSENT if default is None else to_tree(wit, default, parameter.annotation)
-    except ValueMismatch:
+    A None that is the default is left out, because other languages tell absence from `null`.
+    """
+    value = given.get(parameter.name, parameter.default)
+    if value is parameter.empty or (value is None and parameter.default is None):
         return _ABSENT
+    try:
+        return _tree(parameter.annotation, value)
+    except ValueMismatch:
+        if parameter.name in given:
+            raise
+        # A default that does not have the type, such as `...`, stands for that of the callee.
+        return _ABSENT
+
+
+def _external_arguments(bound: inspect.BoundArguments, is_by_name: bool) -> Any:
+    def argument(name: str, value: Any) -> tuple[str, Any]:
+        hint = bound.signature.parameters[name].annotation
+        is_untyped = hint in (Any, list[Any], dict[str, Any])
+        return name, plain(value) if is_untyped else _tree(hint, value)
+
+    bound.arguments.update(each(list(bound.arguments.items()), argument, "({})"))
+    bound.apply_defaults()
+    if bound.kwargs or is_by_name:
+        return plain({wit_name(name): value for name, value in bound.arguments.items()})
+    return plain(bound.args)
 
 
 @dataclass
 class Callee:
-    """A method of `cls`, which passes each call to `send`.
-
-    `signature` returns that of the deployed method with a name.
-    """
+    """A method of `cls`, which passes each call to `send`."""
 
     cls: type
     name: str
-    signature: Callable[[str], str | None]
     send: Callable[[Call], Any]
     #: the object, if a step can address it
     object_ref: Any
@@ -301,9 +268,7 @@ class Callee:
         return self.send(self.prepare(args, kwargs))
 
     def prepare(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Call:
-        deployed = self.signature(wit_name(self.name))
-        signature = _parsed(deployed) if deployed else exported.get(self.cls, {}).get(self.name)
-        return Call(self.cls, self.name, signature, args, kwargs)
+        return Call(self.cls, self.name, args, kwargs)
 
 
 class Methods:
@@ -312,14 +277,11 @@ class Methods:
     def __init__(
         self,
         cls: type,
-        signature: Callable[[str], str | None],
         send: Callable[[Call], Any],
         object_ref: Any = None,
     ) -> None:
         # Attributes with ordinary names would hide private methods of the class, such as `_send`.
-        self._oprc_callee = functools.partial(
-            Callee, cls, signature=signature, send=send, object_ref=object_ref
-        )
+        self._oprc_callee = functools.partial(Callee, cls, send=send, object_ref=object_ref)
         self._oprc_object = object_ref
 
     def __getattr__(self, name: str) -> Callee:
@@ -388,21 +350,19 @@ def result_of(target: str, call: Call, invoke: Callable[[str, bytes], bytes]) ->
     try:
         body = invoke(call.method, call.payload)
     except imports().Err as error:
-        callee = f"{target}.{call.method}"
+        callee = f"{target}.{call.name}"
         reason = error.value.value
         if isinstance(reason, str):
-            raise call.failure(callee, json_text.parse(reason.encode())) from None
+            raise returned_error(callee, json_text.parse(reason.encode())) from None
         raise CallError(callee, reason.code, reason.detail) from None
-    return call.result(body, is_json=False)
+    return call.result(body)
 
 
 def _waiting(
     cls: type, target: str, invoke: Callable[[str, bytes], bytes], object_ref: Any = None
 ) -> Methods:
     send = functools.partial(result_of, target, invoke=invoke)
-    return Methods(
-        cls, lambda name: imports().objects.signature(cls.__name__, name), send, object_ref
-    )
+    return Methods(cls, send, object_ref)
 
 
 def _reference(class_name: str, id: object) -> Any:
@@ -431,4 +391,4 @@ def _sending(
             messages.Options(due, key),
         )
 
-    return Methods(cls, lambda name: imports().objects.signature(class_name, name), send)
+    return Methods(cls, send)

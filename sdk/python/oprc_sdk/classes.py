@@ -5,19 +5,17 @@ import functools
 import inspect
 import sys
 import textwrap
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from typing import Any, TypeVar
 
 from .errors import MethodError
 from .hints import hints_of
 from .outcomes import is_reply, passed_type, subclasses_of
-from .wit_values import Signature
 
 F = TypeVar("F", bound=Callable[..., Any])
 
-#: The methods that this component exports for each of its classes, with the signatures that the
-#: build has derived.
-exported: dict[type, dict[str, Signature | None]] = {}
+#: The names of the methods that this component exports for each of its classes.
+exported: dict[type, list[str]] = {}
 
 
 def readonly(method: F) -> F:
@@ -177,25 +175,3 @@ def parameters_of(cls: type, name: str) -> list[inspect.Parameter]:
         return parameter.replace(annotation=collected.get(parameter.kind, hint))
 
     return [annotated(parameter) for parameter in parameters]
-
-
-def class_for_call(classes: Sequence[type], method: str, deployed: str | None) -> type:
-    """Returns the class whose method is called, if a world that is written by hand has the
-    functions of several classes.
-
-    `deployed` is the name of the class that the component runs as; None in a function. A component
-    with one class can run under any name.
-    """
-    if len(classes) == 1:
-        return classes[0]
-    if deployed is None:
-        # A function does not learn its class. A caller of one class could run the code of another
-        # one.
-        raise AttributeError(
-            f"{method} needs an object: "
-            "a world with the methods of several classes has no functions"
-        )
-    for cls in classes:
-        if deployed == cls.__name__ and callable(getattr(cls, method, None)):
-            return cls
-    raise AttributeError(f"{deployed} has no method {method}")

@@ -33,23 +33,13 @@ from wit_world.imports import (  # type: ignore[import-not-found]  # noqa: F401
 )
 
 from . import host, immortal, patched_sources, runtime
-from .access import has_authorize, public_as
-from .classes import (
-    class_for_call,
-    exported,
-    marks_of,
-    members_of_class,
-    methods_of,
-    parameters_of,
-    with_module_tasks,
-)
+from .access import has_authorize
+from .classes import exported, with_module_tasks
 from .context import user_of
 from .handlers import Handler, handlers
-from .hints import hints_of
 from .methods import InvalidArgument, Method, PropagatedError, ReturnedError, Rule
-from .names import letters
+from .names import letters, wit_name
 from .state import StateModel
-from .wit_values import Signature
 
 # Importing an interface above has made it a member of `imports`.
 host.use(SimpleNamespace(**vars(imports), Err=Err, Ok=Ok))
@@ -72,11 +62,8 @@ _SOCKET_INTERFACES = (
 class Component:
     """The classes of the module `app`. The entry module, which the build writes, creates it."""
 
-    names: list[str]
-    #: the derived signatures by class and method; None if the project has a `wit/world.wit`
-    signatures: dict[str, dict[str, str]] | None
-    #: whether the build could import the project, and so has read its decorators
-    has_marks: bool
+    #: the names of the exported methods of each class
+    classes: dict[str, list[str]]
     #: whether this is the base of development builds, which imports the project in its first call
     is_base: bool
     #: the modules of `runtime` that the HTTP handlers of the classes need
@@ -85,6 +72,8 @@ class Component:
     has_sockets: bool
     #: whether the world exports `authorization`
     has_authorization: bool
+    #: whether the build makes the objects of the snapshot immortal
+    is_tuned: bool
 
     def exports(self) -> dict[str, type]:
         """Prepares the snapshot.
@@ -93,14 +82,8 @@ class Component:
         """
         self._models: dict[str, StateModel] = {}
         #: by the names of a generated protocol and of its function
-        self._methods: dict[tuple[str, str], Callable[[Any], Method]] = {}
-        protocols = (
-            [wit_world.WitWorld]
-            if self.signatures is None
-            else [
-                _protocol(index) for index, name in enumerate(self.names) if self.signatures[name]
-            ]
-        )
+        self._methods: dict[tuple[str, str], Method] = {}
+        protocols = [_protocol(index) for index, names in enumerate(self.classes.values()) if names]
         exports = {
             protocol.__name__: {
                 name: self._export(protocol.__name__, name) for name in protocol.__abstractmethods__
@@ -126,76 +109,39 @@ class Component:
         # The files of the build cannot be opened after `after_import`.
         with open(f"/0/{immortal.FILE}", "wb") as addresses:
             runtime.after_import()
-            _prepare_snapshot(addresses)
+            _prepare_snapshot(addresses if self.is_tuned else None)
         return {name: type(name, (), functions) for name, functions in exports.items()}
 
     def _load(self) -> None:
         with host.importing(), runtime.naming_native_extensions():
             app = importlib.import_module("app")
         self._models = {
-            name: StateModel(with_module_tasks(getattr(app, name))) for name in self.names
+            name: StateModel(with_module_tasks(getattr(app, name))) for name in self.classes
         }
-        if self.signatures is None:
-            self._bind_world()
-        else:
-            for index, (name, model) in enumerate(self._models.items()):
-                if self.signatures[name]:
-                    self._bind_interface(index, model, self.signatures[name])
+        for index, (name, model) in enumerate(self._models.items()):
+            if self.classes[name]:
+                self._bind_interface(index, model, self.classes[name])
         self._rules = {
             model: Rule(model) for model in self._models.values() if has_authorize(model.cls)
         }
 
-    def _bind_interface(self, index: int, model: StateModel, texts: dict[str, str]) -> None:
+    def _bind_interface(self, index: int, model: StateModel, names: list[str]) -> None:
         protocol = _protocol(index)
-        signatures = {name: Signature(text) for name, text in texts.items()}
-        exported[model.cls] = {**signatures}
+        exported[model.cls] = names
         functions = {letters(function): function for function in protocol.__abstractmethods__}
         generated = vars(importlib.import_module(f"wit_world.exports.class{index}")).values()
-        error_hint = next(
+        json_record = next(
             cls for cls in generated if "json_text" in getattr(cls, "__dataclass_fields__", ())
         )
-        for name, signature in signatures.items():
-            function = functions[letters(signature.name)]
-            method = Method(
-                model, name, signature, hints_of(getattr(protocol, function))["return"], error_hint
-            )
-            self._methods[protocol.__name__, function] = _interface_method(method)
-
-    def _bind_world(self) -> None:
-        models = {model.cls: model for model in self._models.values()}
-        functions = wit_world.WitWorld.__abstractmethods__
-        missing = [
-            name
-            for name in sorted(functions)
-            if not any(callable(getattr(cls, name, None)) for cls in models)
-        ]
-        if missing:
-            raise TypeError(
-                f"{' or '.join(self.names)} needs a method for each export of wit/world.wit; "
-                f"missing: {', '.join(missing)}"
-            )
-        if handlers and not self.has_marks:
-            raise TypeError("http.serve needs an app.py that your own Python can import")
-        if any(map(has_authorize, models)) and not self.has_authorization:
-            raise TypeError("authorize needs an app.py that your own Python can import")
-        for cls in models:
-            exported[cls] = dict.fromkeys(functions)
-            marks = set().union(*map(marks_of, methods_of(cls).values()))
-            is_open = any(map(public_as, members_of_class(cls).values()))
-            if not self.has_marks and (is_open or marks & {"readonly", "atomic"}):
-                raise TypeError(
-                    "@readonly, @atomic and @public need an app.py that your own Python can "
-                    "import; list these methods in oprc.toml"
-                )
-        for name in functions:
-            self._methods["WitWorld", name] = _world_method(models, name)
+        for name in names:
+            function = functions[letters(wit_name(name))]
+            self._methods[protocol.__name__, function] = Method(model, name, json_record)
 
     def _export(self, protocol: str, function: str) -> Callable[..., Any]:
         key = (protocol, function)
 
         def run(*args: Any) -> Any:
-            this = context.self()
-            return self._methods[key](this).run(fields if this else None, args)
+            return self._methods[key].run(fields if context.self() else None, args)
 
         return self._guarded(run)
 
@@ -226,7 +172,7 @@ class Component:
             except PropagatedError as error:
                 context.propagate(error.args[0])
             except InvalidArgument as error:
-                context.reject(str(error).encode(errors="backslashreplace").decode())
+                runtime.abort("INVALID_ARGUMENT", str(error))
             except BaseException as error:
                 runtime.fail(error)
 
@@ -234,9 +180,10 @@ class Component:
 
     def _model(self, deployed: str) -> StateModel:
         """A component with one class can run under any name."""
-        name = self.names[0] if len(self.names) == 1 else deployed
+        name = next(iter(self.classes)) if len(self.classes) == 1 else deployed
         if name not in self._models:
-            context.abort(f"the component has no class {deployed}, only {', '.join(self.names)}")
+            known = ", ".join(self.classes)
+            runtime.abort("TRAP", f"the component has no class {deployed}, only {known}")
         return self._models[name]
 
     def _authorize(self, identity: Any, method: str) -> bool:
@@ -255,53 +202,10 @@ class Component:
 
 
 def _protocol(index: int) -> Any:
-    """The build names the module of each derived interface by its position, which cannot clash with
+    """The build names the module of each interface by its position, which cannot clash with
     a generated name.
     """
     return getattr(wit_world.exports, f"Class{index}")
-
-
-def _interface_method(method: Method) -> Callable[[Any], Method]:
-    """A function of a derived interface belongs to one class, whatever object it is called on."""
-    return lambda _: method
-
-
-def _world_method(models: dict[type, StateModel], name: str) -> Callable[[Any], Method]:
-    """The SDK does not parse WIT files.
-
-    So it learns the signature of a function of `wit/world.wit` from the host, in the call.
-    """
-    generated = getattr(wit_world.WitWorld, name)
-    hints = hints_of(generated).get("return", Any), _error_hint(generated)
-    for cls in models:
-        if callable(getattr(cls, name, None)):
-            parameters_of(cls, name)  # fills its cache
-
-    @functools.cache
-    def method(deployed: str | None) -> Method:
-        return Method(
-            models[class_for_call(list(models), name, deployed)],
-            name,
-            Signature(context.signature()),
-            *hints,
-        )
-
-    return lambda this: method(this.class_ if this else None)
-
-
-def _error_hint(generated: Any) -> Any:
-    """componentize-py names the type of an error only in the docstring, with a wrong module before
-    it.
-    """
-    _, found, rest = (generated.__doc__ or "").rpartition("Raises: `componentize_py_types.Err(")
-    try:
-        return (
-            eval(rest.partition(")`")[0].replace("wit_world.imports.", ""), vars(wit_world))
-            if found
-            else Any
-        )
-    except (NameError, SyntaxError):
-        return Any
 
 
 @dataclass
@@ -313,7 +217,7 @@ class _Sample:
         return self.count
 
 
-def _prepare_snapshot(addresses: BinaryIO) -> None:
+def _prepare_snapshot(addresses: BinaryIO | None) -> None:
     """The host restores each page of memory that a call has changed.
 
     So what CPython does once is done here, and not in each call.
@@ -322,7 +226,7 @@ def _prepare_snapshot(addresses: BinaryIO) -> None:
     collector writes to each object that it visits.
     """
     gc.collect()
-    method = Method(StateModel(_Sample), "add", Signature("add: func(by: s64) -> s64"), int, Any)
+    method = Method(StateModel(_Sample), "add", str)
     stored = SimpleNamespace(
         get=lambda _: b"1", list=None, missing=None, initialize=None, set=lambda *_: None
     )
@@ -330,5 +234,6 @@ def _prepare_snapshot(addresses: BinaryIO) -> None:
         method.run(stored, (1,))
     if event_loop := sys.modules.get(f"{runtime.__name__}.event_loop"):
         event_loop.prepare(_WARM_UP_CALLS)
-    immortal.list_objects(addresses)
+    if addresses:
+        immortal.list_objects(addresses)
     gc.freeze()

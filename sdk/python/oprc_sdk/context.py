@@ -33,8 +33,8 @@ class Context:
     """The id of this object; None in a function."""
     invocation_id: str
     """The id of the call, which is the same in each retry."""
-    caller: str | None
-    """The authenticated caller, such as `key:shop`."""
+    has_user: bool
+    """Whether an authenticated client made this call. False does not mean that it is trusted."""
     calling_class: str | None
     """The class that made this call, if a class did."""
     remaining: timedelta
@@ -44,7 +44,7 @@ class Context:
 
     @property
     def user(self) -> User:
-        """The client that this call came from. Raises `RuntimeError` if `caller` is None."""
+        """The client that this call came from. Raises `RuntimeError` without `has_user`."""
         identity = imports().context.user()
         if identity is None:
             raise RuntimeError(
@@ -61,7 +61,7 @@ def context() -> Context:
     return Context(
         id=this.id if this else None,
         invocation_id=host.invocation_id(),
-        caller=host.caller(),
+        has_user=host.user() is not None,
         calling_class=host.calling_class(),
         remaining=timedelta(milliseconds=host.deadline()),
         headers=dict(host.headers()),
@@ -86,6 +86,4 @@ def emit(topic: str, value: object) -> None:
     `bytes` are sent as they are, any other value as JSON.
     """
     payload = bytes(value) if isinstance(value, bytes | bytearray) else to_json(value)
-    host = imports()
-    is_task = host.context.self() is None and host.tasks.current() is not None
-    (host.tasks.publish if is_task else host.events.emit)(topic, payload)
+    imports().events.emit(topic, payload)

@@ -1,18 +1,14 @@
 """Derives the custom section `oprc:classes` of classes from their annotations, decorators and
-docstrings, and their WIT.
-
-The schema of a method is its contract. WIT only carries the values: a few scalars as they are, and
-all others as JSON text.
+docstrings, and the WIT that carries their values; see `carriers`.
 """
 
 import inspect
-import types
-import typing
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
 from .access import has_authorize, public_as
+from .carriers import NO_RESULT, S64_MAX, S64_MIN, is_required, scalar_carrier
 from .classes import errors_of, exported_methods, marks_of, parameters_of, takes_reply
 from .codec import Schema
 from .descriptions import description_of, docstring_of
@@ -22,19 +18,10 @@ from .hints import type_hints
 from .names import letters, wit_name
 from .outcomes import Outcome, is_reply, passed_type, payload_codec
 from .schemas import SchemaWriter, TypeNames, any_of, described, tagged, with_default
-from .values import ANY, codec_of, unaliased
+from .values import ANY, codec_of
 
-_CARRIERS = {
-    bool: "bool",
-    int: "s64",
-    float: "f64",
-    str: "string",
-    bytes: "list<u8>",
-    bytearray: "list<u8>",
-}
-_S64_RANGE = {"minimum": -(2**63), "maximum": 2**63 - 1}
+_S64_RANGE = {"minimum": S64_MIN, "maximum": S64_MAX}
 _JSON_MEMBERS = "{ json-text: string }"
-_NO_RESULT = (types.NoneType, typing.NoReturn, typing.Never)
 # The value of a reply has the schema of the called method, which may declare further members. So
 # the host accepts any, and the SDK reads it as it reads a result.
 _ANY_REPLY = passed_type(Outcome)
@@ -56,9 +43,9 @@ class Interface:
         _check_distinct(f"the methods of {name}", methods)
 
         self._names = TypeNames()
-        #: the schema of each method by its name in Python
+        #: the schema of each method by its name in Python; on the host, no name begins with `_`
         self.schemas: dict[str, Schema] = {
-            method: {"name": method, "params": [], "$defs": {}} for method in methods
+            method: {"name": method.lstrip("_"), "params": [], "$defs": {}} for method in methods
         }
         for step in (self._check_annotations, self._add_outcomes, self._add_parameters):
             for method in methods:
@@ -69,12 +56,6 @@ class Interface:
                     if not method.startswith("_"):
                         hint += f"; if the method is not for callers, name it _{method}"
                     raise DeclarationError(f"{name}.{method}: {error}\n{hint}") from None
-
-        #: the signature of each method by its name in Python, in the form that `Signature` parses
-        self.signatures = {
-            method: self._function(method, f"record {_JSON_MEMBERS}").replace("%", "")
-            for method in methods
-        }
 
     def text(self) -> str:
         """Returns the WIT."""
@@ -99,12 +80,12 @@ class Interface:
         """`json` is the type that carries JSON. Any name may have a `%`, which keywords need."""
         params = []
         for parameter in parameters_of(self._cls, method):
-            carrier = _carrier(parameter.annotation) or json
-            declared = carrier if _is_required(parameter) else f"option<{carrier}>"
+            carrier = scalar_carrier(parameter.annotation) or json
+            declared = carrier if is_required(parameter) else f"option<{carrier}>"
             params.append(f"%{wit_name(parameter.name)}: {declared}")
 
         returned = type_hints(getattr(self._cls, method))["return"]
-        result = "_" if returned in _NO_RESULT else _carrier(returned) or json
+        result = "_" if returned in NO_RESULT else scalar_carrier(returned) or json
         return f"%{wit_name(method)}: func({', '.join(params)}) -> result<{result}, {json}>"
 
     def _check_annotations(self, method: str) -> None:
@@ -123,7 +104,7 @@ class Interface:
         writer = SchemaWriter(self._names, schema["$defs"], is_argument=False)
 
         returned = type_hints(function)["return"]
-        if returned not in _NO_RESULT:
+        if returned not in NO_RESULT:
             with _naming("the result"):
                 result = _carried_schema(writer, returned)
             schema["result"] = described(result, description_of(function).parts.get("return"))
@@ -143,21 +124,15 @@ class Interface:
             self.schemas[method]["params"].append(
                 {
                     "name": name,
-                    "required": _is_required(parameter),
+                    "required": is_required(parameter),
                     "schema": described(schema, texts.get(name)),
                 }
             )
 
 
-def _carrier(hint: Any) -> str | None:
-    """Returns the type of WIT for an annotation, unless its values travel as JSON text."""
-    cls = unaliased(hint)
-    return _CARRIERS.get(cls) if isinstance(cls, type) else None
-
-
 def _carried_schema(writer: SchemaWriter, hint: Any) -> Schema:
     schema = writer.schema(codec_of(hint))
-    return schema | _S64_RANGE if _carrier(hint) == "s64" else schema
+    return schema | _S64_RANGE if scalar_carrier(hint) == "s64" else schema
 
 
 def _error_schema(writer: SchemaWriter, error: type) -> Schema:
@@ -166,11 +141,6 @@ def _error_schema(writer: SchemaWriter, error: type) -> Schema:
     with _naming(f"the payload of {error.__name__}"):
         payload = writer.schema(payload_codec(error) or ANY)
     return described(tagged(error.__name__, payload), docstring_of(error))
-
-
-def _is_required(parameter: inspect.Parameter) -> bool:
-    is_collected = parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD)
-    return parameter.default is parameter.empty and not is_collected
 
 
 @contextmanager
@@ -196,24 +166,6 @@ def interfaces_of(classes: Mapping[str, type]) -> dict[str, Interface]:
     """Returns the interface of each class. Raises `DeclarationError`."""
     _check_distinct("the classes", classes)
     return {name: Interface(name, cls) for name, cls in classes.items()}
-
-
-def section_entry(cls: type, exports: Collection[str]) -> dict[str, Any]:
-    """Returns the documentation and the marks of a class whose world is written by hand.
-
-    `exports` has the names of functions in WIT.
-    """
-    spelled = {letters(export): export for export in exports}
-    methods = {}
-    for name, method in exported_methods(cls).items():
-        if not name.startswith("_") and (export := spelled.get(letters(wit_name(name)))):
-            methods[export] = _method_entry(cls, name, docstring_of(method))
-        elif marks := _marks(cls, name).keys() - {"reply", "private"}:
-            raise DeclarationError(
-                f"{cls.__name__}.{name} is marked as {min(marks)}, "
-                "but wit/world.wit does not export it"
-            )
-    return _class_entry(cls) | {"methods": methods}
 
 
 def _class_entry(cls: type) -> dict[str, Any]:

@@ -73,7 +73,7 @@ def base_key(inputs: Path, files: list[Path]) -> str:
     `inputs` is the folder with the generated WIT and entry module.
     """
     digest = hashlib.sha256()
-    for root in (inputs, _SDK, Path("wit")):
+    for root in (inputs, _SDK):
         for file in sorted(root.rglob("*")):
             if file.is_file() and file.suffix != ".pyc":
                 digest.update(repr((file.relative_to(root), file.read_bytes())).encode())

@@ -43,14 +43,14 @@ class External:
         class_name = self.class_name or _running_class()
         return result_of(
             class_name,
-            Call(self.declared, self.name, None, args, kwargs),
+            Call(self.declared, self.name, args, kwargs, is_external=True),
             lambda *call: imports().objects.call(class_name, *call),
         )
 
     def as_task(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Call:
         if self.class_name and self.class_name != _running_class():
             raise TypeError(f"only a method of {self.class_name} can start its task {self.name}")
-        return Call(self.declared, self.name, None, args, kwargs)
+        return Call(self.declared, self.name, args, kwargs, is_external=True)
 
 
 class _Externals:

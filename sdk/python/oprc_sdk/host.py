@@ -104,7 +104,6 @@ _imports: Any = SimpleNamespace(
     context=SimpleNamespace(
         self=lambda: SimpleNamespace(class_="UnitTest", id="test"),
         invocation_id=lambda: "test",
-        caller=_none,
         user=_none,
         calling_class=_none,
         deadline=lambda: 10_000,
@@ -129,7 +128,6 @@ _imports: Any = SimpleNamespace(
         call=_unavailable,
         find=_unavailable,
         count=_unavailable,
-        signature=_none,
         Query=_none,
         Condition=_none,
         Operator=defaultdict(_none),
@@ -137,7 +135,6 @@ _imports: Any = SimpleNamespace(
     tasks=SimpleNamespace(
         start=_none,
         cancel=_none,
-        publish=_none,
         current=lambda: SimpleNamespace(
             owner=SimpleNamespace(id="test"), id="test", key="test", attempt=1
         ),

@@ -8,14 +8,13 @@ created.
 
 import functools
 from collections.abc import Callable
-from contextlib import suppress
 from types import CoroutineType, GeneratorType
 from typing import Any
 
-from . import json_text, runtime
+from . import carriers, json_text, runtime
 from .access import Access
 from .classes import errors_of, exported, marks_of, parameters_of
-from .codec import passing, tolerantly
+from .codec import tolerantly
 from .context import User
 from .errors import CallError, MethodError, ValueMismatch, members_of
 from .hints import hints_of
@@ -23,37 +22,23 @@ from .host import Fields
 from .names import letters, wit_name
 from .outcomes import is_reply, tagged_payload
 from .state import ObjectState, StateModel, running_on
-from .values import alternatives, codec_of
-from .wit_values import JsonTree, Signature, WitType, from_tree, is_generated, to_tree
 from .workflows import run_turn
-
-# The kinds of WIT whose values componentize-py gives and takes as they are.
-_NATIVE = {"bool": bool, "string": str, "f64": float} | {
-    f"{sign}{bits}": int for sign in "us" for bits in (8, 16, 32, 64)
-}
 
 
 class Method:
-    """A method with its signature in WIT.
+    """An exported method.
 
-    `result_hint` and `error_hint` have the classes that componentize-py has generated.
+    `json_record` is the class that componentize-py has generated for the record with JSON text.
     """
 
-    def __init__(
-        self, model: StateModel, name: str, signature: Signature, result_hint: Any, error_hint: Any
-    ) -> None:
+    def __init__(self, model: StateModel, name: str, json_record: Callable[[str], Any]) -> None:
         self._model = model
         self._name = name
-        self._signature = signature
-        parameters = parameters_of(model.cls, name)
-        if len(parameters) < len(signature.params):
-            raise ValueMismatch(
-                f"{name} has {len(parameters)} parameters, but {len(signature.params)} in WIT"
-            )
-        self._parameters = parameters[: len(signature.params)]
+        self._json_record = json_record
+        self._parameters = parameters_of(model.cls, name)
         self._arguments = [
-            _argument(f"the argument {parameter.name} of {name}", wit, parameter.annotation)
-            for parameter, (_, wit) in zip(self._parameters, signature.params, strict=True)
+            _argument(f"the argument {parameter.name} of {name}", parameter.annotation)
+            for parameter in self._parameters
         ]
         self._is_positional = all(
             one.kind <= one.POSITIONAL_OR_KEYWORD and one.default is one.empty
@@ -61,8 +46,7 @@ class Method:
         )
         self._is_workflow = "workflow" in marks_of(getattr(model.cls, name))
         returned = hints_of(getattr(model.cls, name)).get("return", Any)
-        self._result = _outcome(f"the result of {name}", signature.ok, returned, result_hint)
-        self._error = _outcome(f"the error of {name}", signature.err, JsonTree, error_hint)
+        self._result = carriers.writer(returned, json_record)
         self._declared_errors = errors_of(getattr(model.cls, name))
 
     def run(self, fields: Fields | None, args: tuple[Any, ...]) -> Any:
@@ -90,7 +74,10 @@ class Method:
             if outcomes[0] is None or None in outcomes:
                 raise
             raise outcomes[0] from None
-        result = self._result(result)
+        try:
+            result = self._result(result)
+        except ValueMismatch as error:
+            raise error.within(f"the result of {self._name}") from None
         if state:
             state.save()
         return result
@@ -102,11 +89,6 @@ class Method:
         if not isinstance(error, MethodError):
             return None
 
-        if not self._signature.can_fail:
-            raise ValueMismatch(
-                f"{self._name} raised the error {error.payload!r}, "
-                "but it has no `result` type in WIT"
-            ) from error
         is_text = type(error) is MethodError and isinstance(error.payload, str)
         if self._declared_errors and (str if is_text else type(error)) not in self._declared_errors:
             raise ValueMismatch(
@@ -114,12 +96,11 @@ class Method:
                 "add its subclass of MethodError to @raises, or str for a plain text"
             ) from error
 
-        has_any_json = self._signature.err and self._signature.err.kind == "json"
         try:
-            payload = tagged_payload(error) if has_any_json else error.payload
+            payload = tagged_payload(error)
         except ValueMismatch as mismatch:
             raise mismatch.within(f"the error of {self._name}") from error
-        return ReturnedError(self._error(payload))
+        return ReturnedError(self._json_record(json_text.write(payload).decode()))
 
     def _call(self, method: Callable[..., Any], args: tuple[Any, ...]) -> Any:
         if self._is_positional:
@@ -129,11 +110,10 @@ class Method:
         positional: list[object] = []
         named: dict[str, object] = {}
         for parameter, convert, given in zip(self._parameters, self._arguments, args, strict=True):
-            value = (
-                parameter.default
-                if given is None and parameter.default is not parameter.empty
-                else convert(given)
-            )
+            if given is not None:
+                value = convert(given)
+            else:
+                value = None if parameter.default is parameter.empty else parameter.default
             match parameter.kind:
                 case parameter.VAR_POSITIONAL:
                     positional.extend(value or ())
@@ -186,12 +166,10 @@ class InvalidArgument(Exception):
     """
 
 
-def _argument(what: str, wit: WitType, hint: Any) -> Callable[[Any], Any]:
-    inner = wit.parts[0] if wit.kind == "option" else wit
-    is_native = _NATIVE.get(inner.kind) in alternatives(hint)
-    if is_native or (hint is Any and not _has_json(wit)):
+def _argument(what: str, hint: Any) -> Callable[[Any], Any]:
+    read = carriers.reader(hint)
+    if read is None:
         return lambda value: value
-    read = _json_reader(hint) if _is_typed_json(inner, hint) else _converter(wit, Any, hint)
     takes_reply = is_reply(hint)
 
     def convert(value: Any) -> Any:
@@ -201,64 +179,6 @@ def _argument(what: str, wit: WitType, hint: Any) -> Callable[[Any], Any]:
             raise InvalidArgument(str(error.within(what))) from None
 
     return convert
-
-
-def _outcome(what: str, wit: WitType | None, hint: Any, generated: Any) -> Callable[[Any], Any]:
-    if wit is None:
-        return lambda _: None
-    is_typed_json = _is_typed_json(wit, hint)
-    write = _json_writer(hint, generated) if is_typed_json else _converter(wit, hint, generated)
-
-    def convert(value: Any) -> Any:
-        try:
-            return write(value)
-        except ValueMismatch as error:
-            raise error.within(what) from None
-
-    match wit.kind:
-        case "s64" if hint is int:
-            return lambda value: (
-                value if type(value) is int and value.bit_length() < 64 else convert(value)
-            )
-        case "string" if hint is str:
-            return lambda value: value if type(value) is str and value.isascii() else convert(value)
-    return convert
-
-
-def _has_json(wit: Any) -> bool:
-    """Searches a type, or a pair of a name and a type."""
-    if isinstance(wit, WitType):
-        return wit.kind == "json" or any(map(_has_json, wit.parts))
-    return wit is not None and _has_json(wit[1])
-
-
-def _is_typed_json(wit: WitType, hint: Any) -> bool:
-    """Whether WIT only carries the JSON of a value, which the codec of its annotation converts."""
-    is_own_type = hint is not JsonTree and not any(map(is_generated, alternatives(hint)))
-    return wit.kind == "json" and is_own_type
-
-
-def _json_reader(hint: Any) -> Callable[[Any], Any]:
-    """Reads the record with `json-text`, or an option of it."""
-    decode = codec_of(hint).decode
-    return lambda given: given and passing(decode, json_text.parse(given.json_text.encode()))
-
-
-def _json_writer(hint: Any, generated: Any) -> Callable[[Any], Any]:
-    """`generated` is the class of the record with `json-text`."""
-    encode = codec_of(hint).encode
-    return lambda value: generated(json_text.write(passing(encode, value)).decode())
-
-
-def _converter(wit: WitType, source: Any, target: Any) -> Callable[[Any], Any]:
-    """Checks a value with the annotation `source`, and returns it with the classes of the
-    annotation `target`.
-    """
-    # This fills the caches. With WIT that is written by hand, an annotation can be anything.
-    for hint in (source, target):
-        with suppress(ValueMismatch, NameError):
-            codec_of(hint)
-    return lambda value: from_tree(wit, to_tree(wit, value, source), target)
 
 
 def _finished(result: Any) -> Any:

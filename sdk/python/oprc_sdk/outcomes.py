@@ -4,7 +4,7 @@ import dataclasses
 import functools
 import json
 import typing
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Any, Generic, Protocol, TypeVar
 
 from . import json_text
@@ -165,12 +165,10 @@ def returned_error(target: str, tagged: Any) -> CallError:
     return error
 
 
-def exception_of(
-    target: str, failure: Failure, returned: Callable[[str, Any], CallError] = returned_error
-) -> CallError:
-    """Returns the exception for a failure. `returned` converts the method's own error."""
+def exception_of(target: str, failure: Failure) -> CallError:
+    """Returns the exception for a failure."""
     if failure.code == "function-error":
-        return returned(target, json_text.parse((failure.error or "null").encode()))
+        return returned_error(target, json_text.parse((failure.error or "null").encode()))
     cls = {"cancelled": Cancelled, "timeout": StepTimeout}.get(failure.code, CallError)
     return cls(target, failure.code, failure.detail)
 

@@ -18,7 +18,7 @@ from .composite_codecs import is_tag
 from .errors import CallError, MethodError, ValueMismatch
 from .hints import hints_of
 from .host import imports
-from .outcomes import exception_of, method_error, returned_error, tagged_payload
+from .outcomes import exception_of, method_error, tagged_payload
 from .values import ANY, SELF_DESCRIBING, codec_of
 
 T = TypeVar("T")
@@ -64,16 +64,14 @@ def replay(step: str, recorded: bytes, function: Callable[..., object]) -> Any:
 def of_call(step: str, outcome: Any, call: Call) -> Any:
     """Returns the result or the `CallError` of a call or task."""
     if isinstance(outcome, imports().Err):
-        return _failure(step, outcome.value, call.failure)
-    return _checked(
-        step, lambda: call.result(outcome.value or b"null", is_json=True), call.returned
-    )
+        return _failure(step, outcome.value)
+    return _checked(step, lambda: call.result(outcome.value), call.returned)
 
 
 def of_wait(step: str, outcome: Any, expected: Any) -> Any:
     """Returns the value or the `CallError` of a signal or sleep."""
     if isinstance(outcome, imports().Err):
-        return _failure(step, outcome.value, returned_error)
+        return _failure(step, outcome.value)
     text = outcome.value or b"null"
     return _checked(step, lambda: SELF_DESCRIBING.decode(json_text.parse(text)), expected)
 
@@ -88,8 +86,8 @@ def _plain_text(value: Any) -> bytes | None:
         return None
 
 
-def _failure(step: str, failure: Any, returned: Callable[[str, Any], CallError]) -> CallError:
-    error = _checked(step, lambda: exception_of(f"the step {step}", failure, returned))
+def _failure(step: str, failure: Any) -> CallError:
+    error = _checked(step, lambda: exception_of(f"the step {step}", failure))
     error.step = step
     return error
 

@@ -27,6 +27,7 @@ from .calls import Call, Methods
 from .errors import CallError
 from .http import Response, encoded_request, encoded_target, joined_headers
 from .names import letters
+from .outcomes import returned_error
 
 __all__ = ["Event", "TestClient", "TestServer"]
 
@@ -104,28 +105,20 @@ class TestClient:
 
     def _methods(self, cls: type[T], target: str, path: str, object_path: str | None = None) -> T:
         def send(call: Call) -> Any:
-            callee = target + call.method
+            callee = target + call.name
             is_workflow = self._server._method(cls.__name__, call.method).get("workflow", False)
             status, body = self._send(
                 callee, f"{path}/{call.method}", call.payload, is_async=is_workflow
             )
             if status >= 300:
-                raise self._server._error(call, callee, json_text.parse(body))
+                raise self._server._error(callee, json_text.parse(body))
             return (
                 _Workflow(self, call, callee, json.loads(body)["id"])
                 if is_workflow
-                else call.result(body, is_json=True)
+                else call.result(body)
             )
 
-        return cast(
-            T,
-            Methods(
-                cls,
-                lambda name: self._server._method(cls.__name__, name).get("signature"),
-                send,
-                object_path,
-            ),
-        )
+        return cast(T, Methods(cls, send, object_path))
 
     def _send(
         self, target: str, path: str, payload: bytes | None, is_async: bool = False
@@ -265,9 +258,9 @@ class TestServer(TestClient):
         if status != 200:
             raise RuntimeError(f"{path}: {result.decode()}")
 
-    def _error(self, call: Call, callee: str, problem: dict[str, Any]) -> CallError:
+    def _error(self, callee: str, problem: dict[str, Any]) -> CallError:
         if problem["code"] == "function-error":
-            return call.failure(callee, problem.get("error"))
+            return returned_error(callee, problem.get("error"))
 
         error = CallError(callee, problem["code"], problem["detail"])
         stack = problem.get("backtrace") or self._logged(callee, problem.get("invocation_id"))
@@ -319,12 +312,8 @@ class _Workflow:
             )
             raise TimeoutError(f"{self._callee} has not ended in {_WAIT_TIME} seconds; {reason}")
         if problem:
-            raise self._client._server._error(self._call, self._callee, problem)
-        result = document.get("result")
-        is_bytes = isinstance(result, dict) and result.keys() == {"$base64"}
-        return self._call.result(
-            json_text.write(result["$base64"] if is_bytes else result), is_json=True
-        )
+            raise self._client._server._error(self._callee, problem)
+        return self._call.result(json_text.write(document.get("result")))
 
     def state(self) -> str:
         return cast(str, json.loads(self._document(""))["state"])
@@ -335,7 +324,7 @@ class _Workflow:
     def _document(self, suffix: str, payload: bytes | None = None) -> bytes:
         status, body = self._client._send(self._callee, f"invocations/{self.id}{suffix}", payload)
         if status >= 300:
-            raise self._client._server._error(self._call, self._callee, json.loads(body))
+            raise self._client._server._error(self._callee, json.loads(body))
         return body
 
 

@@ -28,12 +28,6 @@ class FailureMessageTest(unittest.TestCase):
         output = TOOL + "Traceback\n\nCaused by:\n    NativeExtensionError: numpy needs more\n"
         self.assertEqual(failure_message(output), "error: numpy needs more")
 
-    def test_keyword_gets_a_hint(self) -> None:
-        self.assertIn(
-            "%list",
-            failure_message(TOOL + "expected an identifier or string, found keyword `list`"),
-        )
-
 
 class EnvironmentTest(unittest.TestCase):
     def run_as_project(self, code: str) -> None:

@@ -32,6 +32,7 @@ class Stock:
     def take_all(self, line: Line, count: int) -> Line: ...
     def clear(self) -> None: ...
     def label(self, text: str | None = None, size: int = 2) -> Line: ...
+    def note(self, text: str | None, *marks: int) -> None: ...
     def restock(self, line: Line) -> None: ...
 
 
@@ -40,17 +41,6 @@ class HostError(Exception):
 
     def __init__(self, value: Any) -> None:
         self.value = value
-
-
-SIGNATURES = {
-    "take-all": (
-        "take-all: func(line: record { unit-price: u64 }, count: u32) -> record { unit-price: u64 }"
-    ),
-    "label": (
-        "label: func(text: option<record { json-text: string }>, size: option<s64>) "
-        "-> record { json-text: string }"
-    ),
-}
 
 
 def tagged(name: str) -> Any:
@@ -71,7 +61,7 @@ class CallsTest(unittest.TestCase):
         this = SimpleNamespace(class_="Order", id="7")
         current = {
             "invocation_id": "i",
-            "caller": None,
+            "user": None,
             "calling_class": "Shop",
             "deadline": 1500,
             "headers": [("x-a", "1")],
@@ -101,7 +91,6 @@ class CallsTest(unittest.TestCase):
                     Condition=lambda *parts: parts,
                     Operator={"EQUAL": "=", "GREATER": ">", "HAS": "@="},
                     Query=tagged("query"),
-                    signature=lambda _, name: SIGNATURES.get(name),
                 ),
                 Err=HostError,
                 types=SimpleNamespace(ObjectRef=lambda name, id: f"{name}/{id}"),
@@ -124,22 +113,29 @@ class CallsTest(unittest.TestCase):
         self.assertEqual(
             self.calls,
             [
-                ("Stock/apple", "take-all", b'[{"unit-price":4},2]'),
-                ("Stock", "take-all", b'[{"unit-price":4},2]'),
+                ("Stock/apple", "take-all", b'[{"unit_price":4},2]'),
+                ("Stock", "take-all", b'{"line":{"unit_price":4},"count":2}'),
             ],
         )
 
-    def test_none_and_an_absent_argument_stay_apart(self) -> None:
+    def test_none_is_left_out_only_where_it_is_the_default(self) -> None:
         self.answer = b'{"unit_price":5}'
         remote(Stock, "apple").label(None)
-        remote(Stock, "apple").label(size=3)
-        self.assertEqual([call[2] for call in self.calls], [b"[null,2]", b'{"size":3}'])
+        remote(Stock, "apple").label("a")
+        remote(Stock, "apple").note(None, 1, 2)
+        sent = [b'{"size":2}', b'["a",2]', b"[null,[1,2]]"]
+        self.assertEqual([call[2] for call in self.calls], sent)
+
+    def test_result_of_another_type_is_an_error(self) -> None:
+        for self.answer in (b"", b"5", b"\xff"):
+            with self.assertRaisesRegex(TypeError, "the result of label"):
+                remote(Stock, "apple").label()
 
     def test_result_may_have_gained_members(self) -> None:
         self.answer = b'{"unit_price":5,"currency":"EUR"}'
         self.assertEqual(remote(Stock, "apple").label(), Line(5))
 
-    def test_message_without_a_signature_has_only_declared_members(self) -> None:
+    def test_message_has_only_declared_members(self) -> None:
         @dataclass
         class Purchase(Line):
             margin: int
@@ -147,9 +143,11 @@ class CallsTest(unittest.TestCase):
         message(Stock, "apple").restock(Purchase(4, 1))
         self.assertEqual(self.calls[0][2], b'[{"unit_price":4}]')
 
-    def test_argument_out_of_range_is_rejected(self) -> None:
-        for price in (-1, 2**64, 0.5, True):
-            with self.assertRaisesRegex(TypeError, r"take_all\(line\).unit-price: expected u64"):
+    def test_argument_of_another_type_is_rejected(self) -> None:
+        for price in ("1", 0.5, True):
+            with self.assertRaisesRegex(
+                TypeError, r"take_all\(line\).unit_price: expected integer"
+            ):
                 remote(Stock, "apple").take_all(Line(price), 2)  # type: ignore[arg-type]
         self.assertEqual(self.calls, [])
 

@@ -6,12 +6,12 @@ from dataclasses import dataclass, field
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from enum import Enum, IntEnum, StrEnum
+from types import SimpleNamespace
 from typing import Any, Literal, NotRequired, TypedDict
 from uuid import UUID
 
-from oprc_sdk import atomic, json_text, readonly
-from oprc_sdk.declarations import DeclarationError, Interface, section_entry
-from oprc_sdk.wit_values import Signature, from_tree, to_tree
+from oprc_sdk import atomic, carriers, readonly
+from oprc_sdk.declarations import DeclarationError, Interface
 
 Colour = Enum("Colour", {"DARK_GREEN": "dark-green"})
 Status = StrEnum("Status", ["ON_HOLD"])
@@ -43,23 +43,23 @@ class Note(TypedDict):
     text: NotRequired[str]
 
 
-def signature_for(hint: Any) -> str:
+def declare(hint: Any) -> None:
     def take(self: Any, value: Any) -> None: ...
 
     take.__annotations__ = {"value": hint, "return": None}
-    return Interface("Shop", type("Shop", (), {"take": take})).signatures["take"]
+    Interface("Shop", type("Shop", (), {"take": take}))
 
 
 def sent(hint: Any, value: Any) -> str:
-    return json_text.write(
-        to_tree(Signature(signature_for(hint)).params[0][1], value, hint)
-    ).decode()
+    declare(hint)
+    text: str = carriers.writer(hint, str)(value)
+    return text
 
 
 def received(hint: Any, text: str) -> Any:
-    return from_tree(
-        Signature(signature_for(hint)).params[0][1], json_text.parse(text.encode()), hint
-    )
+    read = carriers.reader(hint)
+    assert read
+    return read(SimpleNamespace(json_text=text))
 
 
 class DeclarationsTest(unittest.TestCase):
@@ -99,12 +99,24 @@ class DeclarationsTest(unittest.TestCase):
         class Shop:
             def take(self, a: int, b: str | None, c: bytes = b"", *d: bool) -> float: ...
 
-        signature = Interface("Shop", Shop).signatures["take"]
-        self.assertEqual(
-            signature.replace("record { json-text: string }", "json"),
+        self.assertIn(
             "take: func(a: s64, b: json, c: option<list<u8>>, d: option<json>) "
             "-> result<f64, json>",
+            Interface("Shop", Shop).text().replace("%", ""),
         )
+
+    def test_scalar_that_its_carrier_would_change_is_rejected(self) -> None:
+        wrong = [
+            (int, 2**63),
+            (int, True),
+            (str, "\ud800"),
+            (float, 1e999),
+            (bytes, "a"),
+            (bool, 1),
+        ]
+        for hint, value in wrong:
+            with self.subTest(hint), self.assertRaises(TypeError):
+                sent(hint, value)
 
     def test_undeclared_members_are_not_passed(self) -> None:
         @dataclass
@@ -151,7 +163,7 @@ class DeclarationsTest(unittest.TestCase):
         with self.assertRaisesRegex(
             DeclarationError, "Shop.take: the parameter value: .* Callable"
         ):
-            signature_for(Callable[[], int])
+            declare(Callable[[], int])
         with self.assertRaisesRegex(DeclarationError, "cannot tell get_url from getURL"):
             Interface(
                 "Shop", type("Shop", (), dict.fromkeys(["get_url", "getURL"], lambda self: None))
@@ -176,8 +188,8 @@ class DeclarationsTest(unittest.TestCase):
             def empty(cls) -> None: ...
             def _check(self) -> None: ...
 
-        self.assertEqual(list(Interface("Shop", Shop).signatures), ["move_all", "rate"])
-        methods = {"move-all": {"doc": "Moves.", "atomic": True}, "rate": {"readonly": True}}
-        self.assertEqual(section_entry(Shop, methods), {"authorize": False, "methods": methods})
-        with self.assertRaisesRegex(DeclarationError, "move_all is marked as atomic"):
-            section_entry(Shop, ["rate"])
+        methods = Interface("Shop", Shop).entry()["methods"]
+        for method in methods.values():
+            del method["schema"]
+        marks = {"move-all": {"doc": "Moves.", "atomic": True}, "rate": {"readonly": True}}
+        self.assertEqual(methods, marks)

@@ -40,7 +40,7 @@ class ExternalTest(unittest.TestCase):
     def test_result_of_another_type_is_an_error(self) -> None:
         for body in (b"null", b"5", b"{}", b'{"mean_slope": "2"}'):
             self.call.return_value = body
-            with self.subTest(body), self.assertRaisesRegex(TypeError, "the result of fit-line"):
+            with self.subTest(body), self.assertRaisesRegex(TypeError, "the result of fit_line"):
                 workers.fit_line([])
 
     def test_function_must_name_the_class(self) -> None:

@@ -115,7 +115,6 @@ class StateTest(unittest.TestCase):
         def lend(cart: Cart) -> None:
             cart.owner = "bob"
             with patch("oprc_sdk.calls.imports") as imports:
-                imports().objects.signature.return_value = None
                 imports().objects.invoke.side_effect = lambda *_: self.fields.get("owner")
                 self.assertEqual(remote(Wallet, "bob").deposit(), "bob")
             cart.owner = ""

@@ -16,7 +16,7 @@ from oprc_sdk import (
     workflow,
 )
 from oprc_sdk.classes import parameters_of, with_module_tasks
-from oprc_sdk.declarations import Interface, section_entry
+from oprc_sdk.declarations import Interface
 from oprc_sdk.outcomes import returned_error
 
 
@@ -51,12 +51,10 @@ class TasksTest(unittest.TestCase):
         self.assertEqual(chat.answer, "hi 1")
 
     def test_declarations_have_the_tasks_of_the_module_and_no_flow(self) -> None:
-        signatures = Interface("Chat", with_module_tasks(Chat)).signatures
-        self.assertIn("func(amount: s64)", signatures["approve"])
-        methods = section_entry(Chat, signatures)["methods"]
-        self.assertEqual(
-            (methods["generate"], methods["approve"]), ({"task": True}, {"workflow": True})
-        )
+        interface = Interface("Chat", with_module_tasks(Chat))
+        self.assertIn("%approve: func(%amount: s64)", interface.text())
+        methods = interface.entry()["methods"]
+        self.assertTrue(methods["generate"]["task"] and methods["approve"]["workflow"])
 
     def test_mistakes_are_rejected_before_anything_starts(self) -> None:
         mistakes = {

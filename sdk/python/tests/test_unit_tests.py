@@ -19,7 +19,7 @@ class UnitTestsTest(unittest.TestCase):
         message(Stock, "apple").take(3)
         timer(Stock(), "expiry", delay=timedelta(seconds=1)).take(3)
         emit("paid", 5)
-        self.assertIsNone(context().caller)
+        self.assertFalse(context().has_user)
         with self.assertRaisesRegex(RuntimeError, "a unit test cannot call other objects"):
             remote(Stock, "apple").take(3)
         with self.assertRaisesRegex(RuntimeError, "a unit test cannot send HTTP requests"):

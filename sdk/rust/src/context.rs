@@ -2,7 +2,7 @@
 
 use crate::bindings::oprc::odgm::context as host;
 pub use crate::bindings::oprc::odgm::context::*;
-use crate::{Json, require_component};
+use crate::{IS_COMPONENT, Json, require_component};
 
 /// An authenticated client.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,10 +22,16 @@ impl From<Identity> for User {
     }
 }
 
+/// Whether this call came from an authenticated client. False does not mean that it is trusted:
+/// timers and messages have no user.
+pub fn has_user() -> bool {
+    IS_COMPONENT && host::user().is_some()
+}
+
 /// Returns the client that this call came from.
 ///
 /// # Panics
-/// If there is none, as in a timer or without a token. [`caller`] is none exactly then.
+/// If there is none, as in a timer or without a token. [`has_user`] tells that.
 #[track_caller]
 pub fn user() -> User {
     require_component(format_args!(

@@ -2,8 +2,8 @@
 
 use serde::Serialize;
 
-use crate::bindings::oprc::odgm::{events, tasks};
-use crate::{IS_COMPONENT, storage, task};
+use crate::bindings::oprc::odgm::events;
+use crate::{IS_COMPONENT, storage};
 
 /// Emits an event of this object, with a value as JSON. Clients get that of a method when its
 /// changes are committed, and that of a [task](crate::task) while it runs.
@@ -12,9 +12,7 @@ use crate::{IS_COMPONENT, storage, task};
 /// If the value has no JSON form. This ends the call.
 pub fn emit(topic: &str, value: &impl Serialize) {
     let payload = storage::to_json(topic, value);
-    if task::current().is_some() {
-        tasks::publish(topic, &payload);
-    } else if IS_COMPONENT {
+    if IS_COMPONENT {
         events::emit(topic, &payload);
     }
 }

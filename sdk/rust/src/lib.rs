@@ -92,7 +92,8 @@ fn require_component(advice: std::fmt::Arguments<'_>) {
 /// Ends the call. Unlike a panic, it names no line of the SDK in its message.
 fn abort(message: &str) -> ! {
     if IS_COMPONENT {
-        bindings::oprc::odgm::context::abort(message);
+        use bindings::oprc::odgm::context::{AbortKind, abort};
+        abort(AbortKind::Trap, message, "");
     }
     panic!("{message}")
 }

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use crate::bindings::oprc::odgm::messages::{self, Options};
 use crate::bindings::oprc::odgm::objects;
 use crate::bindings::oprc::odgm::types::ObjectRef;
-use crate::{Bytes, IS_COMPONENT, Json, abort, context, require_component, storage};
+use crate::{IS_COMPONENT, Json, abort, context, require_component, storage};
 
 /// An object, by its class and id.
 #[derive(Debug, Clone)]
@@ -178,7 +178,7 @@ impl Object {
         method: &str,
         arguments: &impl Serialize,
     ) -> Result<R, CallError<E>> {
-        let result = call(&self.0.class, method, arguments, |payload| {
+        let result = call(method, arguments, |payload| {
             objects::invoke(&self.0, method, payload)
         });
         with_typed_error(method, result)
@@ -245,13 +245,12 @@ pub(crate) fn call_function<R: DeserializeOwned>(
     function: &str,
     arguments: &impl Serialize,
 ) -> Result<R, CallError> {
-    call(class, function, arguments, |payload| {
+    call(function, arguments, |payload| {
         objects::call(class, function, payload)
     })
 }
 
 fn call<R: DeserializeOwned>(
-    class: &str,
     method: &str,
     arguments: &impl Serialize,
     invoke: impl FnOnce(&[u8]) -> Result<Vec<u8>, objects::Error>,
@@ -266,19 +265,7 @@ fn call<R: DeserializeOwned>(
             detail: problem.detail,
         },
     })?;
-    if objects::signature(class, method).is_some_and(|signature| returns_bytes(&signature)) {
-        return parse_result(method, &storage::to_json(method, &Bytes(json)));
-    }
     parse_result(method, &json)
-}
-
-/// Whether the result of a method with this signature arrives as bytes, and not as JSON.
-fn returns_bytes(signature: &str) -> bool {
-    let (_, result) = signature.split_once(" -> ").unwrap_or_default();
-    result
-        .strip_prefix("result<")
-        .unwrap_or(result)
-        .starts_with("list<u8>")
 }
 
 /// Parses the result of a call. It does not panic: the called class chooses the result, and a panic

@@ -9,14 +9,17 @@ const ALIAS = /^\(alias core export (\$\w+) "(.*)" \(core (\w+)/;
 /** An identifier, or a string, in which `$` has no meaning. */
 const TOKEN = /"[^"]*"|\$\w+/g;
 
+const unexpectedComponent = (pattern: string | RegExp) =>
+  new Error(
+    `cannot link the component, which lacks ${pattern}; use the version of componentize-qjs ` +
+      "that oprc-sdk requires, or build with OPRC_ENGINE_TUNING=0",
+  );
+
 /** Returns the first group of the match. Throws if there is none. */
 export function found(text: string, pattern: RegExp): string {
   const match = pattern.exec(text);
-  if (match) return match[1];
-  throw new Error(
-    `cannot link the component, which lacks ${pattern}; ` +
-      "use the version of componentize-qjs that oprc-sdk requires",
-  );
+  if (!match) throw unexpectedComponent(pattern);
+  return match[1];
 }
 
 /** Replaces the indices with which an item refers to core items. */
@@ -66,9 +69,14 @@ export class ComponentText {
     });
   }
 
-  /** Changes a part of the definition of a core item. */
+  /** Changes a part of the definition of a core item. Throws if it has no such part. */
   replace(id: string, part: string | RegExp, replacement: string): void {
-    const changed = this.definition(id).replace(part, () => replacement);
+    let isFound = false;
+    const changed = this.definition(id).replace(part, () => {
+      isFound = true;
+      return replacement;
+    });
+    if (!isFound) throw unexpectedComponent(part);
     this.#definitions.set(id, changed);
   }
 

@@ -1,13 +1,5 @@
 // Makes a component of a module and a world, with QuickJS as the engine.
-import {
-  cpSync,
-  mkdirSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  writeFileSync,
-} from "node:fs";
+import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
@@ -27,7 +19,6 @@ import { relinked } from "./relink.js";
 import type { ValueClass } from "./schema.js";
 import { withStackLimit } from "./stack_limit.js";
 import type { StepTypes } from "./steps.js";
-import { withTypesInInterface } from "./world_types.js";
 
 /** The files of the SDK's folder `wit` with packages that its worlds import. */
 const PACKAGES = [
@@ -37,6 +28,7 @@ const PACKAGES = [
   "http",
   "io",
   "net",
+  "odgm",
   "primitives",
   "random",
   "sockets",
@@ -46,8 +38,8 @@ interface ComponentOptions {
   /** The text of the module with the exports. */
   entry: string;
   classes: ValueClass[];
-  /** The folder with the world `local:guest/guest`, and the packages that it uses in `deps`. */
-  wit: string;
+  /** The text of the package `local:guest`, with the world `guest`. */
+  world: string;
   /** Undefined if the project has no workflows. */
   stepTypes?: StepTypes;
   /**
@@ -57,39 +49,14 @@ interface ComponentOptions {
   isDevelopment: boolean;
 }
 
-/**
- * Whether the project has its own copy of the package in this file of the SDK. A second one would
- * be an error.
- */
-function hasPackage(wit: string, sdkFile: string): boolean {
-  const [declaration] = readFileSync(sdkFile, "utf8").match(/^package .*;/m)!;
-  const deps = join(wit, "deps");
-  const files = readdirSync(deps, { encoding: "utf8", recursive: true }).filter((file) =>
-    file.endsWith(".wit"),
-  );
-  return files.some((file) => readFileSync(join(deps, file), "utf8").includes(declaration));
-}
-
-/**
- * Copies wit/ and the packages of the SDK to a folder, as dependencies of the world
- * `oprc:sdk/component`.
- */
-function assembleWit(wit: string, folder: string, usesPromises: boolean): void {
+/** Writes the dependencies of the world `oprc:sdk/component` to a folder. */
+function assembleWit(world: string, folder: string, usesPromises: boolean): void {
   const packages = join(folder, "deps");
-  for (const name of PACKAGES) {
-    const file = join(SDK_WIT, `${name}.wit`);
-    if (!hasPackage(wit, file)) cpSync(file, join(packages, `oprc-sdk-${name}.wit`));
-  }
-  mkdirSync(join(packages, "guest"), { recursive: true });
-  for (const name of readdirSync(wit).filter((file) => file.endsWith(".wit"))) {
-    // QuickJS runs the jobs of promises only in an `async func`
-    const text = readFileSync(join(wit, name), "utf8").replace(
-      /:\s*(async\s+)?func\s*\(/g,
-      usesPromises ? ": async func(" : ": func(",
-    );
-    writeFileSync(join(packages, "guest", name), withTypesInInterface(text));
-  }
-  cpSync(join(wit, "deps"), packages, { recursive: true });
+  mkdirSync(packages);
+  for (const name of PACKAGES) cpSync(join(SDK_WIT, `${name}.wit`), join(packages, `${name}.wit`));
+  // QuickJS runs the jobs of promises only in an `async func`
+  const text = usesPromises ? world.replaceAll(": func(", ": async func(") : world;
+  writeFileSync(join(packages, "guest.wit"), text);
 }
 
 /** The SDK's worlds, without the lines whose conditions do not hold for this `code`. */
@@ -138,7 +105,7 @@ async function snapshot(options: ComponentizeOpts, table: SourceTable): Promise<
 export async function buildComponent({
   entry,
   classes,
-  wit,
+  world: guestWorld,
   stepTypes,
   isDevelopment,
 }: ComponentOptions): Promise<Uint8Array> {
@@ -149,12 +116,14 @@ export async function buildComponent({
   );
   const witPath = mkdtempSync(join(tmpdir(), "oprc-sdk-"));
   try {
-    assembleWit(wit, witPath, usesPromises);
+    assembleWit(guestWorld, witPath, usesPromises);
     writeFileSync(join(witPath, "component.wit"), worldsFor(code, authorizes));
     const methodsWorld = usesPromises ? "async-component" : "component";
     const world = servesHttp ? "http-component" : methodsWorld;
     const options = { witPath, world, jsSource: code, sync: !usesPromises, optSize: isDevelopment };
-    return withStackLimit(await relinked(await snapshot(options, table)));
+    const built = await snapshot(options, table);
+    // Relinking only makes calls faster, and depends on the version of the engine.
+    return withStackLimit(process.env.OPRC_ENGINE_TUNING === "0" ? built : await relinked(built));
   } finally {
     rmSync(witPath, { recursive: true });
   }

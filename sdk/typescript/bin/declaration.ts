@@ -14,11 +14,10 @@ import {
   externalKey,
   type HandlerOwner,
   type MethodMarks,
-  type MethodTypes,
-  type ParamType,
   type PublicMark,
 } from "../src/declaration.js";
 import { kebab, letters } from "../src/names.js";
+import type { MethodTypes, ParamType } from "../src/passed.js";
 import type { StateSchema } from "../src/state.js";
 import type { Schema } from "../src/values.js";
 import { AUTHORIZE, hasAuthorize, rejectUserAsInitialValue } from "./authorize.js";
@@ -66,14 +65,10 @@ const TYPES =
 const CALLING = ["remote", "functions", "message", "call"];
 const NO_STATE: StateSchema = { type: "object", properties: {}, $defs: {} };
 
-/**
- * Reads the classes with these `names` from the module `source`. `worldFunctions` are the exports
- * of a hand-written world in camel case; without them, the methods are derived from the classes.
- */
+/** Reads the classes with these `names` from the module `source`. */
 export function readDeclaration(
   source: string,
   names: string[],
-  worldFunctions?: string[],
   manifest: ManifestClass[] = [],
 ): SourceDeclaration {
   const program = createProgram(source);
@@ -104,7 +99,7 @@ export function readDeclaration(
   const declared = found.map(
     ({ name, exportName, type, statics }, index): [string, DeclaredClass] => {
       const authorize = reader.hasAuthorize(type, statics);
-      const methods = reader.methods(name, type, statics, worldFunctions);
+      const methods = reader.methods(name, type, statics);
       const handler = reader.handler(name, type, statics) ?? sharedHandler;
       if (!handler && !authorize && Object.keys(methods).length === 0) {
         throw new Error(`the class ${name} has no public methods`);
@@ -239,15 +234,10 @@ class Reader {
     }
   }
 
-  methods(
-    className: string,
-    type: TS.Type,
-    statics: TS.Type,
-    worldFunctions?: string[],
-  ): DeclaredClass["methods"] {
+  methods(className: string, type: TS.Type, statics: TS.Type): DeclaredClass["methods"] {
     // Static methods other than tasks and public functions are helpers, which can have any types.
     const tasks = statics.getProperties().filter((it) => this.#isTask(it));
-    const replies = this.#replyMethods(type, Boolean(worldFunctions));
+    const replies = this.#replyMethods(type);
     const opened = this.#publicMarks(className, type, statics, replies);
     const functions = statics.getProperties().filter((it) => opened.has(it));
     const marks = (member: TS.Symbol): MethodMarks => ({
@@ -260,23 +250,6 @@ class Reader {
       ...(replies.includes(member) && { reply: true }),
       ...(!isVisible(member) && !tasks.includes(member) && { private: true }),
     });
-    if (worldFunctions) {
-      checkWorld(worldFunctions, type, [...opened.keys()]);
-      const method = (name: string): [string, DeclaredMethod] => {
-        const member =
-          type.getProperty(name) ?? [...tasks, ...functions].find((it) => it.name === name);
-        if (!member || !this.#isCallable(member)) {
-          throw new Error(`the world exports ${name}, but the class has no such method`);
-        }
-        if (this.#replyValue(member)) {
-          throw new Error(
-            `${name} takes an Outcome; with wit/world.wit, it takes the record that is declared there`,
-          );
-        }
-        return [name, marks(member)];
-      };
-      return Object.fromEntries(worldFunctions.map(method));
-    }
     for (const task of tasks) this.#checkReplies(className, type, task);
     const members = [...this.#exportedMethods(className, type), ...tasks, ...functions];
     checkClashes(
@@ -366,13 +339,8 @@ class Reader {
     return [...visible, ...hidden.filter(isCalled)].filter(({ name }) => name !== AUTHORIZE);
   }
 
-  /** With a hand-written world they take no `Outcome`, so only the option `reply` shows them. */
-  #replyMethods(type: TS.Type, hasWorld: boolean): TS.Symbol[] {
-    const options = hasWorld ? this.#calls.map(({ args }) => optionOf(args.at(-1), "reply")) : [];
-    const names = options.flatMap((it) => (it && ts.isStringLiteralLike(it) ? it.text : []));
-    return type
-      .getProperties()
-      .filter((it) => this.#isCallable(it) && (this.#replyValue(it) || names.includes(it.name)));
+  #replyMethods(type: TS.Type): TS.Symbol[] {
+    return type.getProperties().filter((it) => this.#isCallable(it) && this.#replyValue(it));
   }
 
   /** The members with `@public`. Throws if one of them cannot be public. */
@@ -479,7 +447,7 @@ class Reader {
     for (const member of this.#visibleMethods(type)) {
       try {
         const types = this.#signature(member);
-        known[member.name] = member.name in known ? reconciled(known[member.name], types) : types;
+        known[member.name] = reconciled(known[member.name] ?? [], types);
       } catch (error) {
         if (error instanceof UndeclaredMembers) {
           const where = `the called method ${member.name}`;
@@ -487,7 +455,7 @@ class Reader {
             cause: error,
           });
         }
-        // A class with a hand-written world can have public methods that it does not export.
+        // The type can have further methods, which the source does not call.
         if (!(error instanceof UnsupportedType)) throw error;
       }
     }
@@ -564,19 +532,19 @@ class Reader {
 }
 
 /**
- * The types of a method that is called with two. If they differ but are both plain JSON, the
- * signature in WIT is enough: `null`.
+ * Adds `types` to those with which a method is called. A call does not know its source line,
+ * so different ones can be told apart only by its values, and only if all are plain JSON.
  */
 function reconciled(known: CalleeTypes, types: MethodTypes): CalleeTypes {
+  if (known === AMBIGUOUS) return known;
   const withoutLabels = (key: string, value: unknown) =>
     typeof value !== "object" && ["name", "description", "default"].includes(key)
       ? undefined
       : value;
-  const texts = [known, types].map((it) => JSON.stringify(it, withoutLabels));
-  if (texts[0] === texts[1]) return known;
-  return known === AMBIGUOUS || /"format":"(?!undefined)|"class":"|"isRest":true/.test(texts.join())
-    ? AMBIGUOUS
-    : null;
+  const [added, ...texts] = [types, ...known].map((it) => JSON.stringify(it, withoutLabels));
+  if (texts.includes(added)) return known;
+  const isPlain = !/"format":"(?!undefined)|"class":"|"isRest":true/.test(added + texts.join());
+  return isPlain || known.length === 0 ? [...known, types] : AMBIGUOUS;
 }
 
 /** The value of an option, if the options are written as an object literal. */
@@ -590,22 +558,6 @@ function optionOf(options: TS.Expression | undefined, wanted: string): TS.Expres
 /** Compares names as the server does. */
 const isListed = (names: string[], name: string) =>
   names.some((it) => letters(it) === letters(name));
-
-/** A hand-written world must export the `opened` members of its class, and not its rule. */
-function checkWorld(exports: string[], type: TS.Type, opened: TS.Symbol[]): void {
-  const rule = type.getProperty(AUTHORIZE);
-  if (rule && exports.includes(AUTHORIZE)) {
-    throw memberError(rule, "clients cannot call authorize", "remove it from wit/world.wit");
-  }
-  const absent = opened.find(({ name }) => !exports.includes(name));
-  if (absent) {
-    throw memberError(
-      absent,
-      `${absent.name} is @public, but the world does not export it`,
-      "add it to wit/world.wit",
-    );
-  }
-}
 
 const hasBody = (node: TS.Declaration): node is TS.FunctionLikeDeclaration =>
   "body" in node && node.body !== undefined;

@@ -1,59 +1,49 @@
 // Builds the component of the project in the current directory.
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { cpSync, existsSync, mkdirSync, mkdtempSync, rmSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { createRequire } from "node:module";
-import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { parseArgs } from "node:util";
 
-import { carrierSignature, type Declared, type DeclaredMethod } from "../src/declaration.js";
-import { camel } from "../src/names.js";
-import { interfaceName, printWorld } from "./derived_world.js";
+import type { Declared, DeclaredMethod } from "../src/declaration.js";
+import { camel, kebab } from "../src/names.js";
 import { sdkModule } from "./platform.js";
-import { BUILD_FOLDER, readManifest, SDK_WIT, writeFile, type Manifest } from "./project.js";
+import { BUILD_FOLDER, readManifest, writeFile, type Manifest } from "./project.js";
 import { publishedSchema } from "./published_schema.js";
-import { readWorld, witTexts, type WorldFunctions } from "./written_world.js";
+import { interfaceName, printWorld } from "./world.js";
 
 const USAGE = `usage: oprc-sdk build [--check] [SOURCE [COMPONENT]]
-  SOURCE exports the classes; by default src/index.ts. COMPONENT is by default that of oprc.toml. --check also runs tsc.
-or: oprc-sdk types
-  writes the declarations of a hand-written wit/world.wit to types/`;
+  SOURCE exports the classes; by default src/index.ts. COMPONENT is by default that of oprc.toml. --check also runs tsc.`;
 
-const hasWrittenWorld = existsSync("wit/world.wit");
 const isDevelopment = process.env.OPRC_DEV === "1";
 
-/** `wit` is a temporary folder with the WIT of the project. */
 async function build(
-  wit: string,
   check: boolean | undefined,
   source = "src/index.ts",
   output?: string,
 ): Promise<void> {
   const manifest = readManifest(output);
-  const { component, names } = manifest;
-  if (hasWrittenWorld && names.length > 1) {
-    throw new Error("wit/world.wit describes one class; remove it to build several");
+  const { component } = manifest;
+  // It would otherwise be ignored, although it looks as if it declared the methods.
+  if (existsSync("wit/world.wit")) {
+    throw new Error("the methods and their types come from the source; remove wit/world.wit");
   }
-  const world = hasWrittenWorld ? await readWorld(wit) : undefined;
   const typeCheck = check ? checkTypes() : undefined;
   // The compiler prints its errors first, because they can be the cause of that of the build.
-  const [checked, built] = await Promise.allSettled([
-    typeCheck,
-    compile(wit, source, manifest, world),
-  ]);
+  const [checked, built] = await Promise.allSettled([typeCheck, compile(source, manifest)]);
   if (built.status === "rejected") throw built.reason;
   if (checked.status === "rejected") throw checked.reason;
-  const { bytes, classes } = built.value;
-  writeFile(join(BUILD_FOLDER, "declaration.json"), JSON.stringify({ classes }));
-  const sections = [customSection("oprc:classes", JSON.stringify(describeClasses(classes, world)))];
+  const { bytes, classes, callees } = built.value;
+  writeFile(join(BUILD_FOLDER, "declaration.json"), JSON.stringify({ classes, callees }));
+  const sections = [customSection("oprc:classes", JSON.stringify(describeClasses(classes)))];
   // `oprc deploy` rejects a component that ends with this section
   if (isDevelopment) sections.push(customSection("oprc:development", ""));
   writeFile(component, Buffer.concat([bytes, ...sections]));
   console.log(`built ${component}`);
 }
 
-async function compile(wit: string, source: string, manifest: Manifest, world?: WorldFunctions) {
+async function compile(source: string, manifest: Manifest) {
   const [{ readDeclaration }, { buildComponent }] = await Promise.all([
     import("./declaration.js"),
     import("./componentize.js"),
@@ -61,7 +51,6 @@ async function compile(wit: string, source: string, manifest: Manifest, world?: 
   const { classes, callees, stepTypes, valueClasses, notes, unlisted } = readDeclaration(
     source,
     manifest.names,
-    world && [...world.keys()],
     manifest.classes,
   );
   for (const note of notes) console.error(`note: ${note}`);
@@ -71,27 +60,19 @@ async function compile(wit: string, source: string, manifest: Manifest, world?: 
         `hint: give each class a table [[class]], this one with name = "${name}"`,
     );
   }
-  if (!world) {
-    for (const { methods } of Object.values(classes)) {
-      for (const [name, method] of Object.entries(methods)) {
-        method.signature = carrierSignature(name, method.types!);
-      }
-    }
-    for (const folder of [wit, BUILD_FOLDER]) {
-      writeFile(join(folder, "world.wit"), printWorld(classes));
-    }
-  }
+  const world = printWorld(classes);
+  writeFile(join(BUILD_FOLDER, "world.wit"), world);
   const hasWorkflows = Object.values(classes).some(({ methods }) =>
     Object.values(methods).some((method) => method.workflow),
   );
   const bytes = await buildComponent({
     entry: entry(source, { classes, callees }),
     classes: valueClasses,
-    wit,
+    world,
     stepTypes: hasWorkflows ? stepTypes : undefined,
     isDevelopment,
   });
-  return { classes, bytes };
+  return { classes, callees, bytes };
 }
 
 /** Runs the compiler of the project, which prints the errors. */
@@ -116,10 +97,7 @@ function entry(source: string, declaration: Declared): string {
   const classes = Object.entries(declaration.classes);
   const exports = classes.flatMap(([className, { methods }]) => {
     const method = (name: string) => `method(${quoted(className)}, ${quoted(name)})`;
-    if (hasWrittenWorld) return Object.keys(methods).map((name) => [name, method(name)]);
-    const members = Object.entries(methods).map(
-      ([name, { signature }]) => `${camel(signature!.name)}: ${method(name)}`,
-    );
+    const members = Object.keys(methods).map((name) => `${camel(kebab(name))}: ${method(name)}`);
     return [[camel(interfaceName(className)), `{ ${members.join(", ")} }`]];
   });
   const constructors = classes.map(([name], index) => `${quoted(name)}: Class${index}`);
@@ -171,19 +149,18 @@ function authorizationExport({ classes }: Declared): string[] {
  * The content of the section `oprc:classes`, from which the host takes the interface, the comments,
  * the schemas and the marks of each class.
  */
-function describeClasses(classes: Declared["classes"], world?: WorldFunctions): object {
-  const method = ([name, { signature, types, ...marks }]: [string, DeclaredMethod]) => {
-    const schema = types && publishedSchema(name, types);
-    return [world?.get(name) ?? signature!.name, { ...marks, schema }];
-  };
+function describeClasses(classes: Declared["classes"]): object {
+  const method = ([name, { types, ...marks }]: [string, DeclaredMethod]) => [
+    kebab(name),
+    { ...marks, schema: publishedSchema(name, types) },
+  ];
   const servesHttp = Object.values(classes).some(({ handler }) => handler);
   const admitsUsers = Object.values(classes).some(({ authorize }) => authorize);
   const described = Object.entries(classes).map(([name, { doc, handler, authorize, methods }]) => {
-    const exported = world ? undefined : `local:guest/${interfaceName(name)}`;
     return [
       name,
       {
-        interface: exported,
+        interface: `local:guest/${interfaceName(name)}`,
         doc,
         http: servesHttp && !handler ? false : undefined,
         authorize: admitsUsers && !authorize ? false : undefined,
@@ -202,37 +179,16 @@ function customSection(name: string, content: string): Buffer {
   return Buffer.concat([Buffer.from([0, ...leb128(body.length)]), body]);
 }
 
-/**
- * Copies the hand-written WIT to `folder`, and the package `oprc:odgm` unless the project has it.
- */
-function copyWit(folder: string): void {
-  if (hasWrittenWorld) cpSync("wit", folder, { recursive: true, dereference: true });
-  mkdirSync(join(folder, "deps"), { recursive: true });
-  if (witTexts(folder).some((text) => /^package oprc:odgm@/m.test(text))) return;
-  cpSync(join(SDK_WIT, "odgm.wit"), join(folder, "deps", "odgm.wit"));
-}
-
-const wit = mkdtempSync(join(tmpdir(), "oprc-sdk-"));
 try {
   const { values, positionals } = parseArgs({
     options: { check: { type: "boolean" }, help: { type: "boolean" } },
     allowPositionals: true,
   });
   const [command, ...args] = positionals;
-  copyWit(wit);
   if (values.help) console.log(USAGE);
-  else if (command === "build" && args.length <= 2) await build(wit, values.check, ...args);
-  else if (command !== "types" || args.length > 0) throw new Error(USAGE);
-  else if (hasWrittenWorld) await readWorld(wit);
+  else if (command === "build" && args.length <= 2) await build(values.check, ...args);
+  else throw new Error(USAGE);
 } catch (error) {
-  const { message } = error as Error;
-  console.error(`error: ${message.replaceAll(wit, "wit")}`);
-  if (message.includes("invalid character in identifier")) {
-    console.error(
-      "hint: names in wit/world.wit are lower case with hyphens: write add-tags for the method addTags",
-    );
-  }
+  console.error(`error: ${(error as Error).message}`);
   process.exitCode = 1;
-} finally {
-  rmSync(wit, { recursive: true });
 }

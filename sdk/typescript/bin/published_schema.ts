@@ -3,8 +3,8 @@
 // The schemas of schema.ts describe values of TypeScript, and src/values.ts knows their JSON. The
 // published ones are standard JSON Schema 2020-12, and spell that JSON out: tags, both forms of a
 // map, and that an object has no other members.
-import type { MethodTypes } from "../src/declaration.js";
 import type { Json } from "../src/json.js";
+import type { MethodTypes } from "../src/passed.js";
 import {
   ANY,
   definitionName,

@@ -153,7 +153,10 @@ function bypassShim(component: ComponentText): void {
     const target = targets.get(name);
     if (!target) continue;
     component.redirect(id, target);
-    component.replace(target, /\(realloc \$\w+\)/, `(realloc ${realloc.id})`);
+    // Only a function that returns a string or a list has an allocator.
+    if (component.definition(target).includes("(realloc ")) {
+      component.replace(target, /\(realloc \$\w+\)/, `(realloc ${realloc.id})`);
+    }
   }
 }
 

@@ -3,7 +3,14 @@
 // The interpreter, the parsers and the recursive builtins all compare the stack pointer with the
 // field `stack_limit` of `JSRuntime`. For WASI, QuickJS leaves it at 0 and has no way to set it.
 // A component holds a snapshot of the engine's memory, so one more data segment sets the field.
-import { DATA_SECTION, encoded, mapSections, MODULE_SECTION, Reader } from "./wasm.js";
+import {
+  COMPONENT_SECTION,
+  DATA_SECTION,
+  encoded,
+  mapSections,
+  MODULE_SECTION,
+  Reader,
+} from "./wasm.js";
 
 /** The stack is at the start of the memory, and grows down from this address. */
 const STACK_BYTES = 1024 * 1024;
@@ -76,8 +83,11 @@ export function withStackLimit(component: Buffer): Buffer {
     return withLimitAt(content, address);
   };
   const inModule = (module: Buffer) => mapSections(module, DATA_SECTION, inData);
+  // Unless it was linked again, the component with the engine is inside another one.
+  const inComponent = (outer: Buffer): Buffer =>
+    mapSections(mapSections(outer, MODULE_SECTION, inModule), COMPONENT_SECTION, inComponent);
 
-  const limited = mapSections(component, MODULE_SECTION, inModule);
+  const limited = inComponent(component);
   if (runtimes !== 1) {
     throw new Error(
       "cannot set the stack limit of QuickJS; use the version of componentize-qjs that oprc-sdk requires",

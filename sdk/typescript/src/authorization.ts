@@ -2,7 +2,7 @@
 import { MethodError } from "./errors.js";
 import { host } from "./host.js";
 import type { FieldStore, Identity } from "./imports.js";
-import { letters } from "./names.js";
+import { kebab } from "./names.js";
 import type { StateModel } from "./state.js";
 import { userOf, type Access } from "./user.js";
 
@@ -18,14 +18,16 @@ export function authorizationOf(
 ): { authorize(user: Identity, exportedName: string): boolean } {
   const sourceNames = new Map<StateModel, Map<string, string>>();
   for (const [className, methods] of guarded) {
-    const byLetters = new Map(methods.map((name) => [letters(name), name]));
-    sourceNames.set(modelOf(className), byLetters.set(CONNECT, CONNECT));
+    // A method is exported under its name in WIT if the host does not allow its own, as `größe`.
+    const names = new Map([...methods, CONNECT].map((name) => [name, name]));
+    for (const name of methods) names.set(kebab(name), name);
+    sourceNames.set(modelOf(className), names);
   }
 
   return {
     authorize(user, exportedName) {
       const model = modelOf(host("context").self()!.class);
-      const method = sourceNames.get(model)?.get(exportedName.replaceAll("-", "").toLowerCase());
+      const method = sourceNames.get(model)?.get(exportedName);
       if (method === undefined) return false;
       try {
         return admits(model, { user: userOf(user), method });

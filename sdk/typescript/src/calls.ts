@@ -1,13 +1,13 @@
-import { AMBIGUOUS, Declaration, externalKey, type MethodTypes } from "./declaration.js";
-import { CallError, named, ValueError } from "./errors.js";
+import { AMBIGUOUS, Declaration, externalKey, type Callee } from "./declaration.js";
+import { CallError, named } from "./errors.js";
 import { host } from "./host.js";
-import type { DueTime, InvokeError, ObjectRef, Option } from "./imports.js";
-import { parse, plain, stringify, toBytes, toText, type Json, type Members } from "./json.js";
+import type { DueTime, InvokeError, ObjectRef } from "./imports.js";
+import { parse, toBytes, toText, type Json, type Members } from "./json.js";
 import type { Later, Remote } from "./method_types.js";
 import { kebab } from "./names.js";
+import { checkedText } from "./passed.js";
 import { noteWrite, saveBeforeEffect, type GuestClass } from "./state.js";
 import { own } from "./values.js";
-import { checkedText, errorFromJson, fromJsonText, toJsonText, type Signature } from "./wit.js";
 
 /** When a message is due: now, after some milliseconds, or at a time. */
 export type Due = { delay?: number; at?: never } | { at?: Date; delay?: never };
@@ -16,7 +16,7 @@ export type Due = { delay?: number; at?: never } | { at?: Date; delay?: never };
 export type ReplyOptions = {
   /** The method of this object that gets the {@link Outcome}, exactly once. */
   reply: string;
-  /** The key of the outcome. By default it is the exported name of the called method. */
+  /** The key of the outcome. By default it is the name of the called method. */
   key?: string;
   delay?: never;
   at?: never;
@@ -71,80 +71,37 @@ export function methods<Stub>(call: (name: string, args: unknown[]) => unknown):
   return new Proxy({}, { get }) as Stub;
 }
 
-/** Converts the arguments and the outcome of one call, by the signature of the method. */
+/** The replay of a workflow can prepare thousands of calls of one method. */
+const sentNames = new Map<string, string>();
+
+function sentName(name: string): string {
+  if (!sentNames.has(name)) sentNames.set(name, kebab(name));
+  return sentNames.get(name)!;
+}
+
+/** Converts the arguments and the outcome of one call, by the types that its caller declares. */
 export class Call {
-  /** The name in WIT. */
+  /** The name of the method in the source. */
+  readonly name: string;
+  /** That name in ASCII. The host finds the method in any spelling. */
   readonly method: string;
   readonly payload: Uint8Array<ArrayBuffer>;
-  /** The types that the caller has declared, if the build has seen them. */
-  readonly types: MethodTypes | undefined;
-  #signature: Signature | undefined;
-  #readResult: (json: Json) => unknown;
+  #callee: Callee;
 
-  /**
-   * `signature` is the text of the host. It has none if the function is external, or the class has
-   * the generic handler or is not deployed yet.
-   */
-  constructor(
-    declaration: Declaration,
-    className: string,
-    name: string,
-    signature: Option<string>,
-    args: unknown[],
-  ) {
-    const { method, types, joined, sent, readResult } = declaration.callee(
-      className,
-      name,
-      signature,
-    );
-    this.method = method;
-    this.types = types;
-    this.#signature = joined;
-    this.#readResult = readResult;
-
-    const text = named(name, () => (sent ? argumentsText(sent, args) : stringify(plain(args))));
-    this.payload = toBytes(text);
-  }
-
-  /** The result has bytes that are not JSON, unless the caller asks for that. */
-  get returnsBytes(): boolean {
-    return this.#signature?.ok?.kind === "bytes";
+  constructor(declaration: Declaration, className: string, name: string, args: unknown[]) {
+    this.name = name;
+    this.method = sentName(name);
+    this.#callee = declaration.callee(className, name);
+    this.payload = toBytes(named(name, () => this.#callee.argumentsText(args)));
   }
 
   result(text: string): unknown {
-    if (text === "") return undefined;
-    const type = this.#signature?.ok;
-    return named(`the result of ${this.method}`, () =>
-      type ? fromJsonText(type, text) : this.#readResult(parse(text)),
-    );
+    return named(`the result of ${this.name}`, () => this.#callee.resultOf(text));
   }
 
   error(json: Json): unknown {
-    const type = this.#signature?.err;
-    return type ? errorFromJson(type, json) : json;
+    return this.#callee.errorOf(json);
   }
-}
-
-/**
- * An optional argument that is `undefined` is left out, because `null` is a value. If another one
- * follows it, the arguments go by their names.
- */
-function argumentsText({ params, hasRest }: Signature, args: unknown[]): string {
-  if (hasRest) {
-    args = params.map((_, index) => (index < params.length - 1 ? args[index] : args.slice(index)));
-  }
-  if (args.length > params.length) {
-    throw new ValueError(`expected ${params.length} arguments, found ${args.length}`);
-  }
-
-  const given = params.flatMap(([name, type], index): [name: string, text: string][] => {
-    if (type.kind === "option" && args[index] === undefined) return [];
-    return [[name, named(`(${name})`, () => toJsonText(type, args[index]))]];
-  });
-  const hasGap = given.some(([name], index) => name !== params[index][0]);
-  return hasGap
-    ? `{${given.map(([name, text]) => `"${name}":${text}`).join(",")}}`
-    : `[${given.map(([, text]) => text).join(",")}]`;
 }
 
 /** The JSON text of each callee's own error that a call has thrown. */
@@ -163,17 +120,15 @@ export function methodsOf<Stub>(className: string, deliver: (call: Call) => unkn
 
 /** The {@link Call} of a method of a class. */
 export function callOf(className: string, name: string, args: unknown[]): Call {
-  const signature =
-    host("objects").signature(className, name) ?? host("objects").signature(className, kebab(name));
   const declared = declaredName(className);
   const exported = own(project.classes, declared)?.methods;
   // The host would accept a message or timer, and fail only when it is due.
-  if (!signature && exported && !own(exported, name)) {
+  if (exported && !own(exported, name)) {
     throw new TypeError(
-      `${className}.${name} cannot be called: wit/world.wit must list it if that exists, and a private method needs timer<${declared}> or message<${declared}>; an external function needs external<T>()`,
+      `${className}.${name} cannot be called: a private method needs timer<${declared}> or message<${declared}>; an external function needs external<T>()`,
     );
   }
-  return new Call(project, declared, name, signature, args);
+  return new Call(project, declared, name, args);
 }
 
 /** Names an object. Its id often comes from JSON or a database, unseen by the type checker. */
@@ -188,7 +143,7 @@ function result(target: string, call: Call, invoke: Invoke): unknown {
     bytes = invoke(call.method, call.payload);
   } catch (thrown) {
     const error = ((thrown as Members | undefined)?.payload ?? thrown) as InvokeError | undefined;
-    const callee = `${target}.${call.method}`;
+    const callee = `${target}.${call.name}`;
     if (error?.tag === "problem") throw new CallError(callee, error.val.code, error.val.detail);
     if (error?.tag !== "failed") throw thrown;
     const failure = new CallError(
@@ -200,7 +155,7 @@ function result(target: string, call: Call, invoke: Invoke): unknown {
     calleeErrors.set(failure, error.val);
     throw failure;
   }
-  return call.returnsBytes ? bytes : call.result(toText(bytes));
+  return call.result(toText(bytes));
 }
 
 /**
@@ -263,12 +218,12 @@ function externalCall(className: string | undefined, name: string, args: unknown
   const typesAt = (key: string) => own(own(project.callees, key), name);
   const key = externalKey(typesAt(externalKey(className)) === undefined ? undefined : className);
   const types = typesAt(key);
-  if (!isUnitTest() && (!types || types === AMBIGUOUS)) {
+  if (!isUnitTest() && (types === AMBIGUOUS || types?.length !== 1)) {
     throw new TypeError(
       `the external ${name} needs one declaration in external<T>(), with types that a call can pass; if several classes have this name, write external<T>("CLASS")`,
     );
   }
-  return new Call(project, key, name, undefined, args);
+  return new Call(project, key, name, args);
 }
 
 /** The object of the running method, which needs one for `what`. */
@@ -311,7 +266,7 @@ export function message<T>(
       call.method,
       call.payload,
       replyName(reply),
-      checkedText("a key", key ?? call.method),
+      checkedText("a key", key ?? call.name),
     ),
   );
 }
@@ -323,10 +278,8 @@ export function message<T>(
 function replyName(name: string): string {
   const className = declaredName(ownObject("replies").class);
   const exported = own(project.classes, className)?.methods;
-  const method = own(exported, name);
-  // the methods of a hand-written world have no `types`
-  const params = method?.types?.params;
-  const takesReply = params ? params.length === 1 && params[0].outcome : method;
+  const params = own(exported, name)?.types.params;
+  const takesReply = params?.length === 1 && params[0].outcome;
   if (exported && !takesReply) {
     throw new TypeError(
       `${className}.${name} cannot get a reply: it must be a method whose only parameter is an Outcome`,
@@ -358,10 +311,7 @@ export function taskCaller(method: TaskMethod): (args: unknown[]) => Call {
       "it must be a static method of that class; if it is one, mark it with /** @task */";
     throw new TypeError(`${method?.name || "the function"} is no task of ${className}: ${remedy}`);
   }
-  const signature = exported?.[name].signature
-    ? undefined
-    : host("objects").signature(self.class, name);
-  return (args) => new Call(project, className, name, signature, args);
+  return (args) => new Call(project, className, name, args);
 }
 
 /**

@@ -22,10 +22,10 @@ export const context: {
     | undefined;
   /** The id of the call, which is the same in each retry. */
   readonly invocationId: string;
-  /** The authenticated caller, such as `key:shop`. */
-  readonly caller: string | undefined;
+  /** Whether an authenticated client has made this call. False does not mean that it is trusted. */
+  readonly hasUser: boolean;
   /**
-   * The same caller, with its id and claims. Throws if `caller` is undefined, as in timers,
+   * That client, with its id and claims. Throws if there is none, as in timers,
    * messages and tasks. A unit test sets it with `vi.spyOn(context, "user", "get")`.
    */
   readonly user: User;
@@ -45,8 +45,8 @@ export const context: {
   get invocationId() {
     return host("context").invocationId();
   },
-  get caller() {
-    return host("context").caller() ?? undefined;
+  get hasUser() {
+    return Boolean(host("context").user());
   },
   get user() {
     const identity = host("context").user();
@@ -86,6 +86,5 @@ export function emit(topic: string, value: unknown): void {
     value instanceof Uint8Array
       ? value
       : toBytes(stringify(named(`the event ${topic}`, () => plain(value))));
-  if (host("tasks").current()) host("tasks").publish(topic, payload);
-  else host("events").emit(topic, payload);
+  host("events").emit(topic, payload);
 }

@@ -7,7 +7,7 @@ import type { FailureCode } from "./error_codes.js";
  * `@throws {T}` in the doc comment of a method declares the type of the payload to its callers.
  */
 export class MethodError<E = string> extends Error {
-  /** The error. With a hand-written world, it has the error type of the function's `result`. */
+  /** The error. */
   declare readonly payload: E;
 
   constructor(payload: E) {

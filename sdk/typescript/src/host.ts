@@ -14,12 +14,11 @@ let imports: ProvidedImports = {
   context: {
     self: () => ({ class: "UnitTest", id: "test" }),
     invocationId: () => "test",
-    caller: () => undefined,
     user: () => undefined,
     callingClass: () => undefined,
     deadline: () => 10_000n,
     headers: () => [],
-    misuse(message) {
+    abort(_kind, message) {
       throw new TypeError(message);
     },
   },
@@ -31,7 +30,6 @@ let imports: ProvidedImports = {
     call: unavailable,
     find: unavailable,
     count: unavailable,
-    signature: () => undefined,
   },
   tasks: { start() {}, cancel() {}, current: () => undefined },
   workflows: { signal() {}, cancel() {} },

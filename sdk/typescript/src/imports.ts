@@ -51,15 +51,11 @@ export interface Identity {
 export interface Context {
   self(): Option<ObjectRef>;
   invocationId(): string;
-  signature(): string;
-  caller(): Option<string>;
   user(): Option<Identity>;
   callingClass(): Option<string>;
   deadline(): bigint;
   headers(): [string, string][];
-  fail(message: string, stack: string): never;
-  reject(message: string): never;
-  misuse(message: string): never;
+  abort(kind: "trap" | "invalid-argument" | "misuse", message: string, stack: string): never;
   propagate(error: string): never;
 }
 
@@ -117,7 +113,6 @@ export interface FoundPage {
 export interface Objects {
   invoke(object: ObjectRef, method: string, payload: Uint8Array): Uint8Array;
   call(className: string, name: string, payload: Uint8Array): Uint8Array;
-  signature(className: string, method: string): Option<string>;
   find(
     className: string,
     query: { conditions: Condition[]; order: string; fields: string[]; after: Option<Uint8Array> },
@@ -130,7 +125,6 @@ export interface Tasks {
   start(name: string, payload: Uint8Array, key: Option<string>, reply: Option<string>): void;
   cancel(key: string): void;
   current(): Option<{ owner: ObjectRef; id: string; key: string; attempt: number }>;
-  publish(topic: string, payload: Uint8Array): void;
 }
 
 export interface Workflows {

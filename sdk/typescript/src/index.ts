@@ -59,7 +59,6 @@ export type { Due, ReplyOptions, TaskOptions } from "./calls.js";
 export type { ErrorCode, FailureCode } from "./error_codes.js";
 export type {
   Change,
-  Exports,
   Flow,
   IsWorkflow,
   Later,

@@ -1,15 +1,5 @@
 // The types with which a class declares its methods, and those that callers see.
 
-/**
- * The methods that a class needs for the functions of a hand-written world:
- * `implements Exports<typeof world>`. Each one can be `async`.
- */
-export type Exports<W> = {
-  [K in keyof W]: W[K] extends (...args: infer A) => infer R
-    ? (...args: A) => R | Promise<R>
-    : W[K];
-};
-
 /** The argument of a method that a trigger calls. */
 export type Change = {
   class: string;

@@ -251,5 +251,5 @@ function refuseOptions(others: object): void {
 
 /** Ends the call with `invalid`, as the host does for the mistakes that it finds in a query. */
 function refuse(reason: string): never {
-  return host("context").misuse(`the query is invalid: ${reason}`);
+  return host("context").abort("misuse", `the query is invalid: ${reason}`, "");
 }

@@ -1,17 +1,10 @@
 import { watchedFields } from "./access.js";
 import { propagateCalleeError } from "./calls.js";
 import type { MethodMarks } from "./declaration.js";
-import { MethodError, named, shown, ValueError } from "./errors.js";
+import { MethodError, named, ValueError } from "./errors.js";
 import { host, phase } from "./host.js";
+import type { PassedMethod, PassedType } from "./passed.js";
 import { setRunning, type ObjectState, type StateModel } from "./state.js";
-import {
-  argumentsFromEngine,
-  parseSignature,
-  plainCheck,
-  toEngine,
-  type Signature,
-  type WitType,
-} from "./wit.js";
 
 /**
  * A class or an instance. The build has checked that it has the methods that the component exports.
@@ -30,18 +23,19 @@ const { apply } = Reflect;
 export function exportOf(
   model: StateModel,
   name: string,
-  signature: Signature = parseSignature(host("context").signature()),
-  { task, workflow = false, public: kind = "method" }: MethodMarks = {},
+  types: PassedMethod,
+  { task, workflow = false, public: kind = "method" }: MethodMarks,
 ): (...args: unknown[]) => unknown {
   const { self } = host("context");
   const { complete } = host("runtime");
   const fields = workflow ? watchedFields(host("fields")) : host("fields");
   const isStatic = task || kind !== "method";
-  const areArgumentsPlain = signature.params.every(([, type]) => plainCheck(type));
-  const isPlainResult = signature.ok && plainCheck(signature.ok);
-  const { ok, err, canFail } = signature;
-  const checked = (what: string, type: WitType | undefined, value: unknown) =>
-    type && named(`the ${what} of ${name}`, () => toEngine(type, value));
+  const areArgumentsPlain = types.params.every(
+    ({ type, isOptional }) => type.isValidAsIs && !isOptional,
+  );
+  const isPlainResult = types.result?.isValidAsIs;
+  const checked = (what: string, type: PassedType | undefined, value: unknown) =>
+    type && named(`the ${what} of ${name}`, () => type.toCarrier(value));
 
   // Those of the running call. An instance runs one at a time.
   let args: unknown[];
@@ -55,25 +49,20 @@ export function exportOf(
       isStatic ? model.Class : (state?.instance ?? model.withoutObject())
     ) as Receiver;
     setRunning(state);
-    const values = areArgumentsPlain ? args : checkedArguments(signature, args);
+    const values = areArgumentsPlain ? args : checkedArguments(name, types, args);
     return workflow
       ? host("replay").runWorkflow(name, (flow) => receiver[name](flow, ...values))
       : apply(receiver[name], receiver, values);
   };
   const onResult = ending((value) => {
-    const result = isPlainResult?.(value) ? value : checked("result", ok, value);
+    const result = isPlainResult?.(value) ? value : checked("result", types.result, value);
     state?.finish();
     return result;
   });
   const payloadOf = ending((error) => {
     propagateCalleeError(error);
     if (!(error instanceof MethodError)) throw error;
-    if (!canFail) {
-      throw new ValueError(
-        `${name} threw the error ${shown(error.message)}, but it has no \`result\` type in WIT`,
-      );
-    }
-    return checked("error", err, error.payload);
+    return checked("error", types.error, error.payload);
   });
   const onError = (error: unknown) => {
     throw payloadOf(error);
@@ -86,12 +75,12 @@ export function exportOf(
 }
 
 /** A wrong argument is the caller's mistake, and no exception of the method. */
-function checkedArguments(signature: Signature, args: unknown[]): unknown[] {
+function checkedArguments(name: string, types: PassedMethod, args: unknown[]): unknown[] {
   try {
-    return argumentsFromEngine(signature, args);
+    return types.argumentsFromCarriers(name, args);
   } catch (error) {
-    if (error instanceof ValueError) host("context").reject(error.message.toWellFormed());
-    throw error;
+    if (!(error instanceof ValueError)) throw error;
+    return host("context").abort("invalid-argument", error.message.toWellFormed(), "");
   }
 }
 

@@ -2,7 +2,7 @@ import { noteAccess } from "./access.js";
 import { shown } from "./errors.js";
 import { host } from "./host.js";
 import type { Receiver } from "./imports.js";
-import { checkedText } from "./wit.js";
+import { checkedText } from "./passed.js";
 
 /** An open connection of a client to this object. */
 export interface Connection {

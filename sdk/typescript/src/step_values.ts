@@ -6,13 +6,12 @@
 // - `typed` has a value with the digest of its static type, and needs no check while that type is
 //   the same. It is for large objects, whose check would slow each replay, and for values that lack
 //   their type from the start, as `list[0]` of an empty list does.
-import type { Call } from "./calls.js";
 import { MethodError, named, ValueError } from "./errors.js";
 import { host } from "./host.js";
 import { parse, stringify, type JsonObject } from "./json.js";
 import { textCodec } from "./text_codec.js";
 import { ANY, Codec, type Definitions, type Schema } from "./values.js";
-import { ANY_ERROR } from "./wit.js";
+import { ANY_ERROR } from "./passed.js";
 import { misfit } from "./shape.js";
 
 /** The static type of a `flow.step` or `flow.signal`. bin/steps.ts adds it as a last argument. */
@@ -56,7 +55,7 @@ export function encodeStepValue(value: unknown, type?: StepType): string {
 }
 
 export const encodeStepError = ({ payload }: MethodError<unknown>): string =>
-  stringify({ $type: "error", $value: ANY_ERROR.convert.encode(payload) });
+  stringify({ $type: "error", $value: ANY_ERROR.encode(payload) });
 
 /** Returns the value of a local step, or its `MethodError`. */
 export function decodeStep(text: string, type?: StepType): unknown {
@@ -68,14 +67,6 @@ export function decodeStep(text: string, type?: StepType): unknown {
   if ($value === undefined) return decodeValue(text, type);
   if ($type === "error") return new MethodError(codec.decode(ANY, $value));
   return decodeValue($type === "typed" ? stringify($value) : text, type);
-}
-
-/** The result of a call or task. Throws a `ValueError` if the caller has declared another type. */
-export function decodeResult(call: Call, text: string): unknown {
-  const value = call.result(text);
-  // The conversion has checked an object. It checks a scalar only against the callee's signature.
-  if (!call.types || typeof value === "object") return value;
-  return checked(value, call.types.result, call.types.$defs);
 }
 
 function checked(value: unknown, schema: Schema | undefined, definitions: Definitions): unknown {

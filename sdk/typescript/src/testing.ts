@@ -15,7 +15,7 @@ import type { ReadableStream } from "node:stream/web";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { Call, methods } from "./calls.js";
-import { Declaration } from "./declaration.js";
+import { Declaration, type Declared } from "./declaration.js";
 import type { ErrorCode } from "./error_codes.js";
 import { CallError } from "./errors.js";
 import type { Claims, IsWorkflow, Passed } from "./index.js";
@@ -81,7 +81,7 @@ type Invocation = {
   problem?: Problem;
 };
 type EventBatch = { emitted?: Emitted[]; task?: Emitted["task"] };
-type MethodDescription = { name: string; signature?: string; workflow?: boolean };
+type MethodDescription = { name: string; workflow?: boolean };
 
 /** Time for which a call is repeated while the server starts again. */
 const RETRY_MS = 30_000;
@@ -93,7 +93,7 @@ const RESULT_WAIT = "30s";
 
 let shared: Promise<TestServer> | undefined;
 
-/** The classes of those projects that are in TypeScript, as their last build has declared them. */
+/** What the last build of those projects that are in TypeScript has read from their source. */
 function declarationOf(projects: string[]): Declaration {
   const files = projects.map((project) =>
     join(
@@ -101,10 +101,13 @@ function declarationOf(projects: string[]): Declaration {
       "target/oprc-sdk/declaration.json",
     ),
   );
-  const classes = files
+  const declared: Declared[] = files
     .filter((file) => existsSync(file))
-    .map((file) => JSON.parse(readFileSync(file, "utf8")).classes);
-  return new Declaration({ classes: Object.assign({}, ...classes) });
+    .map((file) => JSON.parse(readFileSync(file, "utf8")));
+  return new Declaration({
+    classes: Object.assign({}, ...declared.map(({ classes }) => classes)),
+    callees: Object.assign({}, ...declared.map(({ callees }) => callees)),
+  });
 }
 
 /**
@@ -159,11 +162,7 @@ function workflowHandle(
           `${callee} has not ended in ${RESULT_WAIT}: advance the clock, or send the signal that it waits for`,
         );
       }
-      return result === undefined
-        ? undefined
-        : call.result(
-            stringify(call.returnsBytes ? ((result as JsonObject).$base64 ?? result) : result),
-          );
+      return call.result(result === undefined ? "" : stringify(result));
     },
   };
 }
@@ -367,9 +366,9 @@ export class TestServer {
 
   #methods<T>(className: string, target: string, path: string): Tested<T> {
     return methods(async (name, args) => {
-      const { signature, workflow } = (await this.#describe(className, name)) ?? {};
-      const call = new Call(this.#declaration, className, name, signature, args);
-      const callee = `${target}.${call.method}`;
+      const { workflow } = (await this.#describe(className, name)) ?? {};
+      const call = new Call(this.#declaration, className, name, args);
+      const callee = `${target}.${name}`;
       const fail = async (problem: Problem) => {
         throw failure(callee, call, await this.#explained(className, problem));
       };

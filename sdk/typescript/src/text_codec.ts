@@ -234,7 +234,9 @@ class Compiler {
       { pass: this.passOf(type), isRequired: required!.includes(name) },
     ]);
     const isClosed = properties && !additionalProperties;
-    const selects = isClosed && this.#codec.isPassing && !declared.some(([name]) => name in OBJECT);
+    const { isPassing, readsRecords } = this.#codec;
+    const dropsOthers = isPassing && (this.#isWriting || !readsRecords);
+    const selects = isClosed && dropsOthers && !declared.some(([name]) => name in OBJECT);
     const members = selects
       ? selectionOf(declared)
       : objectOf(declared, isClosed ? giveUp : this.passOf(additionalProperties));

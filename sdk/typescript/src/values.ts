@@ -131,8 +131,8 @@ export class Codec {
   }
 
   /**
-   * A codec for the results in replies, whose signatures are not known. It also reads the JSON of a
-   * record of WIT.
+   * A codec for what a class in any language has returned. It also reads the JSON of a record of
+   * WIT, and rejects an integer that a `number` would round.
    */
   static forReplies(definitions?: Definitions, classes?: ValueClasses): Codec {
     const codec = Codec.forPassing(definitions, classes);
@@ -152,6 +152,11 @@ export class Codec {
   /** Whether it is for arguments and results, and so drops undeclared members. */
   get isPassing(): boolean {
     return this.#isPassing;
+  }
+
+  /** Whether a member of an object can have another spelling than the declared one. */
+  get readsRecords(): boolean {
+    return this.#readsRecords;
   }
 
   /**
@@ -262,7 +267,14 @@ export class Codec {
         const object = json as JsonObject;
         const members = this.#readsRecords ? this.#fromRecord(schema, object) : object;
         const declared = this.#isPassing ? declaredMembers(schema, members) : members;
-        return this.#decodeObject(schema, declared, initial as Members | undefined);
+        const decoded = this.#decodeObject(schema, declared, initial as Members | undefined);
+        // The only member names the case of a variant, so it stays even if its payload is `none`.
+        const [only, other] = this.#readsRecords ? Object.keys(object) : [];
+        const isCase =
+          only !== undefined && other === undefined && Object.keys(members).length === 0;
+        return isCase
+          ? Object.assign(decoded, { [this.#declaredName(schema, only)]: undefined })
+          : decoded;
       }
       default:
         return json;
@@ -273,17 +285,21 @@ export class Codec {
    * A record has `unit-price` for the member `unitPrice`, and `null` for an optional member that is
    * absent.
    */
-  #fromRecord({ properties, required }: Schema, json: JsonObject): JsonObject {
-    const isRenamed = (name: string) =>
-      name.includes("-") && !own(properties, name) && own(properties, camel(name));
+  #fromRecord(schema: Schema, json: JsonObject): JsonObject {
+    const { properties, required } = schema;
     const isOptional = (name: string) => own(properties, name) && !required!.includes(name);
     const isAbsent = ([name, member]: [string, Json]) =>
       member === null && isOptional(name) && !this.#allowsNull(properties![name]);
     const members = Object.entries(json).map(([name, member]): [string, Json] => [
-      isRenamed(name) ? camel(name) : name,
+      this.#declaredName(schema, name),
       member,
     ]);
     return Object.fromEntries(members.filter((member) => !isAbsent(member)));
+  }
+
+  #declaredName({ properties }: Schema, name: string): string {
+    const isRenamed = name.includes("-") && !own(properties, name) && own(properties, camel(name));
+    return isRenamed ? camel(name) : name;
   }
 
   #allowsNull(schema: Schema): boolean {
@@ -502,7 +518,8 @@ export class Codec {
       case "number":
         return (
           typeof json === "number" ||
-          (typeof json === "bigint" && (this.#isPassing || typeof toNumber(json) === "number"))
+          (typeof json === "bigint" &&
+            ((this.#isPassing && !this.#readsRecords) || typeof toNumber(json) === "number"))
         );
       case "bigint":
         return typeof json === "bigint" || Number.isSafeInteger(json);

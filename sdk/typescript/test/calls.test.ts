@@ -1,6 +1,8 @@
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 
+import { setDeclaration } from "../src/calls.js";
+import { Declaration } from "../src/declaration.js";
 import type { InvokeError } from "../src/imports.js";
 import {
   CallError,
@@ -15,53 +17,96 @@ import {
 } from "../src/index.js";
 import { setHost } from "../src/host.js";
 import { toBytes, toText, type Members } from "../src/json.js";
+import type { MethodTypes } from "../src/passed.js";
+import type { Schema } from "../src/values.js";
 import type { Untyped } from "./untyped.js";
 
 let calls: unknown[][];
 let answer: () => unknown;
-let signature: string | undefined;
 
 beforeEach(() => {
   calls = [];
-  const record =
+  const recorded =
     <Result>(name: string) =>
     (...args: unknown[]) => {
       calls.push([name, ...args.map((arg) => (arg instanceof Uint8Array ? toText(arg) : arg))]);
       return answer() as Result;
     };
   answer = () => toBytes("");
-  signature = undefined;
+  setDeclaration(new Declaration(), {});
   setHost({
     context: { self: () => ({ class: "Order", id: "7" }) },
     tasks: { current: () => undefined },
-    events: { emit: record("emit") },
-    fields: { expire: record("expire") },
-    messages: { send: record("send"), cancel: record("cancel") },
+    events: { emit: recorded("emit") },
+    fields: { expire: recorded("expire") },
+    messages: { send: recorded("send"), cancel: recorded("cancel") },
     objects: {
-      invoke: record("invoke"),
-      call: record("call"),
-      signature: () => signature,
+      invoke: recorded("invoke"),
+      call: recorded("call"),
     },
   });
 });
 
-test("arguments and results are converted by the signature", () => {
-  signature =
-    "take-all: func(line: record { unit-price: u64, note: option<string> }, data: list<u8>) -> tuple<u64, variant { gone, left(u64) }>";
-  answer = () => toBytes('[12345678901234567890,{"left":3}]');
+const number: Schema = { type: "number" };
+const string: Schema = { type: "string" };
+const bigint: Schema = { type: "integer", format: "bigint" };
+const record = (properties: Record<string, Schema>, required: string[]): Schema => ({
+  type: "object",
+  properties,
+  required,
+});
+
+/** Declares the types with which the source calls a method of `Stock`. */
+function declare(name: string, ...types: Partial<MethodTypes>[]): void {
+  const complete = types.map((it) => ({ params: [], $defs: {}, ...it }));
+  setDeclaration(new Declaration({ callees: { Stock: { [name]: complete } } }), {});
+}
+
+test("arguments and results are converted by their declared types", () => {
+  const line = record({ unitPrice: bigint, lastNote: string }, ["unitPrice"]);
+  const params = [
+    { name: "line", schema: line },
+    { name: "data", schema: { type: "string", format: "bytes" } as const },
+  ];
+  declare("takeAll", { params, result: line });
+  answer = () => toBytes('{"unit-price":12345678901234567890,"last-note":null}');
   const result = remote<Untyped>("Stock", "apple").takeAll(
-    { unitPrice: 5n, note: undefined },
+    { unitPrice: 5n, margin: 1 },
     new Uint8Array([1]),
   );
-  assert.deepEqual(result, [12345678901234567890n, { tag: "left", val: 3n }]);
+  assert.deepEqual(result, { unitPrice: 12345678901234567890n });
   assert.deepEqual(calls, [
-    [
-      "invoke",
-      { class: "Stock", id: "apple" },
-      "take-all",
-      '[{"unit-price":5,"note":null},"AQ=="]',
-    ],
+    ["invoke", { class: "Stock", id: "apple" }, "take-all", '[{"unitPrice":5},"AQ=="]'],
   ]);
+});
+
+test("an optional member of a record of WIT is not lost", () => {
+  declare("get", { result: record({ lastNote: string }, []) });
+  answer = () => toBytes('{"last-note":"a"}');
+  assert.deepEqual(remote<Untyped>("Stock", "apple").get(), { lastNote: "a" });
+});
+
+test("a variant of WIT keeps its case if the payload is none", () => {
+  const anyOf = [record({ radius: number }, ["radius"]), record({ lastNote: string }, [])];
+  declare("get", { result: { anyOf } });
+  answer = () => toBytes('{"last-note":null}');
+  assert.deepEqual(remote<Untyped>("Stock", "apple").get(), { lastNote: undefined });
+});
+
+test("a result that does not have its declared type is an error", () => {
+  declare("count", { result: number });
+  for (const text of ["9007199254740993", '"1"', ""]) {
+    answer = () => toBytes(text);
+    assert.throws(() => remote<Untyped>("Stock", "apple").count(), /the result of count: expected/);
+  }
+});
+
+test("of several plain declarations, the one that keeps most converts the result", () => {
+  const name = record({ name: string }, ["name"]);
+  const both = record({ name: string, unitPrice: number }, ["name", "unitPrice"]);
+  declare("get", {}, { result: name }, { result: both });
+  answer = () => toBytes('{"name":"a","unit-price":1}');
+  assert.deepEqual(remote<Untyped>("Stock", "apple").get(), { name: "a", unitPrice: 1 });
 });
 
 test("an id or key that is no string does not reach the host", () => {
@@ -75,31 +120,13 @@ test("an id or key that is no string does not reach the host", () => {
 });
 
 test("a missing string is reported as such", () => {
-  signature = "check: func(password: string)";
-  assert.throws(() => remote<Untyped>("User", "ann").check(), /expected a string, found undefined/);
+  declare("check", { params: [{ name: "password", schema: string }] });
+  const stock = remote<Untyped>("Stock", "apple");
+  assert.throws(() => stock.check(), /check\(password\): expected string, found undefined/);
+  assert.throws(() => stock.check("\ud800"), /without lone surrogates/);
 });
 
-test("each integer type ends at its range", () => {
-  for (const bits of [8n, 16n, 32n, 64n]) {
-    for (const [kind, min] of [
-      ["u", 0n],
-      ["s", -(2n ** (bits - 1n))],
-    ] as const) {
-      signature = `put: func(count: ${kind}${bits})`;
-      const max = min + 2n ** bits - 1n;
-      for (const count of [min, max]) {
-        remote<Untyped>("Stock", "apple").put(count);
-        assert.equal(calls.pop()![3], `[${count}]`);
-      }
-      for (const count of [min - 1n, max + 1n, 0.5, "1"]) {
-        assert.throws(() => remote<Untyped>("Stock", "apple").put(count), /put\(count\): expected/);
-      }
-    }
-  }
-  assert.deepEqual(calls, []);
-});
-
-test("without a signature, values are plain JSON", () => {
+test("without declared types, values are plain JSON", () => {
   answer = () =>
     toBytes(
       '{"unit-price":12345678901234567890,"name":"1234567890123456789","ratio":0.12345678901234567}',
@@ -139,7 +166,8 @@ test("errors of a call have a code", () => {
   const thrown = (payload: InvokeError) => () => {
     throw Object.assign(new Error("host"), { payload });
   };
-  signature = "take: func(count: u32) -> result<_, record { too-many: u32 }>";
+  const params = [{ name: "count", schema: number }];
+  declare("take", { params, error: record({ tooMany: number }, ["tooMany"]) });
   answer = thrown({ tag: "failed", val: '{"too-many":3}' });
   assert.throws(
     () => remote<Untyped>("Stock", "apple").take(3),
@@ -149,16 +177,15 @@ test("errors of a call have a code", () => {
       (error.payload as Members).tooMany === 3,
   );
   answer = thrown({ tag: "problem", val: { code: "not-found", detail: "no such class" } });
-  signature = undefined;
   assert.throws(
     () => functions<Untyped>("Prices").get(),
     /Prices.get: no such class \(not-found\)/,
   );
 });
 
-test("an error that a callee has passed on keeps its value, whatever the signature says", () => {
-  for (const type of ["u64", "record { left: option<u32> }", "variant { gone }"]) {
-    signature = `take: func() -> result<_, ${type}>`;
+test("an error that a callee has passed on keeps its value, whatever its declared type", () => {
+  for (const error of [bigint, record({ left: number }, []), { ...string, const: "gone" }]) {
+    declare("take", { error });
     for (const payload of ["12", { left: 1, of: 2 }]) {
       answer = () => {
         throw Object.assign(new Error("host"), {
@@ -171,7 +198,11 @@ test("an error that a callee has passed on keeps its value, whatever the signatu
 });
 
 test("an argument that is undefined is left out, and null is passed", () => {
-  signature = "put: func(a: option<f64>, b: option<record { json-text: string }>)";
+  const params = [
+    { name: "a", schema: number, isOptional: true },
+    { name: "b", schema: {}, isOptional: true },
+  ];
+  declare("put", { params });
   const stock = remote<Untyped>("Stock", "apple");
   stock.put(1);
   stock.put(1, null);

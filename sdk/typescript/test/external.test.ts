@@ -2,11 +2,12 @@ import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 
 import { setDeclaration } from "../src/calls.js";
-import { Declaration, externalKey, type MethodTypes } from "../src/declaration.js";
+import { Declaration, externalKey } from "../src/declaration.js";
 import { setHost } from "../src/host.js";
 import { external, functions, task } from "../src/index.js";
 import { toBytes, toText } from "../src/json.js";
 import { outcomeConverter } from "../src/outcome.js";
+import type { MethodTypes } from "../src/passed.js";
 import { Codec } from "../src/values.js";
 
 interface Workers {
@@ -23,8 +24,8 @@ const fitLine: MethodTypes = {
 const project = new Declaration({
   classes: { Sensor: { methods: {}, state: { type: "object", properties: {}, $defs: {} } } },
   callees: {
-    [externalKey()]: { fitLine, reset: { params: [], $defs: {} } },
-    Model: { fitLine },
+    [externalKey()]: { fitLine: [fitLine], reset: [{ params: [], $defs: {} }] },
+    Model: { fitLine: [fitLine] },
   },
 });
 const workers = external<Workers>();
@@ -40,7 +41,6 @@ beforeEach(() => {
     context: { self: () => ({ class: "Sensor", id: "roof" }) },
     tasks: { start: (name, payload) => void sent.push(`${name}${toText(payload)}`) },
     objects: {
-      signature: () => undefined,
       call(className, name, payload) {
         sent.push(`${className}.${name}${toText(payload)}`);
         return toBytes(answer);
@@ -57,8 +57,8 @@ test("calls and tasks go to the running class, with their arguments by position"
 
 test("a result of another type is an error", () => {
   for (answer of ["null", "5", "{}", '{"slope":"2"}']) {
-    assert.throws(() => workers.fitLine(3), /the result of fit-line/);
-    assert.throws(() => functions<Workers>("Model").fitLine(3), /the result of fit-line/);
+    assert.throws(() => workers.fitLine(3), /the result of fitLine/);
+    assert.throws(() => functions<Workers>("Model").fitLine(3), /the result of fitLine/);
   }
 });
 

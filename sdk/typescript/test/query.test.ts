@@ -40,7 +40,7 @@ beforeEach(() => {
   setHost({
     context: {
       self: () => ({ class: "DeployedBoard", id: "a" }),
-      misuse(message) {
+      abort(_kind, message) {
         throw new Error(message);
       },
     },

@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
+import { PassedMethod } from "../src/passed.js";
 import { misfit } from "../src/shape.js";
 import { decodeStep, encodeStepValue, type StepType } from "../src/step_values.js";
 import type { Schema } from "../src/values.js";
-import { fromJsonText, parseSignature } from "../src/wit.js";
 
 const number: Schema = { type: "number" };
 const string: Schema = { type: "string" };
@@ -38,8 +38,9 @@ test("a misfit has the path to the difference", () => {
 });
 
 test("a recorded result is not converted to the new type of its method", () => {
-  const { ok } = parseSignature("quote: func() -> list<f64>");
-  assert.throws(() => fromJsonText(ok!, '["12"]'), /expected number, found "12"/);
+  const result: Schema = { type: "array", items: number };
+  const method = new PassedMethod({ params: [], result, $defs: {} }, {}, true);
+  assert.throws(() => method.resultOf('["12"]'), /expected number, found "12"/);
 });
 
 test("a large value is checked once its type has changed", () => {

@@ -4,6 +4,7 @@ import { beforeEach, test } from "node:test";
 import { setHost } from "../src/host.js";
 import type { ObjectRef } from "../src/imports.js";
 import { FieldList, FieldMap, MethodError, remote } from "../src/index.js";
+import { PassedMethod } from "../src/passed.js";
 import { exportOf } from "../src/run.js";
 import { complete } from "../src/runtime/without_promises.js";
 import { StateModel, type StateSchema, type StoredState } from "../src/state.js";
@@ -48,20 +49,21 @@ let fields: MemoryFields;
 let self: ObjectRef | undefined;
 let body: (cart: Cart) => unknown;
 
-function call(code: (cart: Cart) => unknown, result = ""): unknown {
+function call(code: (cart: Cart) => unknown, result?: Schema): unknown {
   const runtime = { complete, fail: (error: Error) => assert.fail(error) };
   const invoke = () => (fields.written.push("call"), new Uint8Array());
   setHost({
     fields,
-    context: { self: () => self, signature: () => `method: func()${result}` },
+    context: { self: () => self },
     runtime,
-    objects: { invoke, signature: () => undefined },
+    objects: { invoke },
   });
   let returned;
   body = (cart) => (returned = code(cart));
   const model = new StateModel(Cart, SCHEMA);
   model.prepare(fields);
-  const checked = exportOf(model, "method")();
+  const types = new PassedMethod({ params: [], result, $defs: {} }, {}, false);
+  const checked = exportOf(model, "method", types, {})();
   return result ? checked : returned;
 }
 
@@ -175,10 +177,7 @@ test("a method that throws stores nothing", () => {
     cart.owner = "bob";
     throw new MethodError("closed");
   };
-  assert.throws(
-    () => call(fail, " -> result<_, string>"),
-    (thrown) => thrown === "closed",
-  );
+  assert.throws(() => call(fail), { jsonText: '"closed"' });
   assert.deepEqual(fields.written, []);
 });
 
@@ -198,10 +197,10 @@ test("a value of another type is rejected with its path", () => {
   );
 });
 
-test("a result out of range is rejected before anything is stored", () => {
+test("a result of another type is rejected before anything is stored", () => {
   assert.throws(
-    () => call((cart) => ((cart.owner = "ann"), 2 ** 32), " -> u32"),
-    /the result of method: expected u32, found 4294967296/,
+    () => call((cart) => ((cart.owner = "ann"), NaN), NUMBER),
+    /the result of method: expected number, found NaN/,
   );
   assert.deepEqual(fields.written, []);
 });
@@ -296,16 +295,6 @@ test("an upgrade fails if its hook has forgotten something", () => {
     assert.throws(upgrade, error);
     fields.delete(key);
   }
-});
-
-test("an error of a method that cannot fail is explained", () => {
-  const fail = () => {
-    throw new MethodError("closed");
-  };
-  assert.throws(
-    () => call(fail),
-    /method threw the error "closed", but it has no `result` type in WIT/,
-  );
 });
 
 test("a prepared state serves one call, on the fields that it was prepared for", () => {

@@ -16,9 +16,8 @@ const program = join(folder, "oprc");
 const METHODS = [
   {
     name: "take-all",
-    signature: "take-all: func(count: u64, note: string) -> record { unit-price: u32 }",
   },
-  { name: "count", signature: "count: func() -> result<u32, record { left: u32 }>" },
+  { name: "count" },
 ];
 
 let requests: { url?: string; key: unknown; body: string }[];
@@ -58,7 +57,7 @@ after(async () => {
 });
 
 test("a call is repeated under its key until the server responds", async () => {
-  responses = [[0], [503, "{}"], [200, '{"unit-price":3}']];
+  responses = [[0], [503, "{}"], [200, '{"unitPrice":3}']];
   assert.deepEqual(await server.object<Untyped>("Stock", "a/b").takeAll(5n, "x"), { unitPrice: 3 });
   const [first, ...others] = requests;
   assert.deepEqual(others, [first, first]);

@@ -24,7 +24,7 @@ test("messages, events, tasks and signals have no effect, and calls fail", () =>
   cancelTask("job");
   signal("shipped");
   cancelWorkflows();
-  assert.equal(context.caller, undefined);
+  assert.equal(context.hasUser, false);
   assert.throws(
     () => remote<Untyped>("Stock", "apple").take(3),
     /a unit test cannot call other objects/,

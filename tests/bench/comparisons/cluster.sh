@@ -47,7 +47,7 @@ leaders() {
   "$oprc" status --server "$server" --output json |
     python3 -c '
 import json, sys
-print(len({log.get("leader") for log in json.load(sys.stdin)["logs"]} - {None}))'
+print(len({group.get("leader") for group in json.load(sys.stdin)["groups"]} - {None}))'
 }
 
 # The hosts share this machine, so their rate cannot grow. On separate machines, the time of the
@@ -80,7 +80,7 @@ find_leader() {
 import json, sys
 status = json.load(sys.stdin)
 [partition] = [one for one in status["partitions"] if one["grid"] != "default"]
-assert [node["state"] for node in status["nodes"]] == ["alive"] * 3
+assert [node["state"] for node in status["hosts"]] == ["alive"] * 3
 assert [replica["lag"] for replica in partition["replicas"]] == [0] * 3 and partition["leader"]
 print(partition["leader"])')
 }
@@ -97,7 +97,7 @@ compare_failover() {
   for ((kill = 0; kill < kills; kill++)); do
     await gateway increment_once
     await gateway find_leader
-    for host in 0 1 2; do [[ $(<"$place/host$host/node-id") != "$leader" ]] || break; done
+    for host in 0 1 2; do [[ $(<"$place/host$host/host-id") != "$leader" ]] || break; done
     disown "${pids[host]}" # otherwise the shell reports the kill
     begin=${EPOCHREALTIME//[.,]/}
     kill -KILL "${pids[host]}"

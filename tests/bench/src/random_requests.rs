@@ -51,7 +51,7 @@ pub(super) fn target(args: &BenchArgs, endpoint: &Endpoint) -> Target {
 /// The member `call` of a message on a WebSocket.
 fn socket_call(call: &CallTemplate, choice: [u32; 2]) -> Bytes {
     Bytes::from(format!(
-        r#"{{"class":"{}","object":{},"function":"{}","payload":{}}}"#,
+        r#"{{"class":"{}","object":{},"method":"{}","payload":{}}}"#,
         call.class.as_str(),
         serde_json::Value::from(fill(&call.object, choice)),
         call.method.as_str(),

@@ -39,7 +39,7 @@ fn calls_reach_a_worker_through_a_gateway_and_a_router() {
 }
 
 async fn invoke(class: &Class, function: &str, payload: Value) -> Reply {
-    let call = json!({ "class": class.name, "function": function, "payload": payload });
+    let call = json!({ "class": class.name, "method": function, "payload": payload });
     eventually("the host knows the worker", || async {
         let reply = class.http.post("/api/v1/invoke").json(&call).send().await;
         (reply.status != 503).then_some(reply)

@@ -47,7 +47,7 @@ def repeat_text(text: str) -> str:
 @serve
 def who() -> list[str | None]:
     hold()
-    return [NAME, context().caller]
+    return [NAME, context().user.id if context().has_user else None]
 
 
 @serve

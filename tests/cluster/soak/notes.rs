@@ -131,7 +131,7 @@ async fn subscribe(object: &Object, seen: &Progress) -> Option<()> {
     handshake.headers_mut().insert("authorization", bearer);
     let (mut socket, _) = client_async(handshake, stream).await.ok()?;
 
-    let live = json!({ "class": object.class.name, "object": object.id, "function": "notes" });
+    let live = json!({ "class": object.class.name, "object": object.id, "method": "notes" });
     let request = json!({ "id": "notes", "live": live }).to_string();
     socket.send(Message::Text(request.into())).await.ok()?;
 

@@ -26,7 +26,7 @@ pub(crate) fn filled(template: &str, class: &str) -> String {
         "{class}" => class.to_owned(),
         "{id}" => "o".to_owned(),
         "{key}" => "count".to_owned(),
-        "{node}" => "1".to_owned(),
+        "{host}" => "1".to_owned(),
         // an invocation id of a class that does not exist
         "{invocation}" => "ATEyMzQ1Njc4QwBvAGs".to_owned(),
         "{deployment}" => "1".repeat(32),

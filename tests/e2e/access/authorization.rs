@@ -62,22 +62,19 @@ fn operations(http: &Http, class: &str) -> Vec<(Call, &'static str)> {
         ),
         (
             http.post("/api/v1/invoke").json(
-                &json!({ "class": class, "object": "o", "function": "increment", "payload": by }),
+                &json!({ "class": class, "object": "o", "method": "increment", "payload": by }),
             ),
             "call",
         ),
         (http.post(at("/functions/value")), "call"),
         (http.get(at("/http")), "call"),
         (http.call("OPTIONS", at("/http/x/y")), "call"),
-        (http.put(at("/objects/o")).json(&whole), "invoke"),
-        (http.patch(at("/objects/o")).json(&whole), "invoke"),
-        (http.delete(at("/objects/o")), "invoke"),
-        (http.put(at("/objects/o/fields/x")).octets("1"), "invoke"),
-        (http.delete(at("/objects/o/fields/x")), "invoke"),
-        (
-            http.post(at("/work/t/cancel?object=o&kind=timer")),
-            "invoke",
-        ),
+        (http.put(at("/objects/o")).json(&whole), "write"),
+        (http.patch(at("/objects/o")).json(&whole), "write"),
+        (http.delete(at("/objects/o")), "write"),
+        (http.put(at("/objects/o/fields/x")).octets("1"), "write"),
+        (http.delete(at("/objects/o/fields/x")), "write"),
+        (http.post(at("/work/t/cancel?object=o&kind=timer")), "write"),
         (http.put(at("")).body("application/wasm", "none"), "deploy"),
         (http.get(at(&format!("/deployments/{:032}", 1))), "deploy"),
         (
@@ -112,7 +109,7 @@ fn operations(http: &Http, class: &str) -> Vec<(Call, &'static str)> {
         (http.post("/api/v1/keys/none/confirm"), "admin"),
         (http.delete("/api/v1/keys/none"), "admin"),
         (
-            http.post("/api/v1/cluster/nodes/0000000000000001/drain"),
+            http.post("/api/v1/cluster/hosts/0000000000000001/drain"),
             "admin",
         ),
         (http.post(at("/work/w/cancel")), "admin"),
@@ -182,7 +179,7 @@ async fn scopes_are_enforced(kind: Kind) {
     )
     .await;
     let other = Class::deploy(&root, "Other", guests::counter(), "").await;
-    for action in ["read", "call", "invoke", "deploy"] {
+    for action in ["read", "call", "write", "deploy"] {
         let beginning = &class.name[..class.name.len() - 1];
         for scope in [
             format!("{action}:{}", class.name),
@@ -194,7 +191,7 @@ async fn scopes_are_enforced(kind: Kind) {
                     continue; // done last
                 }
                 let reply = call.send().await;
-                if needs == action || (needs, action) == ("call", "invoke") {
+                if needs == action || (needs, action) == ("call", "write") {
                     assert!(
                         reply.status != 401 && reply.status != 403,
                         "{action} allows {needs}: {reply:?}"
@@ -255,7 +252,7 @@ async fn key_lifecycle(kind: Kind) {
         "create",
         "ci",
         "--scope",
-        "read,invoke:Kept*",
+        "read,write:Kept*",
         "--expires-in",
         "1h",
     ])
@@ -281,10 +278,7 @@ async fn key_lifecycle(kind: Kind) {
             .contains("ci")
     );
     let listed = oprc(&["key", "ls", "--output", "json"]).await.json();
-    assert_eq!(
-        listed["items"][0]["scopes"],
-        json!(["read", "invoke:Kept*"])
-    );
+    assert_eq!(listed["items"][0]["scopes"], json!(["read", "write:Kept*"]));
     assert!(listed["items"][0]["expires_at_ms"].as_u64().is_some());
     assert!(
         !listed.to_string().contains(made.trim()),
@@ -319,10 +313,10 @@ async fn key_lifecycle(kind: Kind) {
             .contains("no key")
     );
     assert!(
-        oprc(&["key", "create", "x", "--scope", "write"])
+        oprc(&["key", "create", "x", "--scope", "invoke"])
             .await
             .fails(2)
-            .contains("write")
+            .contains("invoke")
     );
     assert!(
         oprc(&["key", "create", "root", "--scope", "read"])

@@ -13,7 +13,7 @@ use tonic::Request;
 use crate::access::authorization::{close, key};
 use crate::messaging::async_invocations::{accepted, decided, later};
 
-const SCOPES: [&str; 2] = ["invoke", "read"];
+const SCOPES: [&str; 2] = ["write", "read"];
 
 struct Callers {
     server: Server,

@@ -71,7 +71,7 @@ async fn scopes_and_names_are_enforced(kind: Kind) {
         .invoke("add", json!({ "by": 1 }))
         .await
         .expect(200);
-    let scope = format!("openid oprc:read:{0} oprc:invoke:{0}", class.name);
+    let scope = format!("openid oprc:read:{0} oprc:write:{0}", class.name);
     let alice = mint.token("alice smith", &scope);
     wait_for_keys(&class, &alice).await;
     let hers = class.through(&root.with_key(&alice));
@@ -82,7 +82,7 @@ async fn scopes_and_names_are_enforced(kind: Kind) {
         .expect(200)
         .json();
     assert_eq!(
-        result["caller"], "jwt:alice%20smith",
+        result["caller"], "alice smith",
         "the guest sees the caller's name"
     );
     // a forbidden class and a missing class get the same response
@@ -155,7 +155,7 @@ async fn by_grpc(server: &Server, class: &Class, alice: &str, mint: &JwtIssuer) 
     };
     assert_eq!(
         json_of(&invoke(class, alice).await.unwrap())["caller"],
-        "jwt:alice%20smith"
+        "alice smith"
     );
     let reads = mint.token("alice", &format!("oprc:read:{}", class.name));
     assert_eq!(

@@ -15,7 +15,7 @@ async fn revocation_removes_only_the_classes_of_its_key(kind: Kind) {
         ("OPRC_KEY_FILE", file.to_str().unwrap()),
     ];
     let oprc = async |args: &[&str]| Cli::run(args, server.scratch(), &admin, None).await;
-    let (red_key, red) = key(&root, &["deploy:Red*".into(), "invoke".into()]).await;
+    let (red_key, red) = key(&root, &["deploy:Red*".into(), "write".into()]).await;
     let (blue_key, blue) = key(&root, &["deploy:Blue*".into()]).await;
     let (wide_key, wide) = key(&root, &["deploy".into()]).await;
     let stolen = Class::deploy(&red, "Red", guests::prober(), "").await;

@@ -42,7 +42,7 @@ async fn manifest_limits_clients_with_only_the_scope_call(kind: Kind) {
     let (server, root) = closed(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
     let class = Class::deploy(&root, "Account", guests::prober(), PUBLIC).await;
-    for (scope, status) in [("call", 403), ("invoke", 200)] {
+    for (scope, status) in [("call", 403), ("write", 200)] {
         let class = class.through(&key(&root, &[scope.into()]).await.1);
         let object = class.object("o");
         object.method("value").send().await.expect(200);
@@ -173,7 +173,7 @@ async fn failure_of_an_asynchronous_call_leaves_no_dead_letter(kind: Kind) {
     let _logs_on_panic = server.show_logs_on_panic();
     let manifest = "allow = { methods = ['explode'], functions = ['peek'] }\nmessages.attempts = 2";
     let class = Class::deploy(&root, "Account", guests::prober(), manifest).await;
-    for (scope, dead_letters) in [("call", 0), ("invoke", 2)] {
+    for (scope, dead_letters) in [("call", 0), ("write", 2)] {
         let class = class.through(&key(&root, &[scope.into()]).await.1);
         let read = class.function("peek").json(&json!(["Absent", "o", "key"]));
         for (call, code) in [

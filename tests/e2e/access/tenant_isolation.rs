@@ -55,7 +55,7 @@ impl Teams {
 
 /// The key of a team: it deploys and uses the classes that begin with the team's name.
 pub(crate) async fn team_key(root: &Http, team: &str, more: &[&str]) -> Http {
-    let own = ["deploy", "invoke", "read"].map(|action| format!("{action}:{team}*"));
+    let own = ["deploy", "write", "read"].map(|action| format!("{action}:{team}*"));
     let more = more.iter().map(|&scope| scope.to_owned());
     key(root, &own.into_iter().chain(more).collect::<Vec<_>>())
         .await
@@ -173,7 +173,7 @@ async fn query_finds_objects_of_another_team_only_if_both_allow_it(kind: Kind) {
         search(&payroll, "no-index"),
         search(&absent, "n"),
     ];
-    for scopes in [&[][..], &["invoke:Blue*"]] {
+    for scopes in [&[][..], &["write:Blue*"]] {
         let red = team_key(&root, "Red", scopes).await;
         let spy = Class::deploy(&red, "Red", guests::prober(), "").await;
         for attack in &attacks {
@@ -336,7 +336,7 @@ async fn teams_share_what_both_allow(kind: Kind) {
         &format!("{PUBLIC}allow.callers = []"),
     )
     .await;
-    let red = team_key(&root, "Red", &["invoke:Blue*"]).await;
+    let red = team_key(&root, "Red", &["write:Blue*"]).await;
     let caller = Class::deploy(&red, "Red", guests::caller(), "").await;
     let ask = async |caller: &Class, callee: &Class, method: &str| {
         caller
@@ -391,7 +391,7 @@ async fn atomic_method_includes_another_team_only_with_consent(kind: Kind) {
     let (server, root) = closed(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
     let blue = team_key(&root, "Blue", &[]).await;
-    let red = team_key(&root, "Red", &["invoke:Blue*"]).await;
+    let red = team_key(&root, "Red", &["write:Blue*"]).await;
     let atomic = "atomic = [\"ask\", \"ask-and-fail\", \"ask-function\"]";
     let caller = Class::deploy(&red, "Red", guests::caller(), atomic).await;
     let own = Class::deploy(&red, "Red", guests::prober(), "").await;

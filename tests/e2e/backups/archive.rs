@@ -144,7 +144,7 @@ fn objects_and_the_server_return_to_the_time_before_a_bad_write() {
 fn gaps_and_damage_are_reported() {
     run(async {
         let server = Server::prepare(Kind::Embedded);
-        server.tune("logs", "1");
+        server.tune("groups", "1");
         server.launch().await;
         let _logs_on_panic = server.show_logs_on_panic();
         let class = Class::deploy(&server, "Gap", guests::counter(), "").await;
@@ -157,7 +157,7 @@ fn gaps_and_damage_are_reported() {
         .await;
         eventually("the split ends", || async {
             let status = server.cli(&["status", "--output", "json"]).await.json();
-            (status["logs"].as_array()?.len() == 2).then_some(())
+            (status["groups"].as_array()?.len() == 2).then_some(())
         })
         .await;
         let warnings = archive(&server).await.warnings;

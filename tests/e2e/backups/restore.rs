@@ -17,7 +17,7 @@ fn new_server_continues_with_a_backup() {
     run(async {
         let (server, root) = closed(Kind::Embedded).await;
         let _logs_on_panic = server.show_logs_on_panic();
-        let (_, client) = key(&root, &["invoke".to_owned(), "read".to_owned()]).await;
+        let (_, client) = key(&root, &["write".to_owned(), "read".to_owned()]).await;
         let class = Class::deploy(&root, "Kept", guests::counter(), "")
             .await
             .through(&client);

@@ -442,12 +442,12 @@ async fn address_in_the_body(server: Server) {
     let http = server.http();
     let class = Class::deploy(&server, "Counter", guests::counter(), "").await;
     let invoke = |body: Value| http.post("/api/v1/invoke").json(&body).send();
-    let call = json!({ "class": class.name, "object": "alice", "function": "increment", "payload": { "by": 5 } });
+    let call = json!({ "class": class.name, "object": "alice", "method": "increment", "payload": { "by": 5 } });
     let reply = invoke(call.clone()).await.expect(200);
     assert_eq!((reply.json(), reply.version()), (json!(5), 1));
     assert_eq!(invoke(call).await.expect(200).json(), 10);
     let types = types(&server).await;
-    let call = json!({ "class": types.name, "function": "join", "payload": ["a", "b", 2] });
+    let call = json!({ "class": types.name, "method": "join", "payload": ["a", "b", 2] });
     let reply = invoke(call).await.expect(200);
     assert_eq!(reply.json(), "abb");
     assert_eq!(
@@ -455,23 +455,23 @@ async fn address_in_the_body(server: Server) {
         None,
         "a function has no object"
     );
-    invoke(json!({ "class": types.name, "function": "nothing" }))
+    invoke(json!({ "class": types.name, "method": "nothing" }))
         .await
         .expect(204);
 
-    invoke(json!({ "class": class.name, "object": "nobody", "function": "absent" }))
+    invoke(json!({ "class": class.name, "object": "nobody", "method": "absent" }))
         .await
         .problem(Code::NotFound);
-    invoke(json!({ "class": "NoSuchClass", "function": "f" }))
+    invoke(json!({ "class": "NoSuchClass", "method": "f" }))
         .await
         .problem(Code::NotFound);
     for bad in [
         json!({ "class": class.name }),
-        json!({ "function": "f" }),
-        json!({ "class": "1", "function": "f" }),
-        json!({ "class": class.name, "object": "", "function": "increment" }),
-        json!({ "class": class.name, "object": 1, "function": "increment" }),
-        json!({ "class": class.name, "object": "alice", "function": "increment", "paylaod": { "by": 1 } }),
+        json!({ "method": "f" }),
+        json!({ "class": "1", "method": "f" }),
+        json!({ "class": class.name, "object": "", "method": "increment" }),
+        json!({ "class": class.name, "object": 1, "method": "increment" }),
+        json!({ "class": class.name, "object": "alice", "method": "increment", "paylaod": { "by": 1 } }),
         json!([]),
         json!("x"),
     ] {

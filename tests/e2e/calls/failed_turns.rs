@@ -123,17 +123,13 @@ async fn large_request(server: Server) {
 }
 
 async fn many_keys(server: Server) {
-    for at_once in [false, true] {
-        let arguments = json!({ "count": 101, "bytes": 1, "at-once": at_once });
-        fails(&server, "write-many", arguments, Code::WriteLimit).await;
-    }
+    let arguments = json!({ "count": 101, "bytes": 1 });
+    fails(&server, "write-many", arguments, Code::WriteLimit).await;
 }
 
 async fn many_bytes(server: Server) {
-    for at_once in [false, true] {
-        let arguments = json!({ "count": 70, "bytes": 1000, "at-once": at_once });
-        fails(&server, "write-many", arguments, Code::WriteLimit).await;
-    }
+    let arguments = json!({ "count": 70, "bytes": 1000 });
+    fails(&server, "write-many", arguments, Code::WriteLimit).await;
 }
 
 /// The value exceeds the limit of one field, but not the limits of the turn.

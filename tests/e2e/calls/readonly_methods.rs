@@ -77,7 +77,7 @@ async fn reads_see_one_snapshot(server: Server) {
         }
     });
     let steps = json!([[
-        { "get": "a" }, { "get": "b" }, { "get-many": ["z", "a"] }, { "scan": ["", "", 10] }, { "get": "a" }, { "get": "z" }
+        { "get": "a" }, { "get": "b" }, { "get": "z" }, { "scan": ["", "", 10] }, { "get": "a" }, { "get": "z" }
     ]]);
     let mut reads = 0;
     while reads < 150 || (written.load(Ordering::SeqCst) <= 10 && !writer.is_finished()) {
@@ -86,12 +86,11 @@ async fn reads_see_one_snapshot(server: Server) {
         let line = |at: usize| lines[at].as_str().unwrap();
         let one = line(0);
         assert!(
-            [line(1), line(4), line(5)]
+            [line(1), line(2), line(4), line(5)]
                 .iter()
                 .all(|other| *other == one),
             "{lines}"
         );
-        assert_eq!(line(2), format!("{one},{one}"), "{lines}");
         let scan = one
             .strip_prefix("some ")
             .map(|n| format!("a={n},b={n},z={n}"))
@@ -171,7 +170,6 @@ async fn writes_are_rejected(server: Server) {
     let before = object.get().await.etag();
     for step in [
         json!({ "set": ["a", "1"] }),
-        json!({ "set-many": [["a", "1"]] }),
         json!({ "delete": "n" }),
         json!({ "delete": "absent" }),
         json!({ "increment": ["n", 1] }),

@@ -20,7 +20,7 @@ async fn one_commit_per_turn(server: Server) {
     let object = Class::deploy(&server, "Turns", guests::prober(), "")
         .await
         .object("o");
-    let arguments = json!({ "count": 500, "bytes": 10, "at-once": false });
+    let arguments = json!({ "count": 500, "bytes": 10 });
     assert_eq!(
         object
             .invoke("write-many", arguments)

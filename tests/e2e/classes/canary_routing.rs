@@ -129,7 +129,7 @@ async fn canary_serves_its_share_of_objects(server: Server) {
     more["unchanged"] = true.into();
     assert_eq!(same, more);
     // a promoted canary keeps its version number, and objects keep their fields
-    let promoted = class.promote().await.expect(201).json();
+    let promoted = class.promote().await.expect(201).json()["classes"][0].take();
     assert_eq!(
         (&promoted["version"], promoted.get("canary")),
         (&json!(2), None)
@@ -260,10 +260,7 @@ async fn each_version_uses_its_manifest(server: Server) {
         let of_canary = canary.contains(&id);
         object.put(&json!({ "told": 1 })).send().await.ok();
         let many = object
-            .invoke(
-                "write-many",
-                json!({ "count": 3, "bytes": 1, "at-once": true }),
-            )
+            .invoke("write-many", json!({ "count": 3, "bytes": 1 }))
             .await;
         let patched = object
             .patch(&json!({ "a": 1, "b": 2, "c": 3 }))
@@ -369,7 +366,7 @@ async fn refused(server: Server) {
     }
     class.roll_back(Some(2)).await.problem(Code::Conflict);
     assert_eq!(described(&class).await, begun);
-    let back = class.roll_back(None).await.expect(201).json();
+    let back = class.roll_back(None).await.expect(201).json()["classes"][0].take();
     assert_eq!(
         (&back["version"], &back["ended_canary"]),
         (&json!(1), &json!(2))

@@ -131,7 +131,7 @@ async fn limits_change(server: Server) {
         "[class.limits]\nwrite_keys = 10",
     )
     .await;
-    let eleven = json!({ "count": 11, "bytes": 1, "at-once": true });
+    let eleven = json!({ "count": 11, "bytes": 1 });
     let write = || class.object("o").method("write-many").json(&eleven).send();
     write().await.problem(oprc_types::error::Code::WriteLimit);
     class

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
-use oprc_tests::{Class, Kind, Server, both, embedded, eventually, guests, run};
+use oprc_tests::{Class, Kind, Server, both, embedded, eventually, guests, multipart, run};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
@@ -59,7 +59,7 @@ async fn rolled_back(server: Server) {
         .await
         .expect(201);
     class.redeploy(guests::counter(), "").await.expect(201);
-    let back = class.roll_back(None).await.expect(201).json();
+    let back = class.roll_back(None).await.expect(201).json()["classes"][0].take();
     assert_eq!(
         (&back["version"], &back["class"]),
         (&json!(4), &json!(class.name))
@@ -71,7 +71,7 @@ async fn rolled_back(server: Server) {
         (&json!(4), &json!(7))
     );
     assert_eq!(
-        class.roll_back(Some(1)).await.expect(201).json()["version"],
+        class.roll_back(Some(1)).await.expect(201).json()["classes"][0]["version"],
         5
     );
     assert_eq!(generation(&class).await, guests::generation(1));
@@ -79,11 +79,11 @@ async fn rolled_back(server: Server) {
     assert_eq!(described["readonly"], json!(["value"]));
     // a rollback to the current state changes nothing
     assert_eq!(
-        class.roll_back(Some(5)).await.expect(200).json()["version"],
+        class.roll_back(Some(5)).await.expect(200).json()["classes"][0]["version"],
         5
     );
     assert_eq!(
-        class.roll_back(Some(1)).await.expect(200).json()["version"],
+        class.roll_back(Some(1)).await.expect(200).json()["classes"][0]["version"],
         5
     );
     let versions = versions(&class).await;
@@ -111,20 +111,6 @@ async fn invalid_rollbacks_are_rejected(server: Server) {
         problem["detail"].as_str().unwrap().contains("no version 2"),
         "{problem}"
     );
-    let rollback = || class.http.post(format!("{}/rollback", class.path()));
-    for body in [
-        "{\"to\": 0}",
-        "{\"to\": \"1\"}",
-        "{\"version\": 1}",
-        "1",
-        "{",
-    ] {
-        rollback()
-            .json_text(body)
-            .send()
-            .await
-            .problem(Code::Invalid);
-    }
     let absent = Class {
         http: class.http.clone(),
         name: "NoSuchClass".into(),
@@ -255,23 +241,18 @@ async fn breaking_changes_are_rejected(server: Server) {
         object.invoke("value", json!({})).await.expect(200).json(),
         5
     );
-    // with a plain body, the option is a query parameter
-    let plain = |query: &str| {
+    let with_options = |query: &str| {
         let call = class.http.put(format!("{}?{query}", class.path()));
-        call.body("application/wasm", guests::account())
+        let manifest = b"class.readonly = ['balance']";
+        multipart(
+            call,
+            &[("manifest", manifest), ("component", &guests::account())],
+        )
+        .send()
     };
-    plain("readonly=balance")
-        .send()
-        .await
-        .problem(Code::Conflict);
-    plain("readonly=balance&force=no")
-        .send()
-        .await
-        .problem(Code::Invalid);
-    plain("readonly=balance&force=true")
-        .send()
-        .await
-        .expect(201);
+    with_options("").await.problem(Code::Conflict);
+    with_options("force=no").await.problem(Code::Invalid);
+    with_options("force=true").await.expect(201);
     // a removed class has no callers
     class.http.delete(class.path()).send().await.ok();
     class

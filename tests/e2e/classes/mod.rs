@@ -11,6 +11,7 @@ mod lifecycle;
 mod purge;
 mod remote_components;
 mod removal;
+mod respelling;
 mod suspension;
 mod uploads;
 mod version_fencing;

@@ -136,25 +136,6 @@ async fn plain_and_multipart(server: Server) {
     .send()
     .await
     .expect(201);
-
-    // the manifest in query parameters
-    let query = fresh(&server);
-    let manifest =
-        oprc_tests::encode("[class]\nreadonly = [\"value\"]\n[class.limits]\npayload_kib = 1\n");
-    let call = server
-        .http()
-        .put(format!("{}?manifest={manifest}", query.path()));
-    call.body("application/wasm", guests::prober())
-        .send()
-        .await
-        .expect(201);
-    query
-        .object("o")
-        .method("swallow")
-        .octets(vec![1; 1025])
-        .send()
-        .await
-        .problem(Code::PayloadTooLarge);
 }
 
 /// The same component with the same manifest creates no version. A change of either does.

@@ -145,7 +145,7 @@ async fn list(server: Server) {
 
 async fn status(server: Server) {
     let document = server.cli(&["status", "--output", "json"]).await.json();
-    let node = document["nodes"][0]["id"].as_str().unwrap();
+    let node = document["hosts"][0]["id"].as_str().unwrap();
     let table = server.cli(&["status"]).await.ok();
     assert!(table.contains(node) && table.contains("default"), "{table}");
     assert!(
@@ -154,6 +154,6 @@ async fn status(server: Server) {
     );
     // a host reports its zone
     if server.kind() == Kind::Embedded {
-        assert!(document["nodes"][0]["state"].is_string(), "{document}");
+        assert!(document["hosts"][0]["state"].is_string(), "{document}");
     }
 }

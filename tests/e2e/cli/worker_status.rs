@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 async fn warnings_with(server: &Server, workers: Value) -> String {
     eventually(&format!("the workers are {workers}"), || async {
         let cluster = server.http().get("/api/v1/cluster").send().await.json();
-        let has_reported = cluster["nodes"][0]["holds"].is_u64();
+        let has_reported = cluster["hosts"][0]["holds"].is_u64();
         (has_reported && cluster["workers"] == workers)
             .then(|| cluster["worker_warnings"].to_string())
     })

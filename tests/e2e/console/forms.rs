@@ -17,7 +17,7 @@ fn form_calls_a_method_and_the_page_shows_the_change() {
             .invoke("increment", json!({ "by": 2 }))
             .await
             .expect(200);
-        let scopes = ["read", "invoke"].map(|action| format!("{action}:{}", class.name));
+        let scopes = ["read", "write"].map(|action| format!("{action}:{}", class.name));
         let key = json!({ "name": "operator", "scopes": scopes });
         let key = root
             .post("/api/v1/keys")

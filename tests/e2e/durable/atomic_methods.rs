@@ -52,7 +52,7 @@ pub(crate) async fn open_bank(server: &Server) -> Class {
 /// phases.
 pub(crate) async fn server_with_separate_logs(kind: Kind) -> Server {
     let server = Server::prepare(kind);
-    server.start_host_with(&[("OPRC_LOGS", "16")]);
+    server.start_host_with(&[("OPRC_GROUPS", "16")]);
     server.launch().await;
     server
 }
@@ -113,7 +113,7 @@ fn method_that_is_too_large_for_one_entry_commits_in_two_phases() {
         let manifest = format!("{CALLER}\n{limits}");
         let caller = Class::deploy(&server, "Call", guests::caller(), &manifest).await;
         let ids = ["north:a", "south:a", "east:a", "west:a", "center:a"];
-        let payload = json!({ "count": 7, "bytes": 1 << 20, "at-once": false }).to_string();
+        let payload = json!({ "count": 7, "bytes": 1 << 20 }).to_string();
         let write =
             json!({ "class": large.name, "ids": ids, "method": "write-many", "payload": payload });
         let call = caller.object("p:a").method("ask-many").json(&write);

@@ -63,7 +63,7 @@ async fn split_group(server: &Server) {
     .await;
     eventually("the split ends", || async {
         let status = server.cli(&["status", "--output", "json"]).await.json();
-        (status["logs"].as_array()?.len() == 2).then_some(())
+        (status["groups"].as_array()?.len() == 2).then_some(())
     })
     .await;
 }

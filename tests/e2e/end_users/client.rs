@@ -52,7 +52,7 @@ async fn renewed_token_applies_to_calls_and_open_streams(kind: Kind) {
     assert!(of("token")["result"]["now_ms"].is_u64(), "{messages:?}");
     assert_eq!(of("events")["data"]["reason"], "denied");
 
-    let whoami = json!({ "class": rooms.name, "object": "r", "function": "whoami" });
+    let whoami = json!({ "class": rooms.name, "object": "r", "method": "whoami" });
     let reply = ask(&mut socket, "call", whoami).await;
     assert!(reply["result"].to_string().contains("paid"), "{reply}");
     assert_eq!(reply["class_version"], 1);
@@ -61,7 +61,7 @@ async fn renewed_token_applies_to_calls_and_open_streams(kind: Kind) {
 async fn description_has_only_what_the_caller_may_call(kind: Kind) {
     let app = App::start(kind).await;
     let rooms = app.rooms("").await;
-    for (scope, sees_all) in [("openid", false), ("oprc:invoke", true)] {
+    for (scope, sees_all) in [("openid", false), ("oprc:write", true)] {
         let mut socket = open(&app, &app.issuer.token("ann", scope)).await;
         let reply = ask(&mut socket, "describe", json!({ "class": rooms.name })).await;
         let methods = reply["result"]["methods"].as_array().unwrap();
@@ -78,7 +78,7 @@ async fn only_its_caller_reaches_a_workflow(kind: Kind) {
     let mut ann = open(&app, &app.token("ann")).await;
     let mut bob = open(&app, &app.token("bob")).await;
 
-    let call = json!({ "class": rooms.name, "object": "r", "function": "whoami-later" });
+    let call = json!({ "class": rooms.name, "object": "r", "method": "whoami-later" });
     let id = ask(&mut ann, "call", call).await["invocation"]["id"].clone();
     for request in ["wait", "cancel"] {
         let reply = ask(&mut bob, request, id.clone()).await;
@@ -107,7 +107,7 @@ async fn site_accepts_only_the_token_of_its_page(kind: Kind) {
         assert_eq!(socket.err(), refusal, "{origin} {}", credentials.0);
     }
 
-    let call = json!({ "class": rooms.name, "object": "r", "function": "create" });
+    let call = json!({ "class": rooms.name, "object": "r", "method": "create" });
     for (header, status) in [("authorization", 401), ("oprc-authorization", 204)] {
         let request = site.post("/api/v1/invoke").header(header, &bearer);
         request.json(&call).send().await.expect(status);

@@ -117,7 +117,7 @@ async fn access_ends_with_the_token_that_has_granted_it(kind: Kind) {
 
     for (scope, member, expected) in [
         ("janitor", "/error/code", "denied"),
-        ("oprc:invoke", "/data/reason", "lost"),
+        ("oprc:write", "/data/reason", "lost"),
     ] {
         let http = app.root.with_key(&app.issuer.token("eve", scope));
         let mut eve = multiplexed(&rooms.through(&http).object("r")).await;
@@ -202,7 +202,7 @@ async fn presence_is_live_and_needs_no_methods(kind: Kind) {
 
     let mut ann = multiplexed(&room).await;
     assert_eq!(ann.next().await["event"], "open");
-    let live = json!({ "class": rooms.name, "object": "r", "function": "online" });
+    let live = json!({ "class": rooms.name, "object": "r", "method": "online" });
     ann.send(&json!({ "id": "l", "live": live })).await;
     assert_eq!(ann.next().await["data"]["result"], json!(["ann"]));
     let mut bob = multiplexed(&of_bob).await;

@@ -87,7 +87,7 @@ async fn other_protocols_hide_faults(kind: Kind) {
 
     let credentials = [("authorization", ann.authorization().unwrap())];
     let mut socket = Socket::try_open(&ann, &credentials).await.unwrap();
-    let request = json!({ "class": rooms.name, "object": "r", "function": "fail" });
+    let request = json!({ "class": rooms.name, "object": "r", "method": "fail" });
     socket.send(&json!({ "id": "1", "call": request })).await;
     assert_redacted(&app, &socket.next().await["error"]).await;
 
@@ -130,7 +130,7 @@ async fn scope_in_the_class_decides_about_a_fault(kind: Kind) {
     let (app, rooms, room) = start(kind).await;
     let _logs_on_panic = app.server.show_logs_on_panic();
 
-    for (scope, is_shown) in [("read:Other", false), ("read", true), ("invoke", true)] {
+    for (scope, is_shown) in [("read:Other", false), ("read", true), ("write", true)] {
         let (name, client) = key(&app.root, &["call".into(), scope.into()]).await;
         room.invoke("invite", json!([format!("key:{name}")]))
             .await

@@ -15,7 +15,7 @@ users, if authorize agrees  methods    burn, note, online, recall, seal, take-ov
 users, if authorize agrees  sockets    $connect, dictate
 users, if authorize agrees  MCP tools  note, recall, seal
 
-hint: these MCP tools need the scope invoke: housekeeping, peek;";
+hint: these MCP tools need the scope write: housekeeping, peek;";
 
 async fn preview_deployment_and_description_show_the_entry_points(kind: Kind) {
     let (server, admin) = closed(kind).await;

@@ -158,7 +158,7 @@ async fn start(load: Load) -> (App, Class) {
 
 async fn subscribe(mut socket: Socket, rooms: &Class, ids: impl Iterator<Item = usize>) -> Socket {
     for id in ids.map(|id| id.to_string()) {
-        let call = json!({ "class": rooms.name, "object": id, "function": "notes" });
+        let call = json!({ "class": rooms.name, "object": id, "method": "notes" });
         socket.send(&json!({ "id": id, "live": call })).await;
         let first = socket.next().await;
         assert_eq!(first["data"]["result"], json!([]), "{first}");

@@ -80,12 +80,12 @@ impl Live {
 }
 
 fn notes(rooms: &Class) -> Value {
-    json!({ "class": rooms.name, "object": "r", "function": "notes" })
+    json!({ "class": rooms.name, "object": "r", "method": "notes" })
 }
 
 /// A call of the function `look`.
 fn look(rooms: &Class, what: &str) -> Value {
-    json!({ "class": rooms.name, "function": "look", "payload": [rooms.name, what] })
+    json!({ "class": rooms.name, "method": "look", "payload": [rooms.name, what] })
 }
 
 async fn post(room: &Object) {
@@ -287,8 +287,7 @@ async fn run_is_repeated_after_the_timeout_of_a_callee(kind: Kind) {
 
 async fn live_method_has_no_effects(kind: Kind) {
     let (app, rooms, room) = start(kind).await;
-    let writing =
-        json!({ "class": rooms.name, "object": "r", "function": "post", "payload": ["a"] });
+    let writing = json!({ "class": rooms.name, "object": "r", "method": "post", "payload": ["a"] });
     let developer = app.issuer.token("developer", "oprc:admin");
     for (call, reason) in [
         (writing, "cannot subscribe"),
@@ -316,8 +315,7 @@ async fn deployment_can_close_a_subscription(kind: Kind) {
 
 async fn limited_caller_gets_the_last_result(kind: Kind) {
     let (app, rooms, room) = start(kind).await;
-    let key =
-        json!({ "name": "slow", "scopes": ["call"], "limits": { "calls_per_s": 2, "burst": 2 } });
+    let key = json!({ "name": "slow", "scopes": ["call"], "limits": { "rate": 2, "burst": 2 } });
     let key = app
         .root
         .post("/api/v1/keys")

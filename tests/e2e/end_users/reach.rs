@@ -53,7 +53,7 @@ async fn each_protocol_admits_members_and_refuses_strangers(kind: Kind) {
         let http = app.user(user);
         let credentials = [("authorization", http.authorization().unwrap())];
         let mut socket = Socket::try_open(&http, &credentials).await.unwrap();
-        let notes = json!({ "class": rooms.name, "object": "ann", "function": "notes" });
+        let notes = json!({ "class": rooms.name, "object": "ann", "method": "notes" });
         socket.send(&json!({ "id": "1", "call": notes })).await;
         let message = socket.next().await;
         let result = message.get("result").cloned();

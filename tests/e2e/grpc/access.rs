@@ -82,13 +82,13 @@ async fn each(
         ("call", calls.submit(with(submit, shown)).await.err()),
         ("read", objects.get(with(get, shown)).await.err()),
         ("read", objects.get_field(with(field, shown)).await.err()),
-        ("invoke", objects.put_field(with(put, shown)).await.err()),
+        ("write", objects.put_field(with(put, shown)).await.err()),
         ("read", objects.list(with(list, shown)).await.err()),
         ("read", objects.list_fields(with(fields, shown)).await.err()),
         ("read", objects.find(with(find, shown)).await.err()),
         ("read", objects.count(with(count, shown)).await.err()),
         ("read", events.watch(with(watch, shown)).await.err()),
-        ("invoke", objects.delete(with(delete, shown)).await.err()),
+        ("write", objects.delete(with(delete, shown)).await.err()),
     ]
 }
 
@@ -125,10 +125,10 @@ async fn keys_are_enforced(kind: Kind) {
         }
     }
     assert_eq!(class.object("o").fields().await["n"], 1, "nothing was done");
-    for action in ["read", "call", "invoke"] {
+    for action in ["read", "call", "write"] {
         let (_, client) = key(&root, &[format!("{action}:{}", class.name)]).await;
         for (needs, refused) in each(&grpc, &class, Some(&token(&client))).await {
-            let is_allowed = needs == action || (needs, action) == ("call", "invoke");
+            let is_allowed = needs == action || (needs, action) == ("call", "write");
             match refused {
                 None => assert!(is_allowed, "{action} allows {needs}"),
                 Some(status) => {

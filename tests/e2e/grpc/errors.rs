@@ -70,7 +70,7 @@ async fn error_codes_match_across_protocols(server: Server) {
             &class,
             Some("o"),
             "write-many",
-            json!({ "count": 101, "bytes": 1, "at-once": true }),
+            json!({ "count": 101, "bytes": 1 }),
             Code::WriteLimit,
         ),
         (

@@ -169,7 +169,7 @@ async fn error_names_the_call_that_stands(server: Server) {
                 .await;
             assert_eq!(
                 reply.problem(Code::FunctionError)["detail"],
-                format!("the function returned an error; {end}")
+                format!("the method returned an error; {end}")
             );
         }
     }

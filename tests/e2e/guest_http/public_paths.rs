@@ -90,7 +90,7 @@ fn visitor_gets_no_details_of_a_failure() {
         let brief = reply.problem(Code::Trap);
         assert!(brief["backtrace"].is_null(), "{brief}");
         let id = reply.header("oprc-invocation-id").unwrap();
-        assert_eq!(brief["detail"], format!("the function trapped (id {id})"));
+        assert_eq!(brief["detail"], format!("the method trapped (id {id})"));
     });
 }
 

@@ -31,33 +31,48 @@ pub(super) struct Components {
 }
 
 /// Declares a test for each language, which runs `$test` with it and its components. These tests
-/// are the shared suite of the SDKs, which runs before each merge.
+/// are the shared suite of the SDKs, which runs before each merge. The long suite repeats it
+/// without the changes of the engines that only make calls faster.
 macro_rules! in_each_language {
     ($test:ident) => {
         mod $test {
             use super::Language;
 
-            fn run(language: Language) {
-                let components = language.components();
+            fn run(language: Language, components: &'static super::Components) {
                 oprc_tests::run(Box::pin(super::$test(language, components)));
             }
 
             #[test]
             #[ignore = "merge: the shared suite of the SDKs"]
             fn rust() {
-                run(Language::Rust);
+                run(Language::Rust, Language::Rust.components());
             }
 
             #[test]
             #[ignore = "merge: the shared suite of the SDKs, which needs Node.js"]
             fn typescript() {
-                run(Language::TypeScript);
+                run(Language::TypeScript, Language::TypeScript.components());
             }
 
             #[test]
             #[ignore = "merge: the shared suite of the SDKs, which needs Python"]
             fn python() {
-                run(Language::Python);
+                run(Language::Python, Language::Python.components());
+            }
+
+            #[test]
+            #[ignore = "needs Node.js"]
+            fn typescript_untuned() {
+                run(
+                    Language::TypeScript,
+                    Language::TypeScript.untuned_components(),
+                );
+            }
+
+            #[test]
+            #[ignore = "needs Python"]
+            fn python_untuned() {
+                run(Language::Python, Language::Python.untuned_components());
             }
         }
     };
@@ -68,14 +83,24 @@ impl Language {
     /// Builds the components, unless another test has done that.
     pub(super) fn components(self) -> &'static Components {
         static BUILT: [OnceLock<Components>; 3] = [const { OnceLock::new() }; 3];
+        self.build_into(&BUILT[self as usize], true)
+    }
+
+    /// The same with `OPRC_ENGINE_TUNING=0`.
+    pub(super) fn untuned_components(self) -> &'static Components {
+        static BUILT: [OnceLock<Components>; 3] = [const { OnceLock::new() }; 3];
+        self.build_into(&BUILT[self as usize], false)
+    }
+
+    fn build_into(self, built: &OnceLock<Components>, is_tuned: bool) -> &Components {
         match self {
             Self::Rust => {}
             Self::TypeScript => require_program("node", &["-e", NODE_VERSION_CHECK]),
             Self::Python => require_program("python3", &["-c", PYTHON_VERSION_CHECK]),
         }
-        BUILT[self as usize].get_or_init(|| {
-            let folder = empty_folder(&format!("sdk-{self:?}"));
-            let components = self.build_in(&folder);
+        built.get_or_init(|| {
+            let folder = empty_folder(&format!("sdk-{self:?}-{is_tuned}"));
+            let components = self.build_in(&folder, is_tuned);
             fs::remove_dir_all(&folder).unwrap();
             components
         })
@@ -108,7 +133,7 @@ impl Language {
         project
     }
 
-    fn build_in(self, folder: &Path) -> Components {
+    fn build_in(self, folder: &Path, is_tuned: bool) -> Components {
         let project = &self.new_project(folder);
         match self {
             Self::Rust => {
@@ -121,21 +146,23 @@ impl Language {
                 .unwrap();
                 let sagas = [guests::saga(), guests::saga_v2()];
                 let locked = Project::at(project);
-                build_each(project, "rust/*.rs", "src/lib.rs", sagas, |_| {
+                build_each(project, "rust/*.rs", "src/lib.rs", sagas, |class| {
+                    let world = format!("{}.wit", class.to_lowercase());
+                    copy_source(&world, &project.join("wit/world.wit"));
                     locked.cargo(&["build", "--target", "wasm32-wasip2", "--release"]);
                     "target/wasm32-wasip2/release/sample.wasm"
                 })
             }
             Self::TypeScript => {
                 shell(project, "rm -r test");
-                let build = |_: &str| build_once(project, "npm run build");
+                let build = |_: &str| build_once(project, "npm run build", is_tuned);
                 let sagas = build_sagas(project, "typescript/saga.ts", "src/index.ts", build);
                 build_each(project, "typescript/*.ts", "src/index.ts", sagas, build)
             }
             Self::Python => {
                 let build = |class: &str| {
                     let command = format!(".venv/bin/python -m oprc_sdk.build {class}");
-                    build_once(project, &command)
+                    build_once(project, &command, is_tuned)
                 };
                 let sagas = build_sagas(project, "python/saga.py", "app.py", build);
                 build_each(project, "python/*.py", "app.py", sagas, build)
@@ -145,12 +172,16 @@ impl Language {
 }
 
 /// Runs the build `command` unless the cache has its component, and returns the path of that.
-fn build_once(project: &Path, command: &str) -> &'static str {
+fn build_once(project: &Path, command: &str, is_tuned: bool) -> &'static str {
     const COMPONENT: &str = "target/sample.wasm";
     let script = root().join("tests/sdks/build-once");
+    let tuning = u8::from(is_tuned);
     shell(
         project,
-        &format!("{} {COMPONENT} {command}", script.display()),
+        &format!(
+            "OPRC_ENGINE_TUNING={tuning} {} {COMPONENT} {command}",
+            script.display()
+        ),
     );
     COMPONENT
 }
@@ -173,20 +204,8 @@ fn build_each(
     sagas: [Bytes; 2],
     build: impl Fn(&str) -> &'static str,
 ) -> Components {
-    fs::create_dir_all(project.join("wit")).unwrap();
     let component = |class: &str, source: &str| {
-        let world = format!("{}.wit", class.to_lowercase());
-        for (from, to) in [
-            (sources.replace('*', source), main),
-            (world, "wit/world.wit"),
-        ] {
-            // not `fs::copy`, whose file could look older than the last build
-            fs::write(
-                project.join(to),
-                fs::read(root().join("tests/sdks").join(from)).unwrap(),
-            )
-            .unwrap();
-        }
+        copy_source(&sources.replace('*', source), &project.join(main));
         Bytes::from(fs::read(project.join(build(class))).unwrap())
     };
     Components {
@@ -197,7 +216,12 @@ fn build_each(
     }
 }
 
-/// Like [`build_each`], for the two editions of a class without WIT.
+/// Copies a file of `tests/sdks`. With `fs::copy`, it could look older than the last build.
+fn copy_source(name: &str, to: &Path) {
+    fs::write(to, fs::read(root().join("tests/sdks").join(name)).unwrap()).unwrap();
+}
+
+/// Like [`build_each`], for the two editions of the class `Saga`.
 fn build_sagas(
     project: &Path,
     source: &str,
@@ -213,14 +237,14 @@ fn build_sagas(
 
 #[test]
 #[ignore = "needs Node.js"]
-fn typescript_classes_need_no_wit() {
+fn typescript_project_passes_its_tests() {
     require_program("node", &["-e", NODE_VERSION_CHECK]);
     test_project(Language::TypeScript, "typescript/declared", "npm test");
 }
 
 #[test]
 #[ignore = "needs Python"]
-fn python_classes_need_no_wit() {
+fn python_project_passes_its_tests() {
     require_program("python3", &["-c", PYTHON_VERSION_CHECK]);
     let command = ".venv/bin/python -m pytest";
     test_project(Language::Python, "python/declarations", command);

@@ -2,12 +2,15 @@
 //! or the method fails before its commit. `docs/reference/values.md` is the specification, and
 //! `tests/sdks/values.wit` describes the class.
 
+use std::collections::BTreeSet;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures::future::join_all;
 use futures::{SinkExt as _, StreamExt as _};
-use oprc_tests::{Class, Kind, PATIENCE, Reply, Server, eventually, seed};
+use oprc_tests::{Class, Kind, PATIENCE, Reply, Server, eventually, guests, seed};
 use oprc_types::error::Code;
+use oprc_types::loose_names;
 use rand::Rng as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
@@ -19,6 +22,7 @@ use super::projects::{Components, Language, in_each_language};
 use crate::objects::queries::find;
 use crate::streams::web_sockets::connect;
 
+const STORED_FORMS: &str = include_str!("../../sdks/stored_forms.json");
 const SAMPLES: usize = 50;
 const MANIFEST: &str = r#"
 readonly = ["kept", "is-paid", "read-serial"]
@@ -42,7 +46,9 @@ async fn values_arrive_as_they_were(language: Language, components: &Components)
         .await
         .expect(201);
 
-    generated_values_are_passed_and_stored(&class).await;
+    generated_values_are_passed_and_stored(&class, language).await;
+    stored_forms_are_written_and_read(&class, language).await;
+    plain_component_is_called_with_every_type(&class).await;
     bytes_are_passed(&class).await;
     uncaught_error_of_a_callee_keeps_its_value(&class).await;
     numbers_out_of_range_are_rejected(&class, language).await;
@@ -52,6 +58,7 @@ async fn values_arrive_as_they_were(language: Language, components: &Components)
     unused_field_is_not_read(&class).await;
     computed_initial_value_is_the_same_in_each_read(&class).await;
     sockets_get_binary_and_text_messages(&class).await;
+    method_is_spelled_as_in_its_source(&class, language).await;
     // A field of Rust has no initial value.
     if language != Language::Rust {
         first_write_stores_initial_values(&class).await;
@@ -85,11 +92,7 @@ fn double(rng: &mut StdRng) -> Value {
     ]
     .choose(rng)
     .unwrap();
-    // the host writes a whole number below 2^53 as an integer
-    match number.to_string().parse::<i64>() {
-        Ok(whole) if number.to_string() != "-0" && whole.unsigned_abs() < (1 << 53) => json!(whole),
-        _ => json!(number),
-    }
+    json!(number)
 }
 
 fn text(rng: &mut StdRng) -> String {
@@ -111,9 +114,14 @@ fn bytes(rng: &mut StdRng) -> String {
     STANDARD.encode(&rng.random::<[u8; 4]>()[..rng.random_range(0..=4)])
 }
 
-/// The JSON of a `sample`, in the form in which the gateway writes it.
-fn sample(rng: &mut StdRng) -> Value {
-    let point = json!({ "x": integer(rng, 32, true), "line-1": text(rng) });
+/// The JSON of a `sample`, whose members are spelled as in `language`.
+fn sample(rng: &mut StdRng, language: Language) -> Value {
+    let (line, maybe_wide) = match language {
+        Language::Rust => ("line-1", "maybe-wide"),
+        Language::TypeScript => ("line1", "maybeWide"),
+        Language::Python => ("line_1", "maybe_wide"),
+    };
+    let point = json!({ "x": integer(rng, 32, true), line: text(rng) });
     let shapes = [
         json!("nothing"),
         json!({ "circle": double(rng) }),
@@ -134,7 +142,7 @@ fn sample(rng: &mut StdRng) -> Value {
         "text": text(rng),
         "data": bytes(rng),
         "counts": (0..rng.random_range(0..3)).map(|_| integer(rng, 32, false)).collect::<Vec<_>>(),
-        "maybe-wide": rng.random::<bool>().then(|| integer(rng, 64, true)),
+        maybe_wide: rng.random::<bool>().then(|| integer(rng, 64, true)),
         "colour": (["red", "dark-green"].choose(rng)),
         "rights": rights,
         "shapes": shapes[rng.random_range(0..=4)..],
@@ -145,26 +153,48 @@ fn sample(rng: &mut StdRng) -> Value {
 #[track_caller]
 fn assert_same(reply: Reply, expected: &Value, sample: &Value, route: &str) {
     let reply = reply.expect(200);
-    assert_eq!(
-        reply.json(),
-        serde_json::from_str::<Value>(&expected.to_string()).unwrap(),
-        "{route}"
+    assert!(
+        is_same(&reply.json(), expected),
+        "{route}: {} is not {expected}",
+        reply.json()
     );
-    // The parser here can round the last digit, and `0.0 == -0.0`.
+
+    // The parser of JSON can round the last digit, and `0.0 == -0.0`.
     let text = String::from_utf8_lossy(&reply.body);
-    let exact = format!("\"double\":{},", sample["double"]);
-    assert_eq!(
-        text.matches(&exact).count(),
-        text.matches("\"double\":").count(),
-        "{route}: {exact} in {text}"
-    );
+    for rest in text.split("\"double\":").skip(1) {
+        let number: f64 = rest.split([',', '}']).next().unwrap().parse().unwrap();
+        let sent = sample["double"].as_f64().unwrap();
+        assert_eq!(
+            number.to_bits(),
+            sent.to_bits(),
+            "{route}: {sent} in {text}"
+        );
+    }
 }
 
-async fn generated_values_are_passed_and_stored(class: &Class) {
+/// Compares JSON. Each language writes a float in its own way, such as `1` and `1.0`.
+fn is_same(found: &Value, expected: &Value) -> bool {
+    match (found, expected) {
+        (Value::Number(found), Value::Number(expected)) if expected.is_f64() => {
+            let [found, expected] = [found, expected].map(|it| it.as_f64().unwrap());
+            (found - expected).abs() <= expected.abs() * 4.0 * f64::EPSILON
+        }
+        (Value::Array(found), Value::Array(expected)) => {
+            found.len() == expected.len() && found.iter().zip(expected).all(|(a, b)| is_same(a, b))
+        }
+        (Value::Object(found), Value::Object(expected)) => {
+            let has = |(name, member)| found.get(name).is_some_and(|it| is_same(it, member));
+            found.len() == expected.len() && expected.iter().all(has)
+        }
+        _ => found == expected,
+    }
+}
+
+async fn generated_values_are_passed_and_stored(class: &Class, language: Language) {
     let mut rng = seed::rng("generated_values_are_passed_and_stored");
     let object = class.object("samples");
     for number in 0..SAMPLES {
-        let value = sample(&mut rng);
+        let value = sample(&mut rng, language);
         let thrice = json!([value, value, value]);
         assert_same(
             object.invoke("echo", json!([value])).await,
@@ -198,7 +228,54 @@ async fn generated_values_are_passed_and_stored(class: &Class) {
     }
 }
 
-/// A result of the type `list<u8>` travels as the bytes themselves, which can look like JSON.
+async fn stored_forms_are_written_and_read(class: &Class, language: Language) {
+    let forms: Value = serde_json::from_str(STORED_FORMS).unwrap();
+    let language = format!("{language:?}").to_lowercase();
+    let [written, read] = ["written", "read"].map(|id| class.object(id));
+    written.invoke("store-forms", json!([])).await.expect(204);
+    assert_eq!(read.invoke("has-forms", json!([])).await.json(), false);
+
+    for (key, form) in forms["fields"].as_object().unwrap() {
+        let own = form["except"].get(&language).unwrap_or(&form["stored"]);
+        let Some(text) = own.as_str() else { continue };
+        let stored = written.field("GET", key).send().await.expect(200);
+        assert_eq!(stored.body, text, "{key}");
+        read.field("PUT", key)
+            .octets(text.to_owned())
+            .send()
+            .await
+            .ok();
+    }
+    assert_eq!(read.invoke("has-forms", json!([])).await.json(), true);
+}
+
+async fn plain_component_is_called_with_every_type(class: &Class) {
+    let types = Class {
+        http: class.http.clone(),
+        name: "Types".to_owned(),
+    };
+    let deployed = types.redeploy(guests::types(), "").await.expect(201).json();
+    let letters = |name: &Value| {
+        loose_names::letters(name.as_str().unwrap())
+            .map(char::from)
+            .collect()
+    };
+    let methods = deployed["methods"].as_array().unwrap().iter();
+    let mut expected: BTreeSet<String> = methods.map(|method| letters(&method["name"])).collect();
+    expected.retain(|name| name.starts_with("echo"));
+
+    let caller = class.object("caller");
+    let echoed = caller
+        .invoke("echoed-types", json!([]))
+        .await
+        .expect(200)
+        .json();
+    let echoed: BTreeSet<_> = echoed.as_array().unwrap().iter().map(letters).collect();
+    assert!(expected.len() > 20);
+    assert_eq!(echoed, expected);
+}
+
+/// Bytes that look like JSON must not be read as JSON.
 async fn bytes_are_passed(class: &Class) {
     for data in [&b""[..], b"\xff\0", b"\"AQ==\"", b"[1]"].map(|data| STANDARD.encode(data)) {
         let reply = class
@@ -232,15 +309,19 @@ async fn numbers_out_of_range_are_rejected(class: &Class, language: Language) {
         (&json!(3_000_000_000_u32), &json!(0.1 * 3.0))
     );
 
-    let overflow = object
-        .invoke("add", json!([2_000_000_000]))
-        .await
-        .problem(Code::Trap);
-    // In Rust, the addition itself panics.
-    let is_named = overflow["detail"]
-        .to_string()
-        .contains("the result of add: expected u32, found 5000000000");
-    assert!(is_named || language == Language::Rust, "{overflow}");
+    // In Rust, the addition itself panics. A `number` of TypeScript has no such limit.
+    let overflow = match language {
+        Language::Rust => Some((2_000_000_000, "overflow")),
+        Language::Python => Some((
+            i64::MAX,
+            "the result of add: expected an integer of 64 bits",
+        )),
+        Language::TypeScript => None,
+    };
+    if let Some((by, reason)) = overflow {
+        let problem = object.invoke("add", json!([by])).await.problem(Code::Trap);
+        assert!(problem["detail"].to_string().contains(reason), "{problem}");
+    }
     let infinity = object
         .invoke("multiply", json!([1e308, 10]))
         .await
@@ -365,4 +446,25 @@ async fn first_write_stores_initial_values(class: &Class) {
         .expect(200);
     let found = find(class, &["count=0", "product=0"], "", 1_000).await;
     assert!(found.iter().any(|id| id == "initial"), "{found:?}");
+}
+
+async fn method_is_spelled_as_in_its_source(class: &Class, language: Language) {
+    let name = match language {
+        Language::Rust => "move-right",
+        Language::TypeScript => "moveRight",
+        Language::Python => "move_right",
+    };
+    let object = class.object("spelling");
+    let unreadable = json!({ "points/a": "none" });
+    object.put(&unreadable).send().await.expect(201);
+
+    let problem = object
+        .invoke("MOVE-RIGHT", json!(["a"]))
+        .await
+        .problem(Code::Trap);
+    assert_eq!(problem["subject"], format!("Values/spelling.{name}"));
+    let logs = class
+        .http
+        .get(format!("{}/logs?object=spelling", class.path()));
+    assert_eq!(logs.send().await.json()["items"][0]["method"], name);
 }

@@ -170,17 +170,15 @@ async fn write_keys(server: Server) {
     )
     .await;
     let object = class.object("o");
-    for at_once in [false, true] {
-        let arguments = |count: u32| json!({ "count": count, "bytes": 1, "at-once": at_once });
-        object
-            .invoke("write-many", arguments(100))
-            .await
-            .expect(204);
-        object
-            .invoke("write-many", arguments(101))
-            .await
-            .problem(Code::WriteLimit);
-    }
+    let arguments = |count: u32| json!({ "count": count, "bytes": 1 });
+    object
+        .invoke("write-many", arguments(100))
+        .await
+        .expect(204);
+    object
+        .invoke("write-many", arguments(101))
+        .await
+        .problem(Code::WriteLimit);
     // a field that is written many times counts once
     let steps: Vec<_> = (0..101)
         .map(|n| json!({ "set": ["same", n.to_string()] }))
@@ -199,18 +197,15 @@ async fn write_bytes(server: Server) {
     .await;
     let object = class.object("o");
     // one key of 10 bytes, and its value
-    for at_once in [false, true] {
-        let arguments =
-            |bytes: usize| json!({ "count": 1, "bytes": bytes - 10, "at-once": at_once });
-        object
-            .invoke("write-many", arguments(64 * KIB))
-            .await
-            .expect(204);
-        object
-            .invoke("write-many", arguments(64 * KIB + 1))
-            .await
-            .problem(Code::WriteLimit);
-    }
+    let arguments = |bytes: usize| json!({ "count": 1, "bytes": bytes - 10 });
+    object
+        .invoke("write-many", arguments(64 * KIB))
+        .await
+        .expect(204);
+    object
+        .invoke("write-many", arguments(64 * KIB + 1))
+        .await
+        .problem(Code::WriteLimit);
 }
 
 async fn field_bytes(server: Server) {
@@ -291,7 +286,7 @@ async fn settings_up_to_their_caps(server: Server) {
     for setting in LIMIT_SETTINGS {
         // a burst requires a rate
         let beside = if setting.key == "burst" {
-            "calls_per_s = 1000\n"
+            "rate = 1000\n"
         } else {
             ""
         };

@@ -377,9 +377,7 @@ async fn field_keys_of_guests(server: Server) {
     for key in ["", "a\nb", "\u{80}", &"k".repeat(FIELD_KEY_BYTES_MAX + 1)] {
         for step in [
             json!({ "set": [key, "x"] }),
-            json!({ "set-many": [["fine", "x"], [key, "x"]] }),
             json!({ "get": key }),
-            json!({ "get-many": ["fine", key] }),
             json!({ "delete": key }),
             json!({ "increment": [key, 1] }),
         ] {
@@ -447,7 +445,7 @@ async fn paths_that_proxies_resolve(server: Server) {
     }
     alice.get().await.problem(Code::NotFound);
 
-    let call = json!({ "class": class.name, "object": id, "function": "add", "payload": add });
+    let call = json!({ "class": class.name, "object": id, "method": "add", "payload": add });
     let reply = class.http.post("/api/v1/invoke").json(&call).send().await;
     assert_eq!(reply.expect(200).json(), 1);
     let escaped = class.object("..%7F%2F..%7F%2FShop%2Fhttp");

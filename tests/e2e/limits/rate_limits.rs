@@ -51,7 +51,7 @@ async fn assert_admitted_after_retry_after(class: &Class, refusal: &Reply) {
 }
 
 async fn class_rate_limit(server: Server) {
-    let limits = "[class.limits]\ncalls_per_s = 1\nburst = 5";
+    let limits = "[class.limits]\nrate = 1\nburst = 5";
     let class = Class::deploy(&server, "Rated", guests::prober(), limits).await;
     let other = Class::deploy(&server, "Free", guests::prober(), "").await;
     let (done, refusal) = until_refused(&class).await;
@@ -59,7 +59,7 @@ async fn class_rate_limit(server: Server) {
     let problem = refusal.problem(Code::Overloaded);
     let detail = problem["detail"].as_str().unwrap();
     assert!(
-        detail.contains(&class.name) && detail.contains("calls_per_s"),
+        detail.contains(&class.name) && detail.contains("rate"),
         "{detail}"
     );
     assert_eq!(problem["outcome"], "not-run");
@@ -90,7 +90,7 @@ async fn class_rate_limit(server: Server) {
 }
 
 async fn class_rate_limit_over_grpc(server: Server) {
-    let limits = "[class.limits]\ncalls_per_s = 1\nburst = 2";
+    let limits = "[class.limits]\nrate = 1\nburst = 2";
     let class = Class::deploy(&server, "Rated", guests::prober(), limits).await;
     let grpc = Grpc::to(&server).await;
     let calls = (0..10).map(|_| grpc.invoke(grpc_call(&class, Some("o"), "value", &json!({}))));
@@ -160,7 +160,7 @@ fn nap(class: &Class, object: &str, ms: u64) -> tokio::task::JoinHandle<u16> {
 
 async fn limited_key(root: &Http, limits: Value) -> (String, Http) {
     let name = unique("key");
-    let body = json!({ "name": name, "scopes": ["invoke", "read"], "limits": limits });
+    let body = json!({ "name": name, "scopes": ["write", "read"], "limits": limits });
     let made = root
         .post("/api/v1/keys")
         .json(&body)
@@ -182,13 +182,13 @@ async fn key_limits(kind: Kind) {
         "[class.limits]\nwall_ms = 60000",
     )
     .await;
-    let (_, rated) = limited_key(&root, json!({ "calls_per_s": 1, "burst": 4 })).await;
+    let (_, rated) = limited_key(&root, json!({ "rate": 1, "burst": 4 })).await;
     let (done, refusal) = until_refused(&class.through(&rated)).await;
     assert!(done >= 4, "{done}");
     let problem = refusal.problem(Code::Overloaded);
     let detail = problem["detail"].as_str().unwrap();
     assert!(
-        detail.contains("the key's limit calls_per_s") && !detail.contains(&class.name),
+        detail.contains("the key's limit `rate`") && !detail.contains(&class.name),
         "{detail}"
     );
     assert_eq!(retry_after(&refusal), Duration::from_secs(1));
@@ -231,7 +231,7 @@ async fn key_limits(kind: Kind) {
     );
     for bad in [
         json!({ "burst": 1 }),
-        json!({ "calls_per_s": 0 }),
+        json!({ "rate": 0 }),
         json!({ "calls": 1 }),
         json!({ "concurrency": 100_001 }),
     ] {

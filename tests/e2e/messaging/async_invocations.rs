@@ -165,7 +165,7 @@ async fn functions_and_read_only_methods_are_accepted(server: Server) {
     );
     // the address is in the body
     let body =
-        json!({ "class": object.class.name, "object": "o", "function": "add", "payload": [4] });
+        json!({ "class": object.class.name, "object": "o", "method": "add", "payload": [4] });
     let location = accepted(
         &later(object.class.http.post("/api/v1/invoke").json(&body))
             .send()

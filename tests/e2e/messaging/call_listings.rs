@@ -220,7 +220,7 @@ fn listings_show_states_but_not_the_data_of_other_callers() {
             "[class.messages]\nattempts = 100",
         )
         .await;
-        let scopes = ["read", "invoke"].map(|action| format!("{action}:{}", class.name));
+        let scopes = ["read", "write"].map(|action| format!("{action}:{}", class.name));
         let (name, owner) = key(&root, &scopes).await;
         let (_, other) = key(&root, &scopes).await;
         let caller = format!("key:{name}");

@@ -248,7 +248,7 @@ async fn other_protocols_start_workflows_only_asynchronously(server: &Server, cl
     };
     let protocols = Protocols::of(server, None).await;
     let mut socket = Socket::open(&class.http).await;
-    let message = json!({ "class": class.name, "object": "over-socket", "function": "relay", "payload": arguments });
+    let message = json!({ "class": class.name, "object": "over-socket", "method": "relay", "payload": arguments });
     socket.send(&json!({ "id": "a", "call": message })).await;
     let started = socket.next().await;
     assert!(started["invocation"]["id"].is_string(), "{started}");

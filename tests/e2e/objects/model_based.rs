@@ -232,31 +232,10 @@ fn random_step(fields: &mut BTreeMap<String, String>, rng: &mut StdRng) -> (Valu
             .map_or_else(|| "none".to_owned(), |value| format!("some {value}"))
     };
     match rng.random_range(0..20) {
-        0..=3 => (json!({ "get": key }), get(fields, &key)),
-        4 => {
-            let keys = [key.clone(), "b".to_owned(), key];
-            (
-                json!({ "get-many": keys }),
-                keys.iter()
-                    .map(|key| get(fields, key))
-                    .collect::<Vec<_>>()
-                    .join(","),
-            )
-        }
-        5..=8 => {
+        0..=4 => (json!({ "get": key }), get(fields, &key)),
+        5..=9 => {
             fields.insert(key.clone(), number.to_string());
             (json!({ "set": [key, number.to_string()] }), "ok".to_owned())
-        }
-        9 => {
-            for (key, value) in [(&key, number), (&"b".to_owned(), 1), (&key, number + 1)] {
-                fields.insert(key.clone(), value.to_string());
-            }
-            let pairs = json!([
-                [key, number.to_string()],
-                ["b", "1"],
-                [key, (number + 1).to_string()]
-            ]);
-            (json!({ "set-many": pairs }), "ok".to_owned())
         }
         10..=12 => (
             json!({ "delete": key }),

@@ -2,7 +2,7 @@
 
 use futures::future::join_all;
 use oprc_tests::grpc::{Grpc, pb};
-use oprc_tests::{Class, Events, Server, both, embedded, encode, eventually, guests};
+use oprc_tests::{Class, Server, both, embedded, encode, eventually, guests};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 
@@ -511,20 +511,4 @@ async fn times_compare_by_their_instants(server: Server) {
         described.contains("by-due (due; times: due): ready"),
         "{described}"
     );
-
-    // a live query checks a changed object in the same way
-    let path = format!(
-        "/classes/{}/live-query?where={}",
-        class.name,
-        encode("due<2026-12-24T16:00:00Z")
-    );
-    let mut events = Events::follow(&class.http, &path).await.unwrap();
-    put("f", "2026-12-24T20:00:00+05:00").await.expect(201);
-    loop {
-        let block = events.next().await.expect("the stream stays open");
-        if block.name == "enter" {
-            assert_eq!(block.data["id"], "f");
-            break;
-        }
-    }
 }

@@ -69,7 +69,7 @@ fn page_needs_one_request_for_each_log() {
         .await;
         eventually("the split ends", || async {
             let status = server.cli(&["status", "--output", "json"]).await;
-            (status.code == 0 && status.json()["logs"].as_array()?.len() == 2).then_some(())
+            (status.code == 0 && status.json()["groups"].as_array()?.len() == 2).then_some(())
         })
         .await;
         built(&class).await; // both logs have a leader

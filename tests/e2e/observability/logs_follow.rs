@@ -312,7 +312,7 @@ async fn logs_require_deploy_permission(kind: Kind) {
     let class = Class::deploy(&root, "Said", guests::prober(), "").await;
     say(&class.object("o"), "a secret", "").await;
     let path = format!("{}/logs", class.path());
-    for action in ["read", "invoke"] {
+    for action in ["read", "write"] {
         let (_, client) = key(&root, &[format!("{action}:{}", class.name)]).await;
         let problem = client.get(&path).send().await.problem(Code::Denied);
         assert!(

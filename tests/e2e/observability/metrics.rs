@@ -381,7 +381,7 @@ async fn a_page_needs_a_key(kind: Kind) {
         .await
         .problem(Code::Unauthenticated);
     for scope in [
-        "invoke".to_owned(),
+        "write".to_owned(),
         "deploy".into(),
         format!("read:{}", class.name),
     ] {
@@ -416,7 +416,7 @@ async fn check_host_port_requires_a_key(health: &Http, root: &Http, class: &Clas
     };
     let (_, reader) = key(root, &["read".to_owned()]).await;
     let (_, scraper) = key(root, &["metrics".to_owned()]).await;
-    let (_, caller) = key(root, &["invoke".to_owned()]).await;
+    let (_, caller) = key(root, &["write".to_owned()]).await;
     for http in [
         health.clone(),
         health.with_key(&token(&caller)),

@@ -134,7 +134,7 @@ fn graceful_restart_keeps_all_data() {
                 .send()
                 .await
                 .expect(200)
-                .json()["nodes"][0]["id"]
+                .json()["hosts"][0]["id"]
                 .take();
             assert!(server.stop().await.success());
             server.launch().await;
@@ -152,7 +152,7 @@ fn graceful_restart_keeps_all_data() {
                     .send()
                     .await
                     .expect(200)
-                    .json()["nodes"][0]["id"],
+                    .json()["hosts"][0]["id"],
                 node
             );
             assert_eq!(

@@ -398,7 +398,7 @@ async fn noise_does_no_harm(kind: Kind) {
         .await
         .expect(200)
         .json();
-    let node = cluster["nodes"][0]["id"].as_str().unwrap().to_owned();
+    let node = cluster["hosts"][0]["id"].as_str().unwrap().to_owned();
     // warm up, so that one-time allocations do not count as leaks
     by_rest(&server, &class, &mut rng, 100).await;
     by_grpc(&server, &class, &mut rng, 100).await;

@@ -279,7 +279,7 @@ async fn cluster(server: Server) {
         caught_up.then_some(cluster)
     })
     .await;
-    let nodes = cluster["nodes"].as_array().unwrap();
+    let nodes = cluster["hosts"].as_array().unwrap();
     assert_eq!(nodes.len(), 1, "{cluster}");
     let node = &nodes[0]["id"];
     let default: Vec<_> = cluster["partitions"]
@@ -302,7 +302,7 @@ async fn cluster(server: Server) {
         );
         assert_eq!(
             (
-                &partition["replicas"][0]["node"],
+                &partition["replicas"][0]["host"],
                 &partition["replicas"][0]["lag"]
             ),
             (node, &json!(0)),

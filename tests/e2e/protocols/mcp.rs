@@ -286,7 +286,7 @@ async fn callers_have_their_own_objects_and_the_rules_of_rest(kind: Kind) {
         2
     );
 
-    let limited = format!("{manifest}\nlimits.calls_per_s = 1");
+    let limited = format!("{manifest}\nlimits.rate = 1");
     class
         .redeploy(guests::account(), &limited)
         .await

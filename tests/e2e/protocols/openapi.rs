@@ -29,7 +29,7 @@ async fn replies_are_as_documented(server: Server) {
         .send()
         .await;
     let location = submitted.header("location").unwrap().to_owned();
-    let addressed = json!({ "class": class.name, "object": "o", "function": "value" });
+    let addressed = json!({ "class": class.name, "object": "o", "method": "value" });
     let web = Class::deploy(&server, "Documented", guests::web(), OWN_LOG).await;
     let by_web = |method: &str| {
         http.call(method, format!("{}/http/plain", web.path()))
@@ -85,11 +85,7 @@ async fn replies_are_as_documented(server: Server) {
     replies.extend(cluster_management(&web).await);
     replies.extend(grid_management(&http).await);
     replies.extend([
-        post("/rollback")
-            .json(&json!({ "to": 1 }))
-            .send()
-            .await
-            .expect(201),
+        class.roll_back(Some(1)).await.expect(201),
         http.get("/api/v1/ws").send().await.expect(400),
         http.get("/healthz").send().await.expect(200),
         http.get("/readyz").send().await.expect(200),
@@ -104,7 +100,7 @@ async fn replies_are_as_documented(server: Server) {
     // streams do not end, so the tests of events check their responses
     assert_eq!(
         document.unseen(),
-        ["watchClass", "watchQuery", "watchObject"],
+        ["watchClass", "watchObject"],
         "every other operation was tried"
     );
 }
@@ -113,8 +109,8 @@ async fn replies_are_as_documented(server: Server) {
 async fn cluster_management(own_log: &Class) -> Vec<Reply> {
     let http = &own_log.http;
     let node =
-        http.get("/api/v1/cluster").send().await.expect(200).json()["nodes"][0]["id"].clone();
-    let hosts = format!("/api/v1/cluster/nodes/{}", node.as_str().unwrap());
+        http.get("/api/v1/cluster").send().await.expect(200).json()["hosts"][0]["id"].clone();
+    let hosts = format!("/api/v1/cluster/hosts/{}", node.as_str().unwrap());
     let counter = Digest::of(&guests::counter());
     let archive = "/api/v1/cluster/archive";
     vec![
@@ -134,12 +130,12 @@ async fn cluster_management(own_log: &Class) -> Vec<Reply> {
             .expect(200),
         http.post(archive).send().await.expect(200),
         http.put(archive)
-            .json(&json!({ "logs": [] }))
+            .json(&json!({ "groups": [] }))
             .send()
             .await
             .expect(204),
         http.get(format!(
-            "{archive}?host={}&log=0&first=0&last=1",
+            "{archive}?host={}&group=0&first=0&last=1",
             node.as_str().unwrap()
         ))
         .send()
@@ -261,7 +257,7 @@ async fn class_management(class: &Class) -> Vec<Reply> {
         class.canary(guests::account(), "", 10).await.expect(201),
         http.get(at("")).send().await.expect(200),
         http.get(at("/versions")).send().await.expect(200),
-        post("/promote").send().await.expect(201),
+        class.promote().await.expect(201),
         deploy_project("dry_run=true").send().await.expect(200),
         deploy_project(&format!("canary=10&force=true&lose_state={}.*", class.name))
             .send()
@@ -398,7 +394,7 @@ async fn refusals_are_as_documented(server: Server) {
             .send()
             .await
             .expect(404),
-        http.post("/api/v1/cluster/nodes/1/drain")
+        http.post("/api/v1/cluster/hosts/1/drain")
             .send()
             .await
             .expect(404),

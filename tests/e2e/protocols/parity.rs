@@ -113,7 +113,7 @@ fn gives(method: &'static str, arguments: Value, value: Value) -> Case {
 
 fn cases() -> Vec<Case> {
     let refusal = json!({ "reason": "not today", "balance": -7 });
-    let many = json!({ "count": 101, "bytes": 1, "at-once": true });
+    let many = json!({ "count": 101, "bytes": 1 });
     let generation = json!(guests::generation(0));
     let mut cases = vec![
         gives("add", json!({ "by": 5 }), json!(5)),
@@ -247,7 +247,7 @@ fn added(class: Class, object: String) -> BoxFuture<'static, ()> {
 
 fn grown(class: Class, object: String) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let more = json!({ "count": 1_001, "bytes": 1, "at-once": true });
+        let more = json!({ "count": 1_001, "bytes": 1 });
         class
             .object(object)
             .invoke("write-many", more)

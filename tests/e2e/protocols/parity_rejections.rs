@@ -59,7 +59,7 @@ async fn missing_key_or_scope_is_rejected_alike(kind: Kind) {
         .await
         .ok();
     let (_, reader) = key(&root, &[format!("read:{}", class.name)]).await;
-    let (_, elsewhere) = key(&root, &["invoke:Elsewhere".to_owned()]).await;
+    let (_, elsewhere) = key(&root, &["write:Elsewhere".to_owned()]).await;
     let shown = |http: &Http| http.authorization().unwrap()["Bearer ".len()..].to_owned();
     let add = || Some(("add", json!({ "by": 1 })));
     for (token, call, code) in [

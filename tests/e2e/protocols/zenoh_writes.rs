@@ -76,7 +76,7 @@ async fn writes_and_asynchronous_calls_are_those_of_rest(kind: Kind) {
             .await;
     }
     mistakes_are_refused(&api).await;
-    writes_need_the_scope_invoke(&server, &api.class).await;
+    writes_need_the_scope_write(&server, &api.class).await;
     publication_is_logged(&server, &api).await;
 
     let kept = api.class.object("kept").get().await;
@@ -220,7 +220,7 @@ async fn mistakes_are_refused(api: &Api) {
         .await;
 }
 
-async fn writes_need_the_scope_invoke(server: &Server, class: &Class) {
+async fn writes_need_the_scope_write(server: &Server, class: &Class) {
     let scopes = ["read", "call"].map(|action| format!("{action}:{}", class.name));
     let (_, http) = key(&class.http, &scopes).await;
     let token = http.authorization().unwrap().strip_prefix("Bearer ");

@@ -1,24 +1,19 @@
-//! A task streams the answer of a model to sockets and event streams, also to those that join late,
+//! A task streams the answer of a model to event streams, also to those that join late,
 //! and replies once whatever happens to its host.
 //!
 //! These tests mostly wait. So they are in this binary, which runs more tests at a time than that
 //! of the clusters, and in a module whose name lets them start early.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
-use futures::StreamExt as _;
 use oprc_tests::metrics::Metrics;
 use oprc_tests::{
-    Cluster, Events, Kind, ModelRequest, ModelServer, Object, PATIENCE, Party, Plan, Server,
-    eventually, guests, run, saga,
+    Cluster, Events, Kind, ModelRequest, ModelServer, Object, Party, Plan, Server, eventually,
+    guests, run, saga,
 };
 use serde_json::{Value, json};
-use tokio::net::TcpStream;
-use tokio::time::{Instant, interval, timeout};
-use tokio_tungstenite::WebSocketStream;
-use tokio_tungstenite::tungstenite::Message;
-
-use crate::streams::web_sockets::connect;
+use tokio::time::{Instant, interval};
 
 const TOKENS: usize = 5_000;
 /// Tokens come in bursts, which need a third of the commits of an even flow, and so less processor
@@ -29,27 +24,36 @@ const BURST_INTERVAL: Duration = Duration::from_millis(240);
 /// The log message of a host whose wait for running tasks timed out.
 const GAVE_UP: &str = "unfinished tasks will run again";
 
-/// A WebSocket of an object.
-struct Listener(WebSocketStream<TcpStream>);
+/// Reads the output of tasks from the events of an object, piece by piece.
+struct Listener {
+    events: Events,
+    pieces: VecDeque<Value>,
+}
 
 impl Listener {
     async fn open(object: &Object) -> Self {
-        let path = format!("{}/socket", object.path());
-        Self(connect(&object.class.http, &path, &[]).await.unwrap())
+        Self {
+            events: watch(object, None).await,
+            pieces: VecDeque::new(),
+        }
     }
 
+    /// The next piece, with the key and the attempt of its task.
     async fn next(&mut self) -> Value {
-        let text = async {
-            loop {
-                match self.0.next().await.expect("the socket is open").unwrap() {
-                    Message::Ping(_) => {}
-                    Message::Text(text) => return text,
-                    other => panic!("{other:?}"),
-                }
+        loop {
+            if let Some(piece) = self.pieces.pop_front() {
+                return piece;
             }
-        };
-        let text = timeout(PATIENCE, text).await.expect("a message comes");
-        serde_json::from_str(&text).unwrap()
+            let event = self.events.event().await;
+            let Some(task) = event.get("task") else {
+                continue;
+            };
+            for mut piece in event["emitted"].as_array().unwrap().clone() {
+                piece["task"] = task["key"].clone();
+                piece["attempt"] = task["attempt"].clone();
+                self.pieces.push_back(piece);
+            }
+        }
     }
 
     async fn expect(&mut self, attempt: u32, token: &str) {
@@ -73,10 +77,6 @@ impl Listener {
         }
         arrivals
     }
-}
-
-fn settings(model: &ModelServer) -> String {
-    format!("{}[class.socket]\n", model.allow())
 }
 
 /// Starts the task, and waits for its request.
@@ -111,7 +111,7 @@ fn task_streams_for_two_minutes_while_its_object_serves_and_is_deployed() {
         let cluster = Plan::of(3).long_lease().gateways(2).start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let model = ModelServer::start().await;
-        let class = saga::deploy(&cluster, &settings(&model)).await;
+        let class = saga::deploy(&cluster, &model.allow()).await;
         let chat = class.object("chat");
         let mut early = Listener::open(&chat).await;
         let mut answer = begin(&chat, &model).await;
@@ -132,7 +132,7 @@ fn task_streams_for_two_minutes_while_its_object_serves_and_is_deployed() {
             let is_under_way = |sent: &Vec<Instant>| sent.len() >= TOKENS / 10;
             sent.subscribe().wait_for(is_under_way).await.unwrap();
             saga::call(&chat, "note", json!(["meanwhile"])).await;
-            let manifest = format!("{}{}", saga::MANIFEST, settings(&model));
+            let manifest = format!("{}{}", saga::MANIFEST, model.allow());
             class.redeploy(guests::saga_v2(), &manifest).await.ok();
             let elsewhere = class.through(&cluster.gateway(1)).object("chat");
             Listener::open(&elsewhere).await.read_answer().await;
@@ -168,7 +168,7 @@ fn task_replies_once_if_its_host_is_killed_stopped_or_drained() {
         let cluster = Plan::of(3).long_lease().start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let model = ModelServer::start().await;
-        let class = saga::deploy(&cluster, &settings(&model)).await;
+        let class = saga::deploy(&cluster, &model.allow()).await;
         let chat = class.object("chat");
         killed_host_is_replaced(&cluster, &chat, &model).await;
         stopping_host_finishes(&cluster, &chat, &model).await;
@@ -241,7 +241,7 @@ fn single_host_replays_output_counts_tasks_and_stops_without_them() {
         let server = Server::start(Kind::Embedded).await;
         let _logs_on_panic = server.show_logs_on_panic();
         let model = ModelServer::start().await;
-        let class = saga::deploy(&server, &settings(&model)).await;
+        let class = saga::deploy(&server, &model.allow()).await;
         let chat = class.object("chat");
         // an earlier task with the same key
         saga::call(&chat, "begin", json!(["ok"])).await;
@@ -296,10 +296,7 @@ async fn late_clients_learn_of_trimmed_output(chat: &Object, answer: &mut ModelR
         answer.send(&large).await;
         while early.next().await["payload"] != large {}
     }
-    let gap = watch(chat, None).await.named("gap").await;
-    assert_eq!(gap["reason"], "trimmed");
     let mut late = Listener::open(chat).await;
-    let notice = json!({ "task": "job", "attempt": 1, "gap": "trimmed" });
-    assert_eq!(late.next().await, notice);
+    assert_eq!(late.events.named("gap").await["reason"], "trimmed");
     late.expect(1, &large).await;
 }

@@ -19,7 +19,6 @@ use crate::streams::web_sockets::connect;
 both!(messages_are_calls_in_order);
 embedded!(
     object_closes_a_silent_connection,
-    event_cannot_address_connections,
     client_cannot_use_the_connection_of_another,
     failed_call_ends_the_connection
 );
@@ -131,7 +130,7 @@ async fn client_cannot_use_the_connection_of_another(server: Server) {
             .problem(Code::Denied);
         let function = class.function(method).json(arguments);
         function.send().await.problem(Code::Denied);
-        let call = json!({ "class": class.name, "object": object.id, "function": method, "payload": arguments });
+        let call = json!({ "class": class.name, "object": object.id, "method": method, "payload": arguments });
         class
             .http
             .post("/api/v1/invoke")
@@ -327,10 +326,10 @@ fn key_needs_both_scopes() {
         };
         let own = format!("http://{}", root.address());
         assert_eq!(status(&["read"], &own).await, Some(403));
-        assert_eq!(status(&["invoke"], &own).await, Some(403));
-        assert_eq!(status(&["read", "invoke"], &own).await, None);
+        assert_eq!(status(&["write"], &own).await, Some(403));
+        assert_eq!(status(&["read", "write"], &own).await, None);
         assert_eq!(
-            status(&["read", "invoke"], "https://evil.example").await,
+            status(&["read", "write"], "https://evil.example").await,
             Some(403)
         );
     });
@@ -361,14 +360,4 @@ async fn object_closes_a_silent_connection(server: Server) {
         .await
         .expect(200);
     assert_eq!(member.closed().await, (1008, String::new()));
-}
-
-async fn event_cannot_address_connections(server: Server) {
-    let class = Class::deploy(&server, "Room", guests::prober(), METHODS).await;
-    for topic in ["socket", "socket/1", "socket-binary", "socket-close/1"] {
-        let steps = json!({ "steps": [{ "emit": [topic, "1"] }] });
-        let reply = class.object("lobby").invoke("run", steps).await;
-        let hint = reply.json()["hint"].to_string();
-        assert!(hint.contains("oprc:odgm/connections"), "{topic}: {hint}");
-    }
 }

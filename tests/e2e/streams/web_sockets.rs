@@ -13,13 +13,11 @@ use tokio_tungstenite::tungstenite::http::{HeaderName, HeaderValue};
 use tokio_tungstenite::tungstenite::{Error, Message};
 
 use crate::access::authorization::{closed, key};
-use crate::objects::queries::{built, index};
 use crate::processes::shutdown::assert_drained;
 
 both!(subscriptions_and_calls_share_a_socket);
 embedded!(
     subscriptions_are_resumed,
-    live_query_is_followed,
     limits_end_nothing_but_the_request
 );
 
@@ -111,7 +109,7 @@ impl Socket {
 }
 
 fn call(id: &str, class: &Class, object: &str, by: u64) -> Value {
-    let call = json!({ "class": class.name, "object": object, "function": "increment", "payload": { "by": by } });
+    let call = json!({ "class": class.name, "object": object, "method": "increment", "payload": { "by": by } });
     json!({ "id": id, "call": call })
 }
 
@@ -159,7 +157,7 @@ async fn subscriptions_and_calls_share_a_socket(server: Server) {
 
     for (message, code) in [
         (
-            json!({ "id": "3", "call": { "class": class.name, "object": "a", "function": "none" } }),
+            json!({ "id": "3", "call": { "class": class.name, "object": "a", "method": "none" } }),
             "not-found",
         ),
         (
@@ -216,46 +214,6 @@ async fn subscriptions_are_resumed(server: Server) {
     let path = format!("/classes/{}/objects/a/events", class.name);
     let mut events = Events::watch(&class.http, &path, first["position"].as_str()).await;
     assert_eq!(events.event().await["version"], 2);
-}
-
-async fn live_query_is_followed(server: Server) {
-    let class = Class::deploy(
-        &server,
-        "Order",
-        guests::kv(),
-        &index("by-status", &["status"]),
-    )
-    .await;
-    built(&class).await;
-    let mut socket = Socket::open(&class.http).await;
-    let subscription = json!({ "class": class.name, "where": ["status=open"] });
-    socket
-        .send(&json!({ "id": "q", "subscribe": subscription }))
-        .await;
-    assert_eq!(socket.next().await["event"], "reset");
-    assert_eq!(socket.next().await["event"], "ready");
-    class
-        .object("o")
-        .put(&json!({ "status": "open" }))
-        .send()
-        .await
-        .expect(201);
-    let entered = socket.next().await;
-    assert_eq!(
-        entered,
-        json!({ "id": "q", "event": "enter", "data": { "id": "o", "version": 1 } })
-    );
-
-    // a malformed condition has the error of REST
-    socket
-        .send(&json!({ "id": "m", "subscribe": { "class": class.name, "where": ["status"] } }))
-        .await;
-    let rejected = socket.next().await;
-    assert_eq!(
-        (&rejected["id"], &rejected["error"]["code"]),
-        (&json!("m"), &json!("invalid")),
-        "{rejected}"
-    );
 }
 
 async fn limits_end_nothing_but_the_request(server: Server) {

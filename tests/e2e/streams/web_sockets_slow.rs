@@ -59,7 +59,7 @@ fn unread_results_keep_no_slots_of_calls() {
         for number in 0..RESULTS {
             let id = number.to_string();
             let payload = json!({ "bytes": RESULT_BYTES });
-            let call = json!({ "class": class.name, "object": id, "function": "letters", "payload": payload });
+            let call = json!({ "class": class.name, "object": id, "method": "letters", "payload": payload });
             socket.send(&json!({ "id": id, "call": call })).await;
         }
         eventually("all calls have ended, and their results wait", || async {
@@ -97,7 +97,7 @@ fn object_is_free_while_a_client_does_not_read_its_results() {
         // more than the buffers of the connection have space for
         for number in 0..32 {
             let letters = json!({
-                "class": class.name, "object": "o", "function": "letters", "payload": { "bytes": 1_000_000 },
+                "class": class.name, "object": "o", "method": "letters", "payload": { "bytes": 1_000_000 },
             });
             socket
                 .send(&json!({ "id": number.to_string(), "call": letters }))

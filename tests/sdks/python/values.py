@@ -1,20 +1,19 @@
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from decimal import Decimal
-from enum import Flag, StrEnum, auto
+from enum import StrEnum
+from typing import Any, Literal, TypedDict
 from uuid import UUID, uuid4
 
 from oprc_sdk import FieldList, FieldMap, MethodError, message, remote, socket
 
 
 class Colour(StrEnum):
-    RED = auto()
-    DARK_GREEN = auto()
+    RED = "red"
+    DARK_GREEN = "dark-green"
 
 
-class Rights(Flag):
-    READ = auto()
-    RUN_AS_OTHER = auto()
+Right = Literal["read", "run-as-other"]
 
 
 @dataclass
@@ -23,24 +22,10 @@ class Point:
     line_1: str
 
 
-@dataclass
-class Nothing:
-    pass
-
-
-@dataclass
-class Circle:
-    radius: float
-
-
-@dataclass
-class Polygon:
-    corners: list[Point]
-
-
-@dataclass
-class Picture:
-    data: bytes
+class Shape(TypedDict, total=False):
+    circle: float
+    polygon: list[Point]
+    picture: bytes
 
 
 @dataclass
@@ -56,8 +41,8 @@ class Sample:
     counts: list[int]
     maybe_wide: int | None
     colour: Colour
-    rights: Rights
-    shapes: list[Nothing | Circle | Polygon | Picture]
+    rights: list[Right]
+    shapes: list[Literal["nothing"] | Shape]
 
 
 @dataclass
@@ -75,6 +60,115 @@ RECEIPT = Receipt(
 
 
 @dataclass
+class Corner:
+    x: int
+    y: int
+
+
+@dataclass
+class Person:
+    first_name: str
+    age: int | None
+    home: Corner
+    picture: bytes
+    tags: list[str]
+
+
+class Outline(TypedDict, total=False):
+    circle: float
+    polygon: list[Corner]
+
+
+class Result(TypedDict, total=False):
+    ok: int | None
+    err: Colour | None
+
+
+class Types:
+    """The methods of tests/guests/types."""
+
+    def echo_bool(self, value: bool) -> bool: ...
+    def echo_u8(self, value: int) -> int: ...
+    def echo_u16(self, value: int) -> int: ...
+    def echo_u32(self, value: int) -> int: ...
+    def echo_u64(self, value: int) -> int: ...
+    def echo_s8(self, value: int) -> int: ...
+    def echo_s16(self, value: int) -> int: ...
+    def echo_s32(self, value: int) -> int: ...
+    def echo_s64(self, value: int) -> int: ...
+    def echo_f32(self, value: float) -> float: ...
+    def echo_f64(self, value: float) -> float: ...
+    def echo_char(self, value: str) -> str: ...
+    def echo_string(self, value: str) -> str: ...
+    def echo_bytes(self, value: bytes) -> bytes: ...
+    def echo_list(self, value: list[int]) -> list[int]: ...
+    def echo_lists(self, value: list[list[str]]) -> list[list[str]]: ...
+    def echo_byte_lists(self, value: list[bytes]) -> list[bytes]: ...
+    def echo_option(self, value: int | None) -> int | None: ...
+    def echo_option_option(self, value: dict[str, None] | None) -> dict[str, None] | None: ...
+    def echo_tuple(self, value: tuple[int, str, bool]) -> tuple[int, str, bool]: ...
+    def echo_result(self, value: Result) -> tuple[Result]: ...
+    def echo_bare_result(self, value: Result) -> tuple[Result]: ...
+    def echo_results(self, value: list[Result]) -> list[Result]: ...
+    def echo_point(self, value: Corner) -> Corner: ...
+    def echo_person(self, value: Person) -> Person: ...
+    def echo_shape(self, value: Literal["nothing"] | Outline) -> Literal["nothing"] | Outline: ...
+    def echo_colour(self, value: Colour) -> Colour: ...
+    def echo_rights(self, value: list[Right]) -> list[Right]: ...
+    def echo_people(self, value: list[Person]) -> list[Person]: ...
+
+
+ARGUMENTS: dict[str, Any] = {
+    "echo_bool": True,
+    "echo_u8": 255,
+    "echo_u16": 65_535,
+    "echo_u32": 2**32 - 1,
+    "echo_u64": 2**64 - 1,
+    "echo_s8": -128,
+    "echo_s16": -32_768,
+    "echo_s32": -(2**31),
+    "echo_s64": -(2**63),
+    "echo_f32": 0.5,
+    "echo_f64": 2.0,
+    "echo_char": "😀",
+    "echo_string": "ä\0",
+    "echo_bytes": b'"\xff',
+    "echo_list": [1, 2],
+    "echo_lists": [["a"], []],
+    "echo_byte_lists": [b"\0"],
+    "echo_option": None,
+    "echo_option_option": {"some": None},
+    "echo_tuple": (1, "a", True),
+    "echo_result": {"ok": 1},
+    "echo_bare_result": {"err": None},
+    "echo_results": [{"ok": 1}, {"err": Colour.DARK_GREEN}],
+    "echo_point": Corner(-1, 1),
+    "echo_person": Person("a", None, Corner(1, 2), b"\xff", []),
+    "echo_shape": {"polygon": [Corner(0, 0)]},
+    "echo_colour": Colour.DARK_GREEN,
+    "echo_rights": ["read", "run-as-other"],
+    "echo_people": [Person("a", 3, Corner(1, 2), b"", ["b"])],
+}
+
+# The values of tests/sdks/stored_forms.json.
+FORMS: dict[str, Any] = {
+    "flag": True,
+    "wide": 2**64 - 1,
+    "fraction": 0.1 + 0.2,
+    "words": 'ä😀"\n\0',
+    "blob": b"\0\xff",
+    "items": [1, None],
+    "pair": ("a", False),
+    "labels": {"a", "b"},
+    "corner": Corner(1, -2),
+    "named": {"a": 1, "b": 2},
+    "numbered": {7: "a"},
+    "moment": datetime(2026, 12, 24, 18, tzinfo=UTC),
+    "tagged": b"\0\xff",
+}
+
+
+@dataclass
 class Values:
     last: Sample | None = None
     by_key: FieldMap[Sample] = field(default_factory=FieldMap)
@@ -84,6 +178,22 @@ class Values:
     points: FieldMap[Point] = field(default_factory=FieldMap)
     receipt: Receipt | None = None
     serial: UUID = field(default_factory=uuid4)
+
+    flag: bool | None = None
+    wide: int | None = None
+    fraction: float | None = None
+    words: str | None = None
+    blob: bytes | None = None
+    items: list[int | None] | None = None
+    pair: tuple[str, bool] | None = None
+    labels: set[str] | None = None
+    corner: Corner | None = None
+    named: dict[str, int] | None = None
+    numbered: dict[int, str] | None = None
+    moment: datetime | None = None
+    tagged: Any = None
+    stock: FieldMap[int] = field(default_factory=FieldMap)
+    queue: FieldList[str] = field(default_factory=FieldList)
 
     def echo(self, value: Sample) -> Sample:
         return value
@@ -145,6 +255,27 @@ class Values:
 
     def is_paid(self) -> bool:
         return repr(self.receipt) == repr(RECEIPT)
+
+    def store_forms(self) -> None:
+        for name, value in FORMS.items():
+            setattr(self, name, value)
+        self.stock.update({"apple": 3, "a/b": 4})
+        self.queue.append("last")
+        self.queue.appendleft("first")
+
+    def has_forms(self) -> bool:
+        return (
+            all(getattr(self, name) == value for name, value in FORMS.items())
+            and dict(self.stock) == {"apple": 3, "a/b": 4}
+            and list(self.queue) == ["first", "last"]
+        )
+
+    def echoed_types(self) -> list[str]:
+        def is_echoed(name: str, argument: Any) -> bool:
+            result = getattr(remote(Types, "t"), name)(argument)
+            return repr(result) == repr((argument,) if name.endswith("_result") else argument)
+
+        return [name for name, argument in ARGUMENTS.items() if is_echoed(name, argument)]
 
     def receive(self, connection: str, text: str) -> None:
         socket.send(connection, text.encode())

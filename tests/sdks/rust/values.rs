@@ -1,8 +1,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::UNIX_EPOCH;
 
-use oprc_sdk::{Bytes, Due, Field, FieldList, FieldMap, OrPropagate, message, remote, socket};
+use oprc_sdk::{
+    Bytes, Due, Field, FieldList, FieldMap, Object, OrPropagate, message, remote, socket,
+};
 use schemars::JsonSchema;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 wit_bindgen::generate!({ path: "wit", world: "guest", generate_all });
@@ -16,6 +19,20 @@ oprc_sdk::state! {
     const POINTS: FieldMap<json::Point> = FieldMap::new("points");
     const RECEIPT: Field<Receipt> = Field::new("receipt");
     const SERIAL: Field<Serial> = Field::new("serial");
+
+    const FLAG: Field<bool> = Field::new("flag");
+    const WIDE: Field<u64> = Field::new("wide");
+    const FRACTION: Field<f64> = Field::new("fraction");
+    const WORDS: Field<String> = Field::new("words");
+    const BLOB: Field<Bytes> = Field::new("blob");
+    const ITEMS: Field<Vec<Option<u8>>> = Field::new("items");
+    const PAIR: Field<(String, bool)> = Field::new("pair");
+    const LABELS: Field<BTreeSet<String>> = Field::new("labels");
+    const CORNER: Field<Corner> = Field::new("corner");
+    const NAMED: Field<BTreeMap<String, u8>> = Field::new("named");
+    const NUMBERED: Field<BTreeMap<u8, String>> = Field::new("numbered");
+    const STOCK: FieldMap<u8> = FieldMap::new("stock");
+    const QUEUE: FieldList<String> = FieldList::new("queue");
 }
 
 oprc_sdk::class! {
@@ -50,6 +67,69 @@ impl Default for Serial {
     fn default() -> Self {
         Self(UNIX_EPOCH.elapsed().unwrap().as_nanos().to_string())
     }
+}
+
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+struct Corner {
+    x: i32,
+    y: i32,
+}
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+struct Person {
+    first_name: String,
+    age: Option<u8>,
+    home: Corner,
+    picture: Bytes,
+    tags: Vec<String>,
+}
+
+/// The cases of the variants, results and nested options of `Types`.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum Case {
+    Ok(Option<u8>),
+    Err(Option<String>),
+    Some(Option<u8>),
+    Polygon(Vec<Corner>),
+}
+
+/// Passes each field of `tests/sdks/stored_forms.json` and its value to the macro `$each`.
+macro_rules! for_each_form {
+    ($each:ident) => {
+        $each!(FLAG, true);
+        $each!(WIDE, u64::MAX);
+        $each!(FRACTION, 0.1 + 0.2);
+        $each!(WORDS, "ä😀\"\n\0".to_owned());
+        $each!(BLOB, Bytes(vec![0, 255]));
+        $each!(ITEMS, vec![Some(1), None]);
+        $each!(PAIR, ("a".to_owned(), false));
+        $each!(LABELS, BTreeSet::from(["a".to_owned(), "b".to_owned()]));
+        $each!(CORNER, Corner { x: 1, y: -2 });
+        $each!(
+            NAMED,
+            BTreeMap::from([("a".to_owned(), 1), ("b".to_owned(), 2)])
+        );
+        $each!(NUMBERED, BTreeMap::from([(7, "a".to_owned())]));
+    };
+}
+
+/// Returns `method` if that method of `Types` returns `expected` for `argument`.
+fn returns<R: DeserializeOwned + PartialEq>(
+    method: &str,
+    argument: impl Serialize,
+    expected: R,
+) -> Option<String> {
+    let result: R = Object::new("Types", "t").call(method, (argument,)).unwrap();
+    (result == expected).then(|| method.to_owned())
+}
+
+fn echoes<T: Clone + Serialize + DeserializeOwned + PartialEq>(
+    method: &str,
+    value: T,
+) -> Option<String> {
+    returns(method, value.clone(), value)
 }
 
 struct Component;
@@ -136,6 +216,76 @@ impl Guest for Component {
 
     fn is_paid() -> bool {
         RECEIPT.get() == receipt()
+    }
+
+    fn store_forms() {
+        macro_rules! store {
+            ($field:ident, $value:expr) => {
+                $field.set(&$value)
+            };
+        }
+        for_each_form!(store);
+        STOCK.insert("apple", &3);
+        STOCK.insert("a/b", &4);
+        QUEUE.push_back(&"last".to_owned());
+        QUEUE.push_front(&"first".to_owned());
+    }
+
+    fn has_forms() -> bool {
+        macro_rules! compare {
+            ($field:ident, $value:expr) => {
+                if $field.get() != $value {
+                    return false;
+                }
+            };
+        }
+        for_each_form!(compare);
+        [STOCK.get("apple"), STOCK.get("a/b")] == [Some(3), Some(4)]
+            && QUEUE.iter().eq(["first", "last"])
+    }
+
+    fn echoed_types() -> Vec<String> {
+        let text = str::to_owned;
+        let person = Person {
+            first_name: text("a"),
+            age: None,
+            home: Corner { x: 1, y: 2 },
+            picture: Bytes(vec![255]),
+            tags: Vec::new(),
+        };
+        let green = Case::Err(Some(text("dark-green")));
+        let echoed = [
+            echoes("echo-bool", true),
+            echoes("echo-u8", u8::MAX),
+            echoes("echo-u16", u16::MAX),
+            echoes("echo-u32", u32::MAX),
+            echoes("echo-u64", u64::MAX),
+            echoes("echo-s8", i8::MIN),
+            echoes("echo-s16", i16::MIN),
+            echoes("echo-s32", i32::MIN),
+            echoes("echo-s64", i64::MIN),
+            echoes("echo-f32", 0.1_f32),
+            echoes("echo-f64", f64::MAX),
+            echoes("echo-char", '😀'),
+            echoes("echo-string", text("ä\0")),
+            echoes("echo-bytes", Bytes(vec![34, 255])),
+            echoes("echo-list", vec![1, 2]),
+            echoes("echo-lists", vec![vec![text("a")], Vec::new()]),
+            echoes("echo-byte-lists", vec![Bytes(vec![0])]),
+            echoes("echo-option", None::<u32>),
+            echoes("echo-option-option", Some(Case::Some(None))),
+            echoes("echo-tuple", (1, text("a"), true)),
+            returns("echo-result", &green, (green.clone(),)),
+            returns("echo-bare-result", Case::Ok(None), (Case::Ok(None),)),
+            echoes("echo-results", vec![Case::Ok(Some(1)), green]),
+            echoes("echo-point", Corner { x: -1, y: 1 }),
+            echoes("echo-person", person.clone()),
+            echoes("echo-shape", Case::Polygon(vec![Corner::default()])),
+            echoes("echo-colour", text("dark-green")),
+            echoes("echo-rights", vec![text("read"), text("run-as-other")]),
+            echoes("echo-people", vec![person]),
+        ];
+        echoed.into_iter().flatten().collect()
     }
 
     fn receive(connection: String, text: String) {

@@ -1,6 +1,132 @@
-import type * as world from "local:guest/guest";
-import type { Point, Sample } from "local:guest/guest";
-import { type Exports, FieldList, FieldMap, message, MethodError, remote, socket } from "oprc-sdk";
+import { FieldList, FieldMap, message, MethodError, remote, socket } from "oprc-sdk";
+
+type Colour = "red" | "dark-green";
+type Right = "read" | "run-as-other";
+type Point = { x: number; line1: string };
+
+interface Sample {
+  on: boolean;
+  unsigned: [number, number, number, bigint];
+  signed: [number, number, number, bigint];
+  single: number;
+  double: number;
+  letter: string;
+  text: string;
+  data: Uint8Array;
+  counts: number[];
+  maybeWide: bigint | null;
+  colour: Colour;
+  rights: Right[];
+  shapes: ("nothing" | { circle: number } | { polygon: Point[] } | { picture: Uint8Array })[];
+}
+
+type Echo<T> = (value: T) => T;
+type Corner = { x: number; y: number };
+type Person = {
+  firstName: string;
+  age?: number;
+  home: Corner;
+  picture: Uint8Array;
+  tags: string[];
+};
+type Result<T, E> = { ok: T } | { err: E };
+
+/** The methods of tests/guests/types. */
+interface Types {
+  echoBool: Echo<boolean>;
+  echoU8: Echo<number>;
+  echoU16: Echo<number>;
+  echoU32: Echo<number>;
+  echoU64: Echo<bigint>;
+  echoS8: Echo<number>;
+  echoS16: Echo<number>;
+  echoS32: Echo<number>;
+  echoS64: Echo<bigint>;
+  echoF32: Echo<number>;
+  echoF64: Echo<number>;
+  echoChar: Echo<string>;
+  echoString: Echo<string>;
+  echoBytes: Echo<Uint8Array>;
+  echoList: Echo<number[]>;
+  echoLists: Echo<string[][]>;
+  echoByteLists: Echo<Uint8Array[]>;
+  echoOption: Echo<number | undefined>;
+  echoOptionOption: Echo<{ some: number | null } | null>;
+  echoTuple: Echo<[number, string, boolean]>;
+  echoResult(value: Result<number, string>): [Result<number, string>];
+  echoBareResult(value: Result<null, null>): [Result<null, null>];
+  echoResults: Echo<Result<number, Colour>[]>;
+  echoPoint: Echo<Corner>;
+  echoPerson: Echo<Person>;
+  echoShape: Echo<"nothing" | { circle: number } | { polygon: Corner[] }>;
+  echoColour: Echo<Colour>;
+  echoRights: Echo<Set<Right>>;
+  echoPeople: Echo<Person[]>;
+}
+
+const PERSON: Person = {
+  firstName: "a",
+  home: { x: 1, y: 2 },
+  picture: Uint8Array.of(255),
+  tags: [],
+};
+const ARGUMENTS: { [Name in keyof Types]: Parameters<Types[Name]>[0] } = {
+  echoBool: true,
+  echoU8: 255,
+  echoU16: 65_535,
+  echoU32: 2 ** 32 - 1,
+  echoU64: 2n ** 64n - 1n,
+  echoS8: -128,
+  echoS16: -32_768,
+  echoS32: -(2 ** 31),
+  echoS64: -5n,
+  echoF32: 0.5,
+  echoF64: 2 ** 63,
+  echoChar: "😀",
+  echoString: "ä\0",
+  echoBytes: Uint8Array.of(34, 255),
+  echoList: [1, 2],
+  echoLists: [["a"], []],
+  echoByteLists: [Uint8Array.of(0)],
+  echoOption: undefined,
+  echoOptionOption: { some: null },
+  echoTuple: [1, "a", true],
+  echoResult: { err: "no" },
+  echoBareResult: { ok: null },
+  echoResults: [{ ok: 1 }, { err: "dark-green" }],
+  echoPoint: { x: -1, y: 1 },
+  echoPerson: PERSON,
+  echoShape: { polygon: [{ x: 0, y: 0 }] },
+  echoColour: "dark-green",
+  echoRights: new Set(["read", "run-as-other"]),
+  echoPeople: [{ ...PERSON, age: 3 }],
+};
+
+/** The values of tests/sdks/stored_forms.json. */
+const FORMS = {
+  flag: true,
+  wide: 2n ** 64n - 1n,
+  fraction: 0.1 + 0.2,
+  words: 'ä😀"\n\0',
+  blob: Uint8Array.of(0, 255),
+  items: [1, null],
+  pair: ["a", false] as [string, boolean],
+  labels: new Set(["a", "b"]),
+  corner: { x: 1, y: -2 },
+  named: new Map(Object.entries({ a: 1, b: 2 })),
+  numbered: new Map([[7, "a"]]),
+  moment: new Date("2026-12-24T18:00:00Z"),
+  tagged: Uint8Array.of(0, 255) as unknown,
+};
+
+/** A text that is the same for equal values of the same types. */
+function described(value: unknown): string {
+  if (typeof value !== "object" || value === null) return `${typeof value} ${value}`;
+  if (value instanceof Date) return value.toISOString();
+  const parts =
+    Symbol.iterator in value ? [...(value as Iterable<unknown>)] : Object.entries(value).toSorted();
+  return `${value.constructor.name}(${parts.map(described).join()})`;
+}
 
 class Money {
   constructor(public cents: bigint) {}
@@ -18,7 +144,7 @@ type Receipt = {
   note: string | Date | undefined;
 };
 
-export default class Values implements Methods {
+export default class Values {
   last?: Sample;
   byKey = new FieldMap<Sample>();
   history = new FieldList<Sample>();
@@ -27,6 +153,22 @@ export default class Values implements Methods {
   points = new FieldMap<Point>();
   receipt?: Receipt;
   serial = String(Math.random());
+
+  flag?: boolean;
+  wide?: bigint;
+  fraction?: number;
+  words?: string;
+  blob?: Uint8Array;
+  items?: (number | null)[];
+  pair?: [string, boolean];
+  labels?: Set<string>;
+  corner?: Corner;
+  named?: Map<string, number>;
+  numbered?: Map<number, string>;
+  moment?: Date;
+  tagged?: unknown;
+  stock = new FieldMap<number>();
+  queue = new FieldList<string>();
 
   echo(value: Sample): Sample {
     return value;
@@ -125,10 +267,34 @@ export default class Values implements Methods {
     );
   }
 
+  storeForms(): void {
+    Object.assign(this, FORMS);
+    this.stock.set("apple", 3).set("a/b", 4);
+    this.queue.push("last");
+    this.queue.unshift("first");
+  }
+
+  hasForms(): boolean {
+    const names = Object.keys(FORMS) as (keyof typeof FORMS)[];
+    return (
+      names.every((name) => described(this[name]) === described(FORMS[name])) &&
+      [...this.stock].join() === "a/b,4,apple,3" &&
+      [...this.queue].join() === "first,last"
+    );
+  }
+
+  echoedTypes(): string[] {
+    const types = remote<Types>("Types", "t");
+    return (Object.keys(ARGUMENTS) as (keyof Types)[]).filter((name) => {
+      const argument = ARGUMENTS[name];
+      const result = (types[name] as Echo<unknown>)(argument);
+      const isInTuple = name === "echoResult" || name === "echoBareResult";
+      return described(result) === described(isInTuple ? [argument] : argument);
+    });
+  }
+
   receive(connection: string, text: string): void {
     socket.send(connection, new TextEncoder().encode(text));
     socket.send(connection, text);
   }
 }
-
-type Methods = Exports<typeof world>;

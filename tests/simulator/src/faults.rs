@@ -197,7 +197,7 @@ pub(crate) fn split_group(cluster: &mut Cluster) {
     let group = pick(&groups);
     let partitions = groups.iter().filter(|other| **other == group).count() as u64;
     if partitions > 1 {
-        tracing::info!(log = group.0, "splitting a group");
+        tracing::info!(group = group.0, "splitting a group");
         change_catalog(cluster, Op::SplitGroup(SplitGroup { group, partitions }));
     }
 }

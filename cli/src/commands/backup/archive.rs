@@ -1,7 +1,7 @@
-//! `oprc backup archive`: stores the entries of all logs beside the backups, so that the times
+//! `oprc backup archive`: stores the entries of all groups beside the backups, so that the times
 //! between them can be restored.
 //!
-//! Each round finds a restore point, which is a consistent position of all logs, and stores the
+//! Each round finds a restore point, which is a consistent position of all groups, and stores the
 //! entries up to it as a segment.
 
 use std::collections::{BTreeSet, HashMap};
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use clap::Args;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use oprc_gateway::documents::{LogStateDocument, RestorePointDocument};
+use oprc_gateway::documents::{GroupStateDocument, RestorePointDocument};
 use oprc_types::id::{Digest, GroupId};
 use reqwest::Method;
 use serde_json::json;
@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 use super::create::{BegunBackup, PIECE_END, download_component, manifest_of};
 use crate::arguments::duration;
 use crate::arguments::past_time::PastTime;
-use crate::backup_store::{BackupStore, LogState, Manifest, Segment, SegmentName, TRANSFERS_MAX};
+use crate::backup_store::{BackupStore, GroupState, Manifest, Segment, SegmentName, TRANSFERS_MAX};
 use crate::client::Client;
 use crate::failure::{Failure, Result};
 use crate::terminal::{message, output};
@@ -32,7 +32,7 @@ use crate::terminal::{message, output};
 const PATH: [&str; 2] = ["cluster", "archive"];
 /// A file of entries ends when it reaches this size.
 const FILE_BYTES: usize = 4 * 1024 * 1024;
-/// Rounds that may fail before the first one succeeds. A log may have no leader at the moment, or
+/// Rounds that may fail before the first one succeeds. A group may have no leader at the moment, or
 /// be split.
 const FAILED_ROUNDS_MAX: u32 = 20;
 /// Pause after such a round.
@@ -59,7 +59,7 @@ pub(crate) struct ArchiveArgs {
 
 /// Why a round has stored no segment.
 enum RoundError {
-    /// The logs do not continue the backup or restore point, for this reason.
+    /// The groups do not continue the backup or restore point, for this reason.
     Gap(String),
     Failed(Failure),
 }
@@ -192,7 +192,7 @@ impl Archiver {
             };
             let origin = &start.origin;
             let segment = self.store_segment(&start);
-            match self.while_pinned(&start.logs, segment).await {
+            match self.while_pinned(&start.groups, segment).await {
                 Ok(restore_point) => {
                     let time = PastTime(restore_point.created_at_ms);
                     self.starts = vec![restore_point];
@@ -228,7 +228,7 @@ impl Archiver {
             let pause = || sleep(self.interval.min(PIN_INTERVAL));
             while copied.run_until_cancelled(pause()).await.is_some() {
                 let segment = self.store_segment(&last);
-                match self.while_pinned(&last.logs, segment).await {
+                match self.while_pinned(&last.groups, segment).await {
                     Ok(restore_point) => last = restore_point,
                     Err(RoundError::Failed(failure)) => warn_of_retry(&failure),
                     Err(RoundError::Gap(_)) => break, // the round after the backup reports it
@@ -239,19 +239,19 @@ impl Archiver {
         Ok(last)
     }
 
-    /// Runs `work`. The hosts keep the entries after `logs` meanwhile, and all entries of other
-    /// logs.
+    /// Runs `work`. The hosts keep the entries after `groups` meanwhile, and all entries of other
+    /// groups.
     async fn while_pinned<T, E: From<Failure>>(
         &self,
-        logs: &[LogState],
+        groups: &[GroupState],
         work: impl Future<Output = Result<T, E>>,
     ) -> Result<T, E> {
-        self.pin(logs).await?;
+        self.pin(groups).await?;
         let renew = async {
             loop {
                 sleep(PIN_INTERVAL).await;
                 // If the pin ends, the next read finds the gap.
-                let _ = self.pin(logs).await;
+                let _ = self.pin(groups).await;
             }
         };
         tokio::select! {
@@ -261,9 +261,9 @@ impl Archiver {
     }
 
     /// Lets the hosts keep the entries after these states.
-    async fn pin(&self, logs: &[LogState]) -> Result<()> {
-        let position = |state: &LogState| json!({ "log": state.log, "index": state.index });
-        let body = json!({ "logs": logs.iter().map(position).collect::<Vec<_>>() });
+    async fn pin(&self, groups: &[GroupState]) -> Result<()> {
+        let position = |state: &GroupState| json!({ "group": state.group, "index": state.index });
+        let body = json!({ "groups": groups.iter().map(position).collect::<Vec<_>>() });
         let request = self.client.request(Method::PUT, &PATH);
         request.json(&body).send().await.map(drop)
     }
@@ -291,7 +291,7 @@ impl Archiver {
         *self.components.lock().await = restore_point.components.iter().cloned().collect();
         let mut entries = Vec::new();
         if let Err(error) = self
-            .store_entries(&name, start, &restore_point.logs, &mut entries)
+            .store_entries(&name, start, &restore_point.groups, &mut entries)
             .await
         {
             // The next attempt has another name, so it stores the same entries again.
@@ -320,22 +320,31 @@ impl Archiver {
         &self,
         name: &SegmentName,
         start: &Manifest,
-        logs: &[LogStateDocument],
+        groups: &[GroupStateDocument],
         digests: &mut Vec<String>,
     ) -> Result<(), RoundError> {
-        let archived: HashMap<GroupId, &LogState> =
-            start.logs.iter().map(|state| (state.log, state)).collect();
+        let archived: HashMap<GroupId, &GroupState> = start
+            .groups
+            .iter()
+            .map(|state| (state.group, state))
+            .collect();
         let mut file = Vec::new();
-        for log in logs {
-            let before = archived.get(&log.log).copied();
-            if before.is_some_and(|before| !is_continued(before, log)) {
-                return Err(RoundError::Gap(format!("log {} has lost entries", log.log)));
+        for group in groups {
+            let before = archived.get(&group.group).copied();
+            if before.is_some_and(|before| !is_continued(before, group)) {
+                return Err(RoundError::Gap(format!(
+                    "group {} has lost entries",
+                    group.group
+                )));
             }
-            // A new log is read from its first entry.
+            // A new group is read from its first entry.
             let mut next = before.map_or(0, |before| before.index + 1);
             let mut term = before.map(|before| before.term);
-            while next <= log.index {
-                next = self.read_entries(log, next, term.take(), &mut file).await? + 1;
+            while next <= group.index {
+                next = self
+                    .read_entries(group, next, term.take(), &mut file)
+                    .await?
+                    + 1;
                 if file.len() >= FILE_BYTES {
                     let full = mem::take(&mut file).into();
                     digests.push(self.store.put_entries(name, full).await?);
@@ -352,14 +361,14 @@ impl Archiver {
     /// Returns the index of the last one.
     async fn read_entries(
         &self,
-        log: &LogStateDocument,
+        group: &GroupStateDocument,
         first: u64,
         term: Option<u64>,
         file: &mut Vec<u8>,
     ) -> Result<u64, RoundError> {
-        let last = log.index;
-        let request = self.client.get(&PATH).query("host", [&log.host]);
-        let request = request.query("log", [log.log]).query("term", term);
+        let last = group.index;
+        let request = self.client.get(&PATH).query("host", [&group.host]);
+        let request = request.query("group", [group.group]).query("term", term);
         let request = request.query("first", [first]).query("last", [last]);
         let response = match request.send().await {
             Err(Failure::Problem(problem)) if problem.member("code") == "conflict" => {
@@ -395,9 +404,9 @@ fn pause(interval: Duration, backups_with_gap: u32) -> Duration {
     doubled.min(BACKUP_PAUSE_MAX).max(interval)
 }
 
-/// Whether a log can have come from one state to another. It cannot if its hosts have started with
-/// rolled-back data directories.
-fn is_continued(before: &LogState, now: &LogStateDocument) -> bool {
+/// Whether a group can have come from one state to another. It cannot if its hosts have started
+/// with rolled-back data directories.
+fn is_continued(before: &GroupState, now: &GroupStateDocument) -> bool {
     before.index < now.index || (before.index == now.index && before.term == now.term)
 }
 

@@ -25,10 +25,10 @@ struct Gateway {
 
 /// A backup or restore point of an idle cluster with one empty component.
 fn positions() -> String {
-    let log = json!({ "host": "h", "log": 0, "term": 1, "index": 1 });
+    let group = json!({ "host": "h", "group": 0, "term": 1, "index": 1 });
     let positions = json!({
         "backup": 1, "cluster": "00000000000000c1", "time_ms": now_ms(), "cluster_version": CLUSTER_VERSION,
-        "logs": [log], "components": [Digest::of(b"").to_string()],
+        "groups": [group], "components": [Digest::of(b"").to_string()],
     });
     positions.to_string()
 }

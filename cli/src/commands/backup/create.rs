@@ -1,4 +1,4 @@
-//! `oprc backup create`: copies the states of all logs, and the components.
+//! `oprc backup create`: copies the states of all groups, and the components.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -7,14 +7,14 @@ use std::{io, mem};
 use bytes::Bytes;
 use clap::Args;
 use indicatif::HumanBytes;
-use oprc_gateway::documents::{BackupDocument, LogStateDocument, RestorePointDocument};
+use oprc_gateway::documents::{BackupDocument, GroupStateDocument, RestorePointDocument};
 use oprc_types::clock::now_ms;
 use oprc_types::id::Digest;
 use tokio::task::JoinSet;
 
 use crate::arguments::past_time::PastTime;
 use crate::backup_store::{
-    BackupStore, BackupWriter, LogState, Manifest, Origin, Piece, TRANSFERS_MAX,
+    BackupStore, BackupWriter, GroupState, Manifest, Origin, Piece, TRANSFERS_MAX,
 };
 use crate::client::Client;
 use crate::failure::{Failure, Result};
@@ -32,10 +32,10 @@ pub(crate) struct InLocation {
     pub(super) location: PathBuf,
 }
 
-/// The state of a log that a host keeps, without pieces at first.
-struct LogCopy {
+/// The state of a group that a host keeps, without pieces at first.
+struct GroupCopy {
     host: String,
-    state: LogState,
+    state: GroupState,
     is_complete: bool,
     /// The pieces of the backup before, by where they begin.
     known: HashMap<String, Piece>,
@@ -51,7 +51,7 @@ pub(super) struct BegunBackup {
     number: u64,
     /// Without the pieces.
     pub(super) manifest: Manifest,
-    logs: Vec<LogCopy>,
+    groups: Vec<GroupCopy>,
     writer: BackupWriter,
 }
 
@@ -63,22 +63,22 @@ impl BegunBackup {
             Some(last) => dir.manifest(&last).await.ok(),
             None => None,
         };
-        let before = last.into_iter().flat_map(|last| last.logs);
-        let mut known: HashMap<_, _> = before.map(|log| (log.log, log.pieces)).collect();
+        let before = last.into_iter().flat_map(|last| last.groups);
+        let mut known: HashMap<_, _> = before.map(|group| (group.group, group.pieces)).collect();
         let writer = BackupWriter::begin(dir).await?;
         let BackupDocument {
             backup,
             restore_point,
         } = client.post(&["cluster", "backup"]).read().await?;
-        let logs = restore_point.logs.iter().map(|log| LogCopy {
-            host: log.host.clone(),
-            state: state_of(log),
+        let groups = restore_point.groups.iter().map(|group| GroupCopy {
+            host: group.host.clone(),
+            state: state_of(group),
             is_complete: false,
-            known: by_begin(known.remove(&log.log).unwrap_or_default()),
+            known: by_begin(known.remove(&group.group).unwrap_or_default()),
         });
         Ok(Self {
             number: backup,
-            logs: logs.collect(),
+            groups: groups.collect(),
             manifest: manifest_of(restore_point, created_at_ms),
             writer,
         })
@@ -91,10 +91,10 @@ impl BegunBackup {
         // At the same time, because neither can wait long: hosts give up states that no client
         // reads, and delete unused components.
         tokio::try_join!(
-            copy_states(client, &mut self.writer, self.number, &mut self.logs),
+            copy_states(client, &mut self.writer, self.number, &mut self.groups),
             copy_components(client, of_components, &manifest.components)
         )?;
-        manifest.logs = self.logs.into_iter().map(|log| log.state).collect();
+        manifest.groups = self.groups.into_iter().map(|group| group.state).collect();
         let time = PastTime(manifest.created_at_ms);
         let name = time.to_string().replace([':', '.'], "-");
         self.writer.finish(&name, &manifest).await?;
@@ -103,16 +103,16 @@ impl BegunBackup {
     }
 }
 
-/// Copies one piece of each log in turn, so that each host sees reads.
+/// Copies one piece of each group in turn, so that each host sees reads.
 async fn copy_states(
     client: &Client,
     writer: &mut BackupWriter,
     backup: u64,
-    logs: &mut [LogCopy],
+    groups: &mut [GroupCopy],
 ) -> Result<()> {
-    while logs.iter().any(|log| !log.is_complete) {
-        for log in logs.iter_mut().filter(|log| !log.is_complete) {
-            copy_piece(client, writer, backup, log).await?;
+    while groups.iter().any(|group| !group.is_complete) {
+        for group in groups.iter_mut().filter(|group| !group.is_complete) {
+            copy_piece(client, writer, backup, group).await?;
         }
     }
     Ok(())
@@ -145,30 +145,30 @@ async fn copy_components(
     }
 }
 
-/// Copies the next piece of a log's state.
+/// Copies the next piece of a group's state.
 async fn copy_piece(
     client: &Client,
     writer: &mut BackupWriter,
     backup: u64,
-    log: &mut LogCopy,
+    group: &mut GroupCopy,
 ) -> Result<()> {
-    let after = log.state.pieces.last().map_or("", |last| &last.end);
-    let known = match log.known.get(after) {
+    let after = group.state.pieces.last().map_or("", |last| &last.end);
+    let known = match group.known.get(after) {
         Some(piece) if writer.can_reuse(&piece.digest).await => Some(piece),
         _ => None,
     };
     let response = client
         .get(&["cluster", "backup"])
         .query("backup", [backup])
-        .query("host", [&log.host])
-        .query("log", [log.state.log])
+        .query("host", [&group.host])
+        .query("group", [group.state.group])
         .query("after", [after])
         .query("known", known.map(|piece| &piece.digest))
         .send()
         .await?;
     let piece = match (response.header(PIECE_END).map(str::to_owned), known) {
         (None, _) => {
-            log.is_complete = true;
+            group.is_complete = true;
             return Ok(());
         }
         (Some(_), Some(known)) if response.body.is_empty() => known.clone(),
@@ -178,7 +178,7 @@ async fn copy_piece(
             bytes: response.body.len() as u64,
         },
     };
-    log.state.pieces.push(piece);
+    group.state.pieces.push(piece);
     Ok(())
 }
 
@@ -219,16 +219,16 @@ pub(super) fn manifest_of(restore_point: RestorePointDocument, created_at_ms: u6
             cluster: restore_point.cluster,
             time_ms: restore_point.time_ms,
         },
-        logs: restore_point.logs.iter().map(state_of).collect(),
+        groups: restore_point.groups.iter().map(state_of).collect(),
         components: restore_point.components,
     }
 }
 
-fn state_of(log: &LogStateDocument) -> LogState {
-    LogState {
-        log: log.log,
-        term: log.term,
-        index: log.index,
+fn state_of(group: &GroupStateDocument) -> GroupState {
+    GroupState {
+        group: group.group,
+        term: group.term,
+        index: group.index,
         pieces: Vec::new(),
     }
 }

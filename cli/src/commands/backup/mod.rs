@@ -143,9 +143,9 @@ async fn restore(args: RestoreArgs) -> Result<()> {
         restored.map_err(cannot_create(format!("component {digest}")))?;
     }
     let progress = output::step_progress("restoring", manifest.pieces().count() as u64);
-    for log in &manifest.logs {
+    for group in &manifest.groups {
         selected
-            .restore_log(log, &cluster, &progress, failed)
+            .restore_group(group, &cluster, &progress, failed)
             .await?;
     }
     cluster.finish().await.map_err(failed)?;

@@ -17,7 +17,7 @@ use oprc_types::id::GroupId;
 
 use crate::arguments::past_time::PastTime;
 use crate::backup_store::{
-    BackupStore, LogState, Manifest, Piece, ReplayPlan, SegmentName, TimeRange, Timeline,
+    BackupStore, GroupState, Manifest, Piece, ReplayPlan, SegmentName, TimeRange, Timeline,
 };
 use crate::failure::{Failure, Result, cannot_create};
 use crate::terminal::message;
@@ -36,8 +36,8 @@ pub(crate) struct BackupChoice {
     pub(super) at: Option<PastTime>,
 }
 
-/// A restore point that is older at the requested time is restored only if no log has changed until
-/// the next restore point.
+/// A restore point that is older at the requested time is restored only if no group has changed
+/// until the next restore point.
 const RESTORE_POINT_AGE_MS_MAX: u64 = 60_000;
 
 /// `oprc backup prune-archive`.
@@ -136,16 +136,16 @@ impl SelectedBackup {
         let data_dir = temporary.path().join("data");
         let replayed = self.replay(segments, &manifest, &data_dir).await?;
         let store = BackupStore::open(&temporary.path().join("backup"))?;
-        for log in &mut manifest.logs {
+        for group in &mut manifest.groups {
             replayed
-                .check_end(log.log, log.term, log.index)
+                .check_end(group.group, group.term, group.index)
                 .map_err(|error| self.failed(error))?;
             let mut after = Bytes::new();
             while let Some(piece) = replayed
-                .next_piece(log.log, &mut after)
+                .next_piece(group.group, &mut after)
                 .map_err(|error| self.failed(error))?
             {
-                log.pieces.push(Piece {
+                group.pieces.push(Piece {
                     bytes: piece.len() as u64,
                     digest: store.put(piece).await?,
                     end: String::new(), // No later backup is compared with this one.
@@ -165,8 +165,8 @@ impl SelectedBackup {
         })
     }
 
-    /// Restores the logs that still exist at `restore_point` into `data_dir`, and applies segments
-    /// to them.
+    /// Restores the groups that still exist at `restore_point` into `data_dir`, and applies
+    /// segments to them.
     async fn replay(
         &self,
         segments: &[&SegmentName],
@@ -176,18 +176,23 @@ impl SelectedBackup {
         let failed = |error| self.failed(error);
         let cluster = RestoredCluster::begin(OdgmConfig::new(data_dir), Duration::ZERO).await;
         let cluster = cluster.map_err(failed)?;
-        let logs: Vec<GroupId> = restore_point.logs.iter().map(|log| log.log).collect();
+        let groups: Vec<GroupId> = restore_point
+            .groups
+            .iter()
+            .map(|group| group.group)
+            .collect();
         let steps = self.manifest.pieces().count() + segments.len();
         let progress = output::step_progress("replaying", steps as u64);
-        for log in self
+        for group in self
             .manifest
-            .logs
+            .groups
             .iter()
-            .filter(|log| logs.contains(&log.log))
+            .filter(|group| groups.contains(&group.group))
         {
-            self.restore_log(log, &cluster, &progress, failed).await?;
+            self.restore_group(group, &cluster, &progress, failed)
+                .await?;
         }
-        let mut replayed = cluster.replay(&logs).map_err(failed)?;
+        let mut replayed = cluster.replay(&groups).map_err(failed)?;
         for name in segments {
             for digest in self.store.segment(name).await?.entries {
                 replayed
@@ -200,22 +205,22 @@ impl SelectedBackup {
         Ok(replayed)
     }
 
-    /// Gives a new cluster the state of one of this backup's logs. Each piece is a step of
+    /// Gives a new cluster the state of one of this backup's groups. Each piece is a step of
     /// `progress`.
-    pub(super) async fn restore_log(
+    pub(super) async fn restore_group(
         &self,
-        log: &LogState,
+        group: &GroupState,
         cluster: &RestoredCluster,
         progress: &ProgressBar,
         failed: impl Fn(OdgmError) -> Failure,
     ) -> Result<()> {
-        let mut state = cluster.begin_group(log.log).await.map_err(&failed)?;
-        let mut pieces = self.store.read_all(log.digests());
+        let mut state = cluster.begin_group(group.group).await.map_err(&failed)?;
+        let mut pieces = self.store.read_all(group.digests());
         while let Some(piece) = pieces.try_next().await? {
             state.add(piece).await.map_err(&failed)?;
             progress.inc(1);
         }
-        state.finish(log.term, log.index).await.map_err(failed)
+        state.finish(group.term, group.index).await.map_err(failed)
     }
 
     fn failed(&self, error: OdgmError) -> Failure {
@@ -254,9 +259,9 @@ async fn check_restore_point_age(
     };
     let indexes = |restore_point: Manifest| -> BTreeMap<GroupId, u64> {
         restore_point
-            .logs
+            .groups
             .iter()
-            .map(|log| (log.log, log.index))
+            .map(|group| (group.group, group.index))
             .collect()
     };
     if indexes(restore_point) == indexes(store.segment(next).await?.restore_point) {
@@ -361,8 +366,8 @@ mod tests {
             cluster_version: oprc_types::catalog::CLUSTER_VERSION,
             created_at_ms: time_ms,
             origin: Origin { cluster, time_ms },
-            logs: vec![LogState {
-                log: CATALOG_GROUP,
+            groups: vec![GroupState {
+                group: CATALOG_GROUP,
                 term: 1,
                 index,
                 pieces: Vec::new(),
@@ -371,7 +376,7 @@ mod tests {
         }
     }
 
-    /// A backup at the time 0, and a restore point after each of three hours. The log does not
+    /// A backup at the time 0, and a restore point after each of three hours. The group does not
     /// change in the second hour.
     async fn hourly_archive(dir: &Path) -> BackupStore {
         let store = BackupStore::open(dir).unwrap();

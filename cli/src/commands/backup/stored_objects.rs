@@ -29,9 +29,13 @@ pub(crate) async fn read_objects(
         .ok_or_else(absent)?;
     let progress = output::step_progress("reading", manifest.pieces().count() as u64);
     let mut is_found = false;
-    for log in manifest.logs.iter().filter(|log| log.log != CATALOG_GROUP) {
+    for group in manifest
+        .groups
+        .iter()
+        .filter(|group| group.group != CATALOG_GROUP)
+    {
         let mut objects = BackupObjects::new(number, address.object.clone());
-        let mut pieces = store.read_all(log.digests());
+        let mut pieces = store.read_all(group.digests());
         while let Some(piece) = pieces.try_next().await? {
             let parts = objects.add(piece).map_err(failed)?;
             is_found |= !parts.is_empty();
@@ -56,8 +60,11 @@ async fn class_number(
     class: &ClassName,
     failed: impl Fn(OdgmError) -> Failure,
 ) -> Result<Option<ClassId>> {
-    let catalog = manifest.logs.iter().filter(|log| log.log == CATALOG_GROUP);
-    for piece in catalog.flat_map(|log| &log.pieces) {
+    let catalog = manifest
+        .groups
+        .iter()
+        .filter(|group| group.group == CATALOG_GROUP);
+    for piece in catalog.flat_map(|group| &group.pieces) {
         let number =
             BackupObjects::class_number(dir.read(&piece.digest).await?, class).map_err(&failed)?;
         if number.is_some() {

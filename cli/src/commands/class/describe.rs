@@ -195,7 +195,7 @@ mod tests {
                 { "name": "never", "cron": "* * * * *", "timezone": "UTC", "object": null, "method": "f",
                   "missed": "run-once", "next_at_ms": null },
             ],
-            "limits": { "calls_per_s": 0, "cpu_ms": 500, "wall_ms": 5000 },
+            "limits": { "rate": 0, "cpu_ms": 500, "wall_ms": 5000 },
             "methods": [{ "schema": { "name": "increment", "params": [by], "result": count }, "readonly": false },
                         { "schema": { "name": "value", "result": count }, "readonly": true }],
         });

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use oprc_gateway::documents::{ClassSummary, DeployResult, ProjectResult};
 use oprc_types::id::ClassName;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::method_table;
 use crate::arguments::address::class_path;
@@ -37,14 +37,6 @@ impl ClassOrProject {
             read_manifest(self.manifest.as_deref().or(default).ok_or_else(unnamed)?)?;
         let names = classes.into_iter().map(|it| Some(it.name?.to_string()));
         names.collect::<Option<_>>().ok_or_else(unnamed)
-    }
-
-    /// Sends `rollback` or `promote` for the classes.
-    async fn change(&self, client: &Client, action: &str) -> Result<Vec<DeployResult>> {
-        let body = json!({ "classes": self.classes()? });
-        let request = client.post(&["deployments", action]).json(&body);
-        let result: ProjectResult = request.timeout(DEPLOY_TIMEOUT).read().await?;
-        Ok(result.classes)
     }
 }
 
@@ -94,9 +86,17 @@ pub(super) fn table(classes: &[ClassSummary]) -> String {
     output::table(["class", "version", "component", "age"], rows)
 }
 
+/// Sends `rollback` or `promote`.
+async fn change(client: &Client, action: &str, body: &Value) -> Result<Vec<DeployResult>> {
+    let request = client.post(&["deployments", action]).json(body);
+    let result: ProjectResult = request.timeout(DEPLOY_TIMEOUT).read().await?;
+    Ok(result.classes)
+}
+
 /// Makes canaries the current versions.
 pub(super) async fn promote(client: &Client, of: &ClassOrProject) -> Result<()> {
-    let results = of.change(client, "promote").await?;
+    let body = json!({ "classes": of.classes()? });
+    let results = change(client, "promote", &body).await?;
     print_results(
         client,
         &results,
@@ -109,14 +109,8 @@ pub(super) async fn promote(client: &Client, of: &ClassOrProject) -> Result<()> 
 /// Deploys earlier versions again, as new versions.
 pub(super) async fn roll_back(client: &Client, args: RollbackArgs) -> Result<()> {
     let RollbackArgs { of, to } = args;
-    let results = match (&of.class, to) {
-        (Some(class), Some(to)) => {
-            let request = client.post(&class_path(class, &["rollback"]));
-            let request = request.json(&json!({ "to": to })).timeout(DEPLOY_TIMEOUT);
-            vec![request.read().await?]
-        }
-        _ => of.change(client, "rollback").await?,
-    };
+    let body = json!({ "classes": of.classes()?, "to": to });
+    let results = change(client, "rollback", &body).await?;
 
     let target = to.map_or("the previous version".into(), |to| format!("version {to}"));
     print_results(client, &results, |deployed| {

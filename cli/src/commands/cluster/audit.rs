@@ -184,11 +184,11 @@ mod tests {
         );
         let created = json!({
             "number": 13, "at_ms": u64::MAX, "caller": null, "address": null, "gateway": null,
-            "operation": "create-key", "key": "shop", "details": { "scopes": ["read", "invoke:Order"], "token": "oprc_1" },
+            "operation": "create-key", "key": "shop", "details": { "scopes": ["read", "write:Order"], "token": "oprc_1" },
         });
         assert_eq!(
             shown(created),
-            "13 9999-12-31T23:59:59Z (a client) create-key shop scopes=read,invoke:Order token=oprc_1"
+            "13 9999-12-31T23:59:59Z (a client) create-key shop scopes=read,write:Order token=oprc_1"
         );
         let released = json!({
             "number": 14, "at_ms": 0, "caller": "jwt:alice", "address": "::1", "gateway": null,

@@ -8,7 +8,7 @@ pub(crate) mod status;
 mod verify;
 
 use clap::{Args, Subcommand};
-use oprc_gateway::documents::{BegunSplitDocument, NodeStateDocument};
+use oprc_gateway::documents::{BegunSplitDocument, HostStateDocument};
 
 use self::audit::AuditArgs;
 use self::doctor::DoctorArgs;
@@ -45,8 +45,8 @@ pub(crate) enum ClusterCommand {
     Undrain(Remote<OfHost>),
     /// Remove a host for good; it must be drained, or dead with all its data replicated elsewhere
     Remove(Remote<OfHost>),
-    /// Split the log of a partition, so that another host can lead half of the partitions that
-    /// share it
+    /// Split the Raft group of a partition, so that another host can lead half of the partitions
+    /// that share it
     Split(Remote<OfPartition>),
     /// Check whether the hosts of the cluster can be replaced by this version of oprc now, one
     /// after the other
@@ -85,9 +85,9 @@ pub(crate) async fn run(command: ClusterCommand, settings: &ServerSettings) -> R
 async fn change_host(command: Remote<OfHost>, action: &str) -> Result<()> {
     let client = Client::new(&command.client)?;
     let host = &command.args.host;
-    let request = client.post(&["cluster", "nodes", host, action]);
-    let node: NodeStateDocument = request.read().await?;
-    let result = match (node.state.as_str(), node.changed) {
+    let request = client.post(&["cluster", "hosts", host, action]);
+    let change: HostStateDocument = request.read().await?;
+    let result = match (change.state.as_str(), change.changed) {
         ("draining", true) => {
             "its partitions move to other hosts; `oprc status` shows how many it still holds"
         }
@@ -97,13 +97,13 @@ async fn change_host(command: Remote<OfHost>, action: &str) -> Result<()> {
         (_, true) => "it receives partitions again",
         (_, false) => "nothing has changed; it is not draining",
     };
-    client.print(&node, &format!("{host}: {result}"))
+    client.print(&change, &format!("{host}: {result}"))
 }
 
 async fn split(client: &Client, of: OfPartition) -> Result<()> {
-    let text = |BegunSplitDocument { log, partitions }| {
+    let text = |BegunSplitDocument { group, partitions }| {
         let moved = format!("{} of its {partitions} partitions", partitions.div_ceil(2));
-        format!("log {log}: {moved} move to a new log; see `oprc status`")
+        format!("group {group}: {moved} move to a new group; see `oprc status`")
     };
     let request = client.post(&["cluster", "split"]);
     request.query("partition", [of.partition]).show(text).await

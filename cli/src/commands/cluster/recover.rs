@@ -51,7 +51,7 @@ pub(crate) async fn run(args: RecoverArgs) -> Result<()> {
             };
             [name, term.to_string(), index.to_string()]
         });
-        output::line(&output::table(["log", "term", "last entry"], rows))?;
+        output::line(&output::table(["group", "term", "last entry"], rows))?;
         message::print(
             "warning: with --discard-other-hosts, everything that only other hosts have is lost for good: their partitions, and the \
              last writes\nhint: first try to start the other hosts; of several disks, choose the one with the most partitions, and \

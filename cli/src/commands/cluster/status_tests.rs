@@ -6,17 +6,17 @@ use serde_json::{Value, json};
 
 use crate::testing::cluster_document;
 
-fn log(partitions: &[u64]) -> Value {
+fn summary(partitions: &[u64]) -> Value {
     json!({ "group": 17, "grid": "default", "partitions": partitions, "commits_per_minute": 90, "size_bytes": 5 << 20 })
 }
 
 #[test]
 fn unknown_values_are_dashes() {
     let cluster = json!({
-        "nodes": [{ "id": "00000000000000ab", "zone": "", "state": "lost" }],
-        "logs": [{ "group": 17, "grid": "default", "partitions": [3], "commits_per_minute": 90 }],
+        "hosts": [{ "id": "00000000000000ab", "zone": "", "state": "lost" }],
+        "groups": [{ "group": 17, "grid": "default", "partitions": [3], "commits_per_minute": 90 }],
         "partitions": [{ "group": 17, "leader": null, "term": 2, "applied": 17,
-                         "replicas": [{ "node": "00000000000000ab", "lag": null }] }]
+                         "replicas": [{ "host": "00000000000000ab", "lag": null }] }]
     });
     insta::assert_snapshot!(text(&cluster_document(cluster)));
 }
@@ -24,19 +24,19 @@ fn unknown_values_are_dashes() {
 #[test]
 fn halted_replica_is_named_with_the_reason() {
     let cluster = json!({
-        "nodes": [{ "id": "00000000000000ab", "zone": "", "state": "alive" }],
-        "logs": [log(&[3])],
+        "hosts": [{ "id": "00000000000000ab", "zone": "", "state": "alive" }],
+        "groups": [summary(&[3])],
         "partitions": [{ "group": 17, "leader": null, "term": 2, "applied": 17,
-                         "replicas": [{ "node": "00000000000000ab", "lag": 1, "halted": "kind 9 is unknown" }] }]
+                         "replicas": [{ "host": "00000000000000ab", "lag": 1, "halted": "kind 9 is unknown" }] }]
     });
     assert!(text(&cluster_document(cluster)).ends_with(
-        "\n\npartition default/3 has halted on node 00000000000000ab: kind 9 is unknown"
+        "\n\npartition default/3 has halted on host 00000000000000ab: kind 9 is unknown"
     ));
 }
 
 #[test]
 fn differing_replicas_are_named_with_what_to_do() {
-    let replica = |node: &str, quarantined: bool| json!({ "node": node, "lag": 0, "quarantined": quarantined });
+    let replica = |host: &str, quarantined: bool| json!({ "host": host, "lag": 0, "quarantined": quarantined });
     let group = |verification: &Value, replicas: Value| {
         json!({ "group": 17, "leader": "a1", "term": 2, "applied": 17,
                 "verification": verification, "replicas": replicas })
@@ -45,46 +45,46 @@ fn differing_replicas_are_named_with_what_to_do() {
     let undecided = json!({ "result": "undecided", "differing": ["a1", "b1"] });
     let cluster = |partitions: &[u64]| {
         json!({
-            "nodes": [],
-            "logs": [log(partitions)],
+            "hosts": [],
+            "groups": [summary(partitions)],
             "catalog": group(&differs, json!([replica("a1", false), replica("b1", true)])),
             "partitions": [group(&undecided, json!([replica("a1", false), replica("b1", false)]))],
         })
     };
     let shared = text(&cluster_document(cluster(&[0, 1])));
     assert!(
-        shared.contains("the log of partitions default/0-1 has different states"),
+        shared.contains("the group of partitions default/0-1 has different states"),
         "{shared}"
     );
     assert!(
-        shared.contains("`oprc cluster verify --partition default/0 --trust NODE`"),
+        shared.contains("`oprc cluster verify --partition default/0 --trust HOST`"),
         "{shared}"
     );
     let text = text(&cluster_document(cluster(&[3])));
-    let rebuilt = "\n\nthe catalog is being rebuilt on node b1, because its state was damaged";
+    let rebuilt = "\n\nthe catalog is being rebuilt on host b1, because its state was damaged";
     assert!(text.contains(rebuilt), "{text}");
     assert!(
-        text.contains("\n\npartition default/3 has different states on nodes a1, b1, "),
+        text.contains("\n\npartition default/3 has different states on hosts a1, b1, "),
         "{text}"
     );
     assert!(
-        text.contains("`oprc cluster verify --partition default/3 --trust NODE`"),
+        text.contains("`oprc cluster verify --partition default/3 --trust HOST`"),
         "{text}"
     );
 }
 
 #[test]
-fn node_ids_are_abbreviated_without_ambiguity() {
-    let node = |id: &str, zone: &str| json!({ "id": id, "zone": zone, "state": "alive", "processor_percent": 35, "leads": 1, "holds": 1 });
-    let replicas = json!([{ "node": "3f2a9c0000000000", "lag": 0 }, { "node": "3f2a910000000000", "lag": 12 }]);
+fn host_ids_are_abbreviated_without_ambiguity() {
+    let host = |id: &str, zone: &str| json!({ "id": id, "zone": zone, "state": "alive", "processor_percent": 35, "leads": 1, "holds": 1 });
+    let replicas = json!([{ "host": "3f2a9c0000000000", "lag": 0 }, { "host": "3f2a910000000000", "lag": 12 }]);
     let placed =
         json!({ "leader": "3f2a910000000000", "term": 4, "applied": 90, "replicas": replicas });
     let mut partition = placed.clone();
     partition["group"] = json!(17);
     let cluster = json!({
-        "nodes": [node("3f2a9c0000000000", "east"), node("3f2a910000000000", "west")],
+        "hosts": [host("3f2a9c0000000000", "east"), host("3f2a910000000000", "west")],
         "catalog": placed,
-        "logs": [log(&[0, 1, 2, 5])],
+        "groups": [summary(&[0, 1, 2, 5])],
         "partitions": [partition],
     });
     insta::assert_snapshot!(text(&cluster_document(cluster)));

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use oprc_gateway::documents::{
-    BegunVerification, BegunVerificationsDocument, ClusterDocument, GroupDocument,
+    BegunVerification, BegunVerificationsDocument, ClusterDocument, GroupStatusDocument,
     PartitionDocument, ReplicaDocument, VerificationDocument,
 };
 use oprc_types::catalog::CATALOG_GROUP;
@@ -37,7 +37,7 @@ pub(crate) struct VerifyArgs {
     pub(crate) trust: Option<String>,
     /// The partition that `--trust` is about, such as `default/3`, or `catalog`
     ///
-    /// Partitions that share its log are compared and replaced with it.
+    /// Partitions that share its Raft group are compared and replaced with it.
     #[arg(long, value_name = "PARTITION", requires = "trust")]
     pub(crate) partition: Option<String>,
 }
@@ -52,7 +52,7 @@ struct GroupResult {
     group: GroupId,
     result: String,
     /// The hosts that the result is about.
-    nodes: Vec<String>,
+    hosts: Vec<String>,
 }
 
 pub(super) async fn run(client: &Client, args: VerifyArgs) -> Result<()> {
@@ -82,7 +82,7 @@ fn failure(results: &[GroupResult]) -> Option<String> {
     let silent: BTreeSet<&str> = results
         .iter()
         .filter(|group| matches!(group.result.as_str(), "incomplete" | "no majority"))
-        .flat_map(|group| group.nodes.iter().map(String::as_str))
+        .flat_map(|group| group.hosts.iter().map(String::as_str))
         .collect();
     if silent.is_empty() {
         return (failed > 0).then_some(detail);
@@ -135,28 +135,31 @@ fn find_group(cluster: &ClusterDocument, name: &str) -> Option<GroupId> {
 }
 
 /// The group's verification, if it has ended.
-fn ended<'g>(of: &'g GroupDocument, begun: &BegunVerification) -> Option<&'g VerificationDocument> {
+fn ended<'g>(
+    of: &'g GroupStatusDocument,
+    begun: &BegunVerification,
+) -> Option<&'g VerificationDocument> {
     let last = of.verification.as_ref();
     last.filter(|last| last.index >= begun.index)
 }
 
 /// The hosts whose replicas do not respond, or do not catch up.
-fn failing_hosts(group: &GroupDocument) -> Vec<String> {
+fn failing_hosts(group: &GroupStatusDocument) -> Vec<String> {
     let is_failing = |replica: &&ReplicaDocument| replica.lag.is_none() || replica.stalled;
     let failing = group.replicas.iter().filter(is_failing);
-    failing.map(|replica| replica.node.clone()).collect()
+    failing.map(|replica| replica.host.clone()).collect()
 }
 
 /// Whether a group of several replicas can commit. The catalog lists only the replicas that
 /// respond.
-fn has_majority(group: &GroupDocument) -> bool {
+fn has_majority(group: &GroupStatusDocument) -> bool {
     let working = group.replicas.len() - failing_hosts(group).len();
     working > (group.replicas.len() / 2).max(1)
 }
 
 /// Whether a host has found a damaged file.
 fn is_damaged(cluster: &ClusterDocument, id: &str) -> bool {
-    let hosts = cluster.nodes.iter().filter(|host| host.id == id);
+    let hosts = cluster.hosts.iter().filter(|host| host.id == id);
     let mut conditions = hosts.flat_map(|host| &host.conditions);
     conditions.any(|name| name == ConditionKind::FileDamaged.name())
 }
@@ -169,29 +172,30 @@ impl GroupResult {
 
 /// The results of all groups, that of the catalog first.
 fn results(cluster: &ClusterDocument, begun: &[BegunVerification]) -> Vec<GroupResult> {
-    let result = |grid: &str, partition: Option<usize>, group: GroupId, state: &GroupDocument| {
-        let begun = begun.iter().find(|item| item.group == group);
-        let hosts = state.replicas.iter().map(|replica| replica.node.clone());
-        let damaged: Vec<_> = hosts.filter(|id| is_damaged(cluster, id)).collect();
-        let (result, nodes) = match begun.map(|begun| ended(state, begun)) {
-            _ if !damaged.is_empty() => ("damaged", damaged),
-            Some(Some(ended)) => (
-                ended.result.as_str(),
-                [&ended.differing[..], &ended.silent[..]].concat(),
-            ),
-            Some(None) if has_majority(state) => ("not finished", Vec::new()),
-            Some(None) => ("no majority", failing_hosts(state)),
-            None if state.replicas.len() <= 1 => ("one replica", Vec::new()),
-            None => ("no leader", Vec::new()),
+    let result =
+        |grid: &str, partition: Option<usize>, group: GroupId, state: &GroupStatusDocument| {
+            let begun = begun.iter().find(|item| item.group == group);
+            let hosts = state.replicas.iter().map(|replica| replica.host.clone());
+            let damaged: Vec<_> = hosts.filter(|id| is_damaged(cluster, id)).collect();
+            let (result, hosts) = match begun.map(|begun| ended(state, begun)) {
+                _ if !damaged.is_empty() => ("damaged", damaged),
+                Some(Some(ended)) => (
+                    ended.result.as_str(),
+                    [&ended.differing[..], &ended.silent[..]].concat(),
+                ),
+                Some(None) if has_majority(state) => ("not finished", Vec::new()),
+                Some(None) => ("no majority", failing_hosts(state)),
+                None if state.replicas.len() <= 1 => ("one replica", Vec::new()),
+                None => ("no leader", Vec::new()),
+            };
+            GroupResult {
+                grid: grid.to_owned(),
+                partition,
+                group,
+                result: result.to_owned(),
+                hosts,
+            }
         };
-        GroupResult {
-            grid: grid.to_owned(),
-            partition,
-            group,
-            result: result.to_owned(),
-            nodes,
-        }
-    };
     let mut all = vec![result("(catalog)", None, CATALOG_GROUP, &cluster.catalog)];
     for it in &cluster.partitions {
         all.push(result(&it.grid, Some(it.index), it.group, &it.status));
@@ -202,10 +206,10 @@ fn results(cluster: &ClusterDocument, begun: &[BegunVerification]) -> Vec<GroupR
 fn table(results: &[GroupResult]) -> String {
     let rows = results.iter().map(|it| {
         let partition = cell(it.partition);
-        let nodes = it.nodes.join(" ");
-        [it.grid.clone(), partition, it.result.clone(), nodes]
+        let hosts = it.hosts.join(" ");
+        [it.grid.clone(), partition, it.result.clone(), hosts]
     });
-    output::table(["grid", "partition", "result", "nodes"], rows)
+    output::table(["grid", "partition", "result", "hosts"], rows)
 }
 
 #[cfg(test)]
@@ -218,9 +222,9 @@ mod tests {
     fn group_without_a_majority_names_the_hosts_that_it_waits_for() {
         let outcome = |is_stalled: bool| {
             let cluster = json!({ "partitions": [], "catalog": { "replicas": [
-                { "node": "a1", "lag": 0 },
-                { "node": "b1", "lag": null },
-                { "node": "c1", "lag": 7, "stalled": is_stalled },
+                { "host": "a1", "lag": 0 },
+                { "host": "b1", "lag": null },
+                { "host": "c1", "lag": 7, "stalled": is_stalled },
             ] } });
             let begun = json!({ "items": [{ "group": 0, "index": 6 }] });
             results(
@@ -242,7 +246,7 @@ mod tests {
         let verification = |index: u64, result: &str, differing: Value, silent: Value| json!({ "index": index, "at_ms": 5, "result": result, "differing": differing, "silent": silent });
         let group = |number: u64, verification: Value, replicas: usize| {
             json!({ "grid": "default", "partition": number, "group": number + 1, "leader": "a1", "term": 2,
-                    "applied": 99, "replicas": vec![json!({ "node": "a1", "lag": 0 }); replicas],
+                    "applied": 99, "replicas": vec![json!({ "host": "a1", "lag": 0 }); replicas],
                     "verification": verification })
         };
         let cluster = json!({
@@ -274,7 +278,7 @@ mod tests {
         let results = results(&cluster, &begun);
         let lines: Vec<_> = table(&results).lines().map(str::to_owned).collect();
         let expected = [
-            "grid       partition  result        nodes",
+            "grid       partition  result        hosts",
             "(catalog)  -          equal",
             "default    0          differs       b1 c1",
             "default    1          not finished",

@@ -112,12 +112,12 @@ mod tests {
     #[test]
     fn line_has_time_origin_and_text() {
         let shown = |text: &str| shown(&serde_json::from_str(text).unwrap(), None);
-        let of_object = r#"{"time_us":1764165787123456,"node":"1","class":"C","object":"alice","method":"say","invocation":"i",
+        let of_object = r#"{"time_us":1764165787123456,"host":"1","class":"C","object":"alice","method":"say","invocation":"i",
             "stream":"stdout","line":"a\tb"}"#;
         assert_eq!(shown(of_object), "14:03:07.123456 alice.say stdout: a\tb");
-        let of_function = r#"{"time_us":0,"node":"1","class":"C","method":"f","invocation":"i","stream":"stderr","line":"x","trace_id":"t"}"#;
+        let of_function = r#"{"time_us":0,"host":"1","class":"C","method":"f","invocation":"i","stream":"stderr","line":"x","trace_id":"t"}"#;
         assert_eq!(shown(of_function), "00:00:00.000000 f stderr: x");
-        let failure = r#"{"time_us":0,"node":"1","class":"C","method":"f","invocation":"i","stream":"host","line":"x","backtrace":"a\nb"}"#;
+        let failure = r#"{"time_us":0,"host":"1","class":"C","method":"f","invocation":"i","stream":"host","line":"x","backtrace":"a\nb"}"#;
         assert_eq!(shown(failure), "00:00:00.000000 f host: x (id i)\n  a\n  b");
     }
 }

@@ -99,7 +99,7 @@ impl TokenWatch {
             }
             return;
         }
-        tracing::debug!(%node, inbox, ?route, is_present, "the liveliness token of a host changed");
+        tracing::debug!(host = %node, inbox, ?route, is_present, "the liveliness token of a host changed");
         let mut processes = self.processes.lock(); // locked to the end, so that the directory changes in the same order
         let change = if is_present {
             processes.add_route(node, inbox, route)

@@ -81,7 +81,7 @@ impl FailureDetector {
             } else {
                 missed_pings + 1
             };
-            tracing::trace!(node = %self.node, route = ?ping.answered_by, missed_pings, "pinged a host");
+            tracing::trace!(host = %self.node, route = ?ping.answered_by, missed_pings, "pinged a host");
             if !self.update_directory(&own, missed_pings) {
                 return;
             }
@@ -89,7 +89,7 @@ impl FailureDetector {
                 .direct_failed
                 .then(|| silent_since.unwrap_or_else(Instant::now));
             if self.needs_new_session(&own, silent_since, ping.answered_by) {
-                tracing::warn!(node = %self.node, "a host has a liveliness token but its link is silent: renewing the mesh session");
+                tracing::warn!(host = %self.node, "a host has a liveliness token but its link is silent: renewing the mesh session");
                 renew_session(&own);
             }
             if ping.answered_by.is_some() {
@@ -106,7 +106,7 @@ impl FailureDetector {
                         && !std::mem::replace(&mut is_foreign, true)
                     {
                         tracing::warn!(
-                            node = %self.node, own_cluster = %format!("{:016x}", own.directory.cluster()),
+                            host = %self.node, own_cluster = %format!("{:016x}", own.directory.cluster()),
                             "a host of another cluster is on this mesh: give each cluster its own --cluster name"
                         );
                     }
@@ -144,7 +144,7 @@ impl FailureDetector {
             *timeout = CATALOG_TIMEOUT_MIN;
         } else if Instant::now() >= deadline {
             if *timeout > CATALOG_TIMEOUT_MIN {
-                tracing::warn!(node = %self.node, ?timeout, "reading the catalog times out: keys and classes may be out of date");
+                tracing::warn!(host = %self.node, ?timeout, "reading the catalog times out: keys and classes may be out of date");
             }
             *timeout = CATALOG_TIMEOUT_MAX.min(2 * *timeout);
         }
@@ -167,7 +167,7 @@ impl FailureDetector {
                 if processes.routes(self.node, &self.inbox).contains(&route)
                     && own.peer_routes.set(self.node, route)
                 {
-                    tracing::info!(node = %self.node, ?route, "the route to a host changed");
+                    tracing::info!(host = %self.node, ?route, "the route to a host changed");
                 }
                 result.answered_by = Some(route);
                 break;
@@ -202,7 +202,7 @@ impl FailureDetector {
         if missed_pings == 0 {
             own.directory.add_live_node(self.node);
         } else if missed_pings >= MISSED_PINGS_MAX && own.directory.is_alive(self.node) {
-            tracing::warn!(node = %self.node, "a host has a liveliness token but does not answer");
+            tracing::warn!(host = %self.node, "a host has a liveliness token but does not answer");
             own.node_lost(self.node);
         }
         true

@@ -182,7 +182,7 @@ impl MeshNode {
             let read = match answer.and_then(ReadCatalog::parse_answer) {
                 Ok(read) => read,
                 Err(problem) => {
-                    tracing::debug!(%node, %problem, "reading the catalog failed");
+                    tracing::debug!(host = %node, %problem, "reading the catalog failed");
                     break;
                 }
             };
@@ -230,7 +230,7 @@ impl MeshNode {
         let is_local = Some(node) == self.id;
         span.set(|| {
             [
-                KeyValue::new("oprc.node", node.to_string()),
+                KeyValue::new("oprc.host", node.to_string()),
                 KeyValue::new("oprc.local", is_local),
             ]
         });

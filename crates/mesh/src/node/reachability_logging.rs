@@ -50,10 +50,10 @@ fn log_current_redundancy(node: &Weak<MeshNode>, logged: &mut Vec<bool>) {
 
 fn log_hosts(before: &BTreeSet<NodeId>, now: &BTreeSet<NodeId>) {
     for node in now.difference(before) {
-        tracing::info!(%node, "a host is reachable");
+        tracing::info!(host = %node, "a host is reachable");
     }
     for node in before.difference(now) {
-        tracing::warn!(%node, "a host is unreachable");
+        tracing::warn!(host = %node, "a host is unreachable");
     }
 }
 

@@ -183,7 +183,7 @@ impl Reconnector {
         let is_alone = own.directory.live_nodes().is_empty();
         let delay = if is_alone { INTERVAL } else { RENEWAL_DELAY };
         if self.stays_lost(*node, delay).await && session.generation() == generation {
-            tracing::info!(%node, endpoint, "a known host answers again: renewing the mesh session");
+            tracing::info!(host = %node, endpoint, "a known host answers again: renewing the mesh session");
             session.renew_with(generation, Some(endpoint)).await;
         }
         Ok(())

@@ -24,8 +24,9 @@ pub enum Action {
     /// Call public methods and functions, and HTTP handlers; read the results of asynchronous
     /// calls.
     Call,
-    /// [`Self::Call`], and also write and delete objects, fields and timers without a method.
-    Invoke,
+    /// Call all methods without the consent of `authorize`, and write and delete objects, fields
+    /// and timers without a method. Includes [`Self::Call`].
+    Write,
     /// Deploy and remove classes.
     Deploy,
     /// Everything in all classes, and management of hosts, keys and dead letters.
@@ -36,7 +37,7 @@ impl Action {
     const ALL: [Self; 5] = [
         Self::Read,
         Self::Call,
-        Self::Invoke,
+        Self::Write,
         Self::Deploy,
         Self::Admin,
     ];
@@ -46,7 +47,7 @@ impl Action {
         match self {
             Self::Read => "read",
             Self::Call => "call",
-            Self::Invoke => "invoke",
+            Self::Write => "write",
             Self::Deploy => "deploy",
             Self::Admin => "admin",
         }
@@ -54,7 +55,7 @@ impl Action {
 
     /// Whether a scope for this action also permits `other`.
     fn includes(self, other: Self) -> bool {
-        self == other || self == Self::Admin || (self == Self::Invoke && other == Self::Call)
+        self == other || self == Self::Admin || (self == Self::Write && other == Self::Call)
     }
 }
 
@@ -64,7 +65,7 @@ impl fmt::Display for Action {
     }
 }
 
-/// A permission: an action in all classes or in some, such as `read`, `invoke:Counter` or
+/// A permission: an action in all classes or in some, such as `read`, `write:Counter` or
 /// `deploy:Pay*`, or a destination that deployed classes may connect to, such as
 /// `http:https://api.example.com`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -80,7 +81,7 @@ pub enum Scope {
 /// The text is not a scope.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{given:?} is not a scope: allowed is read, call, invoke or deploy, alone or with :CLASS or :PREFIX*; admin; metrics; \
+    "{given:?} is not a scope: allowed is read, call, write or deploy, alone or with :CLASS or :PREFIX*; admin; metrics; \
      tcp:HOST:PORT; and http, alone or with :public, :ORIGIN or :NETWORK"
 )]
 pub struct ScopeError {
@@ -201,7 +202,7 @@ impl Scopes {
     /// nothing.
     pub fn only_use(&self, class: &ClassName) -> bool {
         self.0.iter().all(|scope| match scope {
-            Scope::Classes(Action::Read | Action::Call | Action::Invoke, classes) => {
+            Scope::Classes(Action::Read | Action::Call | Action::Write, classes) => {
                 classes.as_str() == class.as_str()
             }
             Scope::Classes(Action::Deploy | Action::Admin, _) | Scope::Metrics => false,
@@ -216,9 +217,9 @@ impl Scopes {
             return None;
         }
         Some(ClassReach {
-            // code cannot write to another class except by its methods, so `invoke` gives it no
+            // code cannot write to another class except by its methods, so `write` gives it no
             // more than `call`
-            callable: self.classes(&[Action::Call, Action::Invoke, Action::Deploy]),
+            callable: self.classes(&[Action::Call, Action::Write, Action::Deploy]),
             readable: self.classes(&[Action::Read, Action::Deploy]),
             deployable: self.deployable_classes(),
         })
@@ -275,7 +276,7 @@ mod tests {
         for text in [
             "read",
             "call:Counter",
-            "invoke:Counter",
+            "write:Counter",
             "deploy:Pay*",
             "admin",
             "metrics",
@@ -289,7 +290,7 @@ mod tests {
         assert_eq!(Scope::parse("read:*").unwrap().to_string(), "read");
         for bad in [
             "",
-            "write",
+            "invoke",
             "Read",
             "read:",
             "read:*Pay",
@@ -305,7 +306,7 @@ mod tests {
         ] {
             let error = Scope::parse(bad).unwrap_err().to_string();
             assert!(
-                error.contains(&format!("{bad:?}")) && error.contains("invoke"),
+                error.contains(&format!("{bad:?}")) && error.contains("write"),
                 "{error}"
             );
         }
@@ -316,7 +317,7 @@ mod tests {
         let reach = |words: &[&str]| Scopes::from_words(words.iter().copied()).class_reach();
         assert_eq!(reach(&["admin"]), None);
         assert_eq!(reach(&["deploy"]), None);
-        let shop = reach(&["deploy:Shop*", "invoke:Audit", "read:Stock", "http"]).unwrap();
+        let shop = reach(&["deploy:Shop*", "write:Audit", "read:Stock", "http"]).unwrap();
         assert_eq!(shop.callable.patterns, ["Audit", "Shop*"]);
         assert_eq!(shop.readable.patterns, ["Shop*", "Stock"]);
         assert_eq!(shop.deployable.unwrap().patterns, ["Shop*"]);
@@ -337,7 +338,7 @@ mod tests {
     #[test]
     fn user_of_one_class_has_no_other_scope() {
         let only_uses_web = |other| Scopes::from_words(["call:Web", other]).only_use(&class("Web"));
-        assert!(only_uses_web("read:Web") && only_uses_web("invoke:Web"));
+        assert!(only_uses_web("read:Web") && only_uses_web("write:Web"));
         for other in ["admin", "deploy:Web", "call:Web*", "read:Other", "call"] {
             assert!(!only_uses_web(other), "{other}");
         }
@@ -354,7 +355,7 @@ mod tests {
             ),
             (None, None)
         );
-        let shop = deployable(&["deploy:Shop*", "deploy:Cart", "invoke", "read:Stock"]).unwrap();
+        let shop = deployable(&["deploy:Shop*", "deploy:Cart", "write", "read:Stock"]).unwrap();
         assert_eq!(shop.patterns, ["Cart", "Shop*"]);
     }
 
@@ -365,7 +366,7 @@ mod tests {
         let network = Network::parse("10.1.0.0/16").unwrap();
         for (words, origin, in_network) in [
             (&["deploy"][..], true, true),
-            (&["deploy:Shop*", "invoke", "read"], false, false),
+            (&["deploy:Shop*", "write", "read"], false, false),
             (&["deploy:Shop*", "http"], true, true),
             (&["deploy:Shop*", "http:public"], true, false),
             (&["deploy:Shop*", "http:10.0.0.0/8"], false, true),
@@ -382,14 +383,14 @@ mod tests {
 
     #[test]
     fn scope_allows_its_action_in_its_classes_only() {
-        let scopes = Scopes::from_words(["read:Counter", "invoke:Pay*", "deploy", "not-ours"]);
+        let scopes = Scopes::from_words(["read:Counter", "write:Pay*", "deploy", "not-ours"]);
         for (action, name, allowed) in [
             (Action::Read, "Counter", true),
             (Action::Read, "Counters", false),
             (Action::Read, "Pay", false),
-            (Action::Invoke, "Pay", true),
-            (Action::Invoke, "Payment", true),
-            (Action::Invoke, "Counter", false),
+            (Action::Write, "Pay", true),
+            (Action::Write, "Payment", true),
+            (Action::Write, "Counter", false),
             (Action::Call, "Payment", true),
             (Action::Call, "Counter", false),
             (Action::Deploy, "Anything", true),
@@ -403,7 +404,7 @@ mod tests {
         }
         assert!(scopes.allow(Action::Deploy, None) && !scopes.allow(Action::Read, None));
         assert!(!Scopes::from_words(["read:Counter"]).allow_any_action(&class("Other")));
-        assert!(Scopes::from_words(["invoke:C*"]).allow_any_action(&class("Counter")));
+        assert!(Scopes::from_words(["write:C*"]).allow_any_action(&class("Counter")));
         for action in Action::ALL {
             assert!(
                 Scopes::all().allow(action, Some(&class("Any")))

@@ -82,7 +82,7 @@ mod tests {
 
     #[test]
     fn atomic_method_calls_classes_of_other_owners_only_with_their_consent() {
-        let shop = ["deploy:Shop*", "invoke:Pay*"];
+        let shop = ["deploy:Shop*", "write:Pay*"];
         let pay = ["deploy:Pay*"];
         let view = CatalogView {
             classes: [

@@ -173,7 +173,7 @@ mod tests {
 
     #[test]
     fn class_reaches_only_what_its_deployer_reaches() {
-        let access = deploy(&["deploy:Shop*", "invoke:Audit"], "")
+        let access = deploy(&["deploy:Shop*", "write:Audit"], "")
             .unwrap()
             .access
             .unwrap();
@@ -191,7 +191,7 @@ mod tests {
         };
         let words = &[
             "deploy:Shop*",
-            "invoke:Audit",
+            "write:Audit",
             "read:Stock",
             "http:https://*.example.com",
         ];
@@ -227,7 +227,7 @@ mod tests {
 
     #[test]
     fn rollback_cannot_bring_back_what_the_caller_lacks() {
-        let team = scopes(&["deploy:Shop*", "invoke:Audit"]);
+        let team = scopes(&["deploy:Shop*", "write:Audit"]);
         let check = |deployed: &[&str], manifest: &str| {
             deploy(deployed, manifest)
                 .unwrap()
@@ -242,14 +242,14 @@ mod tests {
             "it was not limited"
         );
         assert_eq!(
-            check(&["deploy:Shop*", "invoke:Kv"], ""),
+            check(&["deploy:Shop*", "write:Kv"], ""),
             Err("call:Kv".to_owned())
         );
         assert_eq!(
             check(&["deploy:Shop*", "read:Audit"], ""),
             Err("read:Audit".to_owned())
         );
-        let caller = scopes(&["deploy:Shop*", "invoke:Audit", "read:Audit"]);
+        let caller = scopes(&["deploy:Shop*", "write:Audit", "read:Audit"]);
         let owner_of_both = deploy(&["deploy:Shop*", "deploy:Audit"], "").unwrap();
         let missing = owner_of_both.check_within(&caller, &shop()).unwrap_err();
         assert_eq!(missing, MissingScope("deploy:Audit".to_owned()));

@@ -1,9 +1,12 @@
 //! Translates the spelling that a caller or a manifest has for a method to its exported name; see
 //! [`crate::loose_names`].
 //!
-//! A name is translated once, where it enters: in the gateway, in a guest's call or message, and in
-//! a deployment. All rules compare exact names, and a host runs only exact names. So a spelling
-//! that was not translated fails, and bypasses no rule.
+//! The exported name is the one in the schema that the component declares, such as `addCard`, and
+//! otherwise the one in WIT.
+//!
+//! A name is translated where it enters: in the gateway, in a guest's call or message, and in a
+//! deployment. A message is translated again at its delivery. All rules compare exact names, and a
+//! host runs only exact names. So a spelling that was not translated fails, and bypasses no rule.
 
 use super::canary::CallTarget;
 use super::class::{Class, Method};

@@ -131,7 +131,7 @@ impl CatalogView {
         let detail = format!("{method} is no public {kind} of {class}");
         let hint = format!(
             "the owner of {class} can mark {method} as public, or add it to `{kind}s` in \
-             [class.allow]; otherwise a client needs the scope invoke:{class}"
+             [class.allow]; otherwise a client needs the scope write:{class}"
         );
         Err(Problem::not_run(Code::Denied, detail).hint(hint).public())
     }

@@ -332,7 +332,7 @@ pub struct ClassLimits {
     #[prost(uint64, tag = "9")]
     pub idempotency_retention_hours: u64,
     #[prost(uint64, tag = "10")]
-    pub calls_per_s: u64,
+    pub rate: u64,
     #[prost(uint64, tag = "11")]
     pub burst: u64,
     #[prost(uint64, tag = "12")]
@@ -466,7 +466,7 @@ impl ClassLimits {
             messages_max,
             call_depth,
             idempotency_retention_hours,
-            calls_per_s,
+            rate,
             burst,
             concurrency,
             upload_mib,
@@ -488,7 +488,7 @@ impl ClassLimits {
             messages_max,
             call_depth,
             idempotency_retention_hours,
-            calls_per_s,
+            rate,
             burst,
             concurrency,
             upload_mib,
@@ -505,14 +505,14 @@ impl ClassLimits {
     /// The limits that the gateway applies to calls of the class.
     pub const fn rates(&self) -> RateLimits {
         let Self {
-            calls_per_s,
+            rate,
             burst,
             concurrency,
             ..
         } = *self;
         // hosts check payloads, because the size counts after conversion from JSON
         RateLimits {
-            calls_per_s,
+            rate,
             burst,
             concurrency,
             payload_kib: 0,
@@ -531,7 +531,7 @@ impl ClassLimits {
             self.messages_max,
             self.call_depth,
             self.idempotency_retention_hours,
-            self.calls_per_s,
+            self.rate,
             self.burst,
             self.concurrency,
             self.upload_mib,

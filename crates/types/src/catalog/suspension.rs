@@ -4,6 +4,7 @@
 use super::view::{CatalogView, Suspension};
 use crate::error::{Code, Execution, Problem};
 use crate::id::{ClassName, MethodName};
+use crate::loose_names;
 
 /// The name of a class's HTTP handler as a method: in `context`, logs, problems and quarantines.
 pub const HTTP_HANDLER_METHOD: &str = "http";
@@ -39,9 +40,9 @@ impl CatalogView {
         let class = class.as_str();
         let method = method.as_str();
         let suspension = self.suspension(class);
-        if suspension
-            .is_some_and(|suspension| suspension.quarantined.iter().any(|name| name == method))
-        {
+        // A quarantine outlives a deployment that changes the spelling of its method.
+        let is_meant = |name: &String| loose_names::compare(name, method).is_eq();
+        if suspension.is_some_and(|suspension| suspension.quarantined.iter().any(is_meant)) {
             return Err(suspended(
                 in_quarantine(class, method),
                 end_of_quarantine(class, method),

@@ -87,9 +87,6 @@ fn write_values(out: &mut Vec<u8>, values: &EventValues) {
         }
         out.push(b']');
     }
-    if let Some(is_match) = values.is_match {
-        out.extend_from_slice(format!(",\"match\":{is_match}").as_bytes());
-    }
     out.push(b'}');
 }
 
@@ -175,11 +172,6 @@ mod tests {
         let fields =
             r#"{"version":3,"incarnation":4096,"fields":{"a":{ "b": 1},"c":{"$text":"x\ny"}}"#;
         assert_eq!(values(read.clone()), format!("{fields}}}"));
-        let compared = EventValues {
-            is_match: Some(false),
-            ..read.clone()
-        };
-        assert_eq!(values(compared), format!(r#"{fields},"match":false}}"#));
         let omitted = vec!["d".to_owned(), "e\"".to_owned()];
         assert_eq!(
             values(EventValues { omitted, ..read }),

@@ -128,16 +128,9 @@ impl QueryObjects {
         xxh3_64(serde_json::json!(order).to_string().as_bytes()).to_be_bytes()
     }
 
-    /// The error of a scan that exceeds its limits in a partition.
-    pub fn scan_too_large(&self) -> Problem {
-        self.missing_index(&format!(
-            "a partition has too much to scan: more than {SCAN_OBJECTS_MAX} objects, or {SCAN_BYTES_MAX} bytes to compare"
-        ))
-    }
-
-    /// The error of a query that cannot be a scan, for this `reason`. The hint is the index to
+    /// The error of a scan that exceeds its limits in a partition. The hint is the index to
     /// declare.
-    pub fn missing_index(&self, reason: &str) -> Problem {
+    pub fn scan_too_large(&self) -> Problem {
         let Index { fields, times, .. } = &self.index;
         let keys = match (fields.is_empty(), times.is_empty()) {
             // A count of all objects can use any index.
@@ -146,7 +139,8 @@ impl QueryObjects {
             (false, false) => format!(" with fields = {fields:?} and times = {times:?}"),
         };
         invalid(format!(
-            "the class has no index for this query, and {reason}"
+            "the class has no index for this query, and a partition has too much to scan: more \
+             than {SCAN_OBJECTS_MAX} objects, or {SCAN_BYTES_MAX} bytes to compare"
         ))
         .hint(format!(
             "declare one in its manifest: [[class.index]]{keys}"

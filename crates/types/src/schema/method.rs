@@ -15,7 +15,7 @@ const NESTING_MAX: usize = 48;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MethodSchema {
-    /// Such as `addCard`. Callers can use it in place of the exported name.
+    /// Such as `addCard`. It becomes the exported name, in place of the one in WIT.
     pub name: String,
     /// Its parameters in order.
     #[serde(default)]

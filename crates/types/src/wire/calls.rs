@@ -23,7 +23,7 @@ pub enum PayloadForm {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 pub enum Admission {
-    /// It is not asked: the caller is a class, or has the scope `invoke`.
+    /// It is not asked: the caller is a class, or has the scope `write`.
     Trusted = 0,
     /// It is asked if the class has one: the caller has only the scope `call`.
     Client = 1,
@@ -42,9 +42,28 @@ impl Admission {
     }
 }
 
+/// Why an [`Invoke`] is sent, if not for an ordinary call.
+#[derive(Clone, PartialEq, prost::Oneof)]
+pub enum Purpose {
+    /// Only `authorize` runs, as a read-only method would, and the result is empty. The method may
+    /// be [`crate::access::CONNECT_METHOD`].
+    #[prost(message, tag = "23")]
+    Authorization(()),
+    /// A run of a live method, or a call nested in one. It must only read, and its outcome has a
+    /// [`ReadSet`].
+    #[prost(message, tag = "25")]
+    Live(()),
+    /// As [`Self::Authorization`], and the outcome has a [`ReadSet`].
+    #[prost(message, tag = "27")]
+    LiveAuthorization(()),
+    /// A method of `[class.socket]`. A class without `on_connect` admits a connection by a call of
+    /// [`crate::access::CONNECT_METHOD`].
+    #[prost(message, tag = "26")]
+    Connection(Box<ConnectionCall>),
+}
+
 /// A call of a method or function.
 #[derive(Clone, PartialEq, prost::Message)]
-#[allow(clippy::struct_excessive_bools, reason = "the fields of a message")]
 pub struct Invoke {
     /// The name of the class.
     #[prost(message, required, tag = "1")]
@@ -77,10 +96,6 @@ pub struct Invoke {
     /// host disagrees, it rejects the call with `stale-class`. Absent if the caller does not retry.
     #[prost(bool, optional, tag = "10")]
     pub readonly: Option<bool>,
-    /// The call is a run of a live method, or nested in one. It must only read, and its outcome has
-    /// a [`ReadSet`].
-    #[prost(bool, tag = "25")]
-    pub is_live: bool,
     /// What a read-only method is guaranteed to see. A method that writes cannot use
     /// [`Consistency::Stale`].
     #[prost(enumeration = "Consistency", tag = "11")]
@@ -93,10 +108,9 @@ pub struct Invoke {
     /// longer, even if the call wrote nothing or failed.
     #[prost(bool, tag = "13")]
     pub keyed: bool,
-    /// Set for the methods of `[class.socket]`. A class without `on_connect` admits a connection
-    /// by a call of [`crate::access::CONNECT_METHOD`].
-    #[prost(message, optional, boxed, tag = "26")]
-    pub connection: Option<Box<ConnectionCall>>,
+    /// Absent for an ordinary call.
+    #[prost(oneof = "Purpose", tags = "23, 25, 26, 27")]
+    pub purpose: Option<Purpose>,
     /// The callers that wait for this call, the outermost first; empty if a client made the call.
     #[prost(message, repeated, tag = "16")]
     pub chain: Vec<WaitingCaller>,
@@ -126,10 +140,6 @@ pub struct Invoke {
     /// the call, because its retry can have a refreshed token.
     #[prost(bytes = "bytes", tag = "22")]
     pub claims: Bytes,
-    /// Only `authorize` runs, as a read-only method would, and the result is empty. `method` may
-    /// then be [`crate::access::CONNECT_METHOD`].
-    #[prost(bool, tag = "23")]
-    pub only_authorize: bool,
     /// Whether `authorize` is asked.
     #[prost(enumeration = "Admission", tag = "24")]
     pub admission: i32,
@@ -143,6 +153,30 @@ impl Invoke {
         let method = MethodName::from_shared(&self.method)?;
         let object = self.object.as_ref().map(ObjectId::from_shared);
         Ok((class, object.transpose()?, method))
+    }
+
+    /// Whether the call must only read, and its outcome has a [`ReadSet`].
+    pub const fn is_live(&self) -> bool {
+        matches!(
+            self.purpose,
+            Some(Purpose::Live(()) | Purpose::LiveAuthorization(()))
+        )
+    }
+
+    /// Whether `authorize` runs without the method.
+    pub const fn only_authorizes(&self) -> bool {
+        matches!(
+            self.purpose,
+            Some(Purpose::Authorization(()) | Purpose::LiveAuthorization(()))
+        )
+    }
+
+    /// The connection that the call runs for, if any.
+    pub fn connection(&self) -> Option<&ConnectionCall> {
+        match &self.purpose {
+            Some(Purpose::Connection(call)) => Some(call),
+            _ => None,
+        }
     }
 }
 

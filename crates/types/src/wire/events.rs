@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{Condition, ConnectionId, Field, GroupEnd, Notice, NoticeKind, Tag, TaskRun};
+use super::{ConnectionId, Field, GroupEnd, Notice, NoticeKind, Tag, TaskRun};
 use crate::id::{ClassId, PartitionId};
 
 /// The event of one commit. Events of a partition are numbered from 1 without gaps, in the order of
@@ -30,8 +30,7 @@ pub struct Event {
     /// What the guest emitted, in order.
     #[prost(message, repeated, tag = "7")]
     pub emitted: Vec<Emitted>,
-    /// The notices for the object's connections, which no stream of events shows. If there are any
-    /// in the output of a task, its other pieces stand between them, so that all keep their order.
+    /// The notices for the object's connections, which no stream of events shows.
     #[prost(message, repeated, tag = "16")]
     pub to_connections: Vec<Emitted>,
     /// The commit has changed the open connections of the object.
@@ -80,9 +79,6 @@ pub struct EventValues {
     /// The keys of the fields that exceed this limit.
     #[prost(string, repeated, tag = "3")]
     pub omitted: Vec<String>,
-    /// Whether the object meets [`ReadEvents::conditions`] in this version.
-    #[prost(bool, optional, tag = "4")]
-    pub is_match: Option<bool>,
 }
 
 /// The change of one field.
@@ -208,10 +204,6 @@ pub struct ReadEvents {
     /// the field with this key.
     #[prost(string, tag = "15")]
     pub field: String,
-    /// If there are any, the events contain only which objects changed, and
-    /// [`EventValues::is_match`].
-    #[prost(message, repeated, tag = "9")]
-    pub conditions: Vec<Condition>,
 }
 
 /// The result of [`ReadEvents`].

@@ -45,7 +45,7 @@ pub use backup::{
 };
 pub use calls::{
     Admission, AwaitObject, CancelCall, CancelledCall, CancelledState, Header, Invoke, Invoked,
-    PayloadForm, TaskOwner, TurnAge, WaitingCaller,
+    PayloadForm, Purpose, TaskOwner, TurnAge, WaitingCaller,
 };
 pub use class_config::{ChangeConfig, ConfigRead, ReadConfig};
 pub use class_storage::{ClassStorage, Quota, StorageLimit};

@@ -131,7 +131,7 @@ fn hints(class: &Class) -> Vec<String> {
     );
     if !closed.is_empty() {
         hints.push(format!(
-            "these MCP tools need the scope invoke: {}; to open them, mark them with @public, or \
+            "these MCP tools need the scope write: {}; to open them, mark them with @public, or \
              list them in `methods` of [class.allow]",
             closed.join(", ")
         ));
@@ -229,7 +229,7 @@ mod tests {
         for (manifest, has_authorize, remedy) in [
             ("allow.methods = ['m']", false, "add `authorize`"),
             ("", true, "but no public method"),
-            (tools, true, "need the scope invoke: t;"),
+            (tools, true, "need the scope write: t;"),
         ] {
             let hints = exposure(manifest, has_authorize).unwrap().hints;
             assert!(hints.len() == 1 && hints[0].contains(remedy), "{hints:?}");

@@ -14,8 +14,8 @@ use utoipa::ToSchema;
 
 use crate::context::Context;
 use crate::error::Result;
-use crate::rest::objects::listing::grid_of;
-use crate::rest::objects::query::query_group;
+use crate::operations::listing::grid_of;
+use crate::operations::query::query_group;
 
 /// How long a description waits for partitions without a leader.
 const TIMEOUT: Duration = Duration::from_secs(2);

@@ -4,6 +4,7 @@
 use axum::http::StatusCode;
 use oprc_mesh::cluster_client::Idempotency;
 use oprc_types::id::{ClassName, MethodName};
+use oprc_types::loose_names;
 use oprc_types::wire::ChangeSuspension;
 
 use crate::admin::requests::await_revision;
@@ -52,9 +53,14 @@ async fn change(
 ) -> NoContent {
     let catalog = context.load_catalog().await?;
     // A quarantine outlives its method, and must be found under its own name then.
-    let method = method.map(|name| match catalog.check_method(class, name) {
-        Err(_) if !suspended => name.to_string(),
-        _ => catalog.exported_name(class, None, name).to_string(),
+    let quarantined = |name: &MethodName| {
+        let mut names = catalog.suspension(class.as_str())?.quarantined.iter();
+        names
+            .find(|it| loose_names::compare(it, name.as_str()).is_eq())
+            .cloned()
+    };
+    let method = method.map(|name| {
+        quarantined(name).unwrap_or_else(|| catalog.exported_name(class, None, name).to_string())
     });
     let op = ChangeSuspension {
         class: class.to_string(),

@@ -18,33 +18,33 @@ use crate::context::Context;
 use crate::error::{ApiError, Result};
 use crate::http::{Json, Octets, Query, Segment};
 
-/// Maximum size of a [`PinRequest`]: enough for 20,000 logs.
+/// Maximum size of a [`PinRequest`]: enough for 20,000 groups.
 pub(crate) const BODY_BYTES_MAX: usize = 1024 * 1024;
 
 /// What the archive has already.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PinRequest {
-    /// The last archived entry of each log. The hosts keep all entries of other logs.
-    logs: Vec<ArchivedEntry>,
+    /// The last archived entry of each group. The hosts keep all entries of other groups.
+    groups: Vec<ArchivedEntry>,
 }
 
-/// An entry of a log.
+/// An entry of a group.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct ArchivedEntry {
     /// The Raft group; 0 is the catalog.
     #[schema(value_type = u64)]
-    log: GroupId,
+    group: GroupId,
     /// The index of the entry.
     index: u64,
 }
 
-/// Find the positions of all logs as of one time
+/// Find the positions of all groups as of one time
 ///
 /// Commits wait for some milliseconds. There is one attempt, because the archiver repeats it
 /// anyway.
-#[utoipa::path(post, path = "/api/v1/cluster/archive", operation_id = "markLogs",
+#[utoipa::path(post, path = "/api/v1/cluster/archive", operation_id = "markGroups",
     responses((status = 200, description = "The restore point.", body = RestorePointDocument)))]
 pub(crate) async fn restore_point(context: Context) -> Result<Json<RestorePointDocument>> {
     let number = rand::random();
@@ -55,12 +55,12 @@ pub(crate) async fn restore_point(context: Context) -> Result<Json<RestorePointD
 
 /// Let the hosts keep the entries that are not archived yet
 ///
-/// Succeeds if any host answers: the others matter only if they lead a log later.
+/// Succeeds if any host answers: the others matter only if they lead a group later.
 #[utoipa::path(put, path = "/api/v1/cluster/archive", operation_id = "pinLogEntries", request_body = PinRequest,
     responses((status = 204, description = "The hosts keep them for ten minutes.")))]
 pub(crate) async fn pin(context: Context, Json(request): Json<PinRequest>) -> Result<StatusCode> {
-    let position = |ArchivedEntry { log, index }| LogPosition { group: log, index };
-    let archived = request.logs.into_iter().map(position).collect();
+    let position = |ArchivedEntry { group, index }| LogPosition { group, index };
+    let archived = request.groups.into_iter().map(position).collect();
     let pin = operation(0, PinEntries { archived });
     let mut failure = Problem::new(Code::Unavailable, "no host is reachable");
     for (_, answer) in ask_hosts(&context, context.state.live_hosts(), &pin, STEP_MAX).await {
@@ -76,12 +76,12 @@ pub(crate) async fn pin(context: Context, Json(request): Json<PinRequest>) -> Re
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct EntryRange {
-    /// A host with a replica of the log.
+    /// A host with a replica of the group.
     #[param(pattern = "^[0-9A-Fa-f]{1,16}$")]
     host: String,
-    /// The log.
+    /// The group.
     #[param(value_type = u64)]
-    log: GroupId,
+    group: GroupId,
     /// The index of the first entry.
     first: u64,
     /// The index of the last entry.
@@ -90,7 +90,7 @@ pub(crate) struct EntryRange {
     term: Option<u64>,
 }
 
-/// Read committed entries of a log
+/// Read committed entries of a group
 ///
 /// `Oprc-Piece-End` is the index of the last entry in the response.
 #[utoipa::path(get, path = "/api/v1/cluster/archive", operation_id = "readLogEntries", params(EntryRange),
@@ -102,7 +102,7 @@ pub(crate) async fn read(context: Context, Query(range): Query<EntryRange>) -> R
         return Err(ApiError::invalid("`first` must be at most `last`"));
     }
     let step = ReadEntries {
-        group: range.log,
+        group: range.group,
         first: range.first,
         last: range.last,
         term_before: range.term,

@@ -1,4 +1,4 @@
-//! Backups: `POST /cluster/backup` lets the hosts keep the states of all logs as of one time.
+//! Backups: `POST /cluster/backup` lets the hosts keep the states of all groups as of one time.
 //! `GET /cluster/backup` reads them in pieces, and the components.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,7 +52,7 @@ pub struct BackupDocument {
     pub restore_point: RestorePointDocument,
 }
 
-/// The states of all logs as of one time.
+/// The states of all groups as of one time.
 #[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = Mark)]
 pub struct RestorePointDocument {
@@ -63,19 +63,19 @@ pub struct RestorePointDocument {
     pub time_ms: u64,
     /// The cluster version of the hosts. Only a program with this version can restore the backup.
     pub cluster_version: u32,
-    /// One state for each log. All are of the same time.
-    pub logs: Vec<LogStateDocument>,
+    /// One state for each group. All are of the same time.
+    pub groups: Vec<GroupStateDocument>,
     /// The SHA-256 digests of all components.
     pub components: Vec<String>,
 }
 
-/// The state of one log.
+/// The state of one group.
 #[derive(Serialize, Deserialize, ToSchema)]
-#[schema(as = BackupLog)]
-pub struct LogStateDocument {
+#[schema(as = BackupGroup)]
+pub struct GroupStateDocument {
     /// The Raft group; 0 is the catalog.
     #[schema(value_type = u64)]
-    pub log: GroupId,
+    pub group: GroupId,
     /// The host that keeps the state.
     pub host: String,
     /// The term of the last entry that the state contains.
@@ -119,7 +119,7 @@ pub(super) fn operation<S>(backup: u64, step: S) -> InBackup<S> {
 
 /// The leaders of all groups, or all reachable hosts if a leader is unknown. Commits wait for the
 /// slowest of these hosts, so mere followers are left out. A wrong guess only fails the attempt,
-/// because the state of a log is then missing.
+/// because the state of a group is then missing.
 fn hosts_to_pause(directory: &Directory) -> BTreeSet<NodeId> {
     let catalog = directory.catalog();
     let partitions = catalog.partitions().map(|partition| partition.id);
@@ -143,12 +143,12 @@ pub(super) async fn take_states(
     let paused = answers.into_iter().map(|(host, _)| host).collect();
     let mut groups = BTreeMap::new();
     let mut catalog = None;
-    let mut failure = Problem::new(Code::Unavailable, "a log has no leader at the moment");
+    let mut failure = Problem::new(Code::Unavailable, "a group has no leader at the moment");
     for (host, answer) in ask_hosts(context, paused, report, STEP_MAX).await {
         match answer {
             Ok(kept) => {
-                let document = |state: &KeptState| LogStateDocument {
-                    log: state.group,
+                let document = |state: &KeptState| GroupStateDocument {
+                    group: state.group,
                     host: host.to_string(),
                     term: state.term,
                     index: state.index,
@@ -169,14 +169,14 @@ pub(super) async fn take_states(
             .iter()
             .all(|group| groups.contains_key(group))
     });
-    let hint = "`oprc status` shows the hosts and the leaders of all logs";
+    let hint = "`oprc status` shows the hosts and the leaders of all groups";
     let catalog = complete.ok_or_else(|| failure.hint(hint))?;
     groups.retain(|group, _| catalog.groups.contains(group));
     Ok(RestorePointDocument {
         cluster: format!("{:016x}", catalog.cluster),
         time_ms: catalog.time_ms,
         cluster_version: catalog.cluster_version,
-        logs: groups.into_values().collect(),
+        groups: groups.into_values().collect(),
         components: catalog.components.iter().map(|bytes| hex(bytes)).collect(),
     })
 }
@@ -187,12 +187,12 @@ pub(super) async fn take_states(
 pub(crate) struct PieceParams {
     /// The number of the backup.
     backup: Option<u64>,
-    /// The host that keeps the state of the log.
+    /// The host that keeps the state of the group.
     #[param(pattern = "^[0-9A-Fa-f]{1,16}$")]
     host: Option<String>,
-    /// The log.
+    /// The group.
     #[param(value_type = Option<u64>)]
-    log: Option<GroupId>,
+    group: Option<GroupId>,
     /// The digest of a component.
     #[param(pattern = "^[0-9a-f]{64}$")]
     component: Option<String>,
@@ -205,7 +205,7 @@ pub(crate) struct PieceParams {
 
 /// Read a piece of a backup
 ///
-/// The query has either `component`, or `backup`, `host` and `log`, as in the response of
+/// The query has either `component`, or `backup`, `host` and `group`, as in the response of
 /// `createBackup`.
 #[utoipa::path(get, path = "/api/v1/cluster/backup", operation_id = "readBackup", params(PieceParams),
     responses((status = 200, description = "A part of the state or component.", body = Octets, content_type = "application/octet-stream",
@@ -233,8 +233,8 @@ pub(super) fn piece_response(content: Bytes, end: String) -> Result<Response> {
 }
 
 async fn read_state(context: &Context, params: PieceParams) -> Result<Response> {
-    let (Some(backup), Some(host), Some(log)) = (params.backup, params.host, params.log) else {
-        let detail = "the query needs `backup`, `host` and `log`, or `component`";
+    let (Some(backup), Some(host), Some(group)) = (params.backup, params.host, params.group) else {
+        let detail = "the query needs `backup`, `host` and `group`, or `component`";
         return Err(ApiError::invalid(detail));
     };
     let host = NodeId::from_text(&host)?;
@@ -245,7 +245,7 @@ async fn read_state(context: &Context, params: PieceParams) -> Result<Response> 
         None => Bytes::new(),
     };
     let step = ReadPiece {
-        group: log,
+        group,
         after,
         known,
     };

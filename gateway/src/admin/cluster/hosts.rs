@@ -20,14 +20,14 @@ use crate::http::{Json, Path};
 /// Timeout for the status of a host.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
-type NodeResult = Result<Json<NodeStateDocument>>;
+type HostResult = Result<Json<HostStateDocument>>;
 /// The status of each host that has responded.
 pub(super) type Reports = HashMap<NodeId, NodeStatus>;
 
 /// The new state of a host.
 #[derive(Serialize, Deserialize, ToSchema)]
-#[schema(as = NodeState)]
-pub struct NodeStateDocument {
+#[schema(as = HostChange)]
+pub struct HostStateDocument {
     pub id: String,
     /// The state in the catalog. `GET /api/v1/cluster` shows the progress, such as moved
     /// partitions.
@@ -38,45 +38,45 @@ pub struct NodeStateDocument {
 }
 
 /// Move all partitions of a host to other hosts
-#[utoipa::path(post, path = "/api/v1/cluster/nodes/{node}/drain", operation_id = "drainHost",
-    responses((status = 200, description = "The new state of the host.", body = NodeStateDocument)))]
-pub(crate) async fn drain(context: Context, Path(node): Path<NodeId>) -> NodeResult {
-    change(&context, node, NodeState::Draining, "draining").await
+#[utoipa::path(post, path = "/api/v1/cluster/hosts/{host}/drain", operation_id = "drainHost",
+    responses((status = 200, description = "The new state of the host.", body = HostStateDocument)))]
+pub(crate) async fn drain(context: Context, Path(host): Path<NodeId>) -> HostResult {
+    change(&context, host, NodeState::Draining, "draining").await
 }
 
 /// Return a drained host to service
-#[utoipa::path(post, path = "/api/v1/cluster/nodes/{node}/undrain", operation_id = "undrainHost",
-    responses((status = 200, description = "The new state of the host.", body = NodeStateDocument)))]
-pub(crate) async fn undrain(context: Context, Path(node): Path<NodeId>) -> NodeResult {
-    change(&context, node, NodeState::Live, "live").await
+#[utoipa::path(post, path = "/api/v1/cluster/hosts/{host}/undrain", operation_id = "undrainHost",
+    responses((status = 200, description = "The new state of the host.", body = HostStateDocument)))]
+pub(crate) async fn undrain(context: Context, Path(host): Path<NodeId>) -> HostResult {
+    change(&context, host, NodeState::Live, "live").await
 }
 
 /// Remove a host permanently
-#[utoipa::path(post, path = "/api/v1/cluster/nodes/{node}/remove", operation_id = "removeHost",
-    responses((status = 200, description = "The new state of the host.", body = NodeStateDocument)))]
-pub(crate) async fn remove(context: Context, Path(node): Path<NodeId>) -> NodeResult {
-    change(&context, node, NodeState::Removed, "removed").await
+#[utoipa::path(post, path = "/api/v1/cluster/hosts/{host}/remove", operation_id = "removeHost",
+    responses((status = 200, description = "The new state of the host.", body = HostStateDocument)))]
+pub(crate) async fn remove(context: Context, Path(host): Path<NodeId>) -> HostResult {
+    change(&context, host, NodeState::Removed, "removed").await
 }
 
 /// Responds once the catalog has the `wanted` state, which has this `name`. The partitions move
 /// later.
 async fn change(
     context: &Context,
-    node: NodeId,
+    host: NodeId,
     wanted: NodeState,
     name: &'static str,
-) -> NodeResult {
+) -> HostResult {
     // The reply of the catalog cannot tell this: an earlier attempt of this request may have made
     // the change.
-    let before = context.state.catalog().node(node).map(Node::state);
+    let before = context.state.catalog().node(host).map(Node::state);
     let op = SetHost {
-        node: node.0,
+        node: host.0,
         state: wanted as i32,
     };
     let set = change_catalog(context, op, Idempotency::Idempotent).await?;
     await_revision(context, set.revision, None).await;
-    Ok(Json(NodeStateDocument {
-        id: node.to_string(),
+    Ok(Json(HostStateDocument {
+        id: host.to_string(),
         state: name.to_owned(),
         changed: before != Some(wanted),
     }))

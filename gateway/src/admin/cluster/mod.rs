@@ -1,4 +1,4 @@
-//! The cluster: its state, its hosts, grids and logs, the verification of replicas, and backups.
+//! The cluster: its state, its hosts, grids and groups, the verification of replicas, and backups.
 
 pub(crate) mod archive;
 pub(crate) mod backup;

@@ -1,4 +1,4 @@
-//! `/cluster/split`: changes which partitions share a log.
+//! `/cluster/split`: changes which partitions share a group.
 //!
 //! It responds once the catalog has recorded the change. The partitions move within moments.
 
@@ -16,11 +16,11 @@ use crate::context::Context;
 use crate::error::{ApiError, Result};
 use crate::http::{Json, Query};
 
-/// The log to split.
+/// The group to split.
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct SplitParams {
-    /// One of the partitions that share the log: its grid and number, such as `default/3`.
+    /// One of the partitions that share the group: its grid and number, such as `default/3`.
     partition: String,
 }
 
@@ -28,15 +28,15 @@ pub(crate) struct SplitParams {
 #[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = BegunSplit)]
 pub struct BegunSplitDocument {
-    /// The number of the log that is split.
+    /// The number of the group that is split.
     #[schema(value_type = u64)]
-    pub log: GroupId,
-    /// The number of partitions that shared it. Half of them move to a new log.
+    pub group: GroupId,
+    /// The number of partitions that shared it. Half of them move to a new group.
     pub partitions: u64,
 }
 
-/// Give half of the partitions that share a log a new one
-#[utoipa::path(post, path = "/api/v1/cluster/split", operation_id = "splitLog", params(SplitParams),
+/// Give half of the partitions that share a group a new one
+#[utoipa::path(post, path = "/api/v1/cluster/split", operation_id = "splitGroup", params(SplitParams),
     responses((status = 202, description = "The partitions move within moments.", body = BegunSplitDocument)))]
 pub(crate) async fn split(
     context: Context,
@@ -47,10 +47,7 @@ pub(crate) async fn split(
     let partitions = view.partitions().filter(|info| info.group == group).count() as u64;
     let op = SplitGroup { group, partitions };
     change_catalog(&context, op, Idempotency::Idempotent).await?;
-    let begun = BegunSplitDocument {
-        log: group,
-        partitions,
-    };
+    let begun = BegunSplitDocument { group, partitions };
     Ok((StatusCode::ACCEPTED, Json(begun)))
 }
 

@@ -1,4 +1,4 @@
-//! `GET /cluster`: the hosts, grids, logs and partitions, with the leader and the lag of each
+//! `GET /cluster`: the hosts, grids, groups and partitions, with the leader and the lag of each
 //! replica. The catalog contains the intended state. The hosts report the actual state; a host that
 //! does not respond in time is shown as unknown.
 
@@ -41,11 +41,11 @@ pub struct ClusterDocument {
     pub id: Option<String>,
     /// The revision of the catalog at this gateway.
     pub revision: u64,
-    pub nodes: Vec<NodeDocument>,
+    pub hosts: Vec<HostDocument>,
     pub grids: Vec<GridDocument>,
     /// The Raft group that stores the catalog.
-    pub catalog: GroupDocument,
-    pub logs: Vec<LogDocument>,
+    pub catalog: GroupStatusDocument,
+    pub groups: Vec<GroupDocument>,
     pub partitions: Vec<PartitionDocument>,
     /// Further hosts that can be lost, whichever they are, so that all partitions still accept
     /// writes.
@@ -60,7 +60,7 @@ pub struct ClusterDocument {
     /// outcomes, for each host.
     pub exceeded_quotas: Vec<String>,
     /// Endpoints in the `--join` of hosts and gateways to which these cannot connect, with the
-    /// cause. The addresses of the hosts in `nodes` are left out.
+    /// cause. The addresses of the hosts in `hosts` are left out.
     pub join_faults: Vec<String>,
     /// The processes that run external functions and tasks.
     pub workers: Vec<WorkerDocument>,
@@ -71,8 +71,8 @@ pub struct ClusterDocument {
 
 /// A host.
 #[derive(Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-#[schema(as = Node)]
-pub struct NodeDocument {
+#[schema(as = Host)]
+pub struct HostDocument {
     pub id: String,
     pub zone: String,
     /// What the selectors of grids match, such as `disk=ssd`; absent if it has none.
@@ -112,10 +112,10 @@ pub struct NodeDocument {
     pub reason: Option<String>,
     /// Counters since the host's start; absent if unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub work: Option<NodeCounters>,
+    pub work: Option<HostCounters>,
 }
 
-impl NodeDocument {
+impl HostDocument {
     fn add_reason(&mut self, clause: &str) {
         self.reason = Some(match &self.reason {
             Some(reason) => format!("{reason}; {clause}"),
@@ -138,7 +138,7 @@ pub enum HostState {
 
 /// Counters of a host's log. Commits that arrive at the same time share entries and synced writes.
 #[derive(Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct NodeCounters {
+pub struct HostCounters {
     /// Committed turns.
     pub commits: u64,
     /// Synced writes of the log.
@@ -149,11 +149,11 @@ pub struct NodeCounters {
     pub bytes: u64,
 }
 
-/// A log, which orders the commits of one or more partitions.
+/// A Raft group, which orders the commits of one or more partitions.
 #[derive(Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-#[schema(as = Log)]
-pub struct LogDocument {
-    /// The number of its Raft group.
+#[schema(as = Group)]
+pub struct GroupDocument {
+    /// Its number.
     #[schema(value_type = u64)]
     pub group: GroupId,
     /// The grid of its partitions.
@@ -177,22 +177,21 @@ pub struct PartitionDocument {
     /// The index in the grid, from 0.
     #[serde(rename = "partition")]
     pub index: usize,
-    /// The Raft group of its log. Partitions with the same group share the log, so they have the
-    /// same leader.
+    /// Its Raft group. Partitions in the same group have the same leader.
     #[schema(value_type = u64)]
     pub group: GroupId,
-    /// The Raft group of the log that it moves to; absent unless its log is being split.
+    /// The Raft group that it moves to; absent unless its group is being split.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<u64>)]
     pub next_group: Option<GroupId>,
     #[serde(flatten)]
-    pub status: GroupDocument,
+    pub status: GroupStatusDocument,
 }
 
 /// The state of a Raft group.
 #[derive(Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-#[schema(as = Group)]
-pub struct GroupDocument {
+#[schema(as = GroupStatus)]
+pub struct GroupStatusDocument {
     /// The host of the leader; null if unknown.
     pub leader: Option<String>,
     /// The leader's term; null if unknown.
@@ -211,7 +210,7 @@ pub struct GroupDocument {
 #[schema(as = Replica)]
 pub struct ReplicaDocument {
     /// The host.
-    pub node: String,
+    pub host: String,
     /// The number of the leader's log entries that this replica has not applied; null if unknown.
     pub lag: Option<u64>,
     /// Why the replica has halted; absent if it runs.
@@ -249,12 +248,12 @@ pub(crate) async fn read(context: Context) -> Result<Json<ClusterDocument>> {
     let mut cluster = cluster_document(&view, is_alive, &reported, known_leader);
     for forwarded in &alive - &mesh.directory().live_nodes() {
         let id = forwarded.to_string();
-        if let Some(node) = cluster.nodes.iter_mut().find(|node| node.id == id) {
-            node.add_reason(NO_LINK);
+        if let Some(host) = cluster.hosts.iter_mut().find(|host| host.id == id) {
+            host.add_reason(NO_LINK);
         }
     }
 
-    // The address of a member that is down is still right, and `nodes` shows the fault.
+    // The address of a member that is down is still right, and `hosts` shows the fault.
     let mut faults = mesh.join_faults();
     faults.extend(reported.into_values().flat_map(|status| status.join_faults));
     faults.retain(|fault| !mesh.is_address_of_member(&fault.endpoint));
@@ -276,14 +275,14 @@ fn cluster_document(
     let is_alive = |node| is_alive(node) && !rolled_back_hosts.contains(&node);
     let partitions = partition_documents(view, reported, &known_leader);
     let broken_links = BrokenLinks::of(reported, is_alive);
-    let mut nodes = Vec::new();
+    let mut documents = Vec::new();
     for node in &view.nodes {
         let id = NodeId(node.id);
         // the catalog keeps removed hosts only to reject them if they return
         if node.state() == NodeState::Removed {
             continue;
         }
-        let mut document = node_document(node, is_alive(id), reported.get(&id), &partitions);
+        let mut document = host_document(node, is_alive(id), reported.get(&id), &partitions);
         if rolled_back_hosts.contains(&id) {
             document.reason = Some(ROLLBACK_TEXT.to_owned());
         } else if is_alive(id) && !reported.contains_key(&id) {
@@ -291,7 +290,7 @@ fn cluster_document(
         } else if let Some(links) = broken_links.reason(id) {
             document.add_reason(&links);
         }
-        nodes.push(document);
+        documents.push(document);
     }
 
     let hosts = view.nodes.iter().map(|node| NodeId(node.id));
@@ -314,11 +313,11 @@ fn cluster_document(
     ClusterDocument {
         id: view.founding.map(|first| format!("{:016x}", first.cluster)),
         revision: view.revision,
-        nodes,
+        hosts: documents,
         placement_warnings: placement_warnings::describe(view, &grids, catalog_voters(reported)),
         grids,
         catalog,
-        logs: log_documents(view, &partitions, reported),
+        groups: group_documents(view, &partitions, reported),
         partitions,
         spare_hosts: redundancy.spare_hosts,
         warnings: redundancy.warnings(),
@@ -380,12 +379,12 @@ fn exceeded_quotas(reported: &Reports) -> Vec<String> {
     warnings
 }
 
-/// The log and the host of each stalled replica.
+/// The group and the host of each stalled replica.
 fn stalled_replicas(partitions: &[PartitionDocument]) -> HashSet<(GroupId, String)> {
     let mut stalled = HashSet::new();
     for PartitionDocument { group, status, .. } in partitions {
         let replicas = status.replicas.iter().filter(|replica| replica.stalled);
-        stalled.extend(replicas.map(|replica| (*group, replica.node.clone())));
+        stalled.extend(replicas.map(|replica| (*group, replica.host.clone())));
     }
     stalled
 }
@@ -396,40 +395,42 @@ fn led_by(host: u64, status: &NodeStatus) -> impl Iterator<Item = &ReplicaStatus
     replicas.filter(move |replica| replica.leader == host)
 }
 
-/// The logs by number. `partitions` are those of all grids.
-fn log_documents(
+/// The groups by number. `partitions` are those of all grids.
+fn group_documents(
     view: &CatalogView,
     partitions: &[PartitionDocument],
     reported: &Reports,
-) -> Vec<LogDocument> {
+) -> Vec<GroupDocument> {
     let commits: HashMap<PartitionId, u64> = reported
         .iter()
         .flat_map(|(node, status)| led_by(node.0, status))
         .map(|replica| (replica.partition, replica.commits_per_minute))
         .collect();
     let sizes = group_sizes(view, reported);
-    let mut logs: BTreeMap<GroupId, LogDocument> = BTreeMap::new();
+    let mut groups: BTreeMap<GroupId, GroupDocument> = BTreeMap::new();
     for (info, partition) in view.partitions().zip(partitions) {
-        let log = logs.entry(partition.group).or_insert_with(|| LogDocument {
-            group: partition.group,
-            grid: partition.grid.clone(),
-            partitions: Vec::new(),
-            leader: partition.status.leader.clone(),
-            commits_per_minute: 0,
-            size_bytes: sizes.get(&partition.group).copied(),
-        });
-        log.partitions.push(partition.index);
-        log.commits_per_minute += commits.get(&info.id).copied().unwrap_or(0);
+        let group = groups
+            .entry(partition.group)
+            .or_insert_with(|| GroupDocument {
+                group: partition.group,
+                grid: partition.grid.clone(),
+                partitions: Vec::new(),
+                leader: partition.status.leader.clone(),
+                commits_per_minute: 0,
+                size_bytes: sizes.get(&partition.group).copied(),
+            });
+        group.partitions.push(partition.index);
+        group.commits_per_minute += commits.get(&info.id).copied().unwrap_or(0);
     }
-    logs.into_values().collect()
+    groups.into_values().collect()
 }
 
-fn node_document(
+fn host_document(
     node: &Node,
     is_alive: bool,
     status: Option<&NodeStatus>,
     partitions: &[PartitionDocument],
-) -> NodeDocument {
+) -> HostDocument {
     let has = |kind| status.is_some_and(|status| status.health.has(kind));
     let state = match node.state() {
         _ if has(ConditionKind::StorageFailed) => HostState::Failed,
@@ -442,7 +443,7 @@ fn node_document(
     let details: Vec<&str> = conditions(status, None)
         .map(|one| one.detail.as_str())
         .collect();
-    let work = status.map(|status| NodeCounters {
+    let work = status.map(|status| HostCounters {
         commits: status.commits,
         fsyncs: status.log_fsyncs,
         entries: status.log_entries,
@@ -452,7 +453,7 @@ fn node_document(
     // Not by the host's own report: one that is cut off does not know its successor.
     let leaders = partitions.iter().map(|partition| &partition.status.leader);
     let leads = leaders.flatten().filter(|leader| **leader == id).count();
-    NodeDocument {
+    HostDocument {
         id,
         zone: node.zone.clone(),
         labels: node.labels.as_slice().to_vec(),
@@ -496,7 +497,7 @@ fn group_document<'s>(
     replica: impl Fn(NodeId) -> Option<&'s ReplicaStatus>,
     reported: &Reports,
     known_leader: Option<NodeId>,
-) -> GroupDocument {
+) -> GroupStatusDocument {
     let hosts: Vec<NodeId> = hosts.collect();
     // a former leader may not know its successor yet: the highest term is right
     let leading = hosts
@@ -521,7 +522,7 @@ fn group_document<'s>(
         let condition = |kind| conditions(status, Some(group)).find(|one| one.kind() == kind);
         let is_stalled = |other: &StalledReplica| other.group == group && other.node == node.0;
         ReplicaDocument {
-            node: node.to_string(),
+            host: node.to_string(),
             lag: lag(node),
             halted: condition(ConditionKind::GroupHalted).map(|halted| halted.detail.clone()),
             quarantined: condition(ConditionKind::StateDamaged).is_some(),
@@ -533,7 +534,7 @@ fn group_document<'s>(
     let verification = verifications
         .filter(|last| last.group == group)
         .max_by_key(|last| last.index);
-    GroupDocument {
+    GroupStatusDocument {
         leader: leader.map(|node| node.to_string()),
         term: leading.map(|(_, status)| status.term),
         applied: leading.map(|(_, status)| status.applied_index),

@@ -62,7 +62,7 @@ fn leader_has_the_highest_term_and_lag_is_relative_to_it() {
         (NodeId(2), status(2, 5, 100, 98)),
     ]);
     let cluster = cluster_document(&view(), |node| node != NodeId(3), &reported, |_| None);
-    let states: Vec<_> = cluster.nodes.iter().map(|node| node.state).collect();
+    let states: Vec<_> = cluster.hosts.iter().map(|node| node.state).collect();
     assert_eq!(
         states,
         [HostState::Alive, HostState::Alive, HostState::Lost]
@@ -77,7 +77,7 @@ fn leader_has_the_highest_term_and_lag_is_relative_to_it() {
         .collect();
     assert_eq!(lags, [Some(10), Some(2), None]);
     let counts: Vec<_> = cluster
-        .nodes
+        .hosts
         .iter()
         .map(|node| (node.leads, node.holds))
         .collect();
@@ -104,7 +104,7 @@ fn nodes_show_the_state_from_the_catalog() {
     let states = |alive: bool| {
         let cluster = cluster_document(&view, |_| alive, &HashMap::new(), |_| None);
         cluster
-            .nodes
+            .hosts
             .iter()
             .map(|node| node.state)
             .collect::<Vec<_>>()
@@ -114,7 +114,7 @@ fn nodes_show_the_state_from_the_catalog() {
 }
 
 #[test]
-fn log_has_the_commits_of_its_partitions_from_their_leaders() {
+fn group_has_the_commits_of_its_partitions_from_their_leaders() {
     let mut view = view();
     let info = PartitionInfo {
         group: GroupId(9),
@@ -160,13 +160,13 @@ fn log_has_the_commits_of_its_partitions_from_their_leaders() {
         { "group": 8, "grid": "default", "partitions": [1], "leader": node, "commits_per_minute": 30, "size_bytes": null },
         { "group": 9, "grid": "default", "partitions": [0, 2], "leader": node, "commits_per_minute": 605, "size_bytes": 2_050 },
     ]);
-    assert_eq!(serde_json::to_value(&cluster.logs).unwrap(), expected);
-    let loads = cluster.nodes.iter().map(|node| node.processor_percent);
+    assert_eq!(serde_json::to_value(&cluster.groups).unwrap(), expected);
+    let loads = cluster.hosts.iter().map(|node| node.processor_percent);
     assert_eq!(loads.collect::<Vec<_>>(), [None, Some(40), None]);
 }
 
 #[test]
-fn partition_names_its_next_log_during_a_split() {
+fn partition_names_its_next_group_during_a_split() {
     let mut view = view();
     let next = |view: &CatalogView| {
         let cluster = cluster_document(view, |_| true, &HashMap::new(), |_| None);
@@ -223,7 +223,7 @@ fn halted_replica_has_a_reason() {
         reasons.collect::<Vec<_>>(),
         [None, Some("kind 9 is unknown"), None]
     );
-    assert_eq!(cluster.nodes[1].state, HostState::Alive);
+    assert_eq!(cluster.hosts[1].state, HostState::Alive);
 }
 
 #[test]
@@ -290,7 +290,7 @@ fn with_second_report(status: Option<NodeStatus>) -> ClusterDocument {
 #[test]
 fn live_host_without_a_report_is_named_and_counts_as_a_loss() {
     let cluster = with_second_report(None);
-    assert_eq!(cluster.nodes[1].reason.as_deref(), Some(NO_REPORT));
+    assert_eq!(cluster.hosts[1].reason.as_deref(), Some(NO_REPORT));
     assert_eq!(cluster.spare_hosts, 0);
 }
 
@@ -302,8 +302,8 @@ fn condition_is_named_and_counts_as_a_loss_if_it_prevents_writes() {
             ..NodeStatus::default()
         };
         let cluster = with_second_report(Some(status));
-        assert_eq!(cluster.nodes[1].conditions, [kind.name()]);
-        assert_eq!(cluster.nodes[1].reason.as_deref(), Some("why"));
+        assert_eq!(cluster.hosts[1].conditions, [kind.name()]);
+        assert_eq!(cluster.hosts[1].reason.as_deref(), Some("why"));
         assert_eq!(cluster.spare_hosts, spare_hosts);
     }
 }
@@ -316,7 +316,7 @@ fn broken_links_of_a_host_are_named_and_count_as_one_loss() {
             unheard,
             ..NodeStatus::default()
         }));
-        let reason = cluster.nodes[1].reason.as_ref().unwrap();
+        let reason = cluster.hosts[1].reason.as_ref().unwrap();
         assert!(reason.starts_with(&format!("it gets no heartbeats from {first}")));
         assert_eq!(cluster.spare_hosts, 0);
         let last = cluster.warnings.last().unwrap();
@@ -330,7 +330,7 @@ fn link_to_a_lost_host_is_not_broken() {
         unheard: vec![4],
         ..NodeStatus::default()
     }));
-    assert_eq!((&cluster.nodes[1].reason, cluster.spare_hosts), (&None, 1));
+    assert_eq!((&cluster.hosts[1].reason, cluster.spare_hosts), (&None, 1));
 }
 
 #[test]
@@ -346,10 +346,10 @@ fn failed_node_has_a_reason() {
         |_| None,
     );
     assert_eq!(
-        (cluster.nodes[0].state, cluster.nodes[0].reason.as_deref()),
+        (cluster.hosts[0].state, cluster.hosts[0].reason.as_deref()),
         (HostState::Failed, Some("fsync failed"))
     );
-    assert_eq!(cluster.nodes[1].state, HostState::Alive);
+    assert_eq!(cluster.hosts[1].state, HostState::Alive);
     let stopping = NodeStatus {
         health: health(ConditionKind::Stopping, None, ""),
         ..NodeStatus::default()
@@ -360,7 +360,7 @@ fn failed_node_has_a_reason() {
         &HashMap::from([(NodeId(1), stopping)]),
         |_| None,
     );
-    assert_eq!(cluster.nodes[0].state, HostState::Stopping);
+    assert_eq!(cluster.hosts[0].state, HostState::Stopping);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Deployments: of a new component, of an earlier version, and of the canary.
 
+pub(crate) mod class;
 mod component;
 pub(crate) mod preview;
 pub(crate) mod project;
@@ -8,4 +9,3 @@ mod request;
 pub(crate) mod result;
 pub(crate) mod status;
 mod submit;
-pub(crate) mod versions;

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use oprc_types::access::Action;
+use oprc_types::error::excerpt;
 use oprc_types::id::ClassName;
 use oprc_types::wire::{Promotion, Rollback};
 use serde::{Deserialize, Serialize};
@@ -55,7 +56,7 @@ pub(crate) async fn deploy(
     request: Request,
 ) -> Result<Response> {
     let class = class.as_deref().map(ClassName::parse).transpose()?;
-    let outcome = submit::deploy(&context, class.as_ref(), None, &options, request).await;
+    let outcome = submit::deploy(&context, class.as_ref(), &options, request).await;
     let subject = class.as_ref().map_or("project", ClassName::as_str);
     let outcome = outcome.map_err(|error| error.on("deploy", subject))?;
     Ok(match outcome {
@@ -68,57 +69,94 @@ pub(crate) async fn deploy(
     })
 }
 
-/// The classes of a project. The caller needs the scope `deploy` for each.
+/// What to roll back.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct ProjectClasses {
+pub(crate) struct RollbackRequest {
+    /// The caller needs the scope `deploy` for each.
+    classes: BTreeSet<String>,
+    /// For a single class, the version to deploy again; by default the one before the current one.
+    #[schema(minimum = 1)]
+    to: Option<u64>,
+}
+
+/// What to promote.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct PromotionRequest {
+    /// The caller needs the scope `deploy` for each.
     classes: BTreeSet<String>,
 }
 
-impl ProjectClasses {
-    fn authorized(self, context: &Context) -> Result<Vec<String>> {
-        if self.classes.is_empty() {
-            return Err(ApiError::invalid("member classes names no class"));
-        }
-        for class in &self.classes {
-            let class = ClassName::parse(class)?;
-            context.check(Permission::InClass(Action::Deploy, &class))?;
-        }
-        Ok(self.classes.into_iter().collect())
-    }
-}
-
-/// Undo the last deployment of a project
+/// Undo the last deployment of a project, or deploy an earlier version of a class again
 ///
 /// The classes that were changed last get their previous versions at the same moment, or lose their
 /// canaries. Classes that this change has left alone or has created stay as they are.
-#[utoipa::path(post, path = "/api/v1/deployments/rollback", operation_id = "rollBackProject", request_body = ProjectClasses,
+#[utoipa::path(post, path = "/api/v1/deployments/rollback", operation_id = "rollBackProject", request_body = RollbackRequest,
     responses((status = 200, description = "Nothing changed.", body = ProjectResult),
         (status = 201, description = "The versions were deployed, with new numbers.", body = ProjectResult)))]
 pub(crate) async fn roll_back(
     context: Context,
-    Json(project): Json<ProjectClasses>,
+    Json(RollbackRequest { classes, to }): Json<RollbackRequest>,
 ) -> Result<Response> {
-    let op = Rollback {
-        classes: project.authorized(&context)?,
-        version: None,
-        scopes: context.caller.deployment_scopes(),
+    let result = async {
+        let op = Rollback {
+            classes: authorized(&context, &classes)?,
+            version: to,
+            scopes: context.caller.deployment_scopes(),
+        };
+        if to == Some(0) {
+            let detail = "to = 0 is not allowed: the first version is 1";
+            return Err(ApiError::invalid(detail));
+        }
+        if to.is_some() && classes.len() > 1 {
+            let detail = "member to is only for a single class: each has its own version numbers";
+            return Err(ApiError::invalid(detail).hint("name one class, or omit to"));
+        }
+        redeploy(&context, op).await.map(respond)
     };
-    redeploy(&context, op).await.map(respond)
+    result
+        .await
+        .map_err(|error| error.on("roll back", subject(&classes)))
 }
 
 /// Promote all canaries of a project at the same moment
-#[utoipa::path(post, path = "/api/v1/deployments/promote", operation_id = "promoteProject", request_body = ProjectClasses,
+#[utoipa::path(post, path = "/api/v1/deployments/promote", operation_id = "promoteProject", request_body = PromotionRequest,
     responses((status = 201, description = "The canaries were promoted.", body = ProjectResult)))]
 pub(crate) async fn promote(
     context: Context,
-    Json(project): Json<ProjectClasses>,
+    Json(PromotionRequest { classes }): Json<PromotionRequest>,
 ) -> Result<Response> {
-    let op = Promotion {
-        classes: project.authorized(&context)?,
-        scopes: context.caller.deployment_scopes(),
+    let result = async {
+        let op = Promotion {
+            classes: authorized(&context, &classes)?,
+            scopes: context.caller.deployment_scopes(),
+        };
+        redeploy(&context, op).await.map(respond)
     };
-    redeploy(&context, op).await.map(respond)
+    result
+        .await
+        .map_err(|error| error.on("promote", subject(&classes)))
+}
+
+/// Returns the names, if there are any and the caller may deploy each of these classes.
+fn authorized(context: &Context, classes: &BTreeSet<String>) -> Result<Vec<String>> {
+    if classes.is_empty() {
+        return Err(ApiError::invalid("member classes names no class"));
+    }
+    for class in classes {
+        let class = ClassName::parse(class)?;
+        context.check(Permission::InClass(Action::Deploy, &class))?;
+    }
+    Ok(classes.iter().cloned().collect())
+}
+
+/// The subject of an error about these classes.
+fn subject(classes: &BTreeSet<String>) -> String {
+    match classes.first() {
+        Some(class) if classes.len() == 1 => excerpt(class).to_string(),
+        _ => "project".to_owned(),
+    }
 }
 
 fn respond(result: ProjectResult) -> Response {

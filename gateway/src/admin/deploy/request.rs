@@ -60,26 +60,20 @@ pub(super) struct UploadedClass {
 }
 
 /// Reads the body of a deployment of `class`, or by default of all classes of the manifest.
-/// `in_query` is the manifest that the query has. No component is buffered before the caller's
-/// permission for all classes is checked.
+/// No component is buffered before the caller's permission for all classes is checked.
 ///
 /// # Errors
 /// `invalid` for the form or the manifest; `denied`; those of [`Component::receive`].
 pub(super) async fn read_body(
     context: &Context,
     class: Option<&ClassName>,
-    in_query: Option<Manifest>,
     request: Request,
 ) -> Result<Upload> {
     match content_type(request.headers()).as_str() {
-        "multipart/form-data" if in_query.is_some() => {
-            let error = ApiError::invalid("a multipart body excludes settings in the query");
-            Err(error.hint("put all settings into the part named manifest"))
-        }
         "multipart/form-data" => read_form(context, class, request).await,
         // the last type is curl's default; the host checks the content in any case
         "application/wasm" | OCTETS | "" | "application/x-www-form-urlencoded" => {
-            let classes = select(context, vec![in_query.unwrap_or_default()], class)?;
+            let classes = select(context, vec![Manifest::default()], class)?;
             check_declared_size(&request, COMPONENT_BYTES_MAX)?;
             let pieces = request.into_body().into_data_stream();
             let component = receive(context, pieces.map_err(|error| aborted(&error))).await?;

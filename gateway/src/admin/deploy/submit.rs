@@ -15,7 +15,6 @@ use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, NodeId};
 use oprc_types::limits::{DEADLINE_MS_MAX, DEPLOY_MS_MAX};
-use oprc_types::manifest::Manifest;
 use oprc_types::wire::{
     ClassDeployment, Deploy, DeployAnswer, DeployedClasses, Operation, PreviewDeployment,
 };
@@ -60,14 +59,13 @@ pub(super) enum Outcome {
 pub(super) async fn deploy(
     context: &Context,
     class: Option<&ClassName>,
-    in_query: Option<Manifest>,
     options: &DeployOptions,
     request: Request,
 ) -> Result<Outcome> {
     options.check()?;
     let respond_async = prefers_async(request.headers());
     let upload = with_time(context, context.state.config.upload_ms);
-    let body = read_body(context, class, in_query, request);
+    let body = read_body(context, class, request);
     let body = timeout_at(upload.deadline.at, body).await;
     let Upload {
         components,

@@ -160,7 +160,7 @@ pub struct WorkProblemDocument {
     /// The stack of a trap or an exception, innermost frame first.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backtrace: Option<String>,
-    /// The function's own error.
+    /// The method's own error.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Value>)]
     pub error: Option<Box<RawValue>>, // a `Value` can take 85 times the size of its text

@@ -66,7 +66,7 @@ pub(crate) struct CancelParams {
 /// A workflow runs on while it compensates. A task replies `cancelled`, an asynchronous call fails,
 /// and a timer is deleted. A lock is released: its call fails and its own writes are dropped, but
 /// what it called stands, and a dead letter lists that. This needs the scope `admin`, or with
-/// `kind=timer` the scope `invoke` for the class.
+/// `kind=timer` the scope `write` for the class.
 #[utoipa::path(post, path = "/api/v1/classes/{class}/work/{work}/cancel", operation_id = "cancelWork", params(FilterParams, CancelParams),
     responses((status = 204, description = "The cancellation is durable.")))]
 pub(crate) async fn cancel(
@@ -78,7 +78,7 @@ pub(crate) async fn cancel(
     // A timer is data of its object, so deleting it is a write, and no administration.
     let is_write = filter.kind == [WorkKind::Timer.as_str()];
     let permission = if is_write {
-        Permission::InClass(Action::Invoke, &class)
+        Permission::InClass(Action::Write, &class)
     } else {
         Permission::Everywhere(Action::Admin)
     };

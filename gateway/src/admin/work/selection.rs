@@ -15,7 +15,7 @@ use crate::admin::requests::{partition_ids, send};
 use crate::context::Context;
 use crate::error::{ApiError, Result};
 use crate::http::{Listing, PageParams};
-use crate::rest::objects::listing::grid_of;
+use crate::operations::listing::grid_of;
 
 /// The conditions that all operations on work take.
 #[derive(Default, PartialEq, Deserialize, IntoParams)]

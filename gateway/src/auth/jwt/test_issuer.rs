@@ -114,7 +114,7 @@ pub(crate) fn claims() -> Value {
         "sub": "alice",
         "exp": *START_S + 86_400,
         "nbf": *START_S,
-        "scope": "openid read:Counter invoke",
+        "scope": "openid read:Counter write",
     })
 }
 

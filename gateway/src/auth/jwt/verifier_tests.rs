@@ -56,7 +56,7 @@ fn every_asymmetric_algorithm_is_accepted() {
         assert_eq!(verified.caller(), "jwt:alice");
         let counter = ClassName::parse("Counter").unwrap();
         let may = |action, class| verified.scopes().allow(action, class);
-        assert!(may(Action::Read, Some(&counter)) && may(Action::Invoke, None));
+        assert!(may(Action::Read, Some(&counter)) && may(Action::Write, None));
         assert!(!may(Action::Read, None) && !may(Action::Deploy, Some(&counter)));
         // another key with the same key id; all RSA issuers share one key
         if !matches!(algorithm.family(), jsonwebtoken::AlgorithmFamily::Rsa) {
@@ -345,7 +345,7 @@ fn scopes_come_from_the_configured_claim() {
         (
             "scope",
             "",
-            json!({ "scope": ["invoke", "read:Count*"] }),
+            json!({ "scope": ["write", "read:Count*"] }),
             true,
         ),
         ("scope", "", json!({ "scope": { "read": true } }), false),

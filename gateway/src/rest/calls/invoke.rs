@@ -6,17 +6,12 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use oprc_types::access::Action;
-use oprc_types::id::{ClassName, MethodName, ObjectId};
 use oprc_types::json::parse_document;
 use oprc_types::wire::{Consistency, Invoked, PayloadForm};
-use serde::{Deserialize, Deserializer};
-use serde_json::value::RawValue;
+use utoipa::IntoParams;
 use utoipa::openapi::path::{Parameter, ParameterIn};
-use utoipa::{IntoParams, ToSchema};
 
-use super::asynchronous::{self, InvocationDocument};
-use super::guest_headers::guest_headers;
-use super::request::{InvocationRequest, MethodAddress};
+use super::asynchronous;
 use crate::auth::Permission;
 use crate::context::Context;
 use crate::error::{ApiError, Result};
@@ -27,6 +22,10 @@ use crate::http::{
 };
 use crate::logs;
 use crate::metrics::Protocol;
+use crate::operations::async_calls::InvocationDocument;
+use crate::operations::call::{InvocationRequest, MethodAddress};
+use crate::operations::call_document::{InvokeDocument, ParsedCall};
+use crate::operations::guest_headers::guest_headers;
 
 /// Response header with the object's version after the call.
 const VERSION: HeaderName = HeaderName::from_static("oprc-version");
@@ -41,7 +40,7 @@ pub(super) struct GuestHeaders;
 
 impl IntoParams for GuestHeaders {
     fn into_params(_: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
-        let text = "The trace context. The function receives it together with `tracestate`, `baggage`, and all `x-*` headers \
+        let text = "The trace context. The method receives it together with `tracestate`, `baggage`, and all `x-*` headers \
             except credentials.";
         vec![header("traceparent", ".*", text)]
     }
@@ -154,7 +153,7 @@ pub(crate) async fn from_body(
     JsonText(text): JsonText,
 ) -> Result<Response> {
     let document: InvokeDocument<'_> = parse_document(&text, "payload").map_err(|error| {
-        let hint = r#"send {"class": ..., "object": ..., "function": ..., "payload": ...}; object and payload are optional"#;
+        let hint = r#"send {"class": ..., "object": ..., "method": ..., "payload": ...}; object and payload are optional"#;
         ApiError::invalid(format!("invalid request body: {error}")).hint(hint).on("invoke", "invoke")
     })?;
     let call = ParsedCall::new(&document)?;
@@ -166,69 +165,6 @@ pub(crate) async fn from_body(
         run(&context, address, &headers, payload, consistency.get()).await
     };
     result.await.map_err(|error| error.on("invoke", address))
-}
-
-/// A call of a method or function.
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[schema(as = InvokeRequest)]
-pub(crate) struct InvokeDocument<'a> {
-    /// The class's name.
-    class: String,
-    /// The object's id; null or absent for a function.
-    object: Option<String>,
-    /// The name of the method or function.
-    function: String,
-    /// The arguments: an object by parameter name, or an array by position. Absent if there are
-    /// none.
-    #[serde(default, borrow, deserialize_with = "deserialize_present")]
-    #[schema(value_type = Option<Value>)]
-    payload: Option<&'a RawValue>,
-}
-
-/// A call that names its method or function in a document.
-#[derive(Debug)]
-pub(crate) struct ParsedCall {
-    pub(crate) class: ClassName,
-    object: Option<ObjectId>,
-    method: MethodName,
-    /// JSON; empty without arguments.
-    pub(crate) payload: Bytes,
-}
-
-impl ParsedCall {
-    /// Parses the names in a document.
-    ///
-    /// # Errors
-    /// `invalid` for a malformed name.
-    pub(crate) fn new(document: &InvokeDocument<'_>) -> Result<Self> {
-        let payload = document.payload.map_or("", RawValue::get);
-        Ok(Self {
-            class: ClassName::parse(&document.class)?,
-            object: document
-                .object
-                .as_deref()
-                .map(ObjectId::parse)
-                .transpose()?,
-            method: MethodName::parse(&document.function)?,
-            payload: Bytes::copy_from_slice(payload.as_bytes()),
-        })
-    }
-
-    pub(crate) fn address(&self) -> MethodAddress<'_> {
-        MethodAddress {
-            class: &self.class,
-            object: self.object.as_ref(),
-            method: &self.method,
-        }
-    }
-}
-
-/// Distinguishes the payload `null` from an absent one.
-fn deserialize_present<'de, D: Deserializer<'de>>(
-    deserializer: D,
-) -> Result<Option<&'de RawValue>, D::Error> {
-    <&RawValue>::deserialize(deserializer).map(Some)
 }
 
 /// The arguments in a body, and their form.
@@ -294,22 +230,4 @@ pub(super) fn respond(invoked: Invoked, id: IdempotencyKey) -> Result<Response> 
         }
     }
     id.add_headers(with_staleness(response, invoked.stale_ms), invoked.replayed)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn null_payload_differs_from_an_absent_one() {
-        let parse = |body: &'static str| serde_json::from_str::<InvokeDocument<'_>>(body).unwrap();
-        assert_eq!(
-            parse(r#"{"class":"A","function":"f","payload": null}"#)
-                .payload
-                .unwrap()
-                .get(),
-            "null"
-        );
-        assert!(parse(r#"{"class":"A","function":"f"}"#).payload.is_none());
-    }
 }

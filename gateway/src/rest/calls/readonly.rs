@@ -16,9 +16,7 @@ use oprc_types::wit_types::NamedItems;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
-use super::guest_headers::guest_headers;
 use super::invoke::{GuestHeaders, respond};
-use super::request::{InvocationRequest, MethodAddress};
 use crate::context::Context;
 use crate::error::{ApiError, Result};
 use crate::http::operation::QueryParameter;
@@ -28,6 +26,8 @@ use crate::http::{
 };
 use crate::logs;
 use crate::metrics::Protocol;
+use crate::operations::call::{InvocationRequest, MethodAddress};
+use crate::operations::guest_headers::guest_headers;
 
 /// Call a read-only method, with a result that can be cached
 ///

@@ -25,7 +25,7 @@ use crate::context::Context;
 use crate::error::{ApiError, INVOCATION_ID, Result};
 use crate::http::authority::authority;
 use crate::http::class_path::{OnSite, own_path};
-use crate::rest::calls::guest_headers::is_proxy_token;
+use crate::operations::guest_headers::is_proxy_token;
 use axum::http::request::Parts;
 use axum::response::Response;
 

@@ -34,7 +34,7 @@ use crate::error::{ApiError, INVOCATION_ID, Result};
 use crate::http::class_path::{OnSite, handler_path, own_path};
 use crate::http::{IdempotencyKey, Path, authority};
 use crate::limits::CallerSlot;
-use crate::rest::calls::guest_headers::guest_headers;
+use crate::operations::guest_headers::guest_headers;
 use oprc_types::access::Action;
 
 /// Connection headers for which hyper has no constant.

@@ -4,21 +4,21 @@ use axum::http::header::ETAG;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use oprc_mesh::cluster_client::{Idempotency, Target};
-use oprc_types::id::{ClassId, ClassName, FieldKey, ObjectId};
-use oprc_types::limits::FIELD_KEY_BYTES_MAX;
-use oprc_types::wire::{Consistency, FieldPage, FieldRead, ListFields, Precondition, ReadField};
-use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
+use oprc_types::id::{ClassName, FieldKey, ObjectId};
+use oprc_types::wire::Precondition;
+use serde::Deserialize;
+use utoipa::IntoParams;
 
-use super::json::FieldValue;
-use super::whole::{ObjectPath, ObjectWrite, apply_write, conditional};
+use super::whole::{ObjectPath, conditional};
 use crate::context::Context;
-use crate::error::{ApiError, Result};
+use crate::error::Result;
 use crate::http::{
-    ConsistencyParam, IdempotencyKey, Json, Listing, ListingKind, OCTETS, Octets, Page, PageParams,
-    Path, Query, ReadConditions, WriteCondition, bytes, etag,
+    ConsistencyParam, IdempotencyKey, Json, ListingKind, OCTETS, Octets, Page, PageParams, Path,
+    Query, ReadConditions, WriteCondition, bytes, etag,
 };
+use crate::operations::fields::{FieldListing, fetch, fetch_page};
+use crate::operations::object_json::FieldValue;
+use crate::operations::objects::{ObjectWrite, apply_write};
 
 type FieldAddress = (ClassName, ObjectId, FieldKey);
 
@@ -37,27 +37,6 @@ pub(crate) async fn read(
     let field = fetch(&context, &class, &object, &key, consistency.get()).await?;
     let value = bytes(OCTETS, field.value);
     conditional(&headers, field.tag, field.stale_ms, value)
-}
-
-/// Reads a field from the cluster, by default with the gateway's consistency.
-pub(crate) async fn fetch(
-    context: &Context,
-    class: &ClassName,
-    object: &ObjectId,
-    key: &FieldKey,
-    consistency: Option<Consistency>,
-) -> Result<FieldRead> {
-    let consistency = context.state.consistency(consistency);
-    let operation = |revision| ReadField {
-        class: class.to_string(),
-        object: object.to_string(),
-        key: key.to_string(),
-        consistency: consistency as i32,
-        revision,
-        class_id: ClassId::NONE,
-    };
-    let target = Target::object_read(class, object, consistency);
-    context.call(target, Idempotency::Safe, operation).await
 }
 
 /// Set a field to the bytes of the body, whatever its media type; create the object if needed
@@ -119,52 +98,6 @@ pub(crate) struct FieldListParams {
     exact: Option<bool>,
 }
 
-/// A field of an object.
-#[derive(Serialize, Deserialize, ToSchema)]
-#[schema(as = Field)]
-pub struct FieldDocument {
-    pub key: String,
-    pub value: FieldValue,
-    /// When the field expires, in milliseconds since the Unix epoch; absent for never.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub expires_at_ms: Option<u64>,
-}
-
-/// A page of the fields of an object.
-#[derive(Serialize, Deserialize, ToSchema)]
-pub struct FieldListing {
-    pub items: Vec<FieldDocument>,
-    /// The cursor of the next page; null on the last page.
-    #[schema(required)]
-    pub next: Option<String>,
-    /// When the object expires unless it is written before; absent for never.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub object_expires_at_ms: Option<u64>,
-}
-
-impl FieldListing {
-    /// # Errors
-    /// Those of `to_json`, which converts each value.
-    pub(crate) fn new(page: &FieldPage, to_json: fn(&[u8]) -> Result<FieldValue>) -> Result<Self> {
-        let items = page.items.iter().map(|field| {
-            to_json(&field.value).map(|value| FieldDocument {
-                expires_at_ms: page.expires_at_ms.get(&field.key).copied(),
-                key: field.key.clone(),
-                value,
-            })
-        });
-        let items = items.collect::<Result<_, _>>()?;
-
-        let position = |last: &FieldDocument| last.key.clone();
-        let Listing { items, next } = Listing::page(ListingKind::Field, items, page.more, position);
-        Ok(Self {
-            items,
-            next,
-            object_expires_at_ms: page.object_expires_at_ms,
-        })
-    }
-}
-
 /// List the fields of an object, ordered by key
 #[utoipa::path(get, path = "/api/v1/classes/{class}/objects/{id}/fields", operation_id = "listFields",
     params(FieldListParams, PageParams, ConsistencyParam, ReadConditions),
@@ -192,34 +125,4 @@ pub(crate) async fn list(
     };
     let listing = FieldListing::new(&page, to_json)?;
     conditional(&headers, page.tag, page.stale_ms, Json(listing))
-}
-
-/// Reads a page of fields from the cluster.
-pub(crate) async fn fetch_page(
-    context: &Context,
-    class: &ClassName,
-    object: &ObjectId,
-    page: &Page,
-) -> Result<FieldPage> {
-    if page.prefix.len() > FIELD_KEY_BYTES_MAX || page.prefix.chars().any(char::is_control) {
-        return Err(
-            ApiError::invalid("the prefix is not the beginning of any field key").hint(format!(
-                "send up to {FIELD_KEY_BYTES_MAX} bytes of UTF-8 without control characters"
-            )),
-        );
-    }
-    page.check_after(FIELD_KEY_BYTES_MAX)?;
-    let consistency = context.state.consistency(page.consistency);
-    let operation = |revision| ListFields {
-        class: class.to_string(),
-        object: object.to_string(),
-        prefix: page.prefix.clone(),
-        after: page.after.clone(),
-        limit: page.limit as u32,
-        consistency: consistency as i32,
-        revision,
-        class_id: ClassId::NONE,
-    };
-    let target = Target::object_read(class, object, consistency);
-    context.call(target, Idempotency::Safe, operation).await
 }

@@ -1,8 +1,5 @@
 //! Direct access to objects: their fields and timers, listings and queries.
 
-pub(crate) mod count;
 pub(crate) mod fields;
-pub(crate) mod json;
-pub(crate) mod listing;
 pub(crate) mod query;
 pub(crate) mod whole;

@@ -24,7 +24,7 @@ use crate::error::{ApiError, Result, retry_after_ms};
 use crate::held_connections::HeldConnection;
 use crate::http::IdempotencyKey;
 use crate::limits::RequestPermit;
-use crate::rest::calls::request::MethodAddress;
+use crate::operations::call::MethodAddress;
 use crate::web_socket::requests::Client;
 
 /// Completes when a message has run, or never will. A WebSocket reads on only while few of these

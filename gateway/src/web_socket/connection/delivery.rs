@@ -38,15 +38,10 @@ pub(super) struct Delivery {
 }
 
 impl Delivery {
-    pub(super) fn start(
-        admitted: Admitted,
-        events: Subscription,
-        access: AccessWatch,
-        gets_output: bool,
-    ) -> Outputs {
+    pub(super) fn start(admitted: Admitted, events: Subscription, access: AccessWatch) -> Outputs {
         let delivery = Box::new(Self {
             events,
-            selection: Selection::new(admitted.id, admitted.incarnation, gets_output),
+            selection: Selection::new(admitted.id, admitted.incarnation),
             tag: Tag::default(),
             access,
             failure: admitted.failure,
@@ -85,12 +80,10 @@ impl Delivery {
                 }
                 // The connection has missed nothing since its start, and a new one would find the
                 // same gap.
-                Some(Item::Gap(gap)) if !gap.tasks.is_empty() => {
-                    return (self.selection.incomplete_output(&gap.tasks), None);
-                }
+                Some(Item::Gap(gap)) if gap.is_before_start => {}
                 Some(Item::Gap(gap)) => return only(End::Interrupted(gap.reason.as_str())),
                 Some(Item::End(end)) => return only(End::Interrupted(end.reason())),
-                Some(Item::Opened(_) | Item::Heartbeat(_) | Item::Result(_)) => {}
+                Some(Item::Opened(_) | Item::Heartbeat(_)) => {}
                 None => return only(End::LOST),
             }
         }

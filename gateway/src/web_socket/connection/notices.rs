@@ -1,14 +1,13 @@
 //! Selects what one connection gets of its object's events. Pure.
 //!
 //! The subscription is older than the connection, whose own events begin with the notice of its
-//! admission. Of the earlier ones it gets only the output of the tasks of the same object.
+//! admission. Of the earlier ones it gets only what the tasks of the same object have sent.
 
 use axum::extract::ws::Utf8Bytes;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use oprc_types::json::write_value;
-use oprc_types::wire::{ConnectionId, Emitted, Event, NoticeKind, ObjectAction, TaskRun};
+use oprc_types::wire::{ConnectionId, Event, NoticeKind, ObjectAction};
 use serde_json::{Value, json};
 
 use crate::error::ApiError;
@@ -61,18 +60,15 @@ pub(super) struct Selection {
     id: ConnectionId,
     /// See [`super::calls::Admitted::incarnation`].
     incarnation: u64,
-    /// The client gets all that tasks publish, and not only what they send to connections.
-    gets_output: bool,
     /// The event of the admission has arrived.
     has_begun: bool,
 }
 
 impl Selection {
-    pub(super) const fn new(id: ConnectionId, incarnation: u64, gets_output: bool) -> Self {
+    pub(super) const fn new(id: ConnectionId, incarnation: u64) -> Self {
         Self {
             id,
             incarnation,
-            gets_output,
             has_begun: false,
         }
     }
@@ -83,25 +79,16 @@ impl Selection {
         self.has_begun |=
             notices.any(|notice| notice.kind() == NoticeKind::Opened && notice.is_for(self.id));
 
-        let task = event.task.as_ref();
-        // A task can have output before its object has fields.
+        // A task can send before its object has fields.
         let is_same_life = [0, self.incarnation].contains(&event.tag.incarnation);
-        let is_earlier_output = task.is_some() && is_same_life;
-        if !self.has_begun && !is_earlier_output {
+        let is_of_own_task = event.task.is_some() && is_same_life;
+        if !self.has_begun && !is_of_own_task {
             return (Vec::new(), None);
         }
 
-        let items = match task {
-            Some(_) if event.to_connections.is_empty() => &event.emitted,
-            _ => &event.to_connections,
-        };
         let mut messages = Vec::new();
-        for item in items {
-            let Some(notice) = item.notice else {
-                let task = task.filter(|_| self.gets_output);
-                messages.extend(task.map(|task| piece_of_output(task, item)));
-                continue;
-            };
+        for item in &event.to_connections {
+            let Some(notice) = item.notice else { continue };
             let text = || String::from_utf8_lossy(&item.payload).into_owned();
             match notice.kind() {
                 _ if !notice.is_for(self.id) => {}
@@ -123,34 +110,12 @@ impl Selection {
         );
         (messages, is_deleted.then_some(End::Deleted))
     }
-
-    /// Tells a new connection that the event log no longer has all the output so far of `tasks`.
-    pub(super) fn incomplete_output(&self, tasks: &[TaskRun]) -> Vec<Data> {
-        let tasks = tasks.iter().filter(|_| self.gets_output);
-        tasks
-            .map(|task| task_message(task, r#""gap":"trimmed""#))
-            .collect()
-    }
-}
-
-fn piece_of_output(task: &TaskRun, piece: &Emitted) -> Data {
-    let mut value = Vec::new();
-    write_value(&mut value, &piece.payload);
-    let topic = json!(piece.topic);
-    let value = String::from_utf8_lossy(&value);
-    task_message(task, &format!(r#""topic":{topic},"payload":{value}"#))
-}
-
-/// A JSON object with the task's key and attempt, followed by `members`.
-fn task_message(task: &TaskRun, members: &str) -> Data {
-    let key = json!(task.key);
-    let attempt = task.attempt;
-    Data::Text(format!(r#"{{"task":{key},"attempt":{attempt},{members}}}"#).into())
 }
 
 #[cfg(test)]
 mod tests {
     use NoticeKind::{Binary, Close, Opened, Removed, Text};
+    use oprc_types::wire::{Emitted, TaskRun};
 
     use super::*;
 
@@ -172,7 +137,7 @@ mod tests {
     }
 
     fn begun() -> Selection {
-        let mut selection = Selection::new(OWN, INCARNATION, true);
+        let mut selection = Selection::new(OWN, INCARNATION);
         selection.next(&event(&[(Some(OWN), Opened, "")]));
         selection
     }
@@ -204,34 +169,30 @@ mod tests {
             assert_eq!(messages, [text("bye")]);
             assert!(matches!(end, Some(End::Deleted)));
 
-            let (messages, end) = Selection::new(OWN, INCARNATION, true).next(&last);
+            let (messages, end) = Selection::new(OWN, INCARNATION).next(&last);
             assert!(messages.is_empty() && end.is_none());
         }
     }
 
     #[test]
-    fn new_connection_gets_earlier_output_only_of_its_own_object() {
+    fn new_connection_gets_earlier_messages_only_of_tasks_of_its_own_object() {
         let mut output = event(&[(None, Text, "sent"), (None, Close, "")]);
         output.task = Some(TaskRun {
             key: "a\"".into(),
             attempt: 2,
         });
-        output.to_connections.push(Emitted {
+        output.emitted.push(Emitted {
             topic: "token".into(),
             payload: "plain".into(),
             notice: None,
         });
-        let token = r#"{"task":"a\"","attempt":2,"topic":"token","payload":{"$text":"plain"}}"#;
-        let mut selection = Selection::new(OWN, INCARNATION, true);
+        let mut selection = Selection::new(OWN, INCARNATION);
 
         output.tag.incarnation = INCARNATION - 1;
         assert_eq!(selection.next(&output).0, []);
         output.tag.incarnation = INCARNATION;
         let (messages, end) = selection.next(&output);
-        assert_eq!(messages, [text("sent"), text(token)]);
+        assert_eq!(messages, [text("sent")]);
         assert!(end.is_none());
-
-        let mut of_user = Selection::new(OWN, INCARNATION, false);
-        assert_eq!(of_user.next(&output).0, [text("sent")]);
     }
 }

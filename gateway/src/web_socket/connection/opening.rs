@@ -35,11 +35,6 @@ pub(crate) async fn open(
     let (_, deployed) = context.find_class(class).await?;
     let serving = deployed.serving(CallTarget::Object(object));
     check_client(context, class, serving)?;
-    // The output of a task can be the answer to another user's call.
-    let may_read = context
-        .check(Permission::InClass(Action::Read, class))
-        .is_ok();
-    let gets_output = may_read || !serving.settings.has_authorize;
 
     let access = AccessWatch::open(context, hubs, class, object).await?;
     let asked = access.incarnation();
@@ -50,6 +45,9 @@ pub(crate) async fn open(
     // The checks above depend on the scopes, so a client with other ones has to connect again.
     let mut events = events.take_until(context.renewal(Caller::scopes)).boxed();
     // For the scope `call`, they also depend on whether the class has `authorize`.
+    let may_read = context
+        .check(Permission::InClass(Action::Read, class))
+        .is_ok();
     if !may_read && !context.caller.is_user(class) {
         events = events
             .take_until(authorize_added_or_removed(context, serving, object))
@@ -62,7 +60,7 @@ pub(crate) async fn open(
         Ok(admitted) if asked.is_some_and(|asked| asked != admitted.incarnation) => {
             Ok(ended(End::Deleted))
         }
-        Ok(admitted) => Ok(Delivery::start(admitted, events, access, gets_output)),
+        Ok(admitted) => Ok(Delivery::start(admitted, events, access)),
         Err(error) if error.problem().kind() == Code::Denied => Err(error),
         Err(error) => Ok(ended(End::Failed(error))),
     }

@@ -1,8 +1,6 @@
 //! The audit log of the fake host.
 
-use oprc_types::wire::{
-    AuditPage, AuditRecord, AuditedOperation, ClassDeployment, Op, ReadAuditLog,
-};
+use oprc_types::wire::{AuditPage, AuditRecord, AuditedOperation, Op, ReadAuditLog};
 
 use super::host::FakeHost;
 
@@ -10,19 +8,6 @@ use super::host::FakeHost;
 const RECORDS: u64 = 5;
 
 impl FakeHost {
-    /// The deployments that the host has received, in order.
-    pub(crate) fn deployments(&self) -> Vec<ClassDeployment> {
-        let deployment = |op: &Op| match op {
-            Op::Audited(request) => match &request.op {
-                Some(Op::Deploy(deploy)) => Some(deploy.classes.clone()),
-                _ => None,
-            },
-            _ => None,
-        };
-        let received = self.received.lock().unwrap();
-        received.iter().filter_map(deployment).flatten().collect()
-    }
-
     /// The descriptions of all operations that were to be recorded, in order.
     pub(crate) fn audited(&self) -> Vec<AuditedOperation> {
         let description = |op: &Op| match op {

@@ -185,7 +185,7 @@ impl FakeHost {
             "refuse" => {
                 return Err(Problem {
                     error: r#"{"insufficient": 5}"#.into(),
-                    ..Problem::new(Code::FunctionError, "the function returned an error")
+                    ..Problem::new(Code::FunctionError, "the method returned an error")
                 });
             }
             other => return Err(Problem::new(Code::NotFound, format!("no method {other}"))),

@@ -201,12 +201,6 @@ pub trait ObjectAccess: Any + Send {
         lease.release();
     }
 
-    /// The signature of a method in WIT, if the run of `call` may call its class; see
-    /// `objects.signature`.
-    fn signature(&self, _call: &CallContext, _class: &ClassName, _method: &str) -> Option<String> {
-        None
-    }
-
     /// Reads committed objects of `class`, if the run of `call` may. They can be on other hosts, so
     /// this takes up to `deadline`. The answer is never older than the state that the turn started
     /// from.

@@ -4,7 +4,6 @@
 //! resource's method also creates the resource: see [`crate::exports::invoke`].
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use oprc_types::catalog::ClassDeclaration;
 use oprc_types::error::Problem;
@@ -34,8 +33,6 @@ pub(crate) struct ExportedFunction {
     /// What callers see. For a method of a resource, it includes the parameters and the error of
     /// the constructor.
     pub(crate) signature: Signature,
-    /// The signature in WIT, for `context.signature`.
-    pub(crate) signature_text: Arc<str>,
     pub(crate) index: ComponentExportIndex,
     /// The type is `func(list<u8>) -> list<u8>`. Such a call needs no `Val` for each byte.
     pub(crate) bytes_to_bytes: bool,
@@ -127,7 +124,6 @@ pub(super) fn collect_methods(
             (convert_signature(name, &function.func)?, None)
         };
         let export = ExportedFunction {
-            signature_text: signature.describe(name).signature().into(),
             bytes_to_bytes: constructor.is_none()
                 && signature.accepts_raw_body()
                 && signature.result == Some(WitType::Bytes),
@@ -140,7 +136,7 @@ pub(super) fn collect_methods(
             invalid(format!("an exported function has an invalid name: {error}"))
                 .hint("rename it in the WIT of the component")
         })?;
-        *signature_bytes += export.signature_text.len();
+        *signature_bytes += export.signature.describe(name).signature().len();
         if *signature_bytes > SIGNATURES_BYTES_MAX {
             return Err(invalid(format!(
                 "the signatures together take more than {SIGNATURES_BYTES_MAX} bytes"
@@ -156,27 +152,34 @@ pub(super) fn collect_methods(
     Ok(methods)
 }
 
-/// Gives `methods` the schemas that their class declares, and checks the size of all schemas.
+/// Gives `methods` the schemas that their class declares, and the names that those have. Checks the
+/// size of all schemas.
 pub(super) fn declare_schemas(
     methods: &mut BTreeMap<String, ExportedFunction>,
     class: &ClassDeclaration,
 ) -> Result<(), Problem> {
+    let mut renamed = Vec::new();
     for (name, schema) in class.schemas() {
         let unfit =
             |reason: &str| invalid(format!("the schema of `{name}` is invalid: {reason:.1000}"));
         let mut schema = schema.clone();
-        // Callers use the published name, so it must lead to this method.
+        // The marks of the class use the name in WIT, which must still lead to this method.
         let meant = loose_names::find(methods.keys(), |name| name.as_str(), &schema.name);
         if meant.is_none_or(|meant| meant != name) || MethodName::parse(&schema.name).is_err() {
             name.clone_into(&mut schema.name);
         }
 
+        renamed.push((name, schema.name.clone()));
         let export = methods
             .get_mut(name)
             .ok_or_else(|| unfit("no function has exactly this name"))?;
         let signature = &mut export.signature;
         let declared = DeclaredTypes::new(schema, &signature.params, signature.result.as_ref());
         signature.declared = Some(declared.map_err(|reason| unfit(&reason))?);
+    }
+    for (in_wit, in_source) in renamed {
+        let export = methods.remove(in_wit);
+        methods.extend(export.map(|export| (in_source, export)));
     }
 
     let sizes = methods

@@ -18,6 +18,7 @@ use hyper::body::Frame;
 use hyper::header::{HeaderMap, HeaderValue};
 use oprc_types::error::{Code, Problem};
 use oprc_types::limits::HTTP_BODY_BYTES_MAX;
+use oprc_types::loose_names;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
@@ -79,7 +80,7 @@ impl RequestKeys {
             call_hash: hash_parts(&[
                 call.class.as_str().as_bytes(),
                 object.as_bytes(),
-                call.method.as_str().as_bytes(),
+                &loose_names::identity(call.method.as_str()),
                 call.effects_id().as_bytes(),
                 call.caller.as_bytes(),
                 call.identifying_payload(),
@@ -283,5 +284,16 @@ mod tests {
         assert_eq!(endless.await.err().unwrap().kind(), Code::Overloaded);
         let small = run.by_content("/", &mut body(stream::iter(["ann"])));
         assert!(small.await.is_ok());
+    }
+
+    #[test]
+    fn key_stays_if_the_method_is_spelled_anew() {
+        let [before, after, other] = ["payOut", "pay_out", "pay"].map(|name| {
+            let call = call("C", name).unwrap();
+            let uuids = GeneratedUuids::default();
+            RequestKeys::new(&call, "", &[], uuids, ClassPool::new(MIB)).by_position(0)
+        });
+        assert_eq!(before, after);
+        assert_ne!(before, other);
     }
 }

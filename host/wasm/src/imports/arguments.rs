@@ -72,8 +72,7 @@ pub(super) fn check_payload(
     if bytes <= bytes_max {
         return Ok(());
     }
-    let detail =
-        format!("the function gave {bytes} bytes to {operation}; the limit is {bytes_max}");
+    let detail = format!("the method gave {bytes} bytes to {operation}; the limit is {bytes_max}");
     Err(Problem::new(Code::PayloadTooLarge, detail))
 }
 
@@ -120,7 +119,7 @@ pub(crate) fn check_values_bytes(bytes: usize, operation: &str) -> Result<(), Pr
         return Ok(());
     }
     let detail =
-        format!("{operation} would return more than {VALUES_BYTES_MAX} bytes to the function");
+        format!("{operation} would return more than {VALUES_BYTES_MAX} bytes to the method");
     Err(Problem::new(Code::PayloadTooLarge, detail).hint("request fewer keys at once"))
 }
 

@@ -137,6 +137,7 @@ wasmtime::component::bindgen!({
         "oprc:odgm/connections.send-text": async | trappable,
         "oprc:odgm/connections.send-bytes": async | trappable,
         "oprc:odgm/connections.close": async | trappable,
+        "oprc:odgm/events.emit": async | trappable,
         "oprc:odgm/fields.list": async | trappable,
         "oprc:odgm/objects.get": async | trappable,
         "oprc:odgm/objects.list": async | trappable,
@@ -144,7 +145,6 @@ wasmtime::component::bindgen!({
         "oprc:odgm/objects.find": async | trappable,
         "oprc:odgm/objects.invoke": async | trappable,
         "oprc:odgm/objects.call": async | trappable,
-        "oprc:odgm/tasks.publish": async | trappable,
         default: trappable,
     },
 });

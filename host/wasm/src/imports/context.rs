@@ -4,6 +4,7 @@ use oprc_types::access::user_id;
 use oprc_types::error::{Code, Problem};
 use tokio::time::Instant;
 
+use super::bindings::oprc::odgm::context::AbortKind;
 use super::bindings::oprc::odgm::types::{Identity, ObjectRef};
 use super::bindings::oprc::odgm::{context, triggers, types};
 use crate::call::CallContext;
@@ -11,9 +12,9 @@ use crate::instance::{StoreData, payload_bytes_max};
 use crate::journal::Clock;
 use crate::value::handler_error;
 
-/// The length of the message of `context.abort` and `context.fail`. The rest is dropped.
+/// The length of the message of `context.abort`. The rest is dropped.
 const ABORT_CHARS_MAX: usize = 1_000;
-/// The same for the stack of `context.fail`.
+/// The same for its stack.
 const STACK_CHARS_MAX: usize = 4_000;
 
 impl context::Host for StoreData {
@@ -33,37 +34,19 @@ impl context::Host for StoreData {
         Ok(self.call.method.to_string())
     }
 
-    fn signature(&mut self) -> wasmtime::Result<String> {
-        Ok(self.signature.as_deref().unwrap_or_default().to_owned())
-    }
-
-    fn abort(&mut self, message: String) -> wasmtime::Result<()> {
+    fn abort(&mut self, kind: AbortKind, message: String, stack: String) -> wasmtime::Result<()> {
         let message: String = message.chars().take(ABORT_CHARS_MAX).collect();
-        Err(Problem::new(Code::Trap, format!("the function failed: {message}")).into())
-    }
-
-    fn fail(&mut self, message: String, stack: String) -> wasmtime::Result<()> {
-        let message: String = message.chars().take(ABORT_CHARS_MAX).collect();
-        let mut problem = Problem::new(Code::Trap, message);
+        let mut problem = match kind {
+            AbortKind::Trap => Problem::new(Code::Trap, message),
+            AbortKind::InvalidArgument => Problem::new(Code::Invalid, message).public(),
+            AbortKind::Misuse => Problem::new(Code::Invalid, message),
+        };
         problem.backtrace = stack.chars().take(STACK_CHARS_MAX).collect();
         Err(problem.into())
     }
 
-    fn reject(&mut self, message: String) -> wasmtime::Result<()> {
-        Err(Problem::new(Code::Invalid, message).public().into())
-    }
-
-    fn misuse(&mut self, message: String) -> wasmtime::Result<()> {
-        let message: String = message.chars().take(ABORT_CHARS_MAX).collect();
-        Err(Problem::new(Code::Invalid, message).into())
-    }
-
     fn propagate(&mut self, error: String) -> wasmtime::Result<()> {
         Err(handler_error(error, payload_bytes_max(&self.call)).into())
-    }
-
-    fn caller(&mut self) -> wasmtime::Result<Option<String>> {
-        Ok(Some(self.call.caller.clone()).filter(|caller| !caller.is_empty()))
     }
 
     fn user(&mut self) -> wasmtime::Result<Option<Identity>> {

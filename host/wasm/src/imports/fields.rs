@@ -6,7 +6,7 @@ use oprc_types::id::FieldKey;
 use oprc_types::limits::{FIELD_KEY_BYTES_MAX, FIELD_VALUE_BYTES_MAX};
 use wasmtime::Result;
 
-use super::arguments::{check_range, check_values_bytes, field_key, field_keys, page_limit};
+use super::arguments::{check_range, field_key, field_keys, page_limit};
 use super::bindings::oprc::odgm::fields::{Field, Host, Page};
 use crate::call::ObjectAccess;
 use crate::error::misuse;
@@ -16,20 +16,6 @@ impl Host for StoreData {
     fn get(&mut self, key: String) -> Result<Option<Vec<u8>>> {
         let object = self.bound_object("fields.get")?;
         Ok(object.get(&field_key(&key, "fields.get")?)?.map(Vec::from))
-    }
-
-    fn get_many(&mut self, keys: Vec<String>) -> Result<Vec<Option<Vec<u8>>>> {
-        let operation = "fields.get-many";
-        let object = self.bound_object(operation)?;
-        let mut bytes = 0;
-        let mut values = Vec::new();
-        for key in field_keys(&keys, operation)? {
-            let value = object.get(&key)?;
-            bytes += value.as_ref().map_or(0, Bytes::len);
-            check_values_bytes(bytes, operation)?;
-            values.push(value.map(Vec::from));
-        }
-        Ok(values)
     }
 
     fn get_text(&mut self, key: String) -> Result<Option<String>> {
@@ -70,14 +56,6 @@ impl Host for StoreData {
         let operation = "fields.initialize";
         let object = self.bound_object(operation)?;
         Ok(object.initialize(field_key(&key, operation)?, value.into())?)
-    }
-
-    fn set_many(&mut self, items: Vec<Field>) -> Result<()> {
-        let object = self.bound_object("fields.set-many")?;
-        for Field { key, value } in items {
-            set(object, field_key(&key, "fields.set-many")?, value.into())?;
-        }
-        Ok(())
     }
 
     fn delete(&mut self, key: String) -> Result<bool> {
@@ -131,7 +109,7 @@ pub(super) fn set(
 ) -> Result<(), Problem> {
     if value.len() > FIELD_VALUE_BYTES_MAX {
         let detail = format!(
-            "the function set field {key:?} to {} bytes; a value has at most {FIELD_VALUE_BYTES_MAX}",
+            "the method set field {key:?} to {} bytes; a value has at most {FIELD_VALUE_BYTES_MAX}",
             value.len()
         );
         return Err(Problem::new(Code::PayloadTooLarge, detail));

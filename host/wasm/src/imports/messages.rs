@@ -1,17 +1,11 @@
-//! Implements `oprc:odgm/messages` and `oprc:odgm/events`. What a guest sends or emits leaves only
-//! if its turn commits.
+//! Implements `oprc:odgm/messages`. What a guest sends leaves only if its turn commits.
 
-use oprc_types::error::Problem;
-use oprc_types::id::{FieldKey, IdError};
 use oprc_types::limits::FIELD_VALUE_BYTES_MAX;
-use oprc_types::wire::Emitted;
 use wasmtime::Result;
 
 use super::arguments::{callee, check_payload, field_key, method_name, optional_key};
-use super::bindings::oprc::odgm::events;
 use super::bindings::oprc::odgm::messages::{Due, Host, ObjectRef, Options};
 use crate::call::{Callee, GuestMessage, Purpose, ReplyTo};
-use crate::error::misuse;
 use crate::instance::StoreData;
 
 impl Host for StoreData {
@@ -106,35 +100,5 @@ pub(super) fn due_ms(due: Due, now_ms: u64) -> u64 {
         Due::Now | Due::Delay(0) => 0,
         Due::Delay(ms) => now_ms.saturating_add(ms),
         Due::At(ms) => ms,
-    }
-}
-
-/// Checks the topic of an event, which has the syntax of a field key.
-pub(super) fn emitted(
-    topic: String,
-    payload: Vec<u8>,
-    operation: &str,
-) -> Result<Emitted, Problem> {
-    if let Err(IdError { allowed, given, .. }) = FieldKey::parse(&topic) {
-        let what = format!("a topic may be {allowed}, and {given:?} is not");
-        return Err(misuse(operation, what));
-    }
-    // Such an event looks private, but would reach all readers of the class and no connection.
-    if let Some("socket" | "socket-binary" | "socket-close") = topic.split('/').next() {
-        let problem = misuse(operation, format!("the topic {topic:?} is reserved"));
-        let hint = "send to connections with the SDK's `socket`, or with `oprc:odgm/connections`";
-        return Err(problem.hint(hint));
-    }
-    Ok(Emitted {
-        topic,
-        payload: payload.into(),
-        notice: None,
-    })
-}
-
-impl events::Host for StoreData {
-    fn emit(&mut self, topic: String, payload: Vec<u8>) -> Result<()> {
-        let object = self.bound_object("events.emit")?;
-        Ok(object.emit(emitted(topic, payload, "events.emit")?)?)
     }
 }

@@ -9,6 +9,7 @@ pub(crate) mod bindings;
 mod config;
 mod connections;
 mod context;
+mod events;
 mod fields;
 mod head_response;
 mod keyvalue;
@@ -27,6 +28,6 @@ mod wasi_p3;
 mod workflows;
 
 pub(crate) use context::identity;
+pub use events::output_piece;
 pub(crate) use linkers::Linkers;
 pub(crate) use spin::{is_spin_interface, missing_spin_imports, with_spin_imports};
-pub use tasks::output_piece;

@@ -20,11 +20,6 @@ use crate::journal::Answer;
 type CallResult = Result<Result<Vec<u8>, objects::Error>>;
 
 impl objects::Host for StoreData {
-    fn signature(&mut self, class_name: String, method: String) -> Result<Option<String>> {
-        let class = class(&class_name, "objects.signature")?;
-        Ok(self.access.signature(&self.call, &class, &method))
-    }
-
     async fn get(&mut self, object: ObjectRef, name: String) -> Result<Option<Vec<u8>>> {
         let operation = "objects.get";
         let class = class(&object.class, operation)?;

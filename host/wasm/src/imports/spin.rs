@@ -130,7 +130,7 @@ fn define_failure(
     is_async: bool,
     interface: &str,
 ) -> wasmtime::Result<()> {
-    let detail = format!("the function called `{interface}`, which only Spin provides");
+    let detail = format!("the method called `{interface}`, which only Spin provides");
     let problem = Problem::new(Code::Trap, detail)
         .hint("keep data in objects, and reach other services with wasi:http or wasi:sockets");
     let fail = move || Err(problem.clone().into());

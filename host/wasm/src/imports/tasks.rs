@@ -1,15 +1,11 @@
 //! Implements `oprc:odgm/tasks`.
 
-use oprc_types::error::Problem;
-use oprc_types::limits::OUTPUT_PIECE_BYTES_MAX;
-use oprc_types::wire::Emitted;
 use wasmtime::Result;
 
-use super::arguments::{callee, check_payload, field_key, method_name, optional_key};
+use super::arguments::{callee, field_key, method_name, optional_key};
 use super::bindings::oprc::odgm::tasks::{Host, ObjectRef, Task};
-use super::messages::{emitted, send_now, send_to_jobs};
+use super::messages::{send_now, send_to_jobs};
 use crate::call::{Purpose, ReplyTo};
-use crate::error::{internal, misuse};
 use crate::instance::StoreData;
 
 impl Host for StoreData {
@@ -53,26 +49,4 @@ impl Host for StoreData {
             attempt: task.run.attempt,
         }))
     }
-
-    async fn publish(&mut self, topic: String, payload: Vec<u8>) -> Result<()> {
-        let operation = "tasks.publish";
-        let Some(output) = self.access.task().map(|task| task.output.clone()) else {
-            let problem = misuse(operation, "only a task can publish");
-            return Err(problem
-                .hint("a method emits events, which leave with its commit")
-                .into());
-        };
-        let sent = output.send(output_piece(topic, payload)?).await;
-        Ok(sent.map_err(|_| internal("the task is being stopped"))?)
-    }
-}
-
-/// Checks what a task publishes.
-///
-/// # Errors
-/// `invalid` for the topic, or `payload-too-large`.
-pub fn output_piece(topic: String, payload: Vec<u8>) -> Result<Emitted, Problem> {
-    let operation = "tasks.publish";
-    check_payload(&payload, OUTPUT_PIECE_BYTES_MAX, operation)?;
-    emitted(topic, payload, operation)
 }

@@ -169,7 +169,7 @@ pub(crate) fn check_request(call: &CallContext, request_bytes: usize) -> Result<
     if call.deadline <= Instant::now() {
         return Err(Problem::new(
             Code::Deadline,
-            "the deadline passed before the function started",
+            "the deadline passed before the method started",
         ));
     }
     Ok(())
@@ -177,7 +177,7 @@ pub(crate) fn check_request(call: &CallContext, request_bytes: usize) -> Result<
 
 /// Applies the limit on results to the function's own error.
 fn limit_error_size(problem: Problem, call: &CallContext) -> Problem {
-    let checked = check_result_size("the function's error", problem.error.len(), call);
+    let checked = check_result_size("the method's error", problem.error.len(), call);
     checked.err().unwrap_or(problem)
 }
 
@@ -230,14 +230,14 @@ fn timeout_problem(
             return Problem::not_run(Code::Overloaded, QUEUE_TIMEOUT)
                 .retry_after_ms(RETRY_AFTER_MS);
         }
-        let detail = format!("the function took longer than {prefix}wall_ms = {wall_ms}");
+        let detail = format!("the method took longer than {prefix}wall_ms = {wall_ms}");
         Problem::new(Code::WallLimit, detail).hint(format!(
             "raise {prefix}wall_ms in the manifest, or do less in one call"
         ))
     } else {
         Problem::new(
             Code::Deadline,
-            "the caller's deadline passed while the function ran",
+            "the caller's deadline passed while the method ran",
         )
     }
 }

@@ -59,7 +59,7 @@ pub(crate) fn guest_logger(call: &CallContext, access: &dyn ObjectAccess) -> Gue
 pub fn log_failure(problem: &Problem, call: &CallContext, access: &dyn ObjectAccess) {
     let text = match problem.kind() {
         Code::FunctionError => &format!(
-            "the function returned the error {:.LINE_BYTES_MAX$}",
+            "the method returned the error {:.LINE_BYTES_MAX$}",
             problem.error
         ),
         Code::Trap

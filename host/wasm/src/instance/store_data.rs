@@ -26,10 +26,7 @@ use crate::http::{
     AsyncRequests, GeneratedUuids, HttpClient, HttpState, OpenRequest, OutgoingRequests,
 };
 use crate::journal::{EventOrder, MonotonicClock, WallClock, WorkflowEnvironment};
-use crate::limits::{
-    CallPermit, ExecutionTime, MemoryLimiter, Scheduler, TICK, mark_preempted,
-    set_hook_and_trim_stack,
-};
+use crate::limits::{CallPermit, ExecutionTime, MemoryLimiter, Scheduler, TICK, mark_preempted};
 use crate::sockets::Sockets;
 
 /// Handles of resources that the instances of one turn may hold at the same time. The memory
@@ -71,8 +68,6 @@ pub(crate) struct StoreData {
     /// must not choose what fails.
     pub(crate) deadline: Instant,
     pub(crate) memory: MemoryLimiter,
-    /// The signature of the called method in WIT. `None` in a handler.
-    pub(crate) signature: Option<Arc<str>>,
     /// The nested call that the turn waits for.
     pub(crate) pending_callee: Option<Callee>,
     /// The guest has used a pollable, or a timer of WASI 0.3.
@@ -144,7 +139,7 @@ pub(crate) fn new_store(engine: &Engine, data: StoreData) -> Store<StoreData> {
     if let Some(items) = store.concurrent_resource_table() {
         items.set_max_capacity(ASYNC_ITEMS_MAX);
     }
-    set_hook_and_trim_stack(&mut store, StoreData::on_transition);
+    store.call_hook(|mut store, transition| store.data_mut().on_transition(transition));
     store.epoch_deadline_callback(|mut store| {
         store.data_mut().on_interrupt()?;
         Ok(UpdateDeadline::Yield(1))
@@ -198,7 +193,6 @@ impl StoreData {
             call,
             deadline,
             memory: MemoryLimiter::default(),
-            signature: None,
             pending_callee: None,
             has_polled: false,
             execution_time,

@@ -20,7 +20,7 @@ pub(crate) fn to_problem(error: &wasmtime::Error, data: &StoreData) -> Problem {
     }
     if data.memory.denied {
         let detail = format!(
-            "the function exceeded its memory limit of {} MiB",
+            "the method exceeded its memory limit of {} MiB",
             data.memory.mib_max()
         );
         return Problem::new(Code::MemoryLimit, detail)
@@ -30,12 +30,12 @@ pub(crate) fn to_problem(error: &wasmtime::Error, data: &StoreData) -> Problem {
         return busy("too many functions run at the same time");
     }
     if matches!(error.downcast_ref(), Some(ResourceTableError::Full)) {
-        let detail = "the function has too many resources, tasks, streams or futures at once";
+        let detail = "the method has too many resources, tasks, streams or futures at once";
         return Problem::new(Code::Trap, detail).hint("drop or finish some before it creates more");
     }
     let cause = error.root_cause().to_string();
     if cause.contains(HOSTCALL_FUEL_TEXT) {
-        let detail = "the function passed too much data in one call to or from the host";
+        let detail = "the method passed too much data in one call to or from the host";
         return Problem::new(Code::PayloadTooLarge, detail)
             .hint("pass less at once, or raise payload_kib for a larger result");
     }
@@ -43,17 +43,17 @@ pub(crate) fn to_problem(error: &wasmtime::Error, data: &StoreData) -> Problem {
         error.downcast_ref::<I32Exit>(),
         error.downcast_ref::<Trap>(),
     ) {
-        (Some(I32Exit(status)), _) => format!("the function called exit with status {status}"),
+        (Some(I32Exit(status)), _) => format!("the method called exit with status {status}"),
         (None, Some(trap)) => {
             format!(
-                "the function trapped: {}",
+                "the method trapped: {}",
                 trap.to_string().trim_start_matches("wasm trap: ")
             )
         }
-        (None, None) => format!("the function trapped: {cause}"),
+        (None, None) => format!("the method trapped: {cause}"),
     };
     let mut problem = Problem::new(Code::Trap, detail).hint(
-        "the host's log has the function's standard error output, under the id of the invocation",
+        "the host's log has the method's standard error output, under the id of the invocation",
     );
     problem.backtrace = error
         .downcast_ref::<WasmBacktrace>()

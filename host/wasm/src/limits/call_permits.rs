@@ -275,8 +275,7 @@ fn no_memory(reached: &LimitReached, bytes: usize) -> Problem {
     let class_max = max / (MEMORY_FACTOR + 1) * MEMORY_FACTOR;
     if bytes > class_max {
         let mib = class_max / MIB;
-        let detail =
-            format!("the function exceeded the {mib} MiB that this host has for one class");
+        let detail = format!("the method exceeded the {mib} MiB that this host has for one class");
         return Problem::new(Code::MemoryLimit, detail)
             .hint("give the host more memory, or use less");
     }

@@ -94,7 +94,7 @@ impl ExecutionTime {
                 "the workflow and its replay exceeded {WORKFLOW_CPU_FACTOR} times cpu_ms = {cpu_ms}"
             )
         } else {
-            format!("the function exceeded its processor time of {prefix}cpu_ms = {cpu_ms}")
+            format!("the method exceeded its processor time of {prefix}cpu_ms = {cpu_ms}")
         };
         let hint = format!("raise {prefix}cpu_ms in the manifest, or do less in one call");
         Err(Problem::new(Code::CpuLimit, detail).hint(hint))

@@ -12,7 +12,6 @@ mod guest_stack;
 mod keyed_semaphores;
 mod memory_limiter;
 mod scheduler;
-mod stack_trimmer;
 mod threads;
 mod total_memory;
 
@@ -25,7 +24,6 @@ pub use keyed_semaphores::{ClassSemaphores, KeyedSemaphores};
 pub(crate) use memory_limiter::{MemoryLimiter, TABLE_ELEMENTS_MAX};
 pub use scheduler::ScheduledCall;
 pub(crate) use scheduler::{Scheduler, mark_preempted, queued_time};
-pub(crate) use stack_trimmer::set_hook_and_trim_stack;
 pub(crate) use threads::{runtime_threads, thread_nanos};
 pub(crate) use total_memory::TotalMemory;
 

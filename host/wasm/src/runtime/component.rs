@@ -287,9 +287,6 @@ impl LoadedComponent {
             Some(instance) => instance,
             None => *instance.insert(self.pre.instantiate_async(&mut *store).await?),
         };
-        if let CallPlan::Bytes(export, _) | CallPlan::Values(export, _) = &plan {
-            store.data_mut().signature = Some(export.signature_text.clone());
-        }
         if let Some(state) = &self.exports.state {
             state
                 .upgrade(store, instance, matches!(plan, CallPlan::Upgrade))

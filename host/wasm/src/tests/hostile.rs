@@ -101,8 +101,8 @@ async fn result_with_overlapping_items_is_limited() {
     let component = fixture.load_text(OVERLAPPING_STRINGS).await.unwrap();
     // 40 MiB and 40 times 2 MiB are 120 MiB, and the list needs some of them
     for (count, detail) in [
-        (3, "the function's result has more than 2097152 bytes"),
-        (136, "the function passed too much data in one call"),
+        (3, "the method's result has more than 2097152 bytes"),
+        (136, "the method passed too much data in one call"),
     ] {
         let mut call = unlimited(&format!("[{count}]"));
         call.limits.payload_kib = 2_048;

@@ -23,7 +23,7 @@ async fn endless_loop_ends_at_its_processor_time() {
     let problem = call_error(&component, call, Code::CpuLimit).await;
     assert_eq!(
         problem.detail,
-        "the function exceeded its processor time of cpu_ms = 50"
+        "the method exceeded its processor time of cpu_ms = 50"
     );
     assert_eq!(call_json(&component, "increment", "[1]").await, "42");
 }
@@ -46,7 +46,7 @@ async fn turn_ends_at_its_wall_time() {
             call.limits.cpu_ms = 10_000;
         });
         let problem = call_error(&component, call, Code::WallLimit).await;
-        assert_eq!(problem.detail, "the function took longer than wall_ms = 50");
+        assert_eq!(problem.detail, "the method took longer than wall_ms = 50");
     }
 }
 
@@ -99,7 +99,7 @@ async fn memory_past_the_limit_is_rejected() {
     let problem = call_error(&component, call, Code::MemoryLimit).await;
     assert_eq!(
         problem.detail,
-        "the function exceeded its memory limit of 16 MiB"
+        "the method exceeded its memory limit of 16 MiB"
     );
     // a guest can handle a failed allocation
     assert_eq!(call_json(&component, "hog-politely", "").await, "true");
@@ -165,7 +165,7 @@ async fn huge_result_is_rejected_before_it_is_copied() {
     let problem = call_error(&component, call, Code::PayloadTooLarge).await;
     assert_eq!(
         problem.detail,
-        "the function passed too much data in one call to or from the host"
+        "the method passed too much data in one call to or from the host"
     );
 }
 
@@ -175,11 +175,11 @@ async fn arguments_of_an_import_are_limited() {
     for (bytes, detail) in [
         (
             40_000_000,
-            "the function set field \"big\" to 40000000 bytes; a value has at most 1048576",
+            "the method set field \"big\" to 40000000 bytes; a value has at most 1048576",
         ),
         (
             42_000_000,
-            "the function passed too much data in one call to or from the host",
+            "the method passed too much data in one call to or from the host",
         ),
     ] {
         let call = modified(json("put-big", &format!("[{bytes}]")), |call| {
@@ -224,7 +224,7 @@ async fn trap_has_a_backtrace() {
     );
     let problem = call_error(&component, json("quit", ""), Code::Trap).await;
     assert!(
-        problem.detail.starts_with("the function called exit"),
+        problem.detail.starts_with("the method called exit"),
         "{problem}"
     );
 }

@@ -106,7 +106,7 @@ async fn next_page_continues_after_the_last_key() {
 }
 
 #[tokio::test]
-async fn get_many_past_the_page_limit_is_rejected() {
+async fn keys_past_the_page_limit_is_rejected() {
     let (_fixture, component) = types().await;
     assert_eq!(
         call_json(&component, "many", &format!("[{PAGE_ITEMS_MAX}]")).await,
@@ -120,7 +120,7 @@ async fn get_many_past_the_page_limit_is_rejected() {
     .await;
     assert_eq!(
         problem.detail,
-        "the function misused fields.get-many: 1001 keys; allowed are 1000"
+        "the method misused fields.missing: 1001 keys; allowed are 1000"
     );
 }
 
@@ -133,12 +133,12 @@ async fn invalid_arguments_of_imports_end_the_turn() {
         (
             "get",
             "[\"\"]",
-            "the function misused fields.get: \"\" is not a valid field key",
+            "the method misused fields.get: \"\" is not a valid field key",
         ),
         (
             "put",
             "[\"a\\nb\",\"v\"]",
-            "the function misused fields.set: \"a\\nb\" is not a valid field key",
+            "the method misused fields.set: \"a\\nb\" is not a valid field key",
         ),
         (
             "put",
@@ -195,7 +195,7 @@ async fn oversized_value_is_rejected() {
     let problem = call_error(&component, call, Code::PayloadTooLarge).await;
     assert_eq!(
         problem.detail,
-        "the function set field \"big\" to 1048577 bytes; a value has at most 1048576"
+        "the method set field \"big\" to 1048577 bytes; a value has at most 1048576"
     );
 }
 

@@ -293,7 +293,7 @@ fn to_json(value: &Val, ty: &WitType, root: &str, bytes_max: usize) -> Result<Ve
     match encode(value, ty, &mut out, &ValuePath::root(root), bytes_max) {
         Ok(()) => Ok(out),
         Err(error) if error.is_io() => Err(too_large(
-            &format!("the function's {root} has more than {bytes_max} bytes"),
+            &format!("the method's {root} has more than {bytes_max} bytes"),
             bytes_max,
         )),
         // The value has no JSON form. The function is at fault, not the caller.
@@ -308,7 +308,7 @@ pub const NOTHING_WRITTEN: &str = "; nothing was written";
 fn function_error(error: String) -> Problem {
     let mut problem = Problem::new(
         Code::FunctionError,
-        format!("the function returned an error{NOTHING_WRITTEN}"),
+        format!("the method returned an error{NOTHING_WRITTEN}"),
     );
     problem.error = error;
     problem
@@ -325,10 +325,7 @@ pub(crate) fn handler_error(text: String, bytes_max: usize) -> Problem {
         oprc_types::json::string_bytes(&text)
     };
     if bytes > bytes_max {
-        return too_large(
-            &format!("the function's error has {bytes} bytes"),
-            bytes_max,
-        );
+        return too_large(&format!("the method's error has {bytes} bytes"), bytes_max);
     }
     if is_encoded {
         return function_error(text);

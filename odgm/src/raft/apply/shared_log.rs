@@ -166,8 +166,8 @@ impl SharedLog {
         let log = self.log.space();
         if !self.states.claim(log.group(), &added.numbers) {
             return Err(OdgmError::corrupt(
-                "the first partitions of a log",
-                "another log has one of them",
+                "the first partitions of a group",
+                "another group has one of them",
             ));
         }
 
@@ -295,7 +295,7 @@ impl SharedLog {
             return Err(OdgmError::raft(
                 "install a snapshot",
                 group,
-                "another log has one of its partitions",
+                "another group has one of its partitions",
             ));
         }
 

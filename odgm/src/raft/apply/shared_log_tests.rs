@@ -341,7 +341,7 @@ async fn outdated_snapshot_does_not_replace_a_partition_of_a_newer_log() {
     let mut follower = open(&target, GROUP);
     let error = send(&source, &target, &mut follower).await.unwrap_err();
     assert!(
-        error.contains("another log on this host has one of the partitions [3]"),
+        error.contains("another group on this host has one of the partitions [3]"),
         "{error}"
     );
     assert_eq!(

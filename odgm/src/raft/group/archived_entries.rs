@@ -48,20 +48,20 @@ impl Group {
         // Only entries that are applied are known to be committed.
         let applied = self.state().applied()?.last_applied;
         if applied.is_none_or(|applied| applied.index < last) {
-            let detail = format!("this host has not applied entry {last} of log {group}");
+            let detail = format!("this host has not applied entry {last} of group {group}");
             return Err(Problem::new(Code::Unavailable, detail).with_execution(Execution::NotRun));
         }
         let entries = self.entries_from(first, last)?;
         let Some(last) = entries.last().map(|entry| entry.log_id.index) else {
             let detail = format!(
-                "log {group} does not have entry {first}: it was purged, or a split has created the log"
+                "group {group} does not have entry {first}: it was purged, or a split has created the log"
             );
             return Err(Problem::new(Code::Conflict, detail));
         };
         if let (Some(term), Some(before)) = (read.term_before, first.checked_sub(1))
             && self.term_of(before)? != Some(term)
         {
-            let detail = format!("log {group} does not have entry {before} of term {term}");
+            let detail = format!("group {group} does not have entry {before} of term {term}");
             return Err(Problem::new(Code::Conflict, detail));
         }
         let encode = |entry| log_codec::encode_entry(entry).bytes;

@@ -138,10 +138,10 @@ impl Group {
         let started = Raft::new(node, config(id)?, network, LogStore(log.clone()), applier).await;
         let raft = started.map_err(|error| {
             let cause = poison.check().err();
-            cause.unwrap_or_else(|| failed("start the log")(&error))
+            cause.unwrap_or_else(|| failed("start the group")(&error))
         })?;
         let is_sole_voter = is_sole_voter(&raft, node).await;
-        let is_sole_voter = is_sole_voter.map_err(|error| failed("start the log")(&error))?;
+        let is_sole_voter = is_sole_voter.map_err(|error| failed("start the group")(&error))?;
         // After a restart, replicas grant no vote for one lease, because a leader may still rely on
         // it. An earlier election would fail.
         let election_delay = if is_pristine || is_new || is_sole_voter {
@@ -172,7 +172,7 @@ impl Group {
             raft.trigger()
                 .elect(false)
                 .await
-                .map_err(|error| failed("lead the log")(&error))?;
+                .map_err(|error| failed("lead the group")(&error))?;
         }
         elections.enable_after(election_delay, &log, &tasks);
         Ok(Self {
@@ -210,7 +210,7 @@ impl Group {
     /// This replica already has a log, or storage fails.
     pub(crate) async fn initialize(&self, voters: BTreeSet<u64>) -> Result<(), OdgmError> {
         let founded = self.raft.initialize(voters).await;
-        founded.map_err(|error| OdgmError::raft("found the log", self.id, error))
+        founded.map_err(|error| OdgmError::raft("found the group", self.id, error))
     }
 
     /// Whether this replica has neither a vote nor a log.

@@ -141,7 +141,7 @@ impl Group {
     pub(crate) async fn add_learner(&self, node: u64) -> Result<(), MembershipError> {
         if self.would_replay_split() {
             return Err(MembershipError::Refused(
-                "the log was split, and its start is not purged yet".to_owned(),
+                "the group was split, and its start is not purged yet".to_owned(),
             ));
         }
         self.change(

@@ -140,5 +140,5 @@ impl ReplayedLog {
 }
 
 fn corrupt_archive(group: GroupId, detail: String) -> OdgmError {
-    OdgmError::corrupt(format!("the archive of log {group}"), detail)
+    OdgmError::corrupt(format!("the archive of group {group}"), detail)
 }

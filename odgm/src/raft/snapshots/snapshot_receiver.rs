@@ -201,6 +201,6 @@ fn claim(
     if partitions.claim(group, numbers) {
         return Ok(());
     }
-    let detail = format!("another log on this host has one of the partitions {numbers:?}");
+    let detail = format!("another group on this host has one of the partitions {numbers:?}");
     Err(OdgmError::raft("receive a snapshot", group, detail))
 }

@@ -139,7 +139,7 @@ impl PartitionStates {
         let absent = || {
             OdgmError::corrupt(
                 format!("partition {partition}"),
-                "no log on this host has it",
+                "no group on this host has it",
             )
         };
         let claim = claims.get_mut(&partition).ok_or_else(absent)?;

@@ -8,7 +8,7 @@ hosts:
   labels: [disk=ssd]
   storage: { className: fast }
   args: [--replicas=5]
-  tuning: { logs: 3 }
+  tuning: { groups: 3 }
   podSpec: { tolerations: [{ key: oprc, operator: Exists }] }
 pools:
   acme: { replicas: 3, reservedFor: tenant=acme, storage: { size: 100Gi } }

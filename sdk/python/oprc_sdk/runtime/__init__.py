@@ -13,9 +13,10 @@ from typing import Any, TypeVar
 
 from . import adapters, bundle, files, native, randomness
 from .call_stack import place
-from .failures import fail, naming_native_extensions, refuse
+from .failures import abort, fail, naming_native_extensions, refuse
 
 __all__ = [
+    "abort",
     "after_import",
     "before_import",
     "begin_call",

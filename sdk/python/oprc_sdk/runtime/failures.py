@@ -15,19 +15,27 @@ _MAX_FRAMES = 40
 _MAX_CAUSES = 4
 
 
+def abort(kind: str, message: str, stack: str = "") -> NoReturn:
+    """Ends the turn. `kind` is a case of `abort-kind` in the WIT package, such as `TRAP`."""
+    context = imports().context
+    context.abort(
+        context.AbortKind[kind], message.encode(errors="backslashreplace").decode(), stack
+    )
+    raise AssertionError("the host has ended the turn")
+
+
 def fail(error: BaseException, during: str = "") -> None:
     """Ends the turn with the problem `trap`.
 
     `during` comes before the message, such as `the upgrade: `.
     """
     message, stack = describe(error)
-    imports().context.fail(during + message, stack)
+    abort("TRAP", during + message, stack)
 
 
 def refuse(detail: str) -> NoReturn:
     """Ends the turn with `invalid`, for a mistake in the class. No code can catch that."""
-    imports().context.misuse(detail.encode(errors="backslashreplace").decode())
-    raise AssertionError("the host has ended the turn")
+    abort("MISUSE", detail)
 
 
 def describe(error: BaseException) -> tuple[str, str]:

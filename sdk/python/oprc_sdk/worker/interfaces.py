@@ -58,7 +58,6 @@ class _Offered(SimpleNamespace):
     def __getattr__(self, name: str) -> NoReturn:
         remedies = {
             "config_store": "a worker gets no configuration of its class; read os.environ",
-            "events": "only a task can emit; list it in `tasks` of [class.external]",
             "http_types": "a worker sends HTTP requests with any library, such as urllib",
         }
         general = "a worker cannot do this; call a method that does it, with remote(...)"
@@ -84,7 +83,9 @@ def _call(class_name: str, method: str, payload: bytes, **target: str) -> bytes:
     raise _Err(SimpleNamespace(**failure))
 
 
-def _publish(topic: str, payload: bytes) -> None:
+def _emit(topic: str, payload: bytes) -> None:
+    if not _member("task"):
+        raise RuntimeError("only a task can emit; list it in `tasks` of [class.external]")
     try:
         tree = json_text.parse(payload)
     except ValueError:
@@ -112,17 +113,16 @@ _INTERFACES = _Offered(
     context=_Offered(
         self=lambda: None,
         invocation_id=lambda: _member("invocation"),
-        caller=lambda: _member("caller") or None,
         user=_user,
         calling_class=lambda: _member("calling_class"),
         deadline=lambda: max(0, current_run().deadline - time.monotonic()) * 1000,
         headers=lambda: _member("headers"),
     ),
+    events=_Offered(emit=_emit),
     objects=_Offered(
         invoke=lambda to, method, payload: _call(to.class_, method, payload, object=to.id),
         call=_call,
-        signature=lambda *_: None,
     ),
-    tasks=_Offered(current=_task, publish=_publish),
+    tasks=_Offered(current=_task),
     types=_Offered(ObjectRef=lambda class_, id: SimpleNamespace(class_=class_, id=id)),
 )

@@ -106,7 +106,7 @@ class Run:
             return json_text.write([task["id"]])
 
         # A client chooses the invocation id, and can use it for different calls.
-        call = [document[name] for name in ("class", "function", "caller", "arguments")]
+        call = [document[name] for name in ("class", "function", "user", "arguments")]
         return json_text.write([document["invocation"] or self.lease.id, *call])
 
     def keep_alive(self) -> None:

@@ -52,12 +52,8 @@ export function connect(constructors: Record<string, GuestClass>, declared: Decl
   return {
     modelOf,
     method(className: string, name: string) {
-      const model = models.get(className)!;
-      const signature = declaration.exported(className, name);
       const marks = declared.classes[className].methods[name];
-      if (signature) return exportOf(model, name, signature, marks);
-      // The host tells the signature of a hand-written world only in a call.
-      return (...args: unknown[]) => exportOf(model, name, undefined, marks)(...args);
+      return exportOf(models.get(className)!, name, declaration.exported(className, name), marks);
     },
     /** Returns the object whose `fetch` serves a class. `application` is the default export. */
     handlerOwner(name: string, application?: object) {

@@ -12,7 +12,8 @@ export function fail(error: unknown, prefix = ""): never {
     prefix +
     (error instanceof Error ? `${error.name}: ${error.message}` : `uncaught ${inspect(error)}`);
   const message = text.length > MESSAGE_MAX ? `${text.slice(0, MESSAGE_MAX)}...` : text;
-  return host("context").fail(
+  return host("context").abort(
+    "trap",
     located(message, framesOfError(error)).toWellFormed(),
     traceOf(error).toWellFormed(),
   );

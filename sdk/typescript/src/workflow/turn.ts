@@ -23,7 +23,6 @@ import { isThenable } from "../values.js";
 import { observe, trackPromises } from "./promises.js";
 import { withProtection } from "./protection.js";
 import {
-  decodeResult,
   decodeStep,
   decodeValue,
   encodeStepError,
@@ -213,7 +212,7 @@ class TurnFlow implements Flow {
       host("workflows").limit(name, limit, optionalMilliseconds(timeout));
     }
     return this.#waits.add(name, kind, {
-      result: (text) => decodeResult(call, text),
+      result: (text) => call.result(text),
       error: (json) => call.error(json),
     });
   }

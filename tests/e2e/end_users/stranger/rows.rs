@@ -91,10 +91,6 @@ fn reads(at: &Attempt<'_>) -> Vec<Row> {
         at.rest("GET OBJECT/fields/{key=text}").shows(SECRET),
         at.stream("GET OBJECT/events?since=oldest", Request::Events),
         at.stream("GET CLASS/events?since=oldest", Request::Events),
-        at.stream(
-            "GET CLASS/live-query?where=owner%3Dannabel",
-            Request::Events,
-        ),
     ]
 }
 
@@ -150,7 +146,7 @@ fn calls(at: &Attempt<'_>) -> Vec<Row> {
 
 /// A call without arguments, for `/invoke` and the WebSocket.
 fn call(at: &Attempt<'_>, method: &str) -> Value {
-    json!({ "class": CLASS, "object": at.object, "function": method })
+    json!({ "class": CLASS, "object": at.object, "method": method })
 }
 
 fn web_socket(at: &Attempt<'_>) -> Vec<Row> {
@@ -166,7 +162,6 @@ fn web_socket(at: &Attempt<'_>) -> Vec<Row> {
 
     let object = json!({ "class": CLASS, "object": at.object });
     let history = json!({ "class": CLASS, "object": at.object, "since": "oldest" });
-    let query = json!({ "class": CLASS, "where": ["owner=annabel"] });
     let output = json!({ "class": CLASS, "object": at.object, "idempotency_key": KEY });
     let token = at.client.authorization().unwrap().strip_prefix("Bearer ");
 
@@ -190,7 +185,6 @@ fn web_socket(at: &Attempt<'_>) -> Vec<Row> {
         one("Live", call(at, "peek"), SECRET).by(Admin),
         one("Subscribe", history, SECRET).by(Admin),
         one("Subscribe", json!({ "class": CLASS }), "").by(Admin),
-        one("Subscribe", query, "").by(Admin),
         one("Output", output, SECRET).gives(UNKNOWN),
         one("Wait", json!(at.scene.outcome), SECRET).gives(UNKNOWN),
         one("Cancel", json!(at.scene.workflow), "").gives(UNKNOWN),
@@ -359,8 +353,8 @@ fn writes(at: &Attempt<'_>) -> Vec<Row> {
 }
 
 fn cluster(at: &Attempt<'_>) -> Vec<Row> {
-    let Scene { node, digest, .. } = at.scene;
-    let host = |verb| at.rest(&format!("POST API/cluster/nodes/{{node={node}}}/{verb}"));
+    let Scene { host, digest, .. } = at.scene;
+    let change = |verb| at.rest(&format!("POST API/cluster/hosts/{{host={host}}}/{verb}"));
     vec![
         at.rest("GET API/audit"),
         at.rest("GET API/cluster"),
@@ -368,9 +362,9 @@ fn cluster(at: &Attempt<'_>) -> Vec<Row> {
         at.rest(&format!("GET API/cluster/backup?component={digest}")),
         at.rest("POST API/cluster/archive"),
         at.rest("PUT API/cluster/archive")
-            .json(&json!({ "logs": [] })),
+            .json(&json!({ "groups": [] })),
         at.rest(&format!(
-            "GET API/cluster/archive?host={node}&log=0&first=1&last=1"
+            "GET API/cluster/archive?host={host}&group=0&first=1&last=1"
         )),
         at.rest("GET API/cluster/grids"),
         at.rest("PUT API/cluster/grids/{grid=spare}")
@@ -380,9 +374,9 @@ fn cluster(at: &Attempt<'_>) -> Vec<Row> {
         at.rest("DELETE API/cluster/grids/{grid=spare}"),
         at.rest("POST API/cluster/verify"),
         at.rest("POST API/cluster/split?partition=default/0"),
-        host("drain").by(AdminOfLargerCluster),
-        host("remove").by(AdminOfLargerCluster),
-        host("undrain"),
+        change("drain").by(AdminOfLargerCluster),
+        change("remove").by(AdminOfLargerCluster),
+        change("undrain"),
     ]
 }
 
@@ -412,8 +406,6 @@ fn class_changes(at: &Attempt<'_>) -> Vec<Row> {
         at.rest("PUT CLASS/quarantine/{method=recall}"),
         at.rest("DELETE CLASS/quarantine/{method=recall}"),
         upload("PUT CLASS?canary=50"),
-        at.rest("POST CLASS/promote"),
-        at.rest("POST CLASS/rollback"),
         upload("POST API/deployments?canary=50"),
         at.rest("POST API/deployments/promote").json(&project),
         at.rest("POST API/deployments/rollback").json(&project),

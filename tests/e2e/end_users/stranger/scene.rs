@@ -39,7 +39,7 @@ pub(super) struct Scene {
     pub(super) mcp_task: String,
     pub(super) deployment: String,
     pub(super) digest: String,
-    pub(super) node: String,
+    pub(super) host: String,
     /// It has no token of its own.
     pub(super) zenoh: Rc<ZenohClient>,
     _connection: Connection,
@@ -109,7 +109,7 @@ impl Scene {
             mcp_task: text(&mcp_task["taskId"]),
             deployment: text(&deployment["id"]),
             digest: text(&deployed["digest"]),
-            node: text(&cluster["nodes"][0]["id"]),
+            host: text(&cluster["hosts"][0]["id"]),
             zenoh: Rc::new(app.server.zenoh_client(None).await),
             _connection: connection,
         }

@@ -60,7 +60,13 @@ async fn function(server: &Server, class: &Class) {
 
     let (reply, _) = tokio::join!(invoke(), worker.answer(json!({"value": 5})));
     let problem = reply.problem(Code::Trap).to_string();
-    assert!(problem.contains("the result of shout-now"), "{problem}");
+    let names_the_function = |name| problem.contains(&format!("the result of {name}"));
+    assert!(
+        ["shoutNow", "shout_now", "shout-now"]
+            .into_iter()
+            .any(names_the_function),
+        "{problem}"
+    );
 }
 
 async fn tasks(server: &Server, class: &Class) {

@@ -120,7 +120,7 @@ pub fn collect(mut count: u32) -> u32 {
 pub fn work(crashes: u32, refuses: bool) -> Result<(), String> {
     std::thread::sleep(Duration::from_millis(100));
     if tasks::current().expect("it runs as a task").attempt <= crashes {
-        context::abort("an accident");
+        context::abort(context::AbortKind::Trap, "an accident", "");
     }
     if refuses {
         return Err("sold out".into());
@@ -131,7 +131,7 @@ pub fn work(crashes: u32, refuses: bool) -> Result<(), String> {
 pub fn note(text: &str) {
     append(text.as_bytes());
     if random().is_multiple_of(8) {
-        context::abort("an accident");
+        context::abort(context::AbortKind::Trap, "an accident", "");
     }
 }
 

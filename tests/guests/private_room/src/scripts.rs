@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::oprc::odgm::connections::{self, Receiver};
 use crate::oprc::odgm::messages::{self, Due, Options};
 use crate::oprc::odgm::types::ObjectRef;
-use crate::oprc::odgm::{context, fields, objects, tasks};
+use crate::oprc::odgm::{context, events, fields, objects, tasks};
 use crate::{Guest as _, Room, call, own};
 
 const TASK_KEY: &str = "speech";
@@ -37,7 +37,7 @@ pub fn act(word: &str) {
         ("post", _) => {
             Room::post("posted".into());
         }
-        _ => context::abort("a secret accident"),
+        _ => context::abort(context::AbortKind::Trap, "a secret accident", ""),
     }
 }
 
@@ -58,10 +58,10 @@ pub fn speak(word: &str) -> Result<(), String> {
             objects::invoke(&owner, "post", br#"["spoken"]"#).map_err(|_| "refused")?;
         }
         "whisper" => connections::send_text(&Receiver::All, "psst"),
-        "flood" => (0..1_200).for_each(|_| tasks::publish("noise", &[b'x'; 8 * 1024])),
+        "flood" => (0..1_200).for_each(|_| events::emit("noise", &[b'x'; 8 * 1024])),
         "fail" => return Err("hoarse".into()),
-        "trap" => context::abort("a secret accident"),
-        _ => tasks::publish("word", format!("{word:?}").as_bytes()),
+        "trap" => context::abort(context::AbortKind::Trap, "a secret accident", ""),
+        _ => events::emit("word", format!("{word:?}").as_bytes()),
     }
     Ok(())
 }

@@ -30,27 +30,11 @@ fn option(value: Option<Vec<u8>>) -> String {
     )
 }
 
-fn field((key, value): (String, String)) -> fields::Field {
-    fields::Field {
-        key,
-        value: value.into_bytes(),
-    }
-}
-
 fn step(step: Step) -> String {
     match step {
         Step::Get(key) => option(fields::get(&key)),
-        Step::GetMany(keys) => fields::get_many(&keys)
-            .into_iter()
-            .map(option)
-            .collect::<Vec<_>>()
-            .join(","),
         Step::Set((key, value)) => {
             fields::set(&key, value.as_bytes());
-            "ok".to_owned()
-        }
-        Step::SetMany(pairs) => {
-            fields::set_many(&pairs.into_iter().map(field).collect::<Vec<_>>());
             "ok".to_owned()
         }
         Step::Delete(key) => fields::delete(&key).to_string(),
@@ -212,17 +196,9 @@ impl Guest for Prober {
         data.len() as u32
     }
 
-    fn write_many(count: u32, bytes: u32, at_once: bool) {
-        let field = |n| fields::Field {
-            key: format!("k/{n:08}"),
-            value: vec![7; bytes as usize],
-        };
-        if at_once {
-            fields::set_many(&(1..=count).map(field).collect::<Vec<_>>());
-        } else {
-            for field in (1..=count).map(field) {
-                fields::set(&field.key, &field.value);
-            }
+    fn write_many(count: u32, bytes: u32) {
+        for n in 1..=count {
+            fields::set(&format!("k/{n:08}"), &vec![7; bytes as usize]);
         }
     }
 
@@ -284,7 +260,7 @@ impl Guest for Prober {
             object: context::self_().map(|object| (object.class, object.id)),
             invocation_id: context::invocation_id(),
             method: context::method(),
-            caller: context::caller(),
+            caller: context::user().map(|user| user.id),
             calling_class: context::calling_class(),
             deadline: context::deadline(),
             headers: context::headers(),

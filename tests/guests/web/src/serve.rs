@@ -149,7 +149,7 @@ fn who() -> String {
     let object = context::self_().map(|object| object.id);
     format!(
         "{:?} {:?} {} {} {}",
-        context::caller(),
+        context::user().map(|user| user.id),
         object,
         context::method(),
         context::invocation_id(),

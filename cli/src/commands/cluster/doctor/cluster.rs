@@ -1,6 +1,6 @@
 //! Checks a cluster through its gateway.
 
-use oprc_gateway::documents::{ClusterDocument, HostState, NodeDocument};
+use oprc_gateway::documents::{ClusterDocument, HostDocument, HostState};
 use oprc_types::wire::ConditionKind;
 use serde::de::IgnoredAny;
 
@@ -68,7 +68,7 @@ fn cluster_findings(cluster: &ClusterDocument) -> Vec<Finding> {
         findings.push(Finding::warning(PARTITIONS, warning));
     }
     if findings.is_empty() {
-        let detail = match cluster.nodes.len() {
+        let detail = match cluster.hosts.len() {
             1 => "all have a leader, and there is one host, so a lost disk means lost data",
             _ => "all have a leader, and any host can be lost",
         };
@@ -92,22 +92,22 @@ fn cluster_findings(cluster: &ClusterDocument) -> Vec<Finding> {
 }
 
 /// What is wrong with a host. `leaving` is the severity of a host that is draining or stopping.
-fn host(node: &NodeDocument, leaving: Severity) -> Option<Finding> {
-    let id = &node.id;
-    let reason = node.reason.as_deref().unwrap_or_default();
+fn host(host: &HostDocument, leaving: Severity) -> Option<Finding> {
+    let id = &host.id;
+    let reason = host.reason.as_deref().unwrap_or_default();
     let remove = format!("oprc cluster remove {id} when it holds nothing");
     let replace = format!("oprc cluster drain {id}, and {remove}");
     let error = |detail: String| Finding::error(HOSTS, format!("host {id}{detail}"));
-    let state = format!("{:?}", node.state).to_lowercase();
+    let state = format!("{:?}", host.state).to_lowercase();
     let leaves = Finding::new(leaving, HOSTS, format!("host {id} is {state}"));
-    Some(match node.state {
+    Some(match host.state {
         HostState::Alive | HostState::Draining
-            if !reason.is_empty() && node.conditions.is_empty() =>
+            if !reason.is_empty() && host.conditions.is_empty() =>
         {
             error(format!(": {reason}")).remedy("check its network, its disk and its load")
         }
         HostState::Alive | HostState::Draining if !reason.is_empty() => {
-            let has = |kind: &ConditionKind| node.conditions.iter().any(|name| name == kind.name());
+            let has = |kind: &ConditionKind| host.conditions.iter().any(|name| name == kind.name());
             let remedies = ConditionKind::all().filter(has).map(ConditionKind::remedy);
             error(format!(": {reason}")).remedy(remedies.collect::<Vec<_>>().join("; "))
         }
@@ -130,16 +130,16 @@ fn host(node: &NodeDocument, leaving: Severity) -> Option<Finding> {
 
 /// A finding for each host that is not well, or one for all of them.
 pub(super) fn host_findings(cluster: &ClusterDocument, leaving: Severity) -> Vec<Finding> {
-    let nodes = &cluster.nodes;
-    let mut findings: Vec<_> = nodes.iter().filter_map(|it| host(it, leaving)).collect();
+    let hosts = &cluster.hosts;
+    let mut findings: Vec<_> = hosts.iter().filter_map(|it| host(it, leaving)).collect();
     if findings.is_empty() {
-        let detail = format!("{0} of {0} are alive", nodes.len());
+        let detail = format!("{0} of {0} are alive", hosts.len());
         findings.push(Finding::ok(HOSTS, detail));
     }
     findings
 }
 
-/// The logs without a leader, and the replicas with a problem.
+/// The groups without a leader, and the replicas with a problem.
 pub(super) fn partition_errors(cluster: &ClusterDocument) -> Vec<Finding> {
     let leaderless = raft_groups(cluster).filter(|group| group.state.leader.is_none());
     let leaderless: Vec<_> = leaderless.map(|group| group.name()).collect();
@@ -195,11 +195,11 @@ mod tests {
 
     use super::*;
 
-    fn texts(nodes: &Value, leader: &Value, warnings: &Value) -> String {
+    fn texts(hosts: &Value, leader: &Value, warnings: &Value) -> String {
         let cluster = json!({
-            "nodes": nodes,
+            "hosts": hosts,
             "catalog": { "leader": "a1", "term": 2, "applied": 17 },
-            "logs": [{ "group": 17, "grid": "default", "partitions": [0, 1], "commits_per_minute": 0 }],
+            "groups": [{ "group": 17, "grid": "default", "partitions": [0, 1], "commits_per_minute": 0 }],
             "partitions": [{ "group": 17, "leader": leader, "term": 2, "applied": 17 }],
             "warnings": warnings,
         });
@@ -213,20 +213,20 @@ mod tests {
 
     #[test]
     fn healthy_cluster_has_no_remedies() {
-        let nodes = json!([{ "id": "a1", "state": "alive" }]);
-        let text = texts(&nodes, &json!("a1"), &json!([]));
+        let hosts = json!([{ "id": "a1", "state": "alive" }]);
+        let text = texts(&hosts, &json!("a1"), &json!([]));
         assert!(text.lines().all(|line| line.starts_with("ok ")), "{text}");
     }
 
     #[test]
     fn each_problem_is_named_with_a_command() {
-        let nodes = json!([
+        let hosts = json!([
             { "id": "a1", "state": "alive" },
             { "id": "b2", "state": "lost" },
             { "id": "c3", "state": "alive", "conditions": ["wrong-clock"], "reason": "its clock is 9 s ahead of the others" },
         ]);
         let text = texts(
-            &nodes,
+            &hosts,
             &Value::Null,
             &json!(["2 of 2 partitions have one copy"]),
         );
@@ -249,7 +249,7 @@ mod tests {
         let cluster = crate::testing::cluster_document(json!({
             "grids": [{ "name": "acme", "partitions": 1, "replicas": 3, "selector": ["tenant=acme"],
                         "classes": [], "deployed": 0, "hosts": [], "leaving_hosts": [] }],
-            "logs": [{ "group": 17, "grid": "acme", "partitions": [0], "commits_per_minute": 0 }],
+            "groups": [{ "group": 17, "grid": "acme", "partitions": [0], "commits_per_minute": 0 }],
             "partitions": [{ "group": 17 }],
         }));
         let text = partition_errors(&cluster)[0].text();

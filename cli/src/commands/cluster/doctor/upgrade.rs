@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use oprc_gateway::documents::{ClusterDocument, NodeDocument, PartitionDocument, ReplicaDocument};
+use oprc_gateway::documents::{ClusterDocument, HostDocument, PartitionDocument, ReplicaDocument};
 use oprc_types::catalog::CLUSTER_VERSION;
 use oprc_types::clock::now_ms;
 
@@ -43,7 +43,7 @@ pub(crate) struct UpgradeArgs {
 pub(crate) async fn run(client: &Client, args: UpgradeArgs) -> Result<()> {
     let cluster = read_cluster(client).await?;
     let mut findings = cluster_findings(&cluster);
-    findings.push(versions(&cluster.nodes));
+    findings.push(versions(&cluster.hosts));
     findings.push(newest_backup(args.backups.as_deref(), args.max_backup_age).await);
     let consequence = "the cluster cannot be upgraded now: ";
     finding::report(&findings, client.prints_json, consequence)?;
@@ -58,12 +58,12 @@ fn cluster_findings(cluster: &ClusterDocument) -> Vec<Finding> {
     for group in raft_groups(cluster) {
         let is_late = |it: &&ReplicaDocument| it.lag.is_none_or(|lag| lag > LAG_MAX);
         let replicas = group.state.replicas.iter().filter(is_late);
-        late.extend(replicas.map(|it| format!("{} on host {}", group.name(), it.node)));
+        late.extend(replicas.map(|it| format!("{} on host {}", group.name(), it.host)));
     }
     let is_in_step = late.is_empty();
     findings.extend((!is_in_step).then(|| late_replicas(&late)));
     if cluster.partitions.iter().any(|it| it.next_group.is_some()) {
-        let detail = "a log is being split, and its partitions move to a new one";
+        let detail = "a group is being split, and its partitions move to a new one";
         findings.push(Finding::error(PARTITIONS, detail).remedy("wait until it is finished"));
     }
     let lacks_spare = |it: &&PartitionDocument| it.status.replicas.len() < 3;
@@ -91,10 +91,10 @@ fn late_replicas(late: &[String]) -> Finding {
 }
 
 /// Whether this program can read the data of the hosts.
-fn versions(nodes: &[NodeDocument]) -> Finding {
-    let Some(other) = nodes
+fn versions(hosts: &[HostDocument]) -> Finding {
+    let Some(other) = hosts
         .iter()
-        .find(|node| node.cluster_version != CLUSTER_VERSION)
+        .find(|host| host.cluster_version != CLUSTER_VERSION)
     else {
         let detail = format!("the hosts and this program have cluster version {CLUSTER_VERSION}");
         return Finding::ok(VERSIONS, detail);
@@ -146,14 +146,14 @@ mod tests {
 
     /// A cluster of three hosts with one partition. `lags` are those of its replicas.
     fn cluster(lags: &[Value]) -> Value {
-        let node = |id: &&str| json!({ "id": id, "state": "alive" });
+        let host = |id: &&str| json!({ "id": id, "state": "alive" });
         let replicas = HOST_IDS
             .iter()
             .zip(lags)
-            .map(|(id, lag)| json!({ "node": id, "lag": lag }));
+            .map(|(id, lag)| json!({ "host": id, "lag": lag }));
         json!({
-            "nodes": HOST_IDS.iter().map(node).collect::<Vec<_>>(),
-            "logs": [{ "group": 17, "grid": "default", "partitions": [0], "commits_per_minute": 0 }],
+            "hosts": HOST_IDS.iter().map(host).collect::<Vec<_>>(),
+            "groups": [{ "group": 17, "grid": "default", "partitions": [0], "commits_per_minute": 0 }],
             "partitions": [{ "group": 17, "leader": "a1", "term": 2, "applied": 17,
                              "replicas": replicas.collect::<Vec<_>>() }],
         })
@@ -182,9 +182,9 @@ mod tests {
         assert!(texts(cluster(&[json!(0), Value::Null, json!(0)])).contains(late));
         let mut splitting = in_step();
         splitting["partitions"][0]["next_group"] = json!(18);
-        assert!(texts(splitting).contains("error    partitions: a log is being split"));
+        assert!(texts(splitting).contains("error    partitions: a group is being split"));
         let mut stopping = in_step();
-        stopping["nodes"][2]["state"] = json!("stopping");
+        stopping["hosts"][2]["state"] = json!("stopping");
         assert!(texts(stopping).contains("error    hosts: host c3 is stopping"));
         let single = texts(cluster(&[json!(0)]));
         assert!(
@@ -213,10 +213,10 @@ mod tests {
             (CLUSTER_VERSION, Severity::Ok),
             (CLUSTER_VERSION + 1, Severity::Error),
         ] {
-            let node =
+            let host =
                 json!({ "id": "a1", "state": "alive", "zone": "", "cluster_version": version });
-            let nodes = [serde_json::from_value(node).unwrap()];
-            assert_eq!(versions(&nodes).severity, severity, "{version}");
+            let hosts = [serde_json::from_value(host).unwrap()];
+            assert_eq!(versions(&hosts).severity, severity, "{version}");
         }
     }
 

@@ -32,7 +32,7 @@ impl Guest for Tally {
             },
             "sleep" => std::thread::sleep(Duration::from_secs(3_600)),
             "print" => {
-                print!("{runs} {:?}", context::caller());
+                print!("{runs} {:?}", context::user().map(|user| user.id));
                 std::io::stdout().flush().map_err(drop)?;
             }
             "allocate" => forget(black_box(vec![0_u8; 20 << 20])),

@@ -114,7 +114,7 @@ impl Guest for Types {
             context::version(),
             context::method(),
             context::invocation_id(),
-            context::caller(),
+            context::user().map(|user| user.id),
             context::headers()
         )
     }
@@ -124,15 +124,11 @@ impl Guest for Types {
     }
 
     fn many(count: u32) -> u32 {
-        let items: Vec<_> = (0..count)
-            .map(|n| fields::Field {
-                key: format!("k{n}"),
-                value: n.to_string().into_bytes(),
-            })
-            .collect();
-        fields::set_many(&items);
-        let keys: Vec<_> = items.iter().map(|field| field.key.clone()).collect();
-        fields::get_many(&keys).into_iter().flatten().count() as u32
+        let keys: Vec<_> = (0..count).map(|n| format!("k{n}")).collect();
+        for (n, key) in keys.iter().enumerate() {
+            fields::set(key, n.to_string().as_bytes());
+        }
+        count - fields::missing(&keys).len() as u32
     }
 
     fn spin() {

@@ -292,7 +292,7 @@ fn json_past_the_limit_is_rejected() {
         for (result, root) in [(Ok(value()), "result"), (Err(value()), "error")] {
             let problem = encode(result, bytes_max).unwrap_err();
             assert_eq!(problem.kind(), Code::PayloadTooLarge);
-            let start = format!("the function's {root} has more than {bytes_max} bytes;");
+            let start = format!("the method's {root} has more than {bytes_max} bytes;");
             assert!(problem.detail.starts_with(&start), "{problem}");
         }
     }

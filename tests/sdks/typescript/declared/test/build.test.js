@@ -11,12 +11,12 @@ import { Declaration } from "../vendor/oprc-sdk/target/src/declaration.js";
 
 vi.setConfig({ testTimeout: 60_000 });
 
-function read(members, { names = ["Probe"], types = "", world, manifest } = {}) {
+function read(members, { names = ["Probe"], types = "", manifest } = {}) {
   writeFileSync(
     "target/probe.ts",
     `import { type Access, context, FieldMap, type Flow, message, MethodError, type Outcome, remote as call, task } from "oprc-sdk";\nexport default class Probe { ${members} }\n${types}`,
   );
-  return readDeclaration("target/probe.ts", names, world, manifest);
+  return readDeclaration("target/probe.ts", names, manifest);
 }
 
 test.each([
@@ -117,19 +117,6 @@ test("the target of another class's trigger cannot be public", () => {
   expect(() => read("/** @public */ run() {}", { manifest })).toThrow("a trigger calls it");
 });
 
-test("a hand-written world gets the same marks", () => {
-  const members = `
-    authorize() { return true; }
-    /** @public */ run() { task(Probe.work, { reply: "done" })(); }
-    static work() {}
-    private done(_: { key: string }) {}`;
-  expect(read(members, { world: ["run", "work", "done"] }).classes.Probe).toMatchObject({
-    authorize: true,
-    methods: { run: { public: "method" }, done: { reply: true, private: true } },
-  });
-  expect(() => read(members, { world: ["done"] })).toThrow("add it to wit/world.wit");
-});
-
 test("a #private property that is not stored is reported, unless it is marked", () => {
   const { classes, notes } = read("#pattern = /a/; /** @transient */ #count = 0; run() {}");
   expect([classes.Probe.state.properties, notes]).toEqual([
@@ -151,11 +138,10 @@ test("a call of another project has the types of its type argument", () => {
     call<{ due(): Date; tags(): Set<string> }>(name, "a");
     call<{ due(): string }>(name, "a");
   }`);
-  const call = (className, name, result) =>
-    new Call(new Declaration(declared), className, name, `${name}: func() -> ${result}`, []);
-  expect(call("Order", "due", "string").result('"1970-01-01T00:00:00Z"')).toEqual(new Date(0));
-  expect(call("Other", "tags", "list<string>").result('["a"]')).toEqual(new Set(["a"]));
-  expect(() => call("Other", "due", "string")).toThrow("calls due with different types");
+  const call = (className, name) => new Call(new Declaration(declared), className, name, []);
+  expect(call("Order", "due").result('"1970-01-01T00:00:00Z"')).toEqual(new Date(0));
+  expect(call("Other", "tags").result('["a"]')).toEqual(new Set(["a"]));
+  expect(() => call("Other", "due")).toThrow("calls due with different types");
 });
 
 const published = (members, types) => {

@@ -1,9 +1,10 @@
-// Prints the world of a project that has no hand-written one.
+// Prints the world of a project.
 //
-// The schema of a method is its contract, and WIT only carries the values: see `carrierSignature`.
-import type { Declared } from "../src/declaration.js";
+// The schema of a method is its contract, and WIT only carries the values: see `carrierOf`.
+import type { Declared, DeclaredClass } from "../src/declaration.js";
 import { kebab, letters } from "../src/names.js";
-import type { Signature, WitType } from "../src/wit.js";
+import { carrierOf } from "../src/passed.js";
+import type { Schema } from "../src/values.js";
 
 /** The world and other exports of the component have these names. */
 const RESERVED = ["authorization", "guest", "handler", "stored-state"];
@@ -18,7 +19,7 @@ export const interfaceName = (className: string): string =>
  */
 export function printWorld(classes: Declared["classes"]): string {
   const interfaces = Object.entries(classes).map(([name, { methods }]) => {
-    const lines = interfaceLines(Object.values(methods).map((method) => method.signature!));
+    const lines = interfaceLines(methods);
     return `interface %${interfaceName(name)} {\n${lines.map((line) => `    ${line}\n`).join("")}}\n`;
   });
   const exports = Object.keys(classes).map((name) => `    export %${interfaceName(name)};\n`);
@@ -27,20 +28,20 @@ export function printWorld(classes: Declared["classes"]): string {
   );
 }
 
-function interfaceLines(signatures: Signature[]): string[] {
+/** Each method can fail, because TypeScript does not check `@throws`. */
+function interfaceLines(methods: DeclaredClass["methods"]): string[] {
   // Types and functions share one namespace. Callers do not see the names of types.
-  const used = new Set(signatures.map(({ name }) => letters(name)));
+  const used = new Set(Object.keys(methods).map(letters));
   let json = "json";
   for (let number = 2; used.has(json); number++) json = `json${number}`;
 
-  const print = ({ kind, of }: WitType): string => {
-    if (kind === "option") return `option<${print(of[0])}>`;
-    if (kind === "bytes") return "list<u8>";
-    return kind === "json" ? json : kind;
-  };
-  const functions = signatures.map(({ name, params, ok }) => {
-    const list = params.map(([param, type]) => `%${param}: ${print(type)}`).join(", ");
-    return `%${name}: func(${list}) -> result<${ok ? print(ok) : "_"}, ${json}>;`;
+  const functions = Object.entries(methods).map(([name, { types }]) => {
+    const print = (schema: Schema) => carrierOf(schema, types.$defs).replace("json", json);
+    const params = types.params.map(({ name: param, schema, isOptional }) => {
+      return `%${kebab(param)}: ${isOptional ? `option<${print(schema)}>` : print(schema)}`;
+    });
+    const result = types.result ? print(types.result) : "_";
+    return `%${kebab(name)}: func(${params.join(", ")}) -> result<${result}, ${json}>;`;
   });
   return [`record ${json} { json-text: string }`, ...functions];
 }

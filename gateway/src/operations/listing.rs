@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use super::json::{FieldValue, field_map};
+use super::object_json::{FieldValue, field_map};
 use crate::context::Context;
 use crate::error::{ApiError, Result};
 use crate::http::Page;

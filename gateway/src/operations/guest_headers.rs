@@ -79,7 +79,7 @@ pub(crate) fn guest_headers(headers: &HeaderMap) -> Result<Vec<Header>> {
             .map_err(|_| ApiError::invalid(format!("header {name} is not UTF-8")))?;
         total_bytes += name.len() + value.len();
         if guest_headers.len() == GUEST_HEADERS_MAX || total_bytes > GUEST_HEADERS_BYTES_MAX {
-            return Err(ApiError::invalid("the headers for the function exceed their limits")
+            return Err(ApiError::invalid("the headers for the method exceed their limits")
                 .hint(format!(
                     "send up to {GUEST_HEADERS_MAX} x-* headers with {GUEST_HEADERS_BYTES_MAX} bytes in total"
                 ))

@@ -110,7 +110,7 @@ fn raw_json(write: impl FnOnce(&mut Vec<u8>)) -> Result<Box<RawValue>> {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = WriteObjectRequest)]
-pub(super) struct WriteRequest<'a> {
+pub(crate) struct WriteRequest<'a> {
     /// Must be the class in the path.
     class: Option<String>,
     /// Must be the id in the path.

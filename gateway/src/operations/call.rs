@@ -1,6 +1,7 @@
 //! A call of a method or function, independent of the protocol through which it arrived.
 
 use std::fmt;
+use std::time::Duration;
 
 use bytes::Bytes;
 use oprc_mesh::cluster_client::{ClusterRequest, Idempotency, Target};
@@ -10,6 +11,7 @@ use oprc_types::error::{Code, Execution};
 use oprc_types::id::{ClassId, ClassName, MethodName, ObjectId};
 use oprc_types::wire::{
     Admission, ConnectionCall, Consistency, Header, Invoke, Invoked, Operation as _, PayloadForm,
+    Purpose,
 };
 use tokio::time::Instant;
 
@@ -49,12 +51,8 @@ impl MethodAddress<'_> {
     /// `denied`, and those of [`Context::find_class`].
     pub(crate) async fn resolve(&self, context: &Context) -> Result<MethodName> {
         let mut catalog = context.state.catalog();
-        // For an unknown class, the checks pass and the name stays, and the call would then fetch
-        // the catalog.
-        let is_foreign_to_wit = |c: char| c == '_' || c.is_ascii_uppercase();
-        if catalog.class(self.class.as_str()).is_none()
-            && (!context.caller.is_admin() || self.method.as_str().contains(is_foreign_to_wit))
-        {
+        // For an unknown class, the checks would pass and the name would stay.
+        if catalog.class(self.class.as_str()).is_none() {
             (catalog, _) = Box::pin(context.find_class(self.class)).await?;
         }
         let name = catalog.exported_name(self.class, self.object, self.method);
@@ -182,18 +180,16 @@ impl InvocationRequest<'_> {
             caller: self.context.caller.name().to_owned(),
             headers: self.headers.clone(),
             readonly,
-            is_live: false,
             consistency: consistency as i32,
             revision,
             chain: Vec::new(),
             age: None,
             may_yield: false,
-            connection: None,
+            purpose: None,
             sending_class: String::new(),
             class_id: ClassId::NONE,
             is_from_outside: admission != Admission::Trusted,
             claims: self.context.caller.claims(),
-            only_authorize: false,
             admission: admission as i32,
         }
     }
@@ -203,7 +199,9 @@ impl InvocationRequest<'_> {
     /// # Errors
     /// As [`MethodAddress::resolve`] and [`Context::call`].
     pub(crate) async fn run(&self, consistency: Option<Consistency>) -> Result<Invoked> {
-        let method = self.address.resolve(self.context).await?;
+        let resolved = self.address.resolve(self.context).await;
+        let method = resolved
+            .inspect_err(|error| self.count(self.address.method, Some(error), Duration::ZERO))?;
         self.run_any_method(&method, consistency, None).await
     }
 
@@ -237,7 +235,7 @@ impl InvocationRequest<'_> {
     ) -> Result<Invoked> {
         let complete = |invoke: &mut Invoke| {
             if let Some((class_id, connection)) = socket {
-                invoke.connection = Some(Box::new(connection));
+                invoke.purpose = Some(Purpose::Connection(Box::new(connection)));
                 invoke.class_id = class_id;
                 invoke.is_from_outside = false;
             }
@@ -260,10 +258,13 @@ impl InvocationRequest<'_> {
         // A stale replica may lack a commit whose event has passed.
         let is_stale = self.context.state.consistency(None) == Consistency::Stale;
         let complete = |invoke: &mut Invoke| {
-            invoke.is_live = true;
+            invoke.purpose = Some(if only_authorize {
+                Purpose::LiveAuthorization(())
+            } else {
+                Purpose::Live(())
+            });
             invoke.readonly = Some(true);
             invoke.class_id = class_id;
-            invoke.only_authorize = only_authorize;
         };
         self.send(&method, is_stale.then_some(Consistency::Lease), complete)
             .await
@@ -308,21 +309,22 @@ impl InvocationRequest<'_> {
             Invoke::parse_answer(answer).map_err(ApiError::from)
         };
         let result = call.await;
-        let code = result.as_ref().err().map(|error| error.problem().kind());
-        let class = class.as_str();
-        let method = method.as_str();
-        let protocol = self.protocol as usize;
-        state.metrics.calls.record(
-            &state.catalog(),
-            class,
-            method,
-            protocol,
-            code,
-            start.elapsed(),
-        );
+        self.count(method, result.as_ref().err(), start.elapsed());
         result.map_err(|error| {
             let error = error.invocation(&self.id.invocation);
             self.context.disclose(Some(self.address.class), error)
         })
+    }
+
+    fn count(&self, method: &MethodName, error: Option<&ApiError>, duration: Duration) {
+        let state = &self.context.state;
+        state.metrics.calls.record(
+            &state.catalog(),
+            self.address.class.as_str(),
+            method.as_str(),
+            self.protocol as usize,
+            error.map(|error| error.problem().kind()),
+            duration,
+        );
     }
 }

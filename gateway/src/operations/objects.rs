@@ -1,0 +1,218 @@
+//! Reads and writes objects without their methods. Each write is a turn on the object's leader,
+//! which also checks the preconditions.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use oprc_mesh::cluster_client::{Idempotency, Target};
+use oprc_types::id::{ClassId, ClassName, FieldKey, ObjectId};
+use oprc_types::limits::KIB;
+use oprc_types::wire::{
+    AwaitedWorkflow, Consistency, FieldWrite, Object, ObjectAddress, Precondition, WriteMode,
+    WriteObject, Written,
+};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::object_json::{WriteKind, read_object};
+use crate::context::Context;
+use crate::error::Result;
+use crate::http::IdempotencyKey;
+
+/// The values of a write up to this size are copied out of their request. The caches of a host keep
+/// no larger ones.
+const DETACHED_BYTES_MAX: usize = 256 * KIB;
+
+/// Reads an object with all its fields from the cluster, by default with the gateway's consistency.
+pub(crate) async fn fetch(
+    context: &Context,
+    class: &ClassName,
+    object: &ObjectId,
+    consistency: Option<Consistency>,
+) -> Result<Object> {
+    let consistency = context.state.consistency(consistency);
+    let operation = |revision| ObjectAddress {
+        class: class.to_string(),
+        object: object.to_string(),
+        consistency: consistency as i32,
+        revision,
+    };
+    let target = Target::object_read(class, object, consistency);
+    context.call(target, Idempotency::Safe, operation).await
+}
+
+/// A change of an object and its precondition.
+pub(crate) struct ObjectWrite {
+    pub(crate) mode: WriteMode,
+    pub(crate) fields: Vec<FieldWrite>,
+    /// When some of `fields` expire, in milliseconds since the Unix epoch.
+    pub(crate) expires_at_ms: BTreeMap<String, u64>,
+    pub(crate) object_expires_at_ms: Option<u64>,
+    pub(crate) precondition: Option<Precondition>,
+}
+
+impl ObjectWrite {
+    /// A write without a precondition, which sets no times of expiry.
+    pub(crate) fn new(mode: WriteMode, fields: Vec<FieldWrite>) -> Self {
+        Self {
+            mode,
+            fields,
+            expires_at_ms: BTreeMap::new(),
+            object_expires_at_ms: None,
+            precondition: None,
+        }
+    }
+
+    /// Writes the object document in `text`.
+    ///
+    /// # Errors
+    /// Those of [`read_object`].
+    pub(crate) fn of_document(
+        text: &Bytes,
+        class: &ClassName,
+        object: &ObjectId,
+        kind: WriteKind,
+    ) -> Result<Self> {
+        let document = read_object(text, class, object, kind)?;
+        let mode = match kind {
+            WriteKind::Replace => WriteMode::Replace,
+            WriteKind::Merge => WriteMode::Merge,
+        };
+        Ok(Self {
+            expires_at_ms: document.expires_at_ms,
+            object_expires_at_ms: document.object_expires_at_ms,
+            ..Self::new(mode, document.fields)
+        })
+    }
+
+    /// Sets a field, or deletes it if `value` is `None`.
+    pub(crate) fn of_field(key: &FieldKey, value: Option<Bytes>) -> Self {
+        let mode = value
+            .as_ref()
+            .map_or(WriteMode::DeleteField, |_| WriteMode::Merge);
+        let key = key.to_string();
+        Self::new(mode, vec![FieldWrite { key, value }])
+    }
+
+    /// Deletes the object. `erase` also makes its events and stored results unreadable.
+    pub(crate) fn of_deletion(erase: bool) -> Self {
+        Self::new(WriteMode::of_deletion(erase), Vec::new())
+    }
+
+    /// The same write with this precondition.
+    pub(crate) fn only_if(self, precondition: Option<Precondition>) -> Self {
+        Self {
+            precondition,
+            ..self
+        }
+    }
+}
+
+/// Copies the values of a small write out of their request. A host in this process may keep them in
+/// its cache, and counts only their length; a slice would keep the whole body.
+fn with_detached_values(mut fields: Vec<FieldWrite>) -> Vec<FieldWrite> {
+    let values = fields.iter().filter_map(|field| field.value.as_deref());
+    if values.map(<[u8]>::len).sum::<usize>() <= DETACHED_BYTES_MAX {
+        for field in &mut fields {
+            field.value = field.value.as_deref().map(Bytes::copy_from_slice);
+        }
+    }
+    fields
+}
+
+/// Writes an object. Writes with the same `id` take effect once.
+///
+/// # Errors
+/// Those of [`Context::call`].
+pub(crate) async fn apply_write(
+    context: &Context,
+    class: &ClassName,
+    object: &ObjectId,
+    write: ObjectWrite,
+    id: &IdempotencyKey,
+) -> Result<Written> {
+    let fields = with_detached_values(write.fields);
+    let operation = |revision| WriteObject {
+        class: class.to_string(),
+        object: object.to_string(),
+        precondition: write.precondition.clone(),
+        mode: write.mode as i32,
+        fields: fields.clone(),
+        expires_at_ms: write.expires_at_ms.clone(),
+        object_expires_at_ms: write.object_expires_at_ms,
+        revision,
+        invocation: id.invocation.clone(),
+        keyed: id.from_client,
+        consistency: context.state.consistency(None) as i32,
+        class_id: ClassId::NONE,
+    };
+    let target = Target::Object(class, object);
+    context
+        .call(target, Idempotency::Idempotent, operation)
+        .await
+        .map_err(|error| error.invocation(&id.invocation))
+}
+
+/// A deletion that takes effect when the object's workflows have ended.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct DeferredDeletion {
+    /// The ids of up to 100 workflows that it waits for.
+    workflows: Vec<String>,
+    /// The same for people, with a line for each workflow, and the remedy for a paused one.
+    pub(crate) detail: String,
+}
+
+impl DeferredDeletion {
+    /// `None` if the write has taken effect.
+    pub(crate) fn of(class: &ClassName, object: &ObjectId, written: &Written) -> Option<Self> {
+        if !written.is_deferred {
+            return None;
+        }
+
+        let address = format!("{class}/{object}");
+        let mut lines = vec![format!(
+            "{address} will be deleted when its cancelled workflows have ended"
+        )];
+        let mut workflows = Vec::new();
+        for AwaitedWorkflow {
+            id,
+            method,
+            is_paused,
+        } in &written.workflows
+        {
+            workflows.push(id.clone());
+            lines.push(if *is_paused {
+                format!(
+                    "{id} ({method}) is paused. If it stays so, fix the cause and run \
+                     `oprc work retry {address} {id}`, \
+                     or skip its compensation with `oprc work cancel {address} {id} --force`"
+                )
+            } else {
+                format!("{id} ({method}) has not ended yet")
+            });
+        }
+        let detail = lines.join("\n");
+        Some(Self { workflows, detail })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn small_write_does_not_keep_its_body() {
+        let body = Bytes::from(vec![b'7'; DETACHED_BYTES_MAX + 1]);
+        let write = |bytes| {
+            let field = |value| FieldWrite {
+                key: "k".into(),
+                value: Some(value),
+            };
+            with_detached_values(vec![field(body.slice(..1)), field(body.slice(1..bytes))])
+        };
+        let _small = write(DETACHED_BYTES_MAX);
+        assert!(body.is_unique());
+        let _large = write(DETACHED_BYTES_MAX + 1);
+        assert!(!body.is_unique());
+    }
+}

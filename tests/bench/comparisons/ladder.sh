@@ -12,6 +12,18 @@ add_steady_state() {
   add_builds host ": durable, in the steady state" oprc_increments Counter
 }
 
+# Measures the build $1 beside a class whose messages each send two more. Such a backlog would slow
+# all other loads down, so each round has a server of its own.
+increments_beside_backlog() (
+  oprc=${binaries[$1]} prefix=backlog- start_oprc 0
+  trap 'kill -KILL "$server_pids"; wait 2>/dev/null; rm -rf "$place/backlog-oprc"' EXIT
+  deploy_counter Counter counter 2>/dev/null
+  deploy Backlog mailer
+  "$oprc" invoke Backlog/1 spread --server "$server" >/dev/null
+  sleep 1
+  oprc_increments Counter
+)
+
 # In the rows without a commit, oprc reads the count, and the floor increments it in memory.
 compare_ladder() {
   start_peer floor "$out/debug/floor"
@@ -33,6 +45,13 @@ compare_ladder() {
   warm_up_loads
   add_steady_state
   compare_loads "Ladder of $counters objects, $clients clients"
+
+  add_builds host ", alone" oprc_increments Counter
+  local name
+  for name in "${builds[@]}"; do
+    loads+=("$name, beside a backlog" "increments_beside_backlog $name")
+  done
+  clients=1 compare_loads "Increments beside the messages of another class, 1 client"
 }
 
 start_languages() {

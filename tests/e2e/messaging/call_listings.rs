@@ -156,7 +156,7 @@ async fn inbox_has_messages_and_asynchronous_calls(server: Server) {
         json!([["first", "pending"], ["second", "cancelled"]])
     );
     http.delete(&read_only).send().await.expect(204);
-    wait_for_items(&http, &of_class, 0).await;
+    wait_for_items(&http, &format!("{of_class}&state=running"), 0).await;
     assert_eq!(object.fields().await["n"], 1);
 }
 

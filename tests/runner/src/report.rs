@@ -109,6 +109,9 @@ impl fmt::Display for Report {
         for (reason, count) in &self.ignored {
             writeln!(f, "ignored: {reason} ({count})")?;
         }
+        if let Some((name, _)) = self.failures().next() {
+            writeln!(f, "to repeat a failed test: scripts/test --all '{name}'")?;
+        }
         for (name, _) in self.failures() {
             writeln!(f, "failed: {name}")?;
         }
@@ -164,7 +167,7 @@ mod tests {
     #[test]
     fn failed_test_is_named_and_fails_the_run() {
         let report = report(Outcome::Failed("the reason".to_owned()));
-        let end = "failed: two\n1 passed, 1 failed\n";
+        let end = "scripts/test --all 'two'\nfailed: two\n1 passed, 1 failed\n";
         assert!(report.to_string().ends_with(end), "{report}");
         assert!(!report.is_success());
     }

@@ -22,7 +22,7 @@ impl Upload {
     /// The manifest and the components, each with its file name, as `multipart/form-data`
     /// (RFC 7578).
     pub(crate) fn new(
-        manifest: &str,
+        manifest: Option<&str>,
         components: Vec<(String, Bytes)>,
         progress: ProgressBar,
     ) -> Self {
@@ -69,7 +69,10 @@ fn next_chunk(parts: &mut VecDeque<Bytes>) -> Option<Bytes> {
     }
 }
 
-fn multipart(manifest: &str, components: Vec<(String, Bytes)>) -> (String, VecDeque<Bytes>) {
+fn multipart(
+    manifest: Option<&str>,
+    components: Vec<(String, Bytes)>,
+) -> (String, VecDeque<Bytes>) {
     // random, so that it occurs in no part
     let boundary = format!("oprc-{:032x}", rand::random::<u128>());
     let head = |names: &str, media_type: &str| {
@@ -78,15 +81,18 @@ fn multipart(manifest: &str, components: Vec<(String, Bytes)>) -> (String, VecDe
         )
     };
 
-    let first = head("name=\"manifest\"", "application/toml") + manifest;
-    let mut parts = VecDeque::from([Bytes::from(first)]);
+    let mut parts = VecDeque::new();
+    if let Some(manifest) = manifest {
+        let head = head("name=\"manifest\"", "application/toml");
+        parts.push_back(format!("{head}{manifest}\r\n").into());
+    }
     for (file, component) in components {
         let file = file.replace('"', "\\\"");
         let names = format!("name=\"component\"; filename=\"{file}\"");
-        parts.push_back(format!("\r\n{}", head(&names, "application/wasm")).into());
-        parts.push_back(component);
+        let head = head(&names, "application/wasm");
+        parts.extend([head.into(), component, "\r\n".into()]);
     }
-    parts.push_back(format!("\r\n--{boundary}--\r\n").into());
+    parts.push_back(format!("--{boundary}--\r\n").into());
     (format!("multipart/form-data; boundary={boundary}"), parts)
 }
 
@@ -103,7 +109,8 @@ mod tests {
 
     #[test]
     fn multipart_body_has_both_parts() {
-        let (content_type, parts) = multipart("[class]", vec![("a.wasm".into(), "WASM".into())]);
+        let (content_type, parts) =
+            multipart(Some("[class]"), vec![("a.wasm".into(), "WASM".into())]);
         let boundary = content_type.trim_start_matches("multipart/form-data; boundary=");
         let expected = "--oprc-part\r\nContent-Disposition: form-data; name=\"manifest\"\r\nContent-Type: \
                         application/toml\r\n\r\n[class]\r\n--oprc-part\r\nContent-Disposition: form-data; \
@@ -114,9 +121,9 @@ mod tests {
 
     #[test]
     fn boundary_does_not_occur_in_a_part() {
-        let (first, _) = multipart("", Vec::new());
+        let (first, _) = multipart(Some(""), Vec::new());
         let hostile = first.clone() + &"-".repeat(100);
-        let (second, _) = multipart(&hostile, Vec::new());
+        let (second, _) = multipart(Some(&hostile), Vec::new());
         assert!(second != first && second.len() == first.len(), "{second}");
     }
 

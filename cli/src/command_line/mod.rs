@@ -12,6 +12,7 @@ use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use oprc_types::WIT_PACKAGE;
 use toml::Table;
 use tracing_appender::non_blocking::WorkerGuard;
 
@@ -41,7 +42,7 @@ use crate::settings::tuning::Tuning;
 use crate::telemetry::logging::{
     self, CLIENT_FILTER, DEV_FILTER, LogFormat, SERVER_FILTER, TERMINAL_FILTER, TEST_FILTER,
 };
-use crate::terminal::output::Format;
+use crate::terminal::output::{self, Format};
 
 /// A WebAssembly function host with a built-in object store
 ///
@@ -137,6 +138,11 @@ enum Command {
     /// Check that the server can serve calls; needs no key
     #[command(hide = true)]
     Ready(ClientArgs),
+    /// Print the WIT package `oprc:odgm`, for a component without an SDK
+    ///
+    /// For `cargo component`, run `oprc wit > wit/deps/odgm/odgm.wit`.
+    #[command(hide = true)]
+    Wit,
     /// Print a shell completion script
     ///
     /// For bash or zsh, add `source <(oprc completions SHELL)` to its start file; for fish,
@@ -195,6 +201,7 @@ impl Cli {
             Command::New(args) => new::run(&args),
             Command::Dev(command) => dev::run(&command.args.dir, command.client, &settings).await,
             Command::Deploy(command) => command.run(deploy::run).await,
+            Command::Wit => output::raw(WIT_PACKAGE.as_bytes()),
             Command::Invoke(command) => command.run(invoke::run).await,
             Command::Get(command) => get::run(command).await,
             Command::Set(command) => command.run(set::run).await,

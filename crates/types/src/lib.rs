@@ -46,3 +46,6 @@ pub mod triggers;
 mod web_socket_methods;
 pub mod wire;
 pub mod wit_types;
+
+/// The text of the WIT package `oprc:odgm`, which guests import.
+pub const WIT_PACKAGE: &str = include_str!("../../../wit/odgm.wit");

@@ -349,6 +349,7 @@ impl Manifest {
                 triggers: check_trigger_tables(class.trigger)?,
                 message_attempts: check_attempts(class.messages.attempts)?,
                 on_stuck: stuck_policy(class.turns.on_stuck.as_ref()) as i32,
+                manifest_lists: None,
                 access: Some(access).filter(ClassAccess::has_rules),
                 config: check_config(class.config)?,
                 indexes: check_index_tables(class.index)?,

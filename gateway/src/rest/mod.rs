@@ -5,3 +5,4 @@ pub(crate) mod class_http;
 pub(crate) mod console;
 pub(crate) mod objects;
 pub(crate) mod probes;
+pub(crate) mod wit;

@@ -26,7 +26,7 @@ use crate::limits::Load;
 use crate::rest::calls::{asynchronous, invoke, readonly};
 use crate::rest::class_http::serve;
 use crate::rest::objects::{fields, query, whole};
-use crate::rest::{console, probes};
+use crate::rest::{console, probes, wit};
 use crate::state::GatewayState;
 use crate::{grpc, logs, mcp, openapi, web_socket};
 
@@ -212,6 +212,7 @@ fn health(table: Table) -> Table {
             Public,
             routes!(openapi::handlers::of_gateway),
         )
+        .route("read WIT package", Public, routes!(wit::read))
         .group("health", Load::Probe)
         .route("health", Public, routes!(probes::health))
         .with_any_query()

@@ -28,7 +28,7 @@ fn document_has_every_path_with_its_methods() {
 }
 
 #[test]
-fn only_probes_and_the_document_are_public() {
+fn only_probes_and_documents_are_public() {
     let mut public = BTreeSet::new();
     for (path, item) in paths() {
         let mut operations = item.as_object().unwrap().values();
@@ -38,7 +38,7 @@ fn only_probes_and_the_document_are_public() {
     }
     assert_eq!(
         Vec::from_iter(public),
-        ["/healthz", "/openapi.json", "/readyz"]
+        ["/healthz", "/odgm.wit", "/openapi.json", "/readyz"]
     );
 }
 

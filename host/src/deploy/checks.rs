@@ -20,8 +20,8 @@ use crate::components::class_registry::{component_missing, egress_policy};
 pub(super) struct Checked {
     /// The classes that fit their components.
     pub(super) revisions: Vec<NewRevision>,
-    /// For each class, the imports that can only trap.
-    pub(super) missing_imports: Vec<Vec<String>>,
+    /// For each class, the warnings about its component.
+    pub(super) warnings: Vec<Vec<String>>,
     /// What the catalog would deploy, or all reasons against the deployment.
     pub(super) verdict: Result<Vec<Deployed>, Problem>,
 }
@@ -37,11 +37,12 @@ pub(super) async fn check_deployment(
 ) -> Result<Checked, Problem> {
     let mut revisions = Vec::new();
     let mut refusals = Vec::new();
-    let mut missing_imports = Vec::new();
+    let mut warnings = Vec::new();
     for part in &deploy.classes {
         let component = load_uploaded(host, part, deploy.force, deadline).await?;
-        missing_imports.push(component.missing_imports());
-        match check_revision(host, &component, deploy, part.clone()).await {
+        warnings.push(warnings_about(host, &component, deploy, part));
+        let checked = check_revision(host, &component, deploy, part.clone()).await;
+        match checked.map_err(|problem| explain_kept_settings(host, part, problem)) {
             Ok(revision) => revisions.push(revision),
             Err(problem) if deploy.classes.len() == 1 => refusals.push(problem),
             Err(problem) => refusals.push(Problem {
@@ -58,7 +59,7 @@ pub(super) async fn check_deployment(
     let verdict = Problem::combine(&refusals).map_or(planned, Err);
     Ok(Checked {
         revisions,
-        missing_imports,
+        warnings,
         verdict,
     })
 }
@@ -103,6 +104,9 @@ async fn check_revision(
 ) -> Result<NewRevision, Problem> {
     let class = ClassName::parse(&deploy.class)?;
     let digest = Digest::from_bytes(&deploy.digest)?;
+    if deploy.keeps_settings {
+        check_kept_settings(host, &deploy)?;
+    }
     let (methods, doc) = component.declare(&class, &mut deploy.settings)?;
     let generic = component.is_generic();
     let serves_http = component.serves_http(&class) || deploy.settings.assets().is_some();
@@ -134,6 +138,63 @@ async fn check_revision(
         canary: whole.canary_percent,
         start: None,
     })
+}
+
+/// Returns the warnings about the component of `part`, unless an earlier class has the same one.
+fn warnings_about(
+    host: &DeployContext,
+    component: &LoadedComponent,
+    deploy: &Deploy,
+    part: &ClassDeployment,
+) -> Vec<String> {
+    let first = deploy.classes.iter().find(|it| it.digest == part.digest);
+    if first.is_some_and(|first| first.class != part.class) {
+        return Vec::new();
+    }
+
+    let view = host.odgm.catalog().view();
+    let is_left_out = |name: &&str| {
+        view.class(name).is_none() && deploy.classes.iter().all(|it| it.class != *name)
+    };
+    let left_out = component.class_names().filter(is_left_out).map(|name| {
+        format!(
+            "the component also has the class {name}, which is not deployed; give each class a \
+             table `[[class]]` in the manifest, in place of `[class]`"
+        )
+    });
+    component.warnings().into_iter().chain(left_out).collect()
+}
+
+/// Checks that the settings of an upload without a manifest are still those of its class. The
+/// gateway has taken them from its copy of the catalog, which can be behind.
+fn check_kept_settings(host: &DeployContext, deploy: &ClassDeployment) -> Result<(), Problem> {
+    let view = host.odgm.catalog().view();
+    let current = view.class(&deploy.class);
+    if current.is_none_or(|class| class.settings.of_manifest() == deploy.settings.of_manifest()) {
+        return Ok(());
+    }
+    let detail = "another deployment has just changed the settings that this one would keep";
+    Err(Problem::not_run(Code::Conflict, detail).hint("deploy again"))
+}
+
+/// Tells a deployer without a manifest where the settings come from that do not fit the component.
+fn explain_kept_settings(
+    host: &DeployContext,
+    part: &ClassDeployment,
+    problem: Problem,
+) -> Problem {
+    let is_deployed = host.odgm.catalog().view().class(&part.class).is_some();
+    let is_misfit = matches!(problem.kind(), Code::Invalid | Code::InvalidComponent);
+    if !(part.keeps_settings && is_deployed && is_misfit) {
+        return problem;
+    }
+    let remedy = "an upload without a manifest keeps the settings of the class, so send a \
+                  manifest to change them";
+    let hint = match problem.hint.as_str() {
+        "" => remedy.to_owned(),
+        hint => format!("{hint}; {remedy}"),
+    };
+    problem.hint(hint)
 }
 
 /// Checks that a component has the static files that the manifest names.

@@ -60,14 +60,14 @@ pub(crate) async fn deploy(
         let host = host.clone();
         Box::pin(async move {
             let steps = Box::pin(prepare(&host, &deploy, starts, &progress));
-            let (changes, missing_imports) = progress.unless_replaced(steps).await?;
+            let (changes, warnings) = progress.unless_replaced(steps).await?;
             failpoint("before-revision");
             let deployed = commit(&host, changes, &operations).await;
             failpoint("after-revision");
 
             let mut deployed = deployed?;
-            for (class, missing) in deployed.items.iter_mut().zip(missing_imports) {
-                class.missing_imports = missing;
+            for (class, warnings) in deployed.items.iter_mut().zip(warnings) {
+                class.warnings = warnings;
             }
             Ok(deployed)
         })
@@ -89,7 +89,7 @@ pub(crate) async fn deploy(
 }
 
 /// The steps of a deployment before its commit. `starts` has an item for each class. Returns the
-/// changes, and [`Checked::missing_imports`].
+/// changes, and [`Checked::warnings`].
 async fn prepare(
     host: &DeployContext,
     deploy: &Deploy,
@@ -99,7 +99,7 @@ async fn prepare(
     let deadline = Instant::now() + DEPLOYMENT_TIME_MAX;
     let Checked {
         mut revisions,
-        missing_imports,
+        warnings,
         verdict,
     } = check_deployment(host, deploy, deadline).await?;
     let planned = verdict?;
@@ -115,7 +115,7 @@ async fn prepare(
         revision.start = Some(start);
     }
     let changes = revisions.into_iter().map(ClassChange::from).collect();
-    Ok((changes, missing_imports))
+    Ok((changes, warnings))
 }
 
 async fn commit(

@@ -59,5 +59,5 @@ pub(crate) fn cannot_be_live(method: &MethodName) -> Problem {
     let detail = format!("{method} may write, so a client cannot subscribe to it");
     Problem::not_run(Code::Invalid, detail)
         .public()
-        .hint("mark it with @readonly, or list it in `readonly` in the manifest")
+        .hint("mark it with @readonly (Rust: `&self`), or list it in `readonly` in the manifest")
 }

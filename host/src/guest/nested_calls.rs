@@ -424,7 +424,7 @@ fn not_readonly(callee: &Callee) -> Problem {
         Code::Invalid,
         format!("a read-only method called {callee}, which {what}"),
     )
-    .hint("make both read-only or neither, with @readonly or with `readonly` in the manifest")
+    .hint("make both read-only or neither: by @readonly, `&self` in Rust, or the manifest")
 }
 
 fn different_call(subject: &str) -> Problem {

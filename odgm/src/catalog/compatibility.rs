@@ -18,7 +18,8 @@ const LISTED_MAX: usize = 100;
 /// A method is broken if
 /// - it no longer exists,
 /// - it refuses arguments that it took, or gives answers that its callers do not expect,
-/// - it is no longer read-only: stale reads and other read-only methods could not call it.
+/// - it is no longer read-only: stale reads and other read-only methods could not call it,
+/// - it is no longer atomic: its calls would stand if it fails.
 ///
 /// New methods break no callers. The generic handler accepts any method name, so its removal breaks
 /// all callers; what it does with a name is unknown, so a class may replace typed methods by it
@@ -32,6 +33,7 @@ pub(super) fn check_callers(before: &Class, deploy: &DeployRecord) -> Result<(),
         .iter()
         .filter_map(|method| breaking_change(method, &deploy.methods))
         .collect();
+    broken.extend(no_longer_atomic(before, deploy));
     if before.generic && !deploy.generic {
         broken.push("the handler, which accepts any method, is removed".to_owned());
     }
@@ -48,8 +50,18 @@ pub(super) fn check_callers(before: &Class, deploy: &DeployRecord) -> Result<(),
         list(&broken)
     );
     Err(Problem::new(Code::Conflict, detail).hint(
-        "keep these methods and add new ones, or deploy with ?force=true (oprc deploy --force) if they are no longer called",
+        "keep these methods as they are and add new ones, or deploy with ?force=true (oprc deploy --force) if no caller depends on them",
     ))
+}
+
+/// Describes each method that stays, but not atomic. A generic handler has all methods.
+fn no_longer_atomic(before: &Class, deploy: &DeployRecord) -> impl Iterator<Item = String> {
+    before.settings.atomic.iter().filter_map(|name| {
+        let is_same = |other: &String| loose_names::compare(name, other).is_eq();
+        let stays = deploy.generic || deploy.methods.iter().any(|it| is_same(&it.name));
+        let is_atomic = deploy.settings.atomic.iter().any(is_same);
+        (stays && !is_atomic).then(|| format!("{name} is no longer atomic"))
+    })
 }
 
 /// The fields whose stored values a deployment would lose or misread, each with the reason. A

@@ -14,9 +14,9 @@ use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
 
 use crate::access::authorization::closed;
 
-/// Operations without authentication: health checks, and the document that follows from the source
+/// Operations without authentication: health checks, and the documents that follow from the source
 /// code.
-const OPEN: [&str; 3] = ["document", "health", "readiness"];
+const OPEN: [&str; 4] = ["document", "health", "readiness", "witPackage"];
 /// The standard gRPC services need no authentication either.
 const OPEN_SERVICES: &str = "grpc.";
 

@@ -7,6 +7,7 @@ mod config;
 mod deploy_validation;
 mod descriptions;
 mod hot_swap;
+mod kept_settings;
 mod lifecycle;
 mod purge;
 mod remote_components;

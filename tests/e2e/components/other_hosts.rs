@@ -47,10 +47,9 @@ fn spin_component_has_its_route_variables_and_store_but_no_databases() {
     run_on(Kind::Embedded, |server| async move {
         let class = Class::deploy(&server, "Spin", guests::spin_handler(), MANIFEST).await;
         let deployed = class.redeploy(guests::spin_handler(), MANIFEST).await;
-        assert_eq!(
-            deployed.json()["missing_imports"],
-            json!(["fermyon:spin/sqlite@2.0.0"])
-        );
+        let warning = "only Spin provides the import fermyon:spin/sqlite@2.0.0, so a call of its \
+                       functions traps";
+        assert_eq!(deployed.json()["warnings"], json!([warning]));
 
         let forged = get(&class, "/url?a=1")
             .header("spin-path-info", "/database")

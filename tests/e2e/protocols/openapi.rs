@@ -90,6 +90,7 @@ async fn replies_are_as_documented(server: Server) {
         http.get("/healthz").send().await.expect(200),
         http.get("/readyz").send().await.expect(200),
         http.get("/metrics").send().await.expect(200),
+        http.get("/odgm.wit").send().await.expect(200),
         http.get("/openapi.json").send().await.expect(200),
         http.delete(at("?purge=true")).send().await.expect(204),
     ]);

@@ -75,7 +75,7 @@ pub(crate) fn deployment(upload: &PutChunk) -> Deploy {
         class: class().to_string(),
         digest: upload.digest.clone(),
         settings: Manifest::parse(MANIFEST).unwrap().settings,
-        lose_state: Vec::new(),
+        ..ClassDeployment::default()
     };
     Deploy {
         classes: vec![class],

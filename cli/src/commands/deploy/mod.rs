@@ -54,11 +54,14 @@ pub(crate) struct DeployArgs {
     #[arg(long, value_name = "CLASS")]
     pub(crate) class: Option<ClassName>,
     /// The manifest [default: oprc.toml in the current directory, if it exists]
+    ///
+    /// Without a manifest, a deployed class keeps the settings of its last one.
     #[arg(long, value_name = "FILE")]
     pub(crate) manifest: Option<PathBuf>,
     /// Deploy even if this breaks callers of the running version
     ///
-    /// Also compiles a component again that the server refused before.
+    /// That includes a method that is no longer atomic. Also compiles a component again that the
+    /// server refused before.
     #[arg(long)]
     pub(crate) force: bool,
     /// Deploy even if the stored values of this field are lost or misread; can be repeated
@@ -167,7 +170,7 @@ async fn upload(
         .iter()
         .map(|it| (it.deployment.file_name.clone(), it.component.clone()))
         .collect();
-    let manifest = first.manifest.as_deref().unwrap_or_default();
+    let manifest = first.manifest.as_deref();
     let bar = output::byte_progress(&format!("uploading {}", subject(classes)));
     let upload = Upload::new(manifest, files.into_iter().collect(), bar.clone());
 
@@ -351,11 +354,8 @@ impl LoadedDeployment {
         let text = format!("{result} {class} version {version}{canary} from {origin}\n\n{methods}");
         client.print(deployed, &text)?;
 
-        if !deployed.missing_imports.is_empty() {
-            let names = deployed.missing_imports.join(", ");
-            client.note(&format!(
-                "warning: {class} imports what only Spin provides, and traps if it calls: {names}"
-            ));
+        for warning in &deployed.warnings {
+            client.note(&format!("warning: {class}: {warning}"));
         }
         for field in &deployed.lost_state {
             client.note(&format!(

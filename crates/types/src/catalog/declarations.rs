@@ -1,6 +1,7 @@
 //! The custom section `oprc:classes`, in which a component declares what WIT cannot say: which
 //! class has which interface, which methods are read-only, atomic, tasks, workflows or public, and
-//! their schemas and documentation. `docs/reference/declarations.md` has the format.
+//! their schemas and documentation. `docs/reference/declarations.md` has the format. A component
+//! can also return it from `oprc:odgm/declared-classes.describe`.
 
 use std::collections::BTreeMap;
 
@@ -106,9 +107,32 @@ impl Declarations {
         })
     }
 
+    /// Parses the result of `oprc:odgm/declared-classes.describe`. No class has an exported
+    /// interface, so its name stands for that.
+    ///
+    /// # Errors
+    /// Those of [`Self::parse`], and `invalid-component` for a method without a schema.
+    pub fn parse_described(text: &[u8]) -> Result<Self, Problem> {
+        let mut declarations = Self::parse(text)?;
+        for (name, class) in &mut declarations.0 {
+            class.interface = Some(name.clone());
+            if let Some((method, _)) = class.methods.iter().find(|(_, it)| it.schema.is_none()) {
+                let detail = format!("the component describes {name}.{method} without a schema");
+                return Err(invalid(detail));
+            }
+        }
+        Ok(declarations)
+    }
+
     /// All classes.
     pub fn classes(&self) -> impl Iterator<Item = &ClassDeclaration> {
         self.0.values()
+    }
+
+    /// The names under which its classes are deployed. None if it has only one, which can have any.
+    pub fn fixed_names(&self) -> impl Iterator<Item = &str> {
+        let names = self.0.keys().filter(|_| self.0.len() > 1);
+        names.map(String::as_str)
     }
 
     /// Returns the class that is deployed as `name`. The only class of a component can have any
@@ -146,6 +170,10 @@ impl ClassDeclaration {
         settings: &mut ClassSettings,
         methods: &mut Vec<Method>,
     ) -> Result<(), Problem> {
+        if !self.methods.is_empty() {
+            settings.remember_manifest();
+        }
+
         let mut replies = Vec::new();
         for (name, declared) in &self.methods {
             let is_public_as = |kind| declared.public == Some(kind);
@@ -257,6 +285,20 @@ mod tests {
         );
         let both = deploy(section, "[class]\nreadonly = ['send_it']").unwrap_err();
         assert_eq!(both.detail, "`send-it` is both read-only and atomic");
+    }
+
+    #[test]
+    fn marks_of_the_component_are_not_kept_for_the_next_one() {
+        let section = r#"{"A": {"methods": {
+            "get-all": {"readonly": true, "public": "method"},
+            "send-it": {"atomic": true},
+            "resign": {"private": true}
+        }}}"#;
+        let manifest = "[class]\natomic = ['re-sign', 'send-it']\nlimits.cpu_ms = 7";
+        let class = deploy(section, manifest).unwrap();
+        let expected = Manifest::parse(manifest).unwrap().settings;
+        assert_ne!(class.settings, expected);
+        assert_eq!(class.settings.of_manifest(), expected);
     }
 
     #[test]

@@ -14,6 +14,7 @@ mod declarations;
 mod deployment_limits;
 mod external;
 mod http_settings;
+mod kept_settings;
 mod labels;
 mod method_names;
 mod partition_groups;
@@ -41,8 +42,9 @@ pub use http_settings::{AssetSettings, HttpSettings};
 pub use labels::Labels;
 pub use redundancy::Redundancy;
 pub use settings::{
-    ClassLimits, ClassSettings, Colocation, Index, InstancePolicy, McpObject, McpTools, MethodKind,
-    MissedRuns, OwnGrid, Schedule, SocketMethods, StuckTurnPolicy, Trigger, TriggerEvent,
+    ClassLimits, ClassSettings, Colocation, Index, InstancePolicy, ManifestLists, McpObject,
+    McpTools, MethodKind, MissedRuns, OwnGrid, Schedule, SocketMethods, StuckTurnPolicy, Trigger,
+    TriggerEvent,
 };
 pub(crate) use state_schema::{Schema as StateSchema, Types as StoredTypes};
 pub use state_shape::{

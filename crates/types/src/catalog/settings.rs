@@ -80,6 +80,9 @@ pub struct ClassSettings {
     /// The component exports `oprc:odgm/authorization` for this class.
     #[prost(bool, tag = "45")]
     pub has_authorize: bool,
+    /// The lists above without the marks of the component; absent if that declares no methods.
+    #[prost(message, optional, boxed, tag = "46")]
+    pub manifest_lists: Option<Box<ManifestLists>>,
     /// The functions that run as tasks, sorted.
     #[prost(string, repeated, tag = "39")]
     pub tasks: Vec<String>,
@@ -123,6 +126,26 @@ impl ClassSettings {
     pub fn assets(&self) -> Option<&AssetSettings> {
         self.http.as_ref()?.assets.as_ref()
     }
+}
+
+/// The lists of a manifest to which a component can add methods.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+#[allow(missing_docs, reason = "each is that list of `ClassSettings`")]
+pub struct ManifestLists {
+    #[prost(string, repeated, tag = "1")]
+    pub readonly: Vec<String>,
+    #[prost(string, repeated, tag = "2")]
+    pub atomic: Vec<String>,
+    #[prost(string, repeated, tag = "3")]
+    pub tasks: Vec<String>,
+    #[prost(string, repeated, tag = "4")]
+    pub workflows: Vec<String>,
+    #[prost(string, repeated, tag = "5")]
+    pub public_methods: Vec<String>,
+    #[prost(string, repeated, tag = "6")]
+    pub public_functions: Vec<String>,
+    #[prost(string, repeated, tag = "7")]
+    pub user_functions: Vec<String>,
 }
 
 /// How a method or function runs.

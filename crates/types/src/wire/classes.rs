@@ -75,6 +75,10 @@ pub struct ClassDeployment {
     /// The fields whose stored values may be lost, or [`Self::ANY_FIELD`].
     #[prost(string, repeated, tag = "4")]
     pub lose_state: Vec<String>,
+    /// The upload has no manifest, so the settings are those that the gateway knows of the class.
+    /// The host refuses them if the class has others by now.
+    #[prost(bool, tag = "5")]
+    pub keeps_settings: bool,
 }
 
 impl ClassDeployment {
@@ -148,9 +152,9 @@ pub struct Deployed {
     /// The fields whose stored values this version loses or misreads, with the deployer's consent.
     #[prost(string, repeated, tag = "6")]
     pub lost_state: Vec<String>,
-    /// The interfaces that an uploaded component imports, and whose functions can only trap.
+    /// What will not work as expected in an uploaded component, as texts for people.
     #[prost(string, repeated, tag = "7")]
-    pub missing_imports: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 /// The classes that one entry of the catalog has deployed.

@@ -27,6 +27,7 @@ enum DeployOutcome {
 /// Deploy a class
 ///
 /// The body is either the component, or a multipart body with the component and the manifest.
+/// Without a manifest, a deployed class keeps the settings of its last one.
 ///
 /// With `canary`, the version serves only a percentage of the class's objects until it is promoted
 /// or rolled back. Until then, deployments without `canary` are rejected.

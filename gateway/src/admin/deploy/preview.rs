@@ -127,8 +127,17 @@ fn settings(class: &Class) -> Settings {
     let pauses = settings.on_stuck() == StuckTurnPolicy::Hold;
     let is_reused = settings.instances() == InstancePolicy::Reused;
     let number = |number: u32| Some(number.to_string()).filter(|_| number > 0);
+    // the marks of private methods, and of those of a generic handler
+    let unlisted = |names: &[String]| {
+        let is_listed = |name: &String| class.described_methods().any(|it| it.name == *name);
+        let names: Vec<_> = names.iter().filter(|it| !is_listed(it)).cloned().collect();
+        list(&names)
+    };
     let others = [
         ("readonly", list(&settings.readonly)),
+        ("atomic", unlisted(&settings.atomic)),
+        ("tasks", unlisted(&settings.tasks)),
+        ("workflows", unlisted(&settings.workflows)),
         ("deterministic", list(&settings.deterministic)),
         ("triggers", list(&triggers)),
         ("http", list(&settings.http_origins)),

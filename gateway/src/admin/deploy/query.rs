@@ -13,7 +13,7 @@ use crate::error::{ApiError, Result};
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub(crate) struct DeployOptions {
-    /// Allow changes that break existing callers.
+    /// Allow changes that break existing callers, such as a method that is no longer atomic.
     pub(super) force: bool,
     /// A field whose stored values may be lost or misread, as `CLASS.FIELD`; can be repeated.
     lose_state: Vec<String>,

@@ -37,7 +37,8 @@ const FORM_HINT: &str = "send the manifest, if there is one, and then each compo
 #[derive(ToSchema)]
 #[expect(dead_code, reason = "only the OpenAPI document uses this type")]
 pub(super) struct DeployForm {
-    /// The text of `oprc.toml`. Unless the URL names a class, it must be the first part.
+    /// The text of `oprc.toml`. Unless the URL names a class, it must be the first part. Without
+    /// it, a deployed class keeps the settings of its last manifest.
     manifest: Option<String>,
     /// If the classes have several components, there is a part for each. Its file name is the value
     /// of `component` in the manifest, or the end of that path. A class with only external
@@ -50,6 +51,8 @@ pub(super) struct Upload {
     pub(super) components: Vec<Component>,
     /// At least one.
     pub(super) classes: Vec<UploadedClass>,
+    /// If false, the manifests of `classes` are the default one.
+    pub(super) has_manifest: bool,
 }
 
 pub(super) struct UploadedClass {
@@ -77,7 +80,7 @@ pub(super) async fn read_body(
             check_declared_size(&request, COMPONENT_BYTES_MAX)?;
             let pieces = request.into_body().into_data_stream();
             let component = receive(context, pieces.map_err(|error| aborted(&error))).await?;
-            assign(classes, vec![(PathBuf::new(), component)])
+            assign(classes, vec![(PathBuf::new(), component)], false)
         }
         other => {
             let supported = "application/wasm, multipart/form-data";
@@ -130,7 +133,7 @@ async fn read_form(
             files.push((path.to_owned(), receive(context, pieces).await?));
         }
     }
-    assign(classes, files)
+    assign(classes, files, has_manifest)
 }
 
 /// The classes to deploy: `class`, or all of `manifests`. The caller must be allowed to.
@@ -177,7 +180,11 @@ fn is_component(file: &Path, path: &Path, all: &BTreeSet<PathBuf>) -> bool {
 }
 
 /// Gives each class its component.
-fn assign(classes: Vec<(ClassName, Manifest)>, files: Vec<(PathBuf, Component)>) -> Result<Upload> {
+fn assign(
+    classes: Vec<(ClassName, Manifest)>,
+    files: Vec<(PathBuf, Component)>,
+    has_manifest: bool,
+) -> Result<Upload> {
     let paths = component_paths(&classes);
     let mut assigned = Vec::new();
     for (name, manifest) in classes {
@@ -201,6 +208,7 @@ fn assign(classes: Vec<(ClassName, Manifest)>, files: Vec<(PathBuf, Component)>)
     Ok(Upload {
         components: files.into_iter().map(|(_, component)| component).collect(),
         classes: assigned,
+        has_manifest,
     })
 }
 

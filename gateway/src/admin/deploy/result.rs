@@ -40,9 +40,10 @@ pub struct DeployResult {
     /// The fields whose stored values were given up with `lose_state`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost_state: Vec<String>,
-    /// Imported interfaces that only another host provides. A call of their functions traps.
+    /// What will not work as the component's author may expect, such as an import that only another
+    /// host provides.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub missing_imports: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 /// The versions that have taken effect together.
@@ -83,7 +84,7 @@ impl DeployResult {
             ended_canary: Some(deployed.ended_canary_version).filter(|version| *version > 0),
             unchanged: deployed.unchanged,
             lost_state: deployed.lost_state.clone(),
-            missing_imports: deployed.missing_imports.clone(),
+            warnings: deployed.warnings.clone(),
         }
     }
 }

@@ -70,10 +70,13 @@ pub(super) async fn deploy(
     let Upload {
         components,
         classes,
+        has_manifest,
     } = body.map_err(|_| timed_out())??;
 
     let first = classes[0].name.clone();
-    let classes = classes.into_iter().map(|class| authorize(context, class));
+    let classes = classes
+        .into_iter()
+        .map(|class| authorize(context, class, has_manifest));
     let mut deploy = Deploy {
         classes: classes.collect::<Result<_>>()?,
         force: options.force,
@@ -119,11 +122,18 @@ pub(super) async fn deploy(
     }
 }
 
-/// Limits a class to what its deployer may reach.
-fn authorize(context: &Context, class: UploadedClass) -> Result<ClassDeployment> {
+/// Limits a class to what its deployer may reach. Without a manifest, it keeps its settings.
+fn authorize(
+    context: &Context,
+    class: UploadedClass,
+    has_manifest: bool,
+) -> Result<ClassDeployment> {
     // the key can have been revoked during the upload
     context.check(Permission::InClass(Action::Deploy, &class.name))?;
-    let mut settings = class.manifest.settings;
+    let mut settings = match context.state.catalog().class(class.name.as_str()) {
+        Some(current) if !has_manifest => current.settings.of_manifest(),
+        _ => class.manifest.settings,
+    };
     context
         .caller
         .limit_deployment(&class.name, &mut settings)?;
@@ -132,6 +142,7 @@ fn authorize(context: &Context, class: UploadedClass) -> Result<ClassDeployment>
         digest: class.digest,
         settings,
         lose_state: Vec::new(),
+        keeps_settings: !has_manifest,
     })
 }
 

@@ -194,7 +194,8 @@ fn is_other_route(class: &ClassName, path: &str) -> bool {
                     .any(|package| first.starts_with(package))
             };
             match segments[..] {
-                ["healthz" | "readyz" | "metrics" | "openapi.json"] | ["console", ..] => true,
+                ["healthz" | "readyz" | "metrics" | "odgm.wit" | "openapi.json"]
+                | ["console", ..] => true,
                 _ => segments.first().is_some_and(is_grpc),
             }
         }

@@ -90,9 +90,9 @@ pub(crate) fn check_header(bytes: &[u8]) -> Result<(), Problem> {
     const MAGIC: &[u8] = b"\0asm";
     const CORE_MODULE: &[u8] = &[1, 0, 0, 0];
     if !bytes.starts_with(MAGIC) {
-        return Err(invalid(
-            "this is not WebAssembly: it does not begin with the bytes \"\\0asm\"",
-        ));
+        let detail = "this is not WebAssembly: it does not begin with the bytes \"\\0asm\"";
+        let hint = "upload the .wasm file of a component; curl needs `--data-binary @FILE`";
+        return Err(invalid(detail).hint(hint));
     }
     if bytes[MAGIC.len()..].starts_with(CORE_MODULE) {
         let hint = "build for the target wasm32-wasip2 (`cargo build --target wasm32-wasip2`) or with `cargo component build`, \

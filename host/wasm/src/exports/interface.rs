@@ -14,6 +14,8 @@ use wasmtime::component::types::{ComponentFunc, ComponentInstance, ComponentItem
 use wasmtime::component::{Component, ComponentExportIndex};
 
 use super::authorization::{AUTHORIZATION_INTERFACE, AuthorizeExport};
+use super::c_names;
+use super::declared_classes::{CLASSES_INTERFACE, ClassesExport};
 use super::functions::{
     ExportedFunction, FunctionExport, collect_methods, convert_signature, declare_schemas,
 };
@@ -61,6 +63,10 @@ pub(crate) struct ComponentExports {
     http_handler: Option<HttpHandler>,
     authorize: Option<AuthorizeExport>,
     pub(crate) state: Option<StateExport>,
+    /// With it, the component has no methods before [`Self::add_described`].
+    pub(crate) classes: Option<ClassesExport>,
+    /// What may not work as its author expects, as texts for people.
+    pub(crate) warnings: Vec<String>,
 }
 
 /// The function `handle` of a component that serves HTTP.
@@ -130,6 +136,7 @@ impl ComponentExports {
         let mut http_handler = None;
         let mut authorize = None;
         let mut state = None;
+        let mut classes = None;
         for (name, item) in ty.exports(engine) {
             let ComponentItem::ComponentInstance(instance) = &item.ty else {
                 functions.extend(FunctionExport::find(component, None, name, item.ty)?);
@@ -139,6 +146,8 @@ impl ComponentExports {
                 http_handler = Some(find_http_handler(component, name)?);
             } else if name.starts_with(STATE_INTERFACE) {
                 state = Some(StateExport::find(component, name)?);
+            } else if name.starts_with(CLASSES_INTERFACE) {
+                classes = Some(ClassesExport::find(component, name)?);
             } else if name.starts_with(AUTHORIZATION_INTERFACE) {
                 authorize = Some(AuthorizeExport::find(component, name)?);
             } else if name.starts_with(HANDLER) {
@@ -152,6 +161,15 @@ impl ComponentExports {
                 }
             }
         }
+        if classes.is_some() && (handler.is_some() || !functions.is_empty()) {
+            let detail = "the component exports oprc:odgm/declared-classes and also other methods, \
+                          which no call would reach";
+            return Err(invalid(detail).hint("make them methods of a declared class"));
+        }
+        let of_world = functions.iter().filter(|it| it.interface.is_none());
+        let warnings = of_world.filter_map(|it| c_names::warning(&it.name));
+        let warnings = warnings.collect();
+
         let mut interfaces = BTreeMap::new();
         let mut signature_bytes = 0;
         for (name, class) in by_interface(&declarations)? {
@@ -169,7 +187,7 @@ impl ComponentExports {
             }
             let mut methods = collect_methods(&own, &mut signature_bytes)?;
             declare_schemas(&mut methods, class)?;
-            let may_be_empty = class.empty || http_handler.is_some();
+            let may_be_empty = class.empty || http_handler.is_some() || classes.is_some();
             let interface = ComponentInterface::select(methods, handler, may_be_empty)?;
             interfaces.insert(name, interface);
         }
@@ -180,7 +198,26 @@ impl ComponentExports {
             http_handler,
             authorize,
             state,
+            classes,
+            warnings,
         })
+    }
+
+    /// Takes the classes from the `text` that the function `describe` of `export` has returned.
+    ///
+    /// # Errors
+    /// `invalid-component` if it is not valid.
+    pub(crate) fn add_described(
+        &mut self,
+        export: ClassesExport,
+        text: &[u8],
+    ) -> Result<(), Problem> {
+        self.declarations = Declarations::parse_described(text)?;
+        for class in self.declarations.classes() {
+            let methods = ComponentInterface::Typed(export.methods(class)?);
+            self.interfaces.insert(class.interface.clone(), methods);
+        }
+        Ok(())
     }
 
     /// Returns the HTTP handler, unless the component declares that it does not serve `class`.

@@ -1,11 +1,14 @@
 //! Finds, checks and calls the exports of a component.
 
 mod authorization;
+mod c_names;
+mod declared_classes;
 mod functions;
 mod interface;
 mod invoke;
 mod stored_state;
 
+pub(crate) use declared_classes::ClassesExport;
 pub(crate) use functions::ExportedFunction;
 pub(crate) use interface::{
     ComponentExports, ComponentInterface, HttpHandler, check_imports, names,

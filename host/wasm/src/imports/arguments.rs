@@ -36,9 +36,8 @@ impl StoreData {
             let detail = format!(
                 "the function used {operation}, but no object is bound: it was called as a function"
             );
-            return Err(
-                Problem::new(Code::Invalid, detail).hint("call it as a method of an object")
-            );
+            return Err(Problem::new(Code::Invalid, detail)
+                .hint("call it as a method of an object: CLASS/ID"));
         }
         Ok(&mut *self.access)
     }

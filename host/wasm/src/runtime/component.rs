@@ -6,10 +6,10 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use oprc_types::access::admits_no_users;
+use oprc_types::access::{Team, admits_no_users};
 use oprc_types::catalog::{ClassSettings, Method, MethodKind, StateShape, UPGRADE_METHOD};
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::{ClassName, MethodName};
+use oprc_types::id::{ClassId, ClassName, Digest, MethodName};
 use oprc_types::wire::PayloadForm;
 use prost::Message as _;
 use tokio::sync::OnceCell;
@@ -22,10 +22,10 @@ use crate::admission::{Arrivals, ClientGuard};
 use crate::assets::Assets;
 use crate::call::{CallContext, NoAccess, ObjectAccess, TurnOver};
 use crate::engine_config::{initial_bytes_of, slots_of};
-use crate::error::{error_chain, invalid};
+use crate::error::{busy, error_chain, invalid};
 use crate::exports::{
-    ComponentExports, ComponentInterface, ExportedFunction, Guest, StateExport, check_imports,
-    names, record_version, unknown_method,
+    ClassesExport, ComponentExports, ComponentInterface, ExportedFunction, Guest, StateExport,
+    check_imports, names, record_version, unknown_method,
 };
 use crate::imports::{missing_spin_imports, with_spin_imports};
 use crate::instance::{
@@ -38,6 +38,8 @@ use crate::value::{ArgumentMemory, CallOutput, bytes_output, list_bytes};
 /// The name of the call that asks for the shape of the state. Only a deployment makes it: its
 /// context has no state version yet.
 const DESCRIBE_METHOD: &str = "oprc.describe";
+/// The same for the call that asks for the classes, which only a load makes.
+const DESCRIBE_CLASSES_METHOD: &str = "oprc.describe-classes";
 
 /// A component that is ready to run: compiled, linked, and with the indexes of its exports.
 pub struct LoadedComponent {
@@ -57,6 +59,8 @@ pub struct LoadedComponent {
 enum CallPlan<'a> {
     /// `oprc:odgm/stored-state.describe`, for a deployment.
     Describe(&'a StateExport),
+    /// `oprc:odgm/declared-classes.describe`, for a load.
+    DescribeClasses(ClassesExport),
     /// No method: the turn only upgrades the state of its object.
     Upgrade,
     /// No method: the run only asks `authorize`.
@@ -65,6 +69,8 @@ enum CallPlan<'a> {
     Handler(&'a ComponentExportIndex),
     /// A function from bytes to bytes.
     Bytes(&'a ExportedFunction, Bytes),
+    /// A method behind `oprc:odgm/declared-classes.invoke`.
+    Declared(&'a ExportedFunction, Vec<Val>),
     /// Any other function.
     Values(&'a ExportedFunction, Vec<Val>),
 }
@@ -102,6 +108,38 @@ impl LoadedComponent {
         })
     }
 
+    /// Asks the component for its classes, as the last step of its load.
+    ///
+    /// # Errors
+    /// `invalid-component` for a failure of the guest or an invalid answer; `overloaded`.
+    pub(crate) async fn describe_classes(
+        &mut self,
+        export: ClassesExport,
+        digest: &Digest,
+        team: Option<Team>,
+    ) -> Result<(), Problem> {
+        // Not the name of a class, whose earlier version may be using all its permits.
+        let name = format!("Component-{:.16}", digest.to_string());
+        let mut call = CallContext::blank(&name, DESCRIBE_CLASSES_METHOD)?;
+        call.team = team;
+        // No manifest is known yet, which may allow for a large static data segment.
+        call.limits.memory_mib += (initial_bytes_of(self.pre.component()) >> 20) as u64;
+        call.deadline += call.wall_time();
+
+        let (output, _) = self.run(&Arc::new(call), Box::new(NoAccess)).await;
+        let output = output.map_err(|problem| match problem.kind() {
+            Code::Overloaded | Code::Deadline | Code::WallLimit => {
+                busy("the host is too busy to load the component")
+            }
+            _ => invalid(format!(
+                "the component cannot describe its classes: {}",
+                problem.detail
+            )),
+        })?;
+        self.exports
+            .add_described(export, &output.payload.unwrap_or_default())
+    }
+
     /// Adds what the component declares about `class` to its `settings`. Returns its methods in
     /// name order, and its documentation.
     ///
@@ -125,9 +163,18 @@ impl LoadedComponent {
         self.exports.is_generic
     }
 
-    /// Returns the imported interfaces that link, but whose functions can only trap.
-    pub fn missing_imports(&self) -> Vec<String> {
-        missing_spin_imports(self.pre.component())
+    /// Returns what will not work as the component's author may expect, as texts for people.
+    pub fn warnings(&self) -> Vec<String> {
+        let missing = missing_spin_imports(self.pre.component()).into_iter();
+        let missing = missing.map(|name| {
+            format!("only Spin provides the import {name}, so a call of its functions traps")
+        });
+        missing.chain(self.exports.warnings.clone()).collect()
+    }
+
+    /// Returns the names of its classes, if it has several.
+    pub fn class_names(&self) -> impl Iterator<Item = &str> {
+        self.exports.declarations.fixed_names()
     }
 
     /// Returns whether `class` has this method, or accepts any.
@@ -205,6 +252,12 @@ impl LoadedComponent {
         call: &CallContext,
         memory: &mut ArgumentMemory,
     ) -> Result<CallPlan<'_>, Problem> {
+        if let Some(export) = self.exports.classes
+            && call.class_id == ClassId::NONE
+            && call.method.as_str() == DESCRIBE_CLASSES_METHOD
+        {
+            return Ok(CallPlan::DescribeClasses(export));
+        }
         match (&self.exports.state, call.method.as_str()) {
             _ if call.only_authorizes() => return Ok(CallPlan::Authorize),
             (Some(state), DESCRIBE_METHOD) if call.state_version == 0 => {
@@ -228,6 +281,7 @@ impl LoadedComponent {
             .decode_arguments(&call.payload, call.form, memory)
             .map_err(Problem::public)?;
         match arguments.as_slice() {
+            _ if self.exports.classes.is_some() => Ok(CallPlan::Declared(export, arguments)),
             [Val::List(items)] if export.bytes_to_bytes => {
                 let bytes = list_bytes(items).unwrap_or_default();
                 Ok(CallPlan::Bytes(export, bytes.into()))
@@ -311,10 +365,14 @@ impl LoadedComponent {
                 let shape = Box::pin(state.describe(store, instance, call)).await?;
                 return Ok(bytes_output(shape.encode_to_vec(), PayloadForm::Raw));
             }
+            CallPlan::DescribeClasses(export) => {
+                return Box::pin(export.describe(store, instance)).await;
+            }
             CallPlan::Authorize => return Ok(CallOutput::NONE),
             CallPlan::Upgrade => Ok(CallOutput::NONE),
             CallPlan::Handler(index) => guest.call_handler(*index).await,
             CallPlan::Bytes(export, bytes) => guest.call_bytes(export, bytes).await,
+            CallPlan::Declared(export, arguments) => guest.call_declared(export, arguments).await,
             CallPlan::Values(export, arguments) => guest.call_values(export, arguments).await,
         };
         // A workflow also commits if it waits or returns an error.

@@ -9,7 +9,8 @@ use oprc_telemetry::metrics::Counter;
 use oprc_types::access::Team;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, Digest};
-use tokio::sync::Semaphore;
+use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::component::LoadedComponent;
 use super::config::RuntimeConfig;
@@ -178,11 +179,9 @@ impl Runtime {
             }
             let permit = Arc::clone(&self.0.disk_loads).acquire_owned().await;
             let shared = Arc::clone(&self.0);
-            let (stored, lock) = blocking(move || {
-                let _permit = permit;
-                Ok((shared.load_stored(&digest, team)?, lock))
-            })
-            .await?;
+            let (stored, lock) =
+                blocking(move || Ok((shared.load_stored(&digest, team, permit.ok())?, lock)))
+                    .await?;
             if let Some(component) = stored {
                 self.0.loads.disk.increment();
                 return Ok(component);
@@ -192,7 +191,7 @@ impl Runtime {
             let shared = Arc::clone(&self.0);
             blocking(move || {
                 let _lock = lock;
-                shared.link(&digest, &code, team)?.map_err(|reason| {
+                shared.link(&digest, &code, team, None)?.map_err(|reason| {
                     shared.compiler.cache.remove(&digest);
                     invalid(format!(
                         "the component exceeds a limit of this host: {reason}"
@@ -289,12 +288,13 @@ impl Shared {
         &self,
         digest: &Digest,
         team: Option<Team>,
+        permit: Option<OwnedSemaphorePermit>,
     ) -> Result<Option<Arc<LoadedComponent>>, Problem> {
         let cache = &self.compiler.cache;
         let Some(code) = cache.get(digest) else {
             return Ok(None);
         };
-        let linked = self.link(digest, &code, team)?;
+        let linked = self.link(digest, &code, team, permit)?;
         if let Err(reason) = &linked {
             cache.remove_unusable(digest, reason);
         }
@@ -308,16 +308,25 @@ impl Shared {
         digest: &Digest,
         code: &CompiledCode,
         team: Option<Team>,
+        permit: Option<OwnedSemaphorePermit>,
     ) -> Result<Result<Arc<LoadedComponent>, String>, Problem> {
         self.check_engine(team, code.is_async)?;
         let linker = self.linkers.select(code.is_async, &self.limits.ticker)?;
         let component = code.load(linker.engine());
-        let loaded = match component.and_then(|it| Ok((it, code.declarations()?))) {
+        let mut loaded = match component.and_then(|it| Ok((it, code.declarations()?))) {
             Ok((component, section)) => {
                 LoadedComponent::new(&component, &section, linker, self.limits.clone())?
             }
             Err(error) => return Ok(Err(error_chain(&error))),
         };
+
+        // The guest may wait until its time is up, which must not delay other loads.
+        drop(permit);
+        if let Some(export) = loaded.exports.classes {
+            // On this thread, so that the load also ends if its caller no longer waits.
+            Handle::current().block_on(loaded.describe_classes(export, digest, team))?;
+        }
+
         let loaded = Arc::new(loaded);
         self.loaded.insert(*digest, Arc::clone(&loaded), code.bytes);
         Ok(Ok(loaded))

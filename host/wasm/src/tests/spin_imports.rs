@@ -25,8 +25,10 @@ async fn unused_imports_are_accepted_and_reported() {
     let component = fixture.load_text(&importing(10)).await.unwrap();
     assert_eq!(call_json(&component, "go", "").await, "7");
     assert_eq!(
-        component.missing_imports(),
-        ["spin:postgres/postgres@4.0.0"]
+        component.warnings(),
+        [
+            "only Spin provides the import spin:postgres/postgres@4.0.0, so a call of its functions traps"
+        ]
     );
 }
 

@@ -176,6 +176,11 @@ pub(super) fn list_fields(fields: &[(String, WitType)]) -> String {
     fields.collect::<Vec<_>>().join(", ")
 }
 
+/// The value of [`WitType::Json`] that carries this text.
+pub(crate) fn json_value(text: String) -> Val {
+    Val::Record(vec![(JSON_MEMBER.to_owned(), Val::String(text))])
+}
+
 /// Converts bytes to the value of a `list<u8>`.
 pub(super) fn bytes_value(bytes: &[u8], memory: &mut ArgumentMemory) -> Result<Val, ValueError> {
     memory.reserve(bytes.len().saturating_mul(VALUE_BYTES))?;

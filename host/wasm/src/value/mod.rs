@@ -36,7 +36,7 @@ mod wit_types;
 
 pub(crate) use declared::DeclaredTypes;
 pub use json_text::is_json;
-pub(crate) use json_to_wit::ArgumentMemory;
+pub(crate) use json_to_wit::{ArgumentMemory, json_value};
 pub use signature::NOTHING_WRITTEN;
 pub use signature::{CallOutput, too_large};
 pub(crate) use signature::{Signature, bytes_output, handler_error};

@@ -32,11 +32,12 @@ const CONTENTS: [(&str, &[&str]); 6] = [
             "README.md",
             "oprc.toml",
             "src",
-            "tests",
-            "wit",
         ],
     ),
-    ("rust/vendor/oprc-sdk", &["Cargo.toml", "src", "wit"]),
+    (
+        "rust/vendor/oprc-sdk",
+        &["Cargo.toml", "macros", "src", "wit"],
+    ),
     (
         "typescript",
         &[

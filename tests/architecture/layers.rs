@@ -19,7 +19,7 @@ fn files_and_top_level_modules_form_no_cycles() {
         .map(|path| path.parent().unwrap().to_owned())
         .collect();
     assert!(sources.contains(&root().join("host/wasm/src")));
-    sources.insert(root().join("sdk/rust/src"));
+    sources.extend(["sdk/rust/src", "sdk/rust/macros/src"].map(|it| root().join(it)));
 
     let mut found = Vec::new();
     for source in sources {

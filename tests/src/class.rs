@@ -192,7 +192,8 @@ impl Class {
         self.put(&self.path(), component, manifest)
     }
 
-    fn put(&self, path: &str, component: Bytes, manifest: Option<&str>) -> Call {
+    /// The request that sends a component to `path`, which can have a query.
+    pub fn put(&self, path: &str, component: Bytes, manifest: Option<&str>) -> Call {
         let call = self.http.put(path);
         match manifest {
             None => call.body("application/wasm", component),

@@ -192,28 +192,35 @@ pub fn counter_by_cargo_component() -> Bytes {
     require_program("cargo-component", &["--version"]);
     let (target, _lock) = locked_target();
     let folder = root().join("guest-examples/counter");
-    // Cargo does not tell clones apart, so it would reuse what another clone has built from other
-    // source.
-    let source = File::options().append(true).open(folder.join("src/lib.rs"));
-    source
-        .and_then(|source| source.set_modified(SystemTime::now()))
-        .expect("the source can be touched");
-    // cargo-component asks the first rustc in PATH for its targets.
-    let path = env::var_os("PATH").expect("PATH is set");
-    let folders = [wasm_sysroot().join("bin")]
-        .into_iter()
-        .chain(env::split_paths(&path));
-    let mut cargo = as_user("cargo");
+    touch_source(&folder);
+    let mut cargo = cargo();
     cargo
         .args(["component", "build", "--release", "--locked"])
         .current_dir(folder)
-        .env(
-            "PATH",
-            env::join_paths(folders).expect("no folder has a colon"),
-        )
         .env("CARGO_TARGET_DIR", &target)
         .env("CARGO_BUILD_BUILD_DIR", &target);
     output_of(cargo, &target.join("wasm32-wasip1/release/counter.wasm"))
+}
+
+/// Cargo does not tell clones or projects of the same name apart, so it would reuse what it has
+/// built from other source.
+fn touch_source(project: &Path) {
+    let source = File::options()
+        .append(true)
+        .open(project.join("src/lib.rs"));
+    source
+        .and_then(|source| source.set_modified(SystemTime::now()))
+        .expect("the source can be touched");
+}
+
+/// Cargo as a user runs it. cargo-component asks the first rustc in PATH for its targets.
+fn cargo() -> Command {
+    let path = env::var_os("PATH").expect("PATH is set");
+    let folders = [wasm_sysroot().join("bin")].into_iter();
+    let folders = env::join_paths(folders.chain(env::split_paths(&path)));
+    let mut cargo = as_user("cargo");
+    cargo.env("PATH", folders.expect("no folder has a colon"));
+    cargo
 }
 
 /// The sysroot of `scripts/wasm-targets`. It exists only if rustup could not add the WebAssembly
@@ -247,6 +254,7 @@ impl<'f> Project<'f> {
     /// If the folder cannot be prepared.
     pub fn at(folder: &'f Path) -> Self {
         let (target, lock) = locked_target();
+        touch_source(folder);
         provide_wasm_targets(folder);
         symlink(target, folder.join("target")).expect("the project has no target folder yet");
         Self {
@@ -260,7 +268,7 @@ impl<'f> Project<'f> {
     /// # Panics
     /// If it fails.
     pub fn cargo(&self, command: &[&str]) -> String {
-        let mut cargo = as_user("cargo");
+        let mut cargo = cargo();
         // tests of projects start a server
         cargo
             .args(command)

@@ -1,5 +1,5 @@
 //! Deploys and calls the class Saga, which has tasks and workflows.
-//! `tests/guests/saga/wit/world.wit` describes it.
+//! `tests/guests/saga/src/lib.rs` describes it.
 //!
 //! Requests are repeated while a partition has no leader. Calls have idempotency keys, so they take
 //! effect once.
@@ -8,18 +8,9 @@ use serde_json::{Value, json};
 
 use crate::{Call, Class, Ingress, Object, Reply, eventually, guests, unique};
 
-/// The keys of `[class]` that the component in Rust needs.
-pub const MANIFEST: &str = r#"readonly = ["notes", "total"]
-tasks = ["work"]
-workflows = [
-    "approval", "changed", "checkout", "fan", "limited", "long", "outsourced", "parent", "refund",
-    "relay", "replayed", "rounds", "ship", "siblings", "wrong",
-]
-"#;
-
-/// Deploys the component in Rust under a unique name. `more` is the rest of its manifest.
-pub async fn deploy(at: &impl Ingress, more: &str) -> Class {
-    Class::deploy(at, "Saga", guests::saga(), &format!("{MANIFEST}{more}")).await
+/// Deploys the component in Rust under a unique name. `manifest` has the keys of `[class]`.
+pub async fn deploy(at: &impl Ingress, manifest: &str) -> Class {
+    Class::deploy(at, "Saga", guests::saga(), manifest).await
 }
 
 /// Calls a method that must succeed. A workflow is only started.

@@ -48,6 +48,7 @@ const RESERVED: &[&str] = &[
     "mod",
     "move",
     "mut",
+    "oprc",
     "override",
     "priv",
     "proc-macro",

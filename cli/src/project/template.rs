@@ -148,7 +148,7 @@ mod tests {
                 .iter()
                 .any(|package| package["name"].as_str() == Some(name))
         };
-        assert!(locked("page-hits") && locked("wit-bindgen"));
+        assert!(locked("page-hits") && locked("oprc-sdk-macros"));
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Bytes as base64 text.
 
 use std::borrow::Cow;
+use std::ops::Deref;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -12,6 +13,20 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 /// Python store. The JSON of a `Vec<u8>` is an array of numbers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Bytes(pub Vec<u8>);
+
+impl From<Vec<u8>> for Bytes {
+    fn from(bytes: Vec<u8>) -> Self {
+        Self(bytes)
+    }
+}
+
+impl Deref for Bytes {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        &self.0
+    }
+}
 
 impl Serialize for Bytes {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -27,11 +42,15 @@ impl<'de> Deserialize<'de> for Bytes {
 }
 
 impl JsonSchema for Bytes {
+    fn inline_schema() -> bool {
+        true
+    }
+
     fn schema_name() -> Cow<'static, str> {
         "Bytes".into()
     }
 
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        json_schema!({ "type": "string", "format": "bytes" })
+        json_schema!({ "type": "string", "format": "bytes", "contentEncoding": "base64" })
     }
 }

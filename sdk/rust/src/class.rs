@@ -1,258 +1,116 @@
-//! Calls, messages and timers with the types of a class.
+//! The ways to reach a class from code.
 
-use serde::Serialize;
-use serde::de::DeserializeOwned;
+use crate::calls::{Address, Callee, Checked, Due, Message, Remote, Timer};
+use crate::query::Query;
+use crate::task::Task;
 
-use crate::object::{self, CallError, Delivery, Due, Object, with_typed_error};
-
-/// Declares methods of a class, so that the compiler checks their calls.
+/// Calls, messages, timers, tasks and queries. Each class and each [`interface`](crate::interface)
+/// has these functions, once this trait is imported.
 ///
-/// ```no_run
-/// use oprc_sdk::{CallError, Due, Reply, message, remote};
+/// Most return a value with the methods of the class, so the compiler checks names and types.
 ///
-/// oprc_sdk::class! {
-///     /// The name is that of the deployed class.
-///     pub struct Stock {
-///         fn take(count: u32) -> Result<u64, String>;
-///         fn put_back(count: u32);
-///     }
+/// ```
+/// use std::time::Duration;
+///
+/// use oprc::{Class, Due, Outcome};
+///
+/// #[oprc::interface]
+/// trait Stock {
+///     fn take(&mut self, count: u32) -> Result<u64, String>;
 /// }
 ///
-/// let price: Result<u64, CallError<String>> = remote::<Stock>("tea").take(2);
-/// message::<Stock>("tea", Due::Now).put_back(2);
-/// message::<Stock>("tea", Reply::to("taken").key("tea")).take(2);
+/// #[oprc::class]
+/// #[derive(Default)]
+/// struct Order {
+///     price: u64,
+/// }
+///
+/// #[oprc::methods]
+/// impl Order {
+///     pub fn place(&mut self) -> Result<(), String> {
+///         Self::timer("expiry", Duration::from_secs(600)).expire();
+///         Stock::message("cup", Due::Now).take(1);
+///         Stock::message("pot", Self::REPLIES.taken).take(1);
+///         self.price = Stock::at("tea").take(2)?;
+///         Ok(())
+///     }
+///
+///     fn taken(&mut self, outcome: Outcome<u64>) {
+///         self.price += outcome.result.unwrap_or(0);
+///     }
+///
+///     #[private]
+///     fn expire(&mut self) {
+///         oprc::delete_object();
+///     }
+/// }
 /// ```
 ///
-/// The signatures are those of the class's trait `Guest`. Declare only the methods that you call.
-/// Arguments and results travel as JSON, so a record, variant or enum needs
-/// `#[serde(rename_all = "kebab-case")]`, and a `list<u8>` is [`Bytes`](crate::Bytes).
-///
-/// The functions and tasks in `[class.external]` of the manifest are declared in the same way.
-/// Their members have the names that the worker uses.
-///
-/// In a test with a server, `Stock(server.object("Stock"))` has the same methods.
-#[macro_export]
-macro_rules! class {
-    ($($(#[$attribute:meta])* $visibility:vis struct $class:ident { $($methods:tt)* })*) => {$(
-        $(#[$attribute])*
-        $visibility struct $class<CallTarget = $crate::Object>(pub CallTarget);
-
-        impl $crate::Class for $class {
-            const NAME: &'static str = stringify!($class);
-            type Methods<CallTarget> = $class<CallTarget>;
-
-            fn methods<CallTarget>(target: CallTarget) -> $class<CallTarget> {
-                $class(target)
-            }
-        }
-
-        impl<CallTarget: $crate::Target> $class<CallTarget> {
-            $crate::class_methods!($($methods)*);
-        }
-    )*};
-}
-
-/// The methods of [`class!`]. A method without a `Result` gets the error type `Json`.
-#[doc(hidden)]
-#[macro_export]
-macro_rules! class_methods {
-    () => {};
-    (
-        $(#[$attribute:meta])* fn $name:ident($($argument:ident: $type:ty),* $(,)?) -> Result<$result:ty, $error:ty>;
-        $($rest:tt)*
-    ) => {
-        $(#[$attribute])*
-        pub fn $name(&self, $($argument: $type),*) -> CallTarget::Output<$result, $error> {
-            $crate::Target::invoke(&self.0, &$crate::wit_name(stringify!($name)), ($($argument,)*))
-        }
-
-        $crate::class_methods!($($rest)*);
-    };
-    ($(#[$attribute:meta])* fn $name:ident $arguments:tt $(-> $result:ty)?; $($rest:tt)*) => {
-        $crate::class_methods!(
-            $(#[$attribute])* fn $name $arguments -> Result<$crate::class_methods!(@result $($result)?), $crate::Json>;
-            $($rest)*
-        );
-    };
-    (@result) => { () };
-    (@result $result:ty) => { $result };
-}
-
-/// A class that [`class!`] has declared.
-pub trait Class {
-    /// The name of the deployed class.
-    const NAME: &'static str;
-    /// The declared methods, for calls to a `T`.
-    type Methods<T>;
-
-    /// Returns the methods for calls to `target`.
-    fn methods<T>(target: T) -> Self::Methods<T>;
-}
-
-/// Where the calls of declared methods go.
-pub trait Target {
-    /// What a call returns, if the method has the result `R` and the error `E`.
-    type Output<R, E>;
-
-    /// Calls the method with this name in WIT.
+/// If your class has a function with one of these names, write `<Order as Class>::timer`.
+pub trait Class: Callee + Sized {
+    /// Returns an object whose methods wait for the result, and return what they declare.
     ///
-    /// # Panics
-    /// If the result is not an `R`, or the error is not an `E`.
-    fn invoke<R: DeserializeOwned, E: DeserializeOwned>(
-        &self,
-        method: &str,
-        arguments: impl Serialize,
-    ) -> Self::Output<R, E>;
-}
+    /// Any other failure ends this method too, like an exception that it does not catch. A call is
+    /// committed when its result arrives, also if this method fails later. So make calls last, or
+    /// mark this method as `#[atomic]`.
+    #[must_use = "call a method"]
+    fn at(id: impl Address) -> Self::Methods<Remote> {
+        Self::methods_on(Remote::Object(id.of::<Self>()))
+    }
 
-/// Returns an object whose methods wait for the result, like [`Object::call`].
-pub fn remote<C: Class>(id: impl Into<String>) -> C::Methods<Object> {
-    C::methods(Object::new(C::NAME, id))
-}
+    /// Like [`Self::at`], but each method returns the other failures as a
+    /// [`CallError`](crate::CallError).
+    #[must_use = "call a method"]
+    fn try_at(id: impl Address) -> Self::Methods<Checked<Remote>> {
+        Self::methods_on(Checked(Remote::Object(id.of::<Self>())))
+    }
 
-/// Returns the functions of a class, which run without an object.
-pub fn functions<C: Class>() -> C::Methods<Functions> {
-    C::methods(Functions { class: C::NAME })
-}
+    /// Like [`Self::at`], for the functions of the class, which run without an object.
+    #[must_use = "call a function"]
+    fn functions() -> Self::Functions<Remote> {
+        Self::functions_on(Remote::Functions(Self::deployed_name()))
+    }
 
-/// Returns an object whose methods send a durable message, like [`Object::send`].
-pub fn message<C: Class>(
-    id: impl Into<String>,
-    delivery: impl Into<Delivery>,
-) -> C::Methods<Message> {
-    C::methods(Message {
-        to: Object::new(C::NAME, id),
-        delivery: delivery.into(),
-    })
-}
+    /// Like [`Self::try_at`], for the functions of the class.
+    #[must_use = "call a function"]
+    fn try_functions() -> Self::Functions<Checked<Remote>> {
+        Self::functions_on(Checked(Remote::Functions(Self::deployed_name())))
+    }
 
-/// Returns this object, whose methods set a timer, like [`set_timer`](crate::set_timer).
-pub fn timer<C: Class>(key: impl Into<String>, due: Due) -> C::Methods<Timer> {
-    let key = key.into();
-    C::methods(Timer { key, due })
-}
+    /// Returns an object whose methods send a durable message: the method runs later, exactly once,
+    /// if this method succeeds.
+    ///
+    /// `delivery` says when: it is a [`Due`], a `Duration` or a `SystemTime`. Or it is a
+    /// [`Reply`](crate::Reply); the message is then due at once.
+    #[must_use = "call the method that is to run"]
+    fn message<D>(id: impl Address, delivery: D) -> Self::Methods<Message<D>> {
+        let to = id.of::<Self>();
+        Self::methods_on(Message { to, delivery })
+    }
 
-/// The target of [`functions`].
-pub struct Functions {
-    class: &'static str,
-}
+    /// Returns this object, whose methods set a timer: a message to itself. It replaces the timer
+    /// with the same key, if that is not due yet. [`cancel_timer`](crate::cancel_timer) ends it.
+    #[must_use = "call the method that is to run"]
+    fn timer(key: impl Into<String>, due: impl Into<Due>) -> Self::Methods<Timer> {
+        Self::methods_on(Timer {
+            class: Self::deployed_name(),
+            key: key.into(),
+            due: due.into(),
+        })
+    }
 
-/// The target of [`message`].
-pub struct Message {
-    to: Object,
-    delivery: Delivery,
-}
+    /// Returns the [tasks](crate::task) of this object's class. Calling one starts it, if this
+    /// method succeeds.
+    #[must_use = "call the task that is to run"]
+    fn start<R>(task: Task<R>) -> Self::Tasks<Task<R>> {
+        crate::task::check_own_class::<Self>();
+        Self::tasks_on(task)
+    }
 
-/// The target of [`timer`].
-pub struct Timer {
-    key: String,
-    due: Due,
-}
-
-impl Target for Object {
-    type Output<R, E> = Result<R, CallError<E>>;
-
-    fn invoke<R: DeserializeOwned, E: DeserializeOwned>(
-        &self,
-        method: &str,
-        arguments: impl Serialize,
-    ) -> Self::Output<R, E> {
-        self.call_typed(method, &arguments)
+    /// Returns a query for all objects of the class.
+    fn query() -> Query<Self> {
+        Query::new(Self::deployed_name())
     }
 }
 
-impl Target for Functions {
-    type Output<R, E> = Result<R, CallError<E>>;
-
-    fn invoke<R: DeserializeOwned, E: DeserializeOwned>(
-        &self,
-        function: &str,
-        arguments: impl Serialize,
-    ) -> Self::Output<R, E> {
-        let result = object::call_function(self.class, function, &arguments);
-        with_typed_error(function, result)
-    }
-}
-
-impl Target for Message {
-    type Output<R, E> = ();
-
-    fn invoke<R, E>(&self, method: &str, arguments: impl Serialize) {
-        self.to.send(self.delivery.clone(), method, arguments);
-    }
-}
-
-impl Target for Timer {
-    type Output<R, E> = ();
-
-    fn invoke<R, E>(&self, method: &str, arguments: impl Serialize) {
-        object::set_timer(&self.key, self.due, method, arguments);
-    }
-}
-
-/// Returns the name in WIT: `put-back` for `put_back`, `type` for `type_` and `r#type`.
-#[doc(hidden)]
-pub fn wit_name(name: &str) -> String {
-    let name = name.trim_start_matches("r#").trim_end_matches('_');
-    name.replace('_', "-")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    class! {
-        struct Stock {
-            /// Has a comment.
-            fn take_all(item: &str, count: u32) -> Result<u64, (String, u32)>;
-            fn r#type() -> Vec<String>;
-            fn put_back(count: u32,);
-        }
-    }
-
-    /// Returns the call as text, with the types that it expects.
-    struct Echo;
-
-    impl Target for Echo {
-        type Output<R, E> = (String, Option<Result<R, E>>);
-
-        fn invoke<R, E>(&self, method: &str, arguments: impl Serialize) -> Self::Output<R, E> {
-            let payload = object::to_payload(method, &arguments);
-            let call = format!("{method}{}", String::from_utf8_lossy(&payload));
-            (call, None)
-        }
-    }
-
-    #[test]
-    fn declared_methods_have_the_names_of_wit() {
-        let stock = Stock(Echo);
-        let (call, _): (_, Option<Result<u64, (String, u32)>>) = stock.take_all("tea", 2);
-        assert_eq!(call, r#"take-all["tea",2]"#);
-        let (call, _): (_, Option<Result<Vec<String>, _>>) = stock.r#type();
-        assert_eq!(call, "type");
-        let (call, _): (_, Option<Result<(), _>>) = stock.put_back(3);
-        assert_eq!(call, "put-back[3]");
-        assert_eq!(<Stock as Class>::NAME, "Stock");
-    }
-
-    #[test]
-    fn error_of_a_method_gets_its_declared_type() {
-        let failed = Err::<(), _>(CallError::Method(r#"["tea",3]"#.to_owned()));
-        let typed = CallError::Method(("tea".to_owned(), 3));
-        assert_eq!(with_typed_error("take-all", failed), Err(typed));
-    }
-
-    #[test]
-    fn error_of_another_type_is_a_problem() {
-        let failed = Err::<(), _>(CallError::Method("3".to_owned()));
-        let Err(CallError::<bool>::Problem { code, detail }) = with_typed_error("pay", failed)
-        else {
-            panic!("3 is no bool");
-        };
-        assert_eq!(code, "function-error");
-        assert!(
-            detail.starts_with("the error of pay is no bool"),
-            "{detail}"
-        );
-    }
-}
+impl<C: Callee> Class for C {}

@@ -1,9 +1,10 @@
 //! The configuration and the secrets of the class.
 
-use crate::{IS_COMPONENT, access};
+use crate::access;
 
 // Adapted from https://github.com/WebAssembly/wasi-config, by the contributors to WASI.
 // WASI is published under the W3C Community Contributor License Agreement.
+#[cfg(target_family = "wasm")]
 mod bindings {
     wit_bindgen::generate!({
         inline: "
@@ -26,28 +27,29 @@ mod bindings {
     });
 }
 
-/// Returns a value or secret of the class's configuration; none if there is none with this name. A
-/// unit test gets the environment variable with this name.
+/// Returns a value or secret of the class's configuration; none if there is none with this name.
 ///
 /// # Panics
-/// If the host cannot read the configuration. This ends the call.
+/// If the host cannot read the configuration, or a unit test has not set this name.
 #[track_caller]
 pub fn config(name: &str) -> Option<String> {
-    if !IS_COMPONENT {
-        return std::env::var(name).ok();
-    }
     access::note("configuration value", name);
+    read(name)
+}
+
+#[cfg(target_family = "wasm")]
+fn read(name: &str) -> Option<String> {
     let value = bindings::wasi::config::store::get(name);
     value.unwrap_or_else(|error| panic!("cannot read {name} of the configuration: {error}"))
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn unit_test_gets_the_environment() {
-        assert_eq!(config("CARGO_PKG_NAME").as_deref(), Some("oprc-sdk"));
-        assert_eq!(config("OPRC_TEST_ABSENT"), None);
+#[cfg(not(target_family = "wasm"))]
+#[track_caller]
+fn read(name: &str) -> Option<String> {
+    match crate::memory::with(|world| world.config.get(name).cloned()) {
+        Some(value) => value,
+        None => crate::memory::refuse(&format!(
+            "read {name} from the manifest, unless `oprc::testing::set_config` has set it"
+        )),
     }
 }

@@ -2,17 +2,14 @@
 
 use serde::Serialize;
 
-use crate::bindings::oprc::odgm::events;
-use crate::{IS_COMPONENT, storage};
+use crate::host::events;
+use crate::value::to_json;
 
 /// Emits an event of this object, with a value as JSON. Clients get that of a method when its
 /// changes are committed, and that of a [task](crate::task) while it runs.
 ///
 /// # Panics
 /// If the value has no JSON form. This ends the call.
-pub fn emit(topic: &str, value: &impl Serialize) {
-    let payload = storage::to_json(topic, value);
-    if IS_COMPONENT {
-        events::emit(topic, &payload);
-    }
+pub fn emit(topic: &str, value: &(impl Serialize + ?Sized)) {
+    events::emit(topic, to_json(topic, value).as_bytes());
 }

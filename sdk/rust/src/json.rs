@@ -6,9 +6,9 @@ use serde::{Serialize, Serializer};
 use serde_json::Error;
 
 /// Returns the JSON of a value, or an error if that would be read as another value.
-pub(crate) fn exact(value: &impl Serialize) -> Result<Vec<u8>, Error> {
+pub(crate) fn exact(value: &(impl Serialize + ?Sized)) -> Result<String, Error> {
     value.serialize(Check)?;
-    serde_json::to_vec(value)
+    serde_json::to_string(value)
 }
 
 /// Visits all parts of a value, and writes nothing.
@@ -284,7 +284,7 @@ mod tests {
         assert!(exact(&Some(None::<u8>)).is_err());
         assert_eq!(
             exact(&(Some(Some(1)), None::<Option<u8>>)).unwrap(),
-            b"[1,null]"
+            "[1,null]"
         );
     }
 
@@ -295,7 +295,7 @@ mod tests {
             bits = bits.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             let floats = (f64::from_bits(bits), f32::from_bits((bits >> 32) as u32));
             if let Ok(json) = exact(&floats) {
-                let (double, single): (f64, f32) = serde_json::from_slice(&json).unwrap();
+                let (double, single): (f64, f32) = serde_json::from_str(&json).unwrap();
                 assert_eq!(
                     (double.to_bits(), single.to_bits()),
                     (bits, floats.1.to_bits())

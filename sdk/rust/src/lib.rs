@@ -1,99 +1,115 @@
-//! The SDK for classes in Rust: typed fields, maps and lists, [calls of other classes](class!),
-//! queries, messages, timers, events, [tasks](task), [workflows](workflow), configuration and [HTTP
-//! requests](http).
+//! The SDK for classes in Rust. A struct is the class: its fields are the state of each object, and
+//! its `pub fn`s are the methods.
 //!
-//! `wit_bindgen::generate!` turns the methods of a class into a trait. This crate provides what
-//! their code uses:
+//! ```
+//! use oprc::{Class, FieldList};
 //!
-//! ```ignore
-//! const COUNT: Field<u64> = Field::new("count");
+//! #[oprc::class]
+//! #[derive(Default)]
+//! pub struct Account {
+//!     balance: u64,
+//!     history: FieldList<String>,
+//! }
 //!
-//! impl Guest for Component {
-//!     fn increment(by: u64) -> u64 {
-//!         let count = COUNT.get() + by;
-//!         COUNT.set(&count);
-//!         count
+//! #[oprc::methods]
+//! impl Account {
+//!     /// Returns the new balance.
+//!     pub fn deposit(&mut self, amount: u64) -> u64 {
+//!         self.balance += amount;
+//!         self.balance
+//!     }
+//!
+//!     pub fn balance(&self) -> u64 {
+//!         self.balance
+//!     }
+//!
+//!     #[atomic]
+//!     pub fn transfer(&mut self, to: &str, amount: u64) -> Result<(), String> {
+//!         self.balance = self.balance.checked_sub(amount).ok_or("too little money")?;
+//!         self.history.push_back(format!("{amount} to {to}"));
+//!         Account::at(to).deposit(amount);
+//!         Ok(())
 //!     }
 //! }
+//!
+//! // in a unit test, the objects are in memory
+//! Account::at("ann").deposit(5);
+//! assert!(Account::at("ann").transfer("bob", 6).is_err());
+//! assert_eq!(Account::at("ann").transfer("bob", 2), Ok(()));
+//! assert_eq!(Account::at("bob").balance(), 2);
 //! ```
 //!
-//! Values are stored as JSON. One that would not come back as it is, such as NaN, ends the call.
-//! With [`state!`], deployments check that new code can read what is stored. With
-//! [`authorize!`], a class admits end users.
-//!
-//! **Unit tests** run without a server. Fields are in the memory of the test's thread, so each test
-//! has an empty object of its own. Messages, timers, events, tasks and signals have no effect.
-//! Calls of other objects panic, and so do workflows, HTTP requests and the functions of
-//! [`context`].
-//!
-//! **Tests with a server** call the deployed class: see `testing`, which does not exist in
-//! components.
+//! | to | see |
+//! | --- | --- |
+//! | store state | [`macro@class`], [`FieldMap`], [`FieldList`], [`Lazy`] |
+//! | write methods, and admit end users | [`methods`] |
+//! | call objects, send messages, set timers, find objects | [`Class`], [`interface`] |
+//! | run for minutes, or wait for days | [`task`], [`workflow`] |
+//! | send and serve HTTP, use WebSockets | [`http`], [`socket`] |
+//! | test a class | `testing`, which does not exist in components |
 
-mod bindings {
-    wit_bindgen::generate!({ path: "wit", world: "imports", generate_all });
-}
+// The macros name this crate, also in its own tests.
+extern crate self as oprc;
 
 mod access;
-#[doc(hidden)]
-pub mod authorization;
+mod bindings;
 mod bytes;
+mod calls;
 mod class;
 mod config;
 pub mod context;
 mod event;
-mod field;
-mod field_list;
-mod field_map;
+#[cfg(target_family = "wasm")]
+mod exports;
+mod failure;
+mod host;
 pub mod http;
 mod json;
-mod object;
+#[cfg(not(target_family = "wasm"))]
+mod memory;
 mod query;
+mod registry;
+mod schema;
 pub mod socket;
-#[doc(hidden)]
-pub mod state;
-mod storage;
+mod state;
 pub mod task;
 #[cfg(not(target_family = "wasm"))]
 pub mod testing;
+mod trigger;
+mod turn;
+mod user;
+mod value;
 pub mod workflow;
 
-pub use authorization::{Access, MethodName};
 pub use bytes::Bytes;
-pub use class::{
-    Class, Functions, Message, Target, Timer, functions, message, remote, timer, wit_name,
-};
+pub use calls::{Address, CallError, Due, Failure, Outcome, Reply, cancel_timer};
+pub use class::Class;
 pub use config::config;
-pub use context::User;
+pub use context::ObjectRef;
 pub use event::emit;
-pub use field::Field;
-pub use field_list::FieldList;
-pub use field_map::FieldMap;
-pub use object::{
-    CallError, Delivery, Due, Object, OrPropagate, Reply, cancel_timer, delete_object,
-    erase_object, set_timer,
-};
-pub use query::{Condition, FoundObject, Page, Query};
+pub use oprc_sdk_macros::{class, interface, methods};
+pub use query::{Condition, Field, Found, Page, Query};
 /// Any JSON value.
 pub use serde_json::Value as Json;
+pub use serde_json::json;
+pub use state::{Entry, FieldList, FieldMap, Lazy, StoredState, delete_object, erase_object};
+pub use trigger::{Action, Change};
+pub use user::User;
+pub use value::Value;
 
-/// False in a unit test, where the interfaces of `oprc:odgm` do not exist.
-const IS_COMPONENT: bool = cfg!(target_family = "wasm");
+/// What the code of the macros uses. It is not part of the API.
+#[doc(hidden)]
+pub mod __private {
+    pub use inventory;
 
-/// Panics with `advice` in a unit test, which has no host to call.
-#[track_caller]
-#[allow(
-    clippy::assertions_on_constants,
-    reason = "the caller must still compile for unit tests"
-)]
-fn require_component(advice: std::fmt::Arguments<'_>) {
-    assert!(IS_COMPONENT, "{advice}");
-}
-
-/// Ends the call. Unlike a panic, it names no line of the SDK in its message.
-fn abort(message: &str) -> ! {
-    if IS_COMPONENT {
-        use bindings::oprc::odgm::context::{AbortKind, abort};
-        abort(AbortKind::Trap, message, "");
-    }
-    panic!("{message}")
+    pub use crate::calls::{
+        Answer, Arguments, Callee, Classify, IsHelper, NotResult, Payload, Probe, StartsWorkflows,
+        Target, encode, reply,
+    };
+    pub use crate::http::{Serve, handler};
+    pub use crate::registry::{ClassEntry, Kind, MethodEntry, Public};
+    pub use crate::schema::{MethodSchema, state_schema};
+    pub use crate::state::{State, Stored, authorize, erase, read, upgrade, write};
+    pub use crate::turn::running_class;
+    pub use crate::workflow::{WorkflowResult, run_workflow};
 }

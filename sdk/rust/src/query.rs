@@ -1,163 +1,231 @@
 //! Queries for objects by the values of their fields.
 
-use std::borrow::Borrow;
+use std::borrow::{Borrow, Cow};
+use std::marker::PhantomData;
+use std::time::Duration;
 
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 
-use crate::bindings::oprc::odgm::objects::{self, Operator};
-use crate::field::Field;
-use crate::{access, require_component, storage};
+use crate::access;
+use crate::bindings::odgm::objects::{self as wit, Operator};
+use crate::calls::{Callee, milliseconds};
+use crate::failure::abort;
+use crate::host::{context, objects};
+use crate::state::{FieldMap, storage};
+use crate::value::{Value, to_json};
 
-/// A query for objects of a class. A class with many objects needs an index for it:
+/// The name of a field of the class `C`, whose value is a `T`. Each field of a class is a member of
+/// its constant `FIELDS`.
+pub struct Field<C, T> {
+    key: Cow<'static, str>,
+    types: PhantomData<fn(C) -> T>,
+}
+
+/// A condition for [`Query::filter`], from a method of [`Field`] such as [`Field::eq`].
+#[must_use]
+pub struct Condition<C>(wit::Condition, PhantomData<C>);
+
+/// A query for objects of the class `C`. A class with many objects needs an index for it:
 /// `[[class.index]]` in its manifest.
 ///
-/// ```ignore
-/// let open = Query::new("Order").filter(STATUS.eq("open"));
-/// let page = open.descending(&DUE).field(&DUE).find(50);
-/// let due: Option<u64> = page.objects[0].field(&DUE);
+/// ```no_run
+/// use oprc::Class;
+///
+/// #[oprc::class]
+/// #[derive(Default)]
+/// struct Order {
+///     status: String,
+///     due: u64,
+/// }
+/// # #[oprc::methods]
+/// # impl Order {}
+///
+/// let open = Order::query().filter(Order::FIELDS.status.eq("open"));
+/// let page = open.descending(Order::FIELDS.due).with(Order::FIELDS.due).find(50);
+/// let due: Option<u64> = page.items[0].get(Order::FIELDS.due);
 /// ```
-#[derive(Debug, Clone)]
-pub struct Query {
+#[must_use = "`find` or `count` runs the query"]
+pub struct Query<C> {
     class: String,
-    query: objects::Query,
+    query: wit::Query,
+    objects: PhantomData<C>,
 }
 
 /// A page of objects.
-#[derive(Debug, Clone)]
-pub struct Page {
+pub struct Page<C> {
     /// The objects, in the order of the query.
-    pub objects: Vec<FoundObject>,
+    pub items: Vec<Found<C>>,
     /// Where the next page begins, for [`Query::after`]. None on the last page.
     pub next: Option<Vec<u8>>,
 }
 
 /// An object that a query has found.
-#[derive(Debug, Clone)]
-pub struct FoundObject(objects::FoundObject);
+pub struct Found<C> {
+    /// Its id.
+    pub id: String,
+    /// Its version.
+    pub version: u64,
+    fields: Vec<(String, Vec<u8>)>,
+    /// The keys of the requested fields that it lacks.
+    absent: Vec<String>,
+    class: PhantomData<C>,
+}
 
-/// A condition for [`Query::filter`], from a method of [`Field`] such as [`Field::eq`].
-#[derive(Debug, Clone)]
-#[must_use]
-pub struct Condition(objects::Condition);
+impl<C, T> Field<C, T> {
+    /// The field with this key, for the class of another project. A query that does not fit the
+    /// deployed class ends the call.
+    pub const fn new(key: &'static str) -> Self {
+        Self {
+            key: Cow::Borrowed(key),
+            types: PhantomData,
+        }
+    }
 
-/// Conditions for queries. For a member of a struct, put a JSON pointer into the key:
-/// `Field::<String>::new("address#/city")`.
-impl<T> Field<T> {
+    /// The member with this name of a struct in the field, as its JSON spells it.
+    pub fn member<M>(&self, name: &str) -> Field<C, M> {
+        let separator = if self.key.contains("#/") { "/" } else { "#/" };
+        self.followed_by(separator, &name.replace('~', "~0").replace('/', "~1"))
+    }
+
+    fn followed_by<U>(&self, separator: &str, rest: &str) -> Field<C, U> {
+        Field {
+            key: [&self.key, separator, rest].concat().into(),
+            types: PhantomData,
+        }
+    }
+}
+
+impl<C, T> Field<C, FieldMap<T>> {
+    /// The entry with this key.
+    pub fn entry(&self, key: &str) -> Field<C, T> {
+        self.followed_by("/", key)
+    }
+}
+
+impl<C: Callee, T: Value> Field<C, T> {
     /// The field has this value.
-    pub fn eq<V: Serialize + ?Sized>(&self, value: &V) -> Condition
+    pub fn eq<V: Serialize + ?Sized>(&self, value: &V) -> Condition<C>
     where
         T: Borrow<V>,
     {
-        self.condition(Operator::Equal, &value)
+        self.condition(Operator::Equal, value)
     }
 
     /// The field has another value, or none.
-    pub fn ne<V: Serialize + ?Sized>(&self, value: &V) -> Condition
+    pub fn ne<V: Serialize + ?Sized>(&self, value: &V) -> Condition<C>
     where
         T: Borrow<V>,
     {
-        self.condition(Operator::NotEqual, &value)
+        self.condition(Operator::NotEqual, value)
     }
 
     /// The field is less than the value.
-    pub fn lt<V: Serialize + ?Sized>(&self, value: &V) -> Condition
+    pub fn lt<V: Serialize + ?Sized>(&self, value: &V) -> Condition<C>
     where
         T: Borrow<V>,
     {
-        self.condition(Operator::Less, &value)
+        self.condition(Operator::Less, value)
     }
 
     /// The field is less than the value, or equal.
-    pub fn lte<V: Serialize + ?Sized>(&self, value: &V) -> Condition
+    pub fn lte<V: Serialize + ?Sized>(&self, value: &V) -> Condition<C>
     where
         T: Borrow<V>,
     {
-        self.condition(Operator::AtMost, &value)
+        self.condition(Operator::AtMost, value)
     }
 
     /// The field is greater than the value.
-    pub fn gt<V: Serialize + ?Sized>(&self, value: &V) -> Condition
+    pub fn gt<V: Serialize + ?Sized>(&self, value: &V) -> Condition<C>
     where
         T: Borrow<V>,
     {
-        self.condition(Operator::Greater, &value)
+        self.condition(Operator::Greater, value)
     }
 
     /// The field is greater than the value, or equal.
-    pub fn gte<V: Serialize + ?Sized>(&self, value: &V) -> Condition
+    pub fn gte<V: Serialize + ?Sized>(&self, value: &V) -> Condition<C>
     where
         T: Borrow<V>,
     {
-        self.condition(Operator::AtLeast, &value)
+        self.condition(Operator::AtLeast, value)
     }
 
     /// The field is a text that begins with `prefix`.
-    pub fn starts_with(&self, prefix: &str) -> Condition {
-        self.condition(Operator::Prefix, &prefix)
+    pub fn starts_with(&self, prefix: &str) -> Condition<C> {
+        self.condition(Operator::Prefix, prefix)
     }
 
     /// The field is a list or set with this element. A query can have one such condition.
-    pub fn has<V: Serialize + ?Sized>(&self, element: &V) -> Condition
+    pub fn has<V: Serialize + ?Sized>(&self, element: &V) -> Condition<C>
     where
         T: IntoIterator,
         T::Item: Borrow<V>,
     {
-        self.condition(Operator::Has, &element)
+        self.condition(Operator::Has, element)
     }
 
     /// The field does not exist, or is `None`.
-    pub fn is_none(&self) -> Condition {
+    pub fn is_none(&self) -> Condition<C> {
         self.condition(Operator::Equal, &())
     }
 
     /// The field exists, and is not `None`.
-    pub fn is_some(&self) -> Condition {
+    pub fn is_some(&self) -> Condition<C> {
         self.condition(Operator::NotEqual, &())
     }
 
-    fn condition(&self, operator: Operator, value: &impl Serialize) -> Condition {
-        let json = storage::to_json(&format!("the condition for {}", self.key), value);
-        Condition(objects::Condition {
-            field: self.key.to_owned(),
+    /// Sets the time after which this object's field has its initial value again; none if it is to
+    /// remain. The time stays if the field is written.
+    pub fn expire(&self, after: Option<Duration>) {
+        let (class, key) = (C::deployed_name(), &self.key);
+        if context::self_().is_none_or(|own| own.class != class) || key.contains("#/") {
+            abort(&format!(
+                "cannot expire {key}: only a method of {class} can, and only a whole field"
+            ));
+        }
+        storage::expire(key, after.map(milliseconds));
+    }
+
+    fn condition(&self, operator: Operator, value: &(impl Serialize + ?Sized)) -> Condition<C> {
+        let condition = wit::Condition {
+            field: self.key.to_string(),
             operator,
-            value: String::from_utf8_lossy(&json).into_owned(),
-        })
+            value: to_json(format_args!("the condition for {}", self.key), value),
+        };
+        Condition(condition, PhantomData)
     }
 }
 
-impl Query {
-    /// Finds all objects of a class.
-    pub fn new(class: impl Into<String>) -> Self {
-        let query = objects::Query {
+impl<C> Query<C> {
+    pub(crate) fn new(class: String) -> Self {
+        let query = wit::Query {
             conditions: Vec::new(),
             order: String::new(),
             fields: Vec::new(),
             after: None,
         };
         Self {
-            class: class.into(),
+            class,
             query,
+            objects: PhantomData,
         }
     }
 
     /// Finds only objects that meet this condition, and all earlier ones.
-    #[must_use]
-    pub fn filter(mut self, condition: Condition) -> Self {
+    pub fn filter(mut self, condition: Condition<C>) -> Self {
         self.query.conditions.push(condition.0);
         self
     }
 
     /// Orders the objects by this field, smallest first. A later order breaks its ties.
-    #[must_use]
-    pub fn ascending<T>(self, field: &Field<T>) -> Self {
-        self.order("", field.key)
+    pub fn ascending<T: Value>(self, field: Field<C, T>) -> Self {
+        self.order("", &field.key)
     }
 
     /// Like [`Self::ascending`], but largest first.
-    #[must_use]
-    pub fn descending<T>(self, field: &Field<T>) -> Self {
-        self.order("-", field.key)
+    pub fn descending<T: Value>(self, field: Field<C, T>) -> Self {
+        self.order("-", &field.key)
     }
 
     fn order(mut self, sign: &str, key: &str) -> Self {
@@ -166,15 +234,13 @@ impl Query {
         self
     }
 
-    /// Returns this field with each object.
-    #[must_use]
-    pub fn field<T>(mut self, field: &Field<T>) -> Self {
-        self.query.fields.push(field.key.to_owned());
+    /// Returns this field with each object, for [`Found::get`].
+    pub fn with<T: Value>(mut self, field: Field<C, T>) -> Self {
+        self.query.fields.push(field.key.into_owned());
         self
     }
 
     /// Continues after an earlier page.
-    #[must_use]
     pub fn after(mut self, next: Vec<u8>) -> Self {
         self.query.after = Some(next);
         self
@@ -182,86 +248,88 @@ impl Query {
 
     /// Returns a page of up to `limit` objects, 1 to 1,000. It can have fewer even if more follow.
     ///
-    /// # Panics
-    /// In a unit test. In a component, a query of many objects without a fitting index ends the
-    /// call.
+    /// A query of many objects without a fitting index ends the call, and any query a unit test.
     #[track_caller]
-    pub fn find(&self, limit: u32) -> Page {
-        self.prepare_read();
+    pub fn find(&self, limit: u32) -> Page<C> {
+        access::note("objects of", &self.class);
         let page = objects::find(&self.class, &self.query, limit);
+        let found = |object: wit::FoundObject| {
+            let mut absent = self.query.fields.clone();
+            absent.retain(|key| object.fields.iter().all(|(own, _)| own != key));
+            Found {
+                id: object.id,
+                version: object.version,
+                fields: object.fields,
+                absent,
+                class: PhantomData,
+            }
+        };
         Page {
-            objects: page.items.into_iter().map(FoundObject).collect(),
+            items: page.items.into_iter().map(found).collect(),
             next: page.next,
         }
     }
 
-    /// Returns the number of all objects that meet the conditions.
-    ///
-    /// # Panics
-    /// Like [`Self::find`].
+    /// Returns the number of all objects that meet the conditions. It fails like [`Self::find`].
     #[track_caller]
     pub fn count(&self) -> u64 {
-        self.prepare_read();
-        objects::count(&self.class, &self.query.conditions)
-    }
-
-    #[track_caller]
-    fn prepare_read(&self) {
         access::note("objects of", &self.class);
-        require_component(format_args!(
-            "a unit test cannot find objects; replace the code that queries {}",
-            self.class
-        ));
+        objects::count(&self.class, &self.query.conditions)
     }
 }
 
-impl FoundObject {
-    /// The object's id.
-    pub fn id(&self) -> &str {
-        &self.0.id
+impl<C> Page<C> {
+    /// Returns the ids of the objects.
+    pub fn ids(&self) -> Vec<String> {
+        self.items.iter().map(|found| found.id.clone()).collect()
     }
+}
 
-    /// The object's version.
-    pub fn version(&self) -> u64 {
-        self.0.version
-    }
-
-    /// The value of a requested field. None if the object does not have it, or if it is too large
-    /// for a page.
+impl<C> Found<C> {
+    /// The value of a field. None if the object does not have it, or if it is too large for a page.
     ///
     /// # Panics
-    /// If the value is not a `T`. This ends the call. For a class of another team, use
-    /// [`Self::field_bytes`].
-    pub fn field<T: DeserializeOwned>(&self, field: &Field<T>) -> Option<T> {
-        self.field_bytes(field.key)
-            .map(|json| storage::from_json(field.key, json))
-    }
-
-    /// Like [`Self::field`], but returns the stored bytes. They need not be JSON.
-    pub fn field_bytes(&self, key: &str) -> Option<&[u8]> {
-        let value = self.0.fields.iter().find(|(own, _)| own == key);
-        value.map(|(_, bytes)| &bytes[..])
+    /// If the query has not asked for the field with [`Query::with`], or its value is not a `T`.
+    #[track_caller]
+    pub fn get<T: Value>(&self, field: Field<C, T>) -> Option<T> {
+        let key = &field.key;
+        let found = self.fields.iter().find(|(own, _)| own == key);
+        assert!(
+            found.is_some() || self.absent.iter().any(|own| own == key),
+            "the query has not returned the field {key}; ask for it with `Query::with`"
+        );
+        found.map(|(_, json)| storage::from_json(key, json))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Class as _;
 
-    const NAME: Field<String> = Field::new("name");
-    const TAGS: Field<Vec<String>> = Field::new("tags");
-    const DUE: Field<u128> = Field::new("due");
+    #[oprc::class]
+    #[derive(Default)]
+    struct Order {
+        name: String,
+        tags: crate::Lazy<Vec<String>>,
+        due: u128,
+        sizes: FieldMap<(u8, u8)>,
+    }
+
+    #[oprc::methods]
+    impl Order {}
 
     #[test]
     fn query_has_all_its_parts() {
-        let Query { class, query } = Query::new("Order")
-            .filter(NAME.eq("null"))
-            .filter(NAME.is_some())
-            .filter(TAGS.has("red"))
-            .filter(DUE.gt(&25_000_000_000_000_000_007))
-            .descending(&DUE)
-            .ascending(&NAME)
-            .field(&DUE)
+        let Query { class, query, .. } = Order::query()
+            .filter(Order::FIELDS.name.eq("null"))
+            .filter(Order::FIELDS.name.is_some())
+            .filter(Order::FIELDS.tags.has("red"))
+            .filter(Order::FIELDS.due.gt(&25_000_000_000_000_000_007))
+            .filter(Order::FIELDS.sizes.entry("a").member::<u8>("0").lte(&1))
+            .descending(Order::FIELDS.due)
+            .ascending(Order::FIELDS.name)
+            .with(Order::FIELDS.due)
             .after(vec![1]);
         assert_eq!(
             (class.as_str(), query.order.as_str(), query.after),
@@ -277,22 +345,25 @@ mod tests {
                 ("name", Operator::Equal, "\"null\""),
                 ("name", Operator::NotEqual, "null"),
                 ("tags", Operator::Has, "\"red\""),
-                ("due", Operator::Greater, "25000000000000000007")
+                ("due", Operator::Greater, "25000000000000000007"),
+                ("sizes/a#/0", Operator::AtMost, "1"),
             ]
         );
         assert_eq!(query.fields, ["due"]);
     }
 
     #[test]
-    fn found_object_has_typed_fields() {
-        let found = FoundObject(objects::FoundObject {
+    #[should_panic(expected = "has not returned the field tags")]
+    fn found_object_has_only_the_requested_fields() {
+        let found = Found {
             id: "o".into(),
             version: 3,
             fields: vec![("due".into(), b"5".to_vec())],
-            omitted: Vec::new(),
-        });
-        assert_eq!((found.id(), found.version()), ("o", 3));
-        assert_eq!((found.field(&DUE), found.field(&NAME)), (Some(5), None));
-        assert_eq!(found.field_bytes("due"), Some(&b"5"[..]));
+            absent: vec!["name".into()],
+            class: PhantomData,
+        };
+        assert_eq!(found.get(Order::FIELDS.due), Some(5));
+        assert_eq!(found.get(Order::FIELDS.name), None);
+        found.get(Order::FIELDS.tags);
     }
 }

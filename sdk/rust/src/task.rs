@@ -1,59 +1,59 @@
-//! Tasks: functions that run for minutes beside their object, without its state. The manifest lists
-//! them in `tasks`.
+//! Tasks: functions that run for minutes beside their object, without its state.
 //!
 //! ```
 //! use std::io::BufRead as _;
 //!
-//! use oprc_sdk::http::Request;
-//! use oprc_sdk::task::Task;
+//! use oprc::http::Request;
+//! use oprc::task::Task;
+//! use oprc::{Class, Outcome};
 //!
-//! oprc_sdk::class! {
-//!     struct Chat {
-//!         fn generate(question: &str) -> Result<String, String>;
+//! #[oprc::class]
+//! #[derive(Default)]
+//! struct Chat {
+//!     answer: String,
+//! }
+//!
+//! #[oprc::methods]
+//! impl Chat {
+//!     pub fn ask(&mut self, question: &str) {
+//!         Self::start(Task::new().key("answer").reply(Self::REPLIES.answered)).generate(question);
+//!     }
+//!
+//!     #[task]
+//!     fn generate(question: &str) -> Result<String, String> {
+//!         let request = Request::post("https://model.example.com").body(question);
+//!         let response = request.stream().map_err(|error| error.to_string())?;
+//!         let mut answer = String::new();
+//!         for line in response.body.lines() {
+//!             let line = line.map_err(|error| error.to_string())?;
+//!             oprc::emit("token", &line);
+//!             answer += &line;
+//!         }
+//!         Ok(answer)
+//!     }
+//!
+//!     fn answered(&mut self, outcome: Outcome<String>) {
+//!         self.answer = outcome.result.unwrap_or_else(|failure| failure.detail);
 //!     }
 //! }
-//!
-//! fn ask(question: String) {
-//!     Task::new().key("answer").reply("answered").start::<Chat>().generate(&question);
-//! }
-//!
-//! fn generate(question: String) -> Result<String, String> {
-//!     let request = Request::post("https://model.example.com").body(question);
-//!     let response = request.stream().map_err(|error| error.to_string())?;
-//!     let mut answer = String::new();
-//!     for line in response.body.lines() {
-//!         let line = line.map_err(|error| error.to_string())?;
-//!         oprc_sdk::emit("token", &line);
-//!         answer += &line;
-//!     }
-//!     Ok(answer)
-//! }
-//! # ask("why?".to_owned());
 //! ```
 //!
-//! A task runs at least once: a panic is retried, and its own error is not. The method `answered`
-//! gets exactly one reply, in a record whose `value` has the type of the result:
-//!
-//! ```wit
-//! use oprc:odgm/types@0.1.0.{failure};
-//! record outcome { key: string, value: option<string>, failure: option<failure> }
-//! export answered: func(outcome: outcome);
-//! ```
+//! A task runs at least once: a panic is retried, and its own error is not. The reply method runs
+//! exactly once.
 
-use serde::Serialize;
+pub use crate::bindings::odgm::tasks::Task as Running;
+use crate::calls::{Answer, Callee, Reply, Target};
+use crate::failure::abort;
+use crate::host::{context, tasks};
+use crate::turn;
 
-use crate::IS_COMPONENT;
-use crate::bindings::oprc::odgm::tasks;
-pub use crate::bindings::oprc::odgm::tasks::Task as Running;
-use crate::class::{Class, Target};
-use crate::object::to_payload;
-
-/// The options of a task that is not started yet.
-#[derive(Debug, Clone, Default)]
-#[must_use = "`start` returns the functions that can be started"]
-pub struct Task {
+/// The options of a task, for [`Class::start`](crate::Class::start). `R` is its [`Reply`], if it
+/// has one.
+#[derive(Default)]
+#[must_use = "`Class::start` starts a task"]
+pub struct Task<R = ()> {
     key: Option<String>,
-    reply: Option<String>,
+    reply: R,
 }
 
 impl Task {
@@ -62,51 +62,58 @@ impl Task {
         Self::default()
     }
 
+    /// Sets the method of this object that gets the result, the failure or `cancelled`.
+    pub fn reply<T>(self, mut reply: Reply<T>) -> Task<Reply<T>> {
+        let key = self.key.or(reply.key.take());
+        Task { key, reply }
+    }
+}
+
+impl<R> Task<R> {
     /// Names the task within this object. Its start cancels an unfinished task with this key.
     pub fn key(mut self, key: impl Into<String>) -> Self {
         self.key = Some(key.into());
         self
     }
 
-    /// Sets the method of this object that gets the result, the failure or `cancelled`.
-    pub fn reply(mut self, method: impl Into<String>) -> Self {
-        self.reply = Some(method.into());
-        self
-    }
-
-    /// Returns the functions of this object's class `C`. Calling one starts it as the task, if this
-    /// method succeeds.
-    #[must_use = "call the function that is to run"]
-    pub fn start<C: Class>(self) -> C::Methods<Self> {
-        C::methods(self)
+    fn start(&self, function: &str, payload: &[u8], reply: Option<&str>) {
+        tasks::start(function, payload, self.key.as_deref(), reply);
+        turn::note_write();
     }
 }
 
-impl Target for Task {
-    type Output<R, E> = ();
+impl<A: Answer> Target<A> for Task {
+    type Output = ();
 
-    fn invoke<R, E>(&self, function: &str, arguments: impl Serialize) {
-        let payload = to_payload(function, &arguments);
-        if IS_COMPONENT {
-            tasks::start(
-                function,
-                &payload,
-                self.key.as_deref(),
-                self.reply.as_deref(),
-            );
-        }
+    fn invoke(&self, function: &'static str, payload: Vec<u8>) {
+        self.start(function, &payload, None);
+    }
+}
+
+impl<A: Answer> Target<A> for Task<Reply<A::Value>> {
+    type Output = ();
+
+    fn invoke(&self, function: &'static str, payload: Vec<u8>) {
+        self.start(function, &payload, Some(self.reply.method));
+    }
+}
+
+/// Ends the call unless it runs on an object of `C`. The host looks for a task in that class, and
+/// could find another one with the same name.
+pub(crate) fn check_own_class<C: Callee>() {
+    let class = C::deployed_name();
+    if context::self_().is_none_or(|own| own.class != class) {
+        abort(&format!("only a method of {class} can start its tasks"));
     }
 }
 
 /// Cancels this object's task with this key, unless it is finished. Its reply tells which.
 pub fn cancel(key: &str) {
-    if IS_COMPONENT {
-        tasks::cancel(key);
-    }
+    tasks::cancel(key);
 }
 
-/// The task that this code runs in; none in any other call, and in a unit test. Its `id` is the
-/// same in all attempts, so idempotency keys can be made from it.
+/// The task that this code runs in; none in any other call. Its `id` is the same in all attempts,
+/// so idempotency keys can be made from it.
 pub fn current() -> Option<Running> {
-    IS_COMPONENT.then(tasks::current).flatten()
+    tasks::current()
 }

@@ -9,7 +9,7 @@ workflow_steps() { job_load steps "$1" "$2" "$seconds" | sed 's/$/\t0\t-/'; }
 start_saga() {
   start_oprc "$1"
   [[ $1 -eq 0 ]] || start_gateway
-  deploy Saga saga 'workflows = ["chain", "relay"]'
+  deploy Saga saga
 }
 
 heap_mib() {

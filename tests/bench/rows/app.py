@@ -1,4 +1,4 @@
-"""The class of tests/bench/state. world.wit describes its methods."""
+"""The class of tests/bench/state. lib.rs describes its methods."""
 
 from dataclasses import dataclass, field
 

@@ -1,46 +1,51 @@
-//! The class of tests/bench/state. world.wit describes its methods.
+//! The class of tests/bench/state: a counter beside a large array.
 
-use oprc_sdk::Field;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
-wit_bindgen::generate!({
-    path: "wit",
-    world: "guest",
-    additional_derives: [serde::Serialize, serde::Deserialize],
-});
-
-const COUNT: Field<u32> = Field::new("count");
-const ROWS: Field<Vec<Row>> = Field::new("rows");
+/// About 100 bytes of JSON.
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
+struct Row {
+    id: u32,
+    text: String,
+}
 
 fn row(id: u32) -> Row {
     let text = "x".repeat(80);
     Row { id, text }
 }
 
-struct Component;
-
-impl Guest for Component {
-    fn increment() -> u32 {
-        let count = COUNT.get() + 1;
-        COUNT.set(&count);
-        count
-    }
-
-    fn fill(count: u32) {
-        ROWS.set(&(0..count).map(row).collect());
-    }
-
-    fn append() {
-        let mut rows = ROWS.get();
-        if rows.len() >= 1020 {
-            rows.truncate(1000);
-        }
-        rows.push(row(rows.len() as u32));
-        ROWS.set(&rows);
-    }
-
-    fn all() -> Vec<Row> {
-        ROWS.get()
-    }
+#[oprc::class]
+#[derive(Default)]
+struct Rows {
+    count: u32,
+    rows: oprc::Lazy<Vec<Row>>,
 }
 
-export!(Component);
+#[oprc::methods]
+impl Rows {
+    /// Does not use the rows.
+    pub fn increment(&mut self) -> u32 {
+        self.count += 1;
+        self.count
+    }
+
+    /// Replaces the rows.
+    pub fn fill(&mut self, count: u32) {
+        *self.rows = (0..count).map(row).collect();
+    }
+
+    /// Adds a row. At 1,020 rows it returns to 1,000, so that the size stays the same.
+    pub fn append(&mut self) {
+        if self.rows.len() >= 1020 {
+            self.rows.truncate(1000);
+        }
+        let id = self.rows.len() as u32;
+        self.rows.push(row(id));
+    }
+
+    /// Returns the rows.
+    pub fn all(&mut self) -> Vec<Row> {
+        self.rows.to_vec()
+    }
+}

@@ -1,5 +1,5 @@
 //! Workflows and tasks of the same class in Rust, TypeScript and Python, while its two editions
-//! replace each other. `tests/guests/saga/wit/world.wit` describes the class.
+//! replace each other. `tests/guests/saga/src/lib.rs` describes the class.
 
 use std::fs;
 use std::ops::RangeInclusive;
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use oprc_tests::{
-    BackgroundLoad, Class, Cluster, Http, LoadStopped, Object, guests, root, saga, unique, within,
+    BackgroundLoad, Class, Cluster, Http, LoadStopped, Object, guests, root, unique, within,
 };
 use serde_json::{Value, json};
 use tokio::time::sleep;
@@ -43,11 +43,11 @@ impl Saga {
     pub(super) async fn in_each_language(cluster: &Cluster) -> Vec<Self> {
         let in_rust = [guests::saga(), guests::saga_v2()];
         let mut sagas = Vec::new();
-        for (language, name, keys, editions) in [
-            ("Rust", "RustSaga", saga::MANIFEST, in_rust),
-            ("TypeScript", "TypeScriptSaga", "", built_editions("ts")),
+        for (language, name, editions) in [
+            ("Rust", "RustSaga", in_rust),
+            ("TypeScript", "TypeScriptSaga", built_editions("ts")),
             // Python finds the class of another object by its name in the source.
-            ("Python", "Saga", "", built_editions("python")),
+            ("Python", "Saga", built_editions("python")),
         ] {
             let saga = Self {
                 language,
@@ -56,7 +56,7 @@ impl Saga {
                     http: cluster.gateway(0),
                     name: name.to_owned(),
                 },
-                manifest: format!("[class]\nname = {name:?}\n{keys}{LIMITS}\n"),
+                manifest: format!("[class]\nname = {name:?}\n{LIMITS}\n"),
                 editions,
             };
             saga.deploy(0).await;

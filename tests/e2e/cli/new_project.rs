@@ -1,11 +1,10 @@
 //! `oprc new`: the commands that it prints lead from an empty folder to a called method.
 
 use std::fs;
-use std::os::unix::fs::symlink;
 use std::path::Path;
 
-use oprc_tests::guests::{self, Project};
-use oprc_tests::{Cli, HttpOrigin, Kind, Server, root, run};
+use oprc_tests::guests::Project;
+use oprc_tests::{Cli, HttpOrigin, Kind, Server, run};
 
 /// A fixed folder that is emptied for each run, so that Cargo's target folder does not gain a
 /// project each time.
@@ -20,11 +19,11 @@ fn empty_folder() -> &'static Path {
 
 /// Lets the method `value` add the value `START` of the configuration.
 fn add_configured_start(source: &Path) {
-    let start = r#"oprc_sdk::config("START").map_or(0, |text| text.parse().unwrap())"#;
+    let start = r#"oprc::config("START").map_or(0, |text| text.parse().unwrap())"#;
     let text = fs::read_to_string(source).unwrap();
     fs::write(
         source,
-        text.replace("COUNT.get()\n", &format!("COUNT.get() + {start}\n")),
+        text.replace("self.count\n", &format!("self.count + {start}\n")),
     )
     .unwrap();
 }
@@ -37,41 +36,23 @@ fn add_method_with_request(project: &Path, origin: &str) {
         let text = text.replace(line, &format!("{line}\n{addition}"));
         fs::write(project.join(file), text).unwrap();
     };
-    let exports = "
-        export share: func(url: string, word: string) -> result<string, string>;
-        export post-all: func(url: string, words: list<string>) -> result<string, string>;";
-    insert_after("wit/world.wit", "world guest {", exports);
     let methods = r#"
-        fn share(url: String, word: String) -> Result<String, String> {
-            oprc_sdk::class! {
-                struct PageHits { fn post_all(url: &str, words: Vec<String>) -> Result<String, String>; }
-            }
-            let words = oprc_sdk::FieldList::new("words");
-            words.push_front(&word);
-            let posted = oprc_sdk::functions::<PageHits>().post_all(&url, words.iter().collect());
-            posted.map_err(|error| error.to_string())
+        pub fn share(&mut self, url: &str, word: String) -> Result<String, String> {
+            self.words.push_front(word);
+            let words = self.words.iter().cloned().collect();
+            <Self as oprc::Class>::functions().post_all(url, words)
         }
 
-        fn post_all(url: String, words: Vec<String>) -> Result<String, String> {
-            let request = oprc_sdk::http::Request::post(url).header("X-Key", "k").json(&words);
+        pub fn post_all(url: &str, words: Vec<String>) -> Result<String, String> {
+            let request = oprc::http::Request::post(url).header("X-Key", "k").json(&words);
             Ok(request.send().map_err(|error| error.to_string())?.text())
         }"#;
-    insert_after("src/lib.rs", "impl Guest for Component {", methods);
+    insert_after("src/lib.rs", "impl PageHits {", methods);
+    let field = "words: oprc::FieldList<String>,";
+    insert_after("src/lib.rs", "pub struct PageHits {", field);
     let manifest = fs::read_to_string(project.join("oprc.toml")).unwrap();
     let allowed = format!("{manifest}[class.allow]\nhttp = [{origin:?}]\n");
     fs::write(project.join("oprc.toml"), allowed).unwrap();
-}
-
-/// Adds the tests of the test kit. This project compiles the kit anyway.
-fn add_tests_of_kit(project: &Path) {
-    // builds the components that their manifests name
-    guests::saga();
-    guests::diary();
-
-    let tests = root().join("tests");
-    symlink(tests.join("guests/saga"), project.join("tests/saga")).unwrap();
-    symlink(tests.join("guests/diary"), project.join("tests/diary")).unwrap();
-    fs::copy(tests.join("sdks/rust/kit.rs"), project.join("tests/kit.rs")).unwrap();
 }
 
 async fn check_method_with_request(server: &Server, project: &Path, origin: &HttpOrigin) {
@@ -118,7 +99,6 @@ fn new_project_tests_builds_and_deploys() {
             let place = place.clone();
             let origin = origin.url();
             move || {
-                add_tests_of_kit(&place);
                 let project = Project::at(&place);
                 let output = project.cargo(&["test"]);
                 assert!(output.contains("test result: ok. 2 passed"), "{output}");
@@ -126,7 +106,6 @@ fn new_project_tests_builds_and_deploys() {
                     output.contains("count_is_kept_when_the_server_restarts ... ok"),
                     "{output}"
                 );
-                project.cargo(&["test", "--package", "oprc-sdk"]);
                 add_configured_start(&place.join("src/lib.rs"));
                 add_method_with_request(&place, &origin);
                 let output = project.cargo(&["build", "--target", "wasm32-wasip2", "--release"]);

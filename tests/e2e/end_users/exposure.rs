@@ -10,8 +10,8 @@ embedded!(preview_deployment_and_description_show_the_entry_points);
 
 const ENTRY_POINTS: &str = "\
 open to                     kind       names
-all signed-in users         functions  who-am-i
-users, if authorize agrees  methods    burn, note, online, recall, seal, take-over
+all signed-in users         functions  who_am_i
+users, if authorize agrees  methods    burn, note, online, recall, seal, take_over
 users, if authorize agrees  sockets    $connect, dictate
 users, if authorize agrees  MCP tools  note, recall, seal
 

@@ -1,5 +1,5 @@
 //! The state of a class changes between deployments without loss, in the three SDKs.
-//! `tests/sdks/order.wit` describes both versions.
+//! `tests/sdks/rust` describes both versions.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};

@@ -10,6 +10,7 @@ mod jobs;
 mod packages;
 mod project_deployments;
 mod projects;
+mod rust_sdk;
 mod schemas;
 mod values;
 

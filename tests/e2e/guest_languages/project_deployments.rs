@@ -1,5 +1,5 @@
 //! The classes of a project change their versions as one. Most are an `Order` of
-//! `tests/sdks/order.wit`, whose version 2 renames a field.
+//! `tests/sdks`, whose version 2 renames a field.
 
 use std::fs;
 use std::sync::Arc;

@@ -21,7 +21,7 @@ pub(super) enum Language {
     Python,
 }
 
-/// The components of one language. `tests/sdks/*.wit` says what they do.
+/// The components of one language. `tests/sdks/rust` says what they do.
 pub(super) struct Components {
     pub(super) values: Bytes,
     pub(super) order_1: Bytes,
@@ -137,20 +137,10 @@ impl Language {
         let project = &self.new_project(folder);
         match self {
             Self::Rust => {
-                let manifest = fs::read_to_string(project.join("Cargo.toml")).unwrap();
-                let dependencies = "[dependencies]\nschemars = \"1\"\nserde = { version = \"1\", features = [\"derive\"] }";
-                fs::write(
-                    project.join("Cargo.toml"),
-                    manifest.replace("[dependencies]", dependencies),
-                )
-                .unwrap();
                 let sagas = [guests::saga(), guests::saga_v2()];
                 let locked = Project::at(project);
-                build_each(project, "rust/*.rs", "src/lib.rs", sagas, |class| {
-                    let world = format!("{}.wit", class.to_lowercase());
-                    copy_source(&world, &project.join("wit/world.wit"));
-                    locked.cargo(&["build", "--target", "wasm32-wasip2", "--release"]);
-                    "target/wasm32-wasip2/release/sample.wasm"
+                build_each(project, "rust/*.rs", "src/lib.rs", sagas, |_| {
+                    build_rust(&locked)
                 })
             }
             Self::TypeScript => {
@@ -169,6 +159,13 @@ impl Language {
             }
         }
     }
+}
+
+/// Builds the Rust project `sample` without a warning, and returns the path of its component.
+pub(super) fn build_rust(project: &Project<'_>) -> &'static str {
+    let output = project.cargo(&["build", "--target", "wasm32-wasip2", "--release"]);
+    assert!(!output.contains("warning"), "{output}");
+    "target/wasm32-wasip2/release/sample.wasm"
 }
 
 /// Runs the build `command` unless the cache has its component, and returns the path of that.
@@ -217,7 +214,7 @@ fn build_each(
 }
 
 /// Copies a file of `tests/sdks`. With `fs::copy`, it could look older than the last build.
-fn copy_source(name: &str, to: &Path) {
+pub(super) fn copy_source(name: &str, to: &Path) {
     fs::write(to, fs::read(root().join("tests/sdks").join(name)).unwrap()).unwrap();
 }
 

@@ -1,6 +1,6 @@
 //! One suite for the three SDKs: a value that a method stores, passes or returns arrives as it was,
 //! or the method fails before its commit. `docs/reference/values.md` is the specification, and
-//! `tests/sdks/values.wit` describes the class.
+//! `tests/sdks/rust/values.rs` describes the class.
 
 use std::collections::BTreeSet;
 
@@ -59,10 +59,7 @@ async fn values_arrive_as_they_were(language: Language, components: &Components)
     computed_initial_value_is_the_same_in_each_read(&class).await;
     sockets_get_binary_and_text_messages(&class).await;
     method_is_spelled_as_in_its_source(&class, language).await;
-    // A field of Rust has no initial value.
-    if language != Language::Rust {
-        first_write_stores_initial_values(&class).await;
-    }
+    first_write_stores_initial_values(&class).await;
 }
 
 /// An integer of this many bits, often at an end or in the middle of its range.
@@ -117,9 +114,8 @@ fn bytes(rng: &mut StdRng) -> String {
 /// The JSON of a `sample`, whose members are spelled as in `language`.
 fn sample(rng: &mut StdRng, language: Language) -> Value {
     let (line, maybe_wide) = match language {
-        Language::Rust => ("line-1", "maybe-wide"),
         Language::TypeScript => ("line1", "maybeWide"),
-        Language::Python => ("line_1", "maybe_wide"),
+        Language::Python | Language::Rust => ("line_1", "maybe_wide"),
     };
     let point = json!({ "x": integer(rng, 32, true), line: text(rng) });
     let shapes = [
@@ -450,9 +446,8 @@ async fn first_write_stores_initial_values(class: &Class) {
 
 async fn method_is_spelled_as_in_its_source(class: &Class, language: Language) {
     let name = match language {
-        Language::Rust => "move-right",
         Language::TypeScript => "moveRight",
-        Language::Python => "move_right",
+        Language::Python | Language::Rust => "move_right",
     };
     let object = class.object("spelling");
     let unreadable = json!({ "points/a": "none" });

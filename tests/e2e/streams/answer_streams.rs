@@ -132,8 +132,7 @@ fn task_streams_for_two_minutes_while_its_object_serves_and_is_deployed() {
             let is_under_way = |sent: &Vec<Instant>| sent.len() >= TOKENS / 10;
             sent.subscribe().wait_for(is_under_way).await.unwrap();
             saga::call(&chat, "note", json!(["meanwhile"])).await;
-            let manifest = format!("{}{}", saga::MANIFEST, model.allow());
-            class.redeploy(guests::saga_v2(), &manifest).await.ok();
+            class.redeploy(guests::saga_v2(), &model.allow()).await.ok();
             let elsewhere = class.through(&cluster.gateway(1)).object("chat");
             Listener::open(&elsewhere).await.read_answer().await;
         };

@@ -1,28 +1,30 @@
-use oprc_sdk::{Field, FieldMap};
+//! Version 1 of the class `Order`, as in each language. It stores `total`, and `count` as a text.
 
-wit_bindgen::generate!({ path: "wit", world: "guest", generate_all });
+use oprc::FieldMap;
 
-oprc_sdk::state! {
-    const TOTAL: Field<u32> = Field::new("total");
-    const COUNT: Field<String> = Field::new("count");
-    const NOTES: FieldMap<String> = FieldMap::new("notes");
+#[oprc::class]
+#[derive(Default)]
+struct Order {
+    total: u32,
+    count: String,
+    notes: FieldMap<String>,
 }
 
-fn count() -> u32 {
-    COUNT.get().parse().unwrap_or(0)
-}
-
-struct Component;
-
-impl Guest for Component {
-    fn add(price: u32) {
-        TOTAL.set(&(TOTAL.get() + price));
-        COUNT.set(&(count() + 1).to_string());
+#[oprc::methods]
+impl Order {
+    /// Adds an item with this price.
+    pub fn add(&mut self, price: u32) {
+        self.total += price;
+        self.count = (self.items() + 1).to_string();
     }
 
-    fn summary() -> (u32, u32, String) {
-        (TOTAL.get(), count(), String::new())
+    /// Returns the sum of the prices, the number of items, and the currency, which is empty in this
+    /// version.
+    pub fn summary(&self) -> (u32, u32, String) {
+        (self.total, self.items(), String::new())
+    }
+
+    fn items(&self) -> u32 {
+        self.count.parse().unwrap_or(0)
     }
 }
-
-export!(Component);

@@ -1,42 +1,46 @@
-use oprc_sdk::{Field, FieldMap};
+//! Version 2 of the class `Order`, as in each language. It renames `total` to `amount`, makes
+//! `count` a number and each note a list, and adds `currency`.
 
-wit_bindgen::generate!({ path: "wit", world: "guest", generate_all });
+use oprc::{FieldMap, StoredState};
 
-oprc_sdk::state! {
-    version = 2, upgrade = upgrade;
-
-    const AMOUNT: Field<u32> = Field::new("amount");
-    const COUNT: Field<u32> = Field::new("count");
-    const CURRENCY: Field<String> = Field::new("currency");
-    const NOTES: FieldMap<Vec<String>> = FieldMap::new("notes");
+#[oprc::class]
+struct Order {
+    amount: u32,
+    count: u32,
+    currency: String,
+    notes: FieldMap<Vec<String>>,
 }
 
-fn upgrade(from: u32) {
-    if from < 2 {
-        let total = Field::<u32>::new("total");
-        AMOUNT.set(&total.get());
-        total.delete();
-        let count = Field::<String>::new("count").find();
-        COUNT.set(&count.map_or(0, |text| text.parse().expect("it has digits")));
-        CURRENCY.set(&"EUR".to_owned());
-        for (key, note) in FieldMap::<String>::new("notes").iter() {
-            NOTES.insert(&key, &vec![note]);
+impl Default for Order {
+    fn default() -> Self {
+        Self {
+            amount: 0,
+            count: 0,
+            currency: "EUR".to_owned(),
+            notes: FieldMap::new(),
         }
     }
 }
 
-struct Component;
-
-impl Guest for Component {
-    fn add(price: u32) {
-        AMOUNT.set(&(AMOUNT.get() + price));
-        COUNT.set(&(COUNT.get() + 1));
-        CURRENCY.set(&"EUR".to_owned());
+#[oprc::methods]
+impl Order {
+    #[upgrade(version = 2)]
+    fn upgrade(from: u32, state: &mut StoredState) {
+        if from < 2 {
+            state.rename("total", "amount");
+            if let Some(count) = state.get::<String>("count") {
+                state.set("count", &count.parse::<u32>().expect("it has digits"));
+            }
+            state.convert_map("notes", |note: String| vec![note]);
+        }
     }
 
-    fn summary() -> (u32, u32, String) {
-        (AMOUNT.get(), COUNT.get(), CURRENCY.get())
+    pub fn add(&mut self, price: u32) {
+        self.amount += price;
+        self.count += 1;
+    }
+
+    pub fn summary(&self) -> (u32, u32, String) {
+        (self.amount, self.count, self.currency.clone())
     }
 }
-
-export!(Component);

@@ -1,63 +1,72 @@
+//! The class `Values`. Its comments say what it does in each language.
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::UNIX_EPOCH;
 
-use oprc_sdk::{
-    Bytes, Due, Field, FieldList, FieldMap, Object, OrPropagate, message, remote, socket,
-};
+use oprc::{Bytes, Class, Due, FieldList, FieldMap, Lazy, socket};
 use schemars::JsonSchema;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-wit_bindgen::generate!({ path: "wit", world: "guest", generate_all });
-
-oprc_sdk::state! {
-    const LAST: Field<Option<json::Sample>> = Field::new("last");
-    const BY_KEY: FieldMap<json::Sample> = FieldMap::new("by-key");
-    const HISTORY: FieldList<json::Sample> = FieldList::new("history");
-    const COUNT: Field<u32> = Field::new("count");
-    const PRODUCT: Field<f64> = Field::new("product");
-    const POINTS: FieldMap<json::Point> = FieldMap::new("points");
-    const RECEIPT: Field<Receipt> = Field::new("receipt");
-    const SERIAL: Field<Serial> = Field::new("serial");
-
-    const FLAG: Field<bool> = Field::new("flag");
-    const WIDE: Field<u64> = Field::new("wide");
-    const FRACTION: Field<f64> = Field::new("fraction");
-    const WORDS: Field<String> = Field::new("words");
-    const BLOB: Field<Bytes> = Field::new("blob");
-    const ITEMS: Field<Vec<Option<u8>>> = Field::new("items");
-    const PAIR: Field<(String, bool)> = Field::new("pair");
-    const LABELS: Field<BTreeSet<String>> = Field::new("labels");
-    const CORNER: Field<Corner> = Field::new("corner");
-    const NAMED: Field<BTreeMap<String, u8>> = Field::new("named");
-    const NUMBERED: Field<BTreeMap<u8, String>> = Field::new("numbered");
-    const STOCK: FieldMap<u8> = FieldMap::new("stock");
-    const QUEUE: FieldList<String> = FieldList::new("queue");
+#[derive(Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+enum Colour {
+    Red,
+    DarkGreen,
 }
 
-oprc_sdk::class! {
-    struct Values {
-        fn echo(value: json::Sample) -> json::Sample;
-        fn keep(value: json::Sample);
-        fn echo_bytes(data: Bytes) -> Bytes;
-        fn read_serial() -> String;
-        fn refuse(reason: String) -> Result<(), String>;
-    }
+#[derive(Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+enum Right {
+    Read,
+    RunAsOther,
 }
 
-#[derive(Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
+struct Point {
+    x: i32,
+    line_1: String,
+}
+
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+enum Shape {
+    Nothing,
+    Circle(f64),
+    Polygon(Vec<Point>),
+    Picture(Bytes),
+}
+
+/// A value of each type.
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
+struct Sample {
+    on: bool,
+    unsigned: (u8, u16, u32, u64),
+    signed: (i8, i16, i32, i64),
+    single: f32,
+    double: f64,
+    letter: char,
+    text: String,
+    data: Bytes,
+    counts: Vec<u32>,
+    maybe_wide: Option<i64>,
+    colour: Colour,
+    rights: Vec<Right>,
+    shapes: Vec<Shape>,
+}
+
+#[derive(PartialEq, Serialize, Deserialize, JsonSchema)]
 struct Receipt {
     total: u128,
     tags: BTreeSet<String>,
     lines: BTreeMap<u32, Bytes>,
 }
 
-fn receipt() -> Receipt {
-    Receipt {
+fn receipt() -> Option<Receipt> {
+    Some(Receipt {
         total: u128::MAX,
         tags: ["gift".to_owned()].into(),
         lines: [(7, Bytes(vec![255]))].into(),
-    }
+    })
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -75,7 +84,7 @@ struct Corner {
     y: i32,
 }
 
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 struct Person {
     first_name: String,
@@ -86,325 +95,264 @@ struct Person {
 }
 
 /// The cases of the variants, results and nested options of `Types`.
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 enum Case {
     Ok(Option<u8>),
-    Err(Option<String>),
+    Err(Option<Colour>),
     Some(Option<u8>),
     Polygon(Vec<Corner>),
+}
+
+/// Declares `tests/guests/types`, and the function that calls each method with a value. It returns
+/// the names of those that give the value back.
+macro_rules! types {
+    ($($method:ident: $type:ty = $value:expr,)*) => {
+        #[oprc::interface]
+        trait Types {
+            $(fn $method(&mut self, value: $type) -> $type;)*
+            fn echo_result(&mut self, value: Case) -> (Case,);
+            fn echo_bare_result(&mut self, value: Case) -> (Case,);
+        }
+
+        fn echoed_types() -> Vec<String> {
+            let types = Types::at("t");
+            let (green, bare) = (Case::Err(Some(Colour::DarkGreen)), Case::Ok(None));
+            let checks = [
+                $((stringify!($method), types.$method($value) == $value),)*
+                ("echo_result", types.echo_result(green.clone()) == (green,)),
+                ("echo_bare_result", types.echo_bare_result(bare.clone()) == (bare,)),
+            ];
+            let echoed = checks.into_iter().filter(|(_, is_echoed)| *is_echoed);
+            echoed.map(|(name, _)| name.to_owned()).collect()
+        }
+    };
+}
+
+types! {
+    echo_bool: bool = true,
+    echo_u8: u8 = u8::MAX,
+    echo_u16: u16 = u16::MAX,
+    echo_u32: u32 = u32::MAX,
+    echo_u64: u64 = u64::MAX,
+    echo_s8: i8 = i8::MIN,
+    echo_s16: i16 = i16::MIN,
+    echo_s32: i32 = i32::MIN,
+    echo_s64: i64 = i64::MIN,
+    echo_f32: f32 = 0.1,
+    echo_f64: f64 = f64::MAX,
+    echo_char: char = '😀',
+    echo_string: String = String::from("ä\0"),
+    echo_bytes: Bytes = Bytes(vec![34, 255]),
+    echo_list: Vec<u32> = vec![1, 2],
+    echo_lists: Vec<Vec<String>> = vec![vec!["a".to_owned()], Vec::new()],
+    echo_byte_lists: Vec<Bytes> = vec![Bytes(vec![0])],
+    echo_option: Option<u32> = None,
+    echo_option_option: Option<Case> = Some(Case::Some(None)),
+    echo_tuple: (u8, String, bool) = (1, "a".to_owned(), true),
+    echo_results: Vec<Case> = vec![Case::Ok(Some(1)), Case::Err(Some(Colour::DarkGreen))],
+    echo_point: Corner = Corner { x: -1, y: 1 },
+    echo_person: Person = person(),
+    echo_shape: Case = Case::Polygon(vec![Corner::default()]),
+    echo_colour: Colour = Colour::DarkGreen,
+    echo_rights: Vec<Right> = vec![Right::Read, Right::RunAsOther],
+    echo_people: Vec<Person> = vec![person()],
+}
+
+fn person() -> Person {
+    Person {
+        first_name: "a".to_owned(),
+        age: None,
+        home: Corner { x: 1, y: 2 },
+        picture: Bytes(vec![255]),
+        tags: Vec::new(),
+    }
 }
 
 /// Passes each field of `tests/sdks/stored_forms.json` and its value to the macro `$each`.
 macro_rules! for_each_form {
     ($each:ident) => {
-        $each!(FLAG, true);
-        $each!(WIDE, u64::MAX);
-        $each!(FRACTION, 0.1 + 0.2);
-        $each!(WORDS, "ä😀\"\n\0".to_owned());
-        $each!(BLOB, Bytes(vec![0, 255]));
-        $each!(ITEMS, vec![Some(1), None]);
-        $each!(PAIR, ("a".to_owned(), false));
-        $each!(LABELS, BTreeSet::from(["a".to_owned(), "b".to_owned()]));
-        $each!(CORNER, Corner { x: 1, y: -2 });
-        $each!(
-            NAMED,
-            BTreeMap::from([("a".to_owned(), 1), ("b".to_owned(), 2)])
-        );
-        $each!(NUMBERED, BTreeMap::from([(7, "a".to_owned())]));
+        $each!(flag, true);
+        $each!(wide, u64::MAX);
+        $each!(fraction, 0.1 + 0.2);
+        $each!(words, "ä😀\"\n\0".to_owned());
+        $each!(blob, Bytes(vec![0, 255]));
+        $each!(items, vec![Some(1), None]);
+        $each!(pair, ("a".to_owned(), false));
+        $each!(labels, BTreeSet::from(["a".to_owned(), "b".to_owned()]));
+        $each!(corner, Corner { x: 1, y: -2 });
+        $each!(named, BTreeMap::from([("a".into(), 1), ("b".into(), 2)]));
+        $each!(numbered, BTreeMap::from([(7, "a".to_owned())]));
     };
 }
 
-/// Returns `method` if that method of `Types` returns `expected` for `argument`.
-fn returns<R: DeserializeOwned + PartialEq>(
-    method: &str,
-    argument: impl Serialize,
-    expected: R,
-) -> Option<String> {
-    let result: R = Object::new("Types", "t").call(method, (argument,)).unwrap();
-    (result == expected).then(|| method.to_owned())
+#[oprc::class]
+#[derive(Default)]
+struct Values {
+    last: Option<Sample>,
+    by_key: FieldMap<Sample>,
+    history: FieldList<Sample>,
+    count: u32,
+    product: Lazy<f64>,
+    points: FieldMap<Point>,
+    receipt: Option<Receipt>,
+    serial: Serial,
+
+    flag: bool,
+    wide: u64,
+    fraction: f64,
+    words: String,
+    blob: Bytes,
+    items: Vec<Option<u8>>,
+    pair: (String, bool),
+    labels: BTreeSet<String>,
+    corner: Corner,
+    named: BTreeMap<String, u8>,
+    numbered: BTreeMap<u8, String>,
+    stock: FieldMap<u8>,
+    queue: FieldList<String>,
 }
 
-fn echoes<T: Clone + Serialize + DeserializeOwned + PartialEq>(
-    method: &str,
-    value: T,
-) -> Option<String> {
-    returns(method, value.clone(), value)
-}
-
-struct Component;
-
-impl Guest for Component {
-    fn echo(value: Sample) -> Sample {
+#[oprc::methods]
+impl Values {
+    pub fn echo(&mut self, value: Sample) -> Sample {
         value
     }
 
-    fn relay(id: String, value: Sample) -> Sample {
-        remote::<Values>(id).echo(value.into()).unwrap().into()
+    /// Calls `echo` of another object.
+    pub fn relay(&mut self, id: &str, value: Sample) -> Sample {
+        Self::at(id).echo(value)
     }
 
-    fn keep(value: Sample) {
-        let value = value.into();
-        BY_KEY.insert("last", &value);
-        HISTORY.push_back(&value);
-        LAST.set(&Some(value));
+    /// Stores the value in a field, in an entry of a map, and in an element of a list.
+    pub fn keep(&mut self, value: Sample) {
+        self.by_key.insert("last", value.clone());
+        self.history.push_back(value.clone());
+        self.last = Some(value);
     }
 
-    fn read_serial() -> String {
-        SERIAL.get().0
+    /// Returns the three stored values; none before `keep`.
+    pub fn kept(&self) -> Vec<Sample> {
+        let stored = [
+            self.last.as_ref(),
+            self.by_key.get("last"),
+            self.history.back(),
+        ];
+        stored.into_iter().flatten().cloned().collect()
     }
 
-    fn register() -> String {
-        let serial = Self::read_serial();
-        COUNT.set(&1);
-        serial
+    /// Sends a message to `keep` of another object.
+    pub fn post(&mut self, id: &str, value: Sample) {
+        Self::message(id, Due::Now).keep(value);
     }
 
-    fn relay_serial(id: String) -> String {
-        remote::<Values>(id).read_serial().unwrap()
-    }
-
-    fn kept() -> Vec<Sample> {
-        let stored = [LAST.get(), BY_KEY.get("last"), HISTORY.iter().last()];
-        stored.into_iter().flatten().map(Into::into).collect()
-    }
-
-    fn post(id: String, value: Sample) {
-        message::<Values>(id, Due::Now).keep(value.into());
-    }
-
-    fn echo_bytes(data: Vec<u8>) -> Vec<u8> {
+    pub fn echo_bytes(&mut self, data: Bytes) -> Bytes {
         data
     }
 
-    fn relay_bytes(id: String, data: Vec<u8>) -> Vec<u8> {
-        remote::<Values>(id).echo_bytes(Bytes(data)).unwrap().0
+    /// Calls `echo_bytes` of another object.
+    pub fn relay_bytes(&mut self, id: &str, data: Bytes) -> Bytes {
+        Self::at(id).echo_bytes(data)
     }
 
-    fn refuse(reason: String) -> Result<(), String> {
+    /// Fails with the error `reason`.
+    pub fn refuse(&mut self, reason: String) -> Result<(), String> {
         Err(reason)
     }
 
-    fn relay_refusal(id: String, reason: String) {
-        COUNT.set(&1);
-        remote::<Values>(id).refuse(reason).or_propagate();
+    /// Sets `count` to 1, calls `refuse` of an object, and does not handle the failure.
+    pub fn relay_refusal(&mut self, id: &str, reason: String) -> Result<(), String> {
+        self.count = 1;
+        Self::at(id).refuse(reason)
     }
 
-    fn add(by: u32) -> u32 {
-        COUNT.set(&(COUNT.get() + by));
-        COUNT.get()
+    /// Adds to the field `count`, and returns it.
+    pub fn add(&mut self, by: u32) -> u32 {
+        self.count += by;
+        self.count
     }
 
-    fn multiply(amount: f64, factor: f64) {
-        PRODUCT.set(&(amount * factor));
+    /// Stores `amount * factor` in the field `product`.
+    pub fn multiply(&mut self, amount: f64, factor: f64) {
+        *self.product = amount * factor;
     }
 
-    fn move_right(key: String) -> i32 {
-        let mut point = POINTS.get(&key).unwrap_or_default();
+    /// Adds 1 to the member `x` of the entry of `points` with this key, and returns it.
+    pub fn move_right(&mut self, key: &str) -> i32 {
+        let point = self.points.entry(key).or_default();
         point.x += 1;
-        POINTS.insert(&key, &point);
         point.x
     }
 
-    fn reset() {
-        POINTS.clear();
+    /// Empties `points`.
+    pub fn reset(&mut self) {
+        self.points = FieldMap::new();
     }
 
-    fn pay() {
-        RECEIPT.set(&receipt());
+    /// Stores the field `receipt`, whose members have types that JSON lacks.
+    pub fn pay(&mut self) {
+        self.receipt = receipt();
     }
 
-    fn is_paid() -> bool {
-        RECEIPT.get() == receipt()
+    /// Whether `receipt` has the values and the types that `pay` gave it.
+    pub fn is_paid(&self) -> bool {
+        self.receipt == receipt()
     }
 
-    fn store_forms() {
+    /// Returns the field `serial`, whose initial value differs in each call.
+    pub fn read_serial(&self) -> String {
+        self.serial.0.clone()
+    }
+
+    /// Reads `serial`, then sets `count`, and returns what it has read.
+    pub fn register(&mut self) -> String {
+        let serial = self.read_serial();
+        self.count = 1;
+        serial
+    }
+
+    /// Calls `read_serial` of another object.
+    #[atomic]
+    pub fn relay_serial(&mut self, id: &str) -> String {
+        Self::at(id).read_serial()
+    }
+
+    /// Writes the fields of `stored_forms.json`.
+    pub fn store_forms(&mut self) {
         macro_rules! store {
             ($field:ident, $value:expr) => {
-                $field.set(&$value)
+                self.$field = $value
             };
         }
         for_each_form!(store);
-        STOCK.insert("apple", &3);
-        STOCK.insert("a/b", &4);
-        QUEUE.push_back(&"last".to_owned());
-        QUEUE.push_front(&"first".to_owned());
+        self.stock.extend([("apple", 3), ("a/b", 4)]);
+        self.queue.push_back("last".to_owned());
+        self.queue.push_front("first".to_owned());
     }
 
-    fn has_forms() -> bool {
+    /// Whether these fields have the values that `store_forms` gives them.
+    pub fn has_forms(&self) -> bool {
         macro_rules! compare {
             ($field:ident, $value:expr) => {
-                if $field.get() != $value {
+                if self.$field != $value {
                     return false;
                 }
             };
         }
         for_each_form!(compare);
-        [STOCK.get("apple"), STOCK.get("a/b")] == [Some(3), Some(4)]
-            && QUEUE.iter().eq(["first", "last"])
+        self.stock.iter().eq([("a/b", &4), ("apple", &3)])
+            && self.queue.iter().eq(["first", "last"])
     }
 
-    fn echoed_types() -> Vec<String> {
-        let text = str::to_owned;
-        let person = Person {
-            first_name: text("a"),
-            age: None,
-            home: Corner { x: 1, y: 2 },
-            picture: Bytes(vec![255]),
-            tags: Vec::new(),
-        };
-        let green = Case::Err(Some(text("dark-green")));
-        let echoed = [
-            echoes("echo-bool", true),
-            echoes("echo-u8", u8::MAX),
-            echoes("echo-u16", u16::MAX),
-            echoes("echo-u32", u32::MAX),
-            echoes("echo-u64", u64::MAX),
-            echoes("echo-s8", i8::MIN),
-            echoes("echo-s16", i16::MIN),
-            echoes("echo-s32", i32::MIN),
-            echoes("echo-s64", i64::MIN),
-            echoes("echo-f32", 0.1_f32),
-            echoes("echo-f64", f64::MAX),
-            echoes("echo-char", '😀'),
-            echoes("echo-string", text("ä\0")),
-            echoes("echo-bytes", Bytes(vec![34, 255])),
-            echoes("echo-list", vec![1, 2]),
-            echoes("echo-lists", vec![vec![text("a")], Vec::new()]),
-            echoes("echo-byte-lists", vec![Bytes(vec![0])]),
-            echoes("echo-option", None::<u32>),
-            echoes("echo-option-option", Some(Case::Some(None))),
-            echoes("echo-tuple", (1, text("a"), true)),
-            returns("echo-result", &green, (green.clone(),)),
-            returns("echo-bare-result", Case::Ok(None), (Case::Ok(None),)),
-            echoes("echo-results", vec![Case::Ok(Some(1)), green]),
-            echoes("echo-point", Corner { x: -1, y: 1 }),
-            echoes("echo-person", person.clone()),
-            echoes("echo-shape", Case::Polygon(vec![Corner::default()])),
-            echoes("echo-colour", text("dark-green")),
-            echoes("echo-rights", vec![text("read"), text("run-as-other")]),
-            echoes("echo-people", vec![person]),
-        ];
-        echoed.into_iter().flatten().collect()
+    /// Calls each `echo` method of the class `Types`, which is `tests/guests/types`. Returns those
+    /// that have given their argument back with its type, in any spelling.
+    pub fn echoed_types(&mut self) -> Vec<String> {
+        echoed_types()
     }
 
-    fn receive(connection: String, text: String) {
-        socket::send_binary(Some(&connection), text.as_bytes());
-        socket::send_text(Some(&connection), &text);
-    }
-}
-
-export!(Component);
-
-/// The types of the world with the JSON of calls. Those that `wit_bindgen` generates have none.
-mod json {
-    use super::{Bytes, Colour, Deserialize, JsonSchema, Rights, Serialize};
-
-    #[derive(Default, Serialize, Deserialize, JsonSchema)]
-    #[serde(rename_all = "kebab-case")]
-    pub struct Point {
-        pub x: i32,
-        line_1: String,
-    }
-
-    #[derive(Serialize, Deserialize, JsonSchema)]
-    #[serde(rename_all = "kebab-case")]
-    enum Shape {
-        Nothing,
-        Circle(f64),
-        Polygon(Vec<Point>),
-        Picture(Bytes),
-    }
-
-    #[derive(Serialize, Deserialize, JsonSchema)]
-    #[serde(rename_all = "kebab-case")]
-    pub struct Sample {
-        on: bool,
-        unsigned: (u8, u16, u32, u64),
-        signed: (i8, i16, i32, i64),
-        single: f32,
-        double: f64,
-        letter: char,
-        text: String,
-        data: Bytes,
-        counts: Vec<u32>,
-        maybe_wide: Option<i64>,
-        colour: String,
-        rights: Vec<String>,
-        shapes: Vec<Shape>,
-    }
-
-    const COLOURS: [(Colour, &str); 2] = [(Colour::Red, "red"), (Colour::DarkGreen, "dark-green")];
-    const RIGHTS: [(Rights, &str); 2] = [
-        (Rights::READ, "read"),
-        (Rights::RUN_AS_OTHER, "run-as-other"),
-    ];
-
-    impl From<super::Sample> for Sample {
-        fn from(value: super::Sample) -> Self {
-            let point = |super::Point { x, line_1 }| Point { x, line_1 };
-            let shape = |shape| match shape {
-                super::Shape::Nothing => Shape::Nothing,
-                super::Shape::Circle(radius) => Shape::Circle(radius),
-                super::Shape::Polygon(corners) => {
-                    Shape::Polygon(corners.into_iter().map(point).collect())
-                }
-                super::Shape::Picture(data) => Shape::Picture(Bytes(data)),
-            };
-            let rights = RIGHTS
-                .iter()
-                .filter(|(right, _)| value.rights.contains(*right));
-            Self {
-                on: value.on,
-                unsigned: value.unsigned,
-                signed: value.signed,
-                single: value.single,
-                double: value.double,
-                letter: value.letter,
-                text: value.text,
-                data: Bytes(value.data),
-                counts: value.counts,
-                maybe_wide: value.maybe_wide,
-                colour: COLOURS[value.colour as usize].1.to_owned(),
-                rights: rights.map(|(_, name)| (*name).to_owned()).collect(),
-                shapes: value.shapes.into_iter().map(shape).collect(),
-            }
-        }
-    }
-
-    impl From<Sample> for super::Sample {
-        fn from(value: Sample) -> Self {
-            let point = |Point { x, line_1 }| super::Point { x, line_1 };
-            let shape = |shape| match shape {
-                Shape::Nothing => super::Shape::Nothing,
-                Shape::Circle(radius) => super::Shape::Circle(radius),
-                Shape::Polygon(corners) => {
-                    super::Shape::Polygon(corners.into_iter().map(point).collect())
-                }
-                Shape::Picture(data) => super::Shape::Picture(data.0),
-            };
-            let rights = RIGHTS
-                .iter()
-                .filter(|(_, name)| value.rights.iter().any(|right| right == name));
-            Self {
-                on: value.on,
-                unsigned: value.unsigned,
-                signed: value.signed,
-                single: value.single,
-                double: value.double,
-                letter: value.letter,
-                text: value.text,
-                data: value.data.0,
-                counts: value.counts,
-                maybe_wide: value.maybe_wide,
-                colour: COLOURS
-                    .iter()
-                    .find(|(_, name)| *name == value.colour)
-                    .unwrap()
-                    .0,
-                rights: rights.map(|(right, _)| *right).collect(),
-                shapes: value.shapes.into_iter().map(shape).collect(),
-            }
-        }
+    /// Sends the message of a WebSocket back: first as a binary message, then as a text.
+    pub fn receive(&mut self, connection: &str, text: &str) {
+        socket::send_binary(Some(connection), text.as_bytes());
+        socket::send_text(Some(connection), text);
     }
 }

@@ -1,44 +1,49 @@
-//! Workflows: methods that wait for days, while their object answers other calls. The manifest
-//! lists them in `workflows`.
+//! Workflows: methods that wait for days, while their object answers other calls. A workflow takes
+//! a [`Flow`] in place of `self`, and gets the state of its object in its steps.
 //!
 //! ```
 //! use std::time::Duration;
 //!
-//! use oprc_sdk::{Field, workflow};
+//! use oprc::workflow::{self, Flow, StepError};
 //!
-//! oprc_sdk::class! {
-//!     struct Stock {
-//!         fn take(count: u32) -> Result<u64, String>;
-//!         fn put_back(count: u32);
-//!     }
+//! #[oprc::interface]
+//! trait Stock {
+//!     fn take(&mut self, count: u32) -> Result<u64, String>;
+//!     fn put_back(&mut self, count: u32);
 //! }
 //!
-//! const PARCEL: Field<String> = Field::new("parcel");
-//! const THREE_DAYS: Duration = Duration::from_secs(3 * 86_400);
+//! #[oprc::class]
+//! #[derive(Default)]
+//! struct Order {
+//!     parcel: String,
+//! }
 //!
-//! fn checkout(count: u32) -> u64 {
-//!     workflow::run(|flow| {
+//! #[oprc::methods]
+//! impl Order {
+//!     pub fn checkout(flow: &Flow<Self>, count: u32) -> Result<u64, StepError> {
 //!         let price = flow.call::<Stock>("reserve", "tea").take(count).wait()?;
-//!         match flow.signal("shipped", Some(THREE_DAYS)).wait() {
-//!             Ok(parcel) => flow.step("close", || PARCEL.set(&parcel)),
+//!         match flow.signal::<String>("shipped", Some(Duration::from_hours(72))).wait() {
+//!             Ok(parcel) => flow.step("close", |order| order.parcel = parcel.clone()),
 //!             Err(error) => {
 //!                 flow.call::<Stock>("release", "tea").put_back(count).wait()?;
 //!                 return Err(error);
 //!             }
 //!         }
 //!         Ok(price)
-//!     })
-//! }
+//!     }
 //!
-//! fn shipped(parcel: String) {
-//!     workflow::signal("shipped", &parcel);
+//!     pub fn shipped(&mut self, parcel: &str) {
+//!         workflow::signal("shipped", parcel);
+//!     }
 //! }
-//! # shipped("P-1".to_owned());
 //! ```
+//!
+//! If it returns a [`StepError`], the workflow ends with that failure. One with an error of its own
+//! returns `Result<Result<T, E>, StepError>`. The changes of steps stay in all these cases.
 //!
 //! **Each wait ends the turn.** Later the method runs again from its beginning, in the newest code,
 //! and the steps that have ended return their recorded results. So each step has its own name. The
-//! clock and the system's random numbers are replayed too. Fields and the configuration belong in
+//! clock and the system's random numbers are replayed too. The configuration and queries belong in
 //! [`Flow::step`]: a use outside a step pauses the workflow at its next wait, and names the line.
 //! HTTP requests belong in a [task](Flow::task).
 //!
@@ -53,34 +58,52 @@ mod steps;
 use std::borrow::Borrow;
 use std::cell::RefCell;
 use std::fmt;
+use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 
 use self::steps::{Kind, Steps, flush_output};
-use crate::bindings::oprc::odgm::types::Failure;
-use crate::bindings::oprc::odgm::workflows::{self, Completion};
-use crate::class::{Class, Target};
-use crate::object::{self, Due, Object, to_payload};
-use crate::{IS_COMPONENT, access, require_component, storage};
+use crate::bindings::odgm::types::{Failure, ObjectRef};
+use crate::bindings::odgm::workflows::{self, Completion};
+use crate::calls::{Address, Answer, Callee, Due, StartsWorkflows, Target, milliseconds};
+use crate::state::{self, State};
+use crate::value::{self, Value, to_json};
+use crate::{access, host, task};
+
+/// The return type of a workflow.
+#[doc(hidden)]
+#[diagnostic::on_unimplemented(
+    message = "a workflow must return a `Result<_, StepError>`",
+    note = "with an error of its own, that is `Result<Result<T, E>, StepError>`"
+)]
+pub trait WorkflowResult {
+    /// What another method would return.
+    type Returned;
+
+    fn into_result(self) -> Result<Self::Returned, StepError>;
+}
+
+#[diagnostic::do_not_recommend]
+impl<T> WorkflowResult for Result<T, StepError> {
+    type Returned = T;
+
+    fn into_result(self) -> Self {
+        self
+    }
+}
 
 /// Runs the body of a workflow, and returns its value. If the body returns the failure of a step,
-/// the workflow ends with that. A method with an error of its own returns it as `Ok(Err(error))`.
-/// The changes of steps stay in all these cases.
-///
-/// # Panics
-/// In a unit test.
-pub fn run<T>(body: impl FnOnce(&Flow) -> Result<T, StepError>) -> T {
-    require_component(format_args!(
-        "a unit test cannot run a workflow; start it on a `testing::TestServer`"
-    ));
+/// the workflow ends with that.
+#[doc(hidden)]
+pub fn run_workflow<C, R: WorkflowResult>(body: impl FnOnce(&Flow<C>) -> R) -> R::Returned {
     let flow = Flow {
         steps: RefCell::default(),
+        class: PhantomData,
     };
     access::set_outside_step(true);
-    let result = body(&flow);
+    let result = body(&flow).into_result();
     access::set_outside_step(false);
     flush_output();
 
@@ -92,138 +115,107 @@ pub fn run<T>(body: impl FnOnce(&Flow) -> Result<T, StepError>) -> T {
     value
 }
 
-/// In any method: sends a signal to all workflows of this object. Each keeps it until it waits for
-/// it.
-pub fn signal(name: &str, value: &impl Serialize) {
-    send_signal(None, name, value);
+/// In any method that writes: sends a signal to all workflows of this object. Each keeps it until
+/// it waits for it.
+pub fn signal(name: &str, value: &(impl Serialize + ?Sized)) {
+    host::workflows::signal(name, to_json(name, value).as_bytes(), None);
 }
 
 /// Like [`signal`], for only the workflow with this [id](Flow::id).
-pub fn signal_one(id: &str, name: &str, value: &impl Serialize) {
-    send_signal(Some(id), name, value);
+pub fn signal_one(id: &str, name: &str, value: &(impl Serialize + ?Sized)) {
+    host::workflows::signal(name, to_json(name, value).as_bytes(), Some(id));
 }
 
-/// In any method: cancels all workflows of this object, with their tasks and children. The steps
-/// that they wait for fail, except [compensations](Flow::compensate). Later ones work as usual.
+/// In any method that writes: cancels all workflows of this object, with their tasks and children.
+/// The steps that they wait for fail, except [compensations](Flow::compensate). Later ones work as
+/// usual.
 pub fn cancel() {
-    if IS_COMPONENT {
-        workflows::cancel(None);
-    }
+    host::workflows::cancel(None);
 }
 
 /// Like [`cancel`], for only the workflow with this [id](Flow::id).
 pub fn cancel_one(id: &str) {
-    if IS_COMPONENT {
-        workflows::cancel(Some(id));
-    }
+    host::workflows::cancel(Some(id));
 }
 
-fn send_signal(id: Option<&str>, name: &str, value: &impl Serialize) {
-    let payload = storage::to_json(name, value);
-    if IS_COMPONENT {
-        workflows::signal(name, &payload, id);
-    }
-}
-
-/// Begins the steps of a workflow.
+/// Begins the steps of a workflow of the class `C`.
 ///
 /// A result that does not have the declared type pauses the workflow, which can then go on in
 /// corrected code.
-pub struct Flow {
+pub struct Flow<C> {
     steps: RefCell<Steps>,
+    class: PhantomData<fn() -> C>,
 }
 
-impl Flow {
+impl<C: State> Flow<C> {
     /// The id of this workflow.
     pub fn id(&self) -> String {
         workflows::id()
     }
 
-    /// Runs `body` once, which can read and change this object. Later turns get its value without
-    /// running it.
+    /// Runs `body` once, with the state of this object as it is then. Later turns get its value
+    /// without running it.
     ///
     /// Its changes also stay if that value is an `Err`. It is an `Fn`, because a replay would lose
-    /// its assignments to the variables of the workflow:
-    ///
-    /// ```compile_fail,E0594
-    /// # oprc_sdk::workflow::run(|flow| {
-    /// let mut total = 0;
-    /// flow.step("sum", || total = 100); // right: `let total = flow.step("sum", || 100);`
-    /// # Ok(total) });
-    /// ```
-    pub fn step<T: Serialize + DeserializeOwned>(&self, name: &str, body: impl Fn() -> T) -> T {
+    /// its assignments to the variables of the workflow: return the value instead.
+    pub fn step<T: Value>(&self, name: &str, body: impl Fn(&mut C) -> T) -> T {
+        let what = format_args!("the result of the step `{name}`");
         flush_output();
         let json = workflows::begin_step(name).unwrap_or_else(|| {
             access::set_outside_step(false);
-            let json = storage::to_json(&format!("the result of the step `{name}`"), &body());
+            let json = to_json(what, &state::change(body)).into_bytes();
             access::set_outside_step(true);
             flush_output();
             workflows::end_step(&json);
             json
         });
         // Also in the first run, so that it sees the same value as the later ones.
-        parse("result", name, &json)
+        accept(name, value::parse(what, &json))
     }
 
     /// Returns an object whose methods begin a step that calls them, exactly once.
     #[must_use = "call a method"]
-    pub fn call<C: Class>(&self, name: &str, id: impl Into<String>) -> C::Methods<CallStep<'_>> {
-        C::methods(CallStep {
-            flow: self,
+    pub fn call<D: Callee>(&self, name: &str, id: impl Address) -> D::Methods<CallStep<'_>> {
+        D::methods_on(CallStep {
+            steps: &self.steps,
             name: name.to_owned(),
-            to: Object::new(C::NAME, id),
+            to: id.of::<D>(),
         })
     }
 
-    /// Like [`Self::call`], without a declared class. `arguments` is a tuple such as `(3, "red")`,
-    /// or `()`.
-    pub fn call_object<R: DeserializeOwned>(
-        &self,
-        name: &str,
-        to: &Object,
-        method: &str,
-        arguments: impl Serialize,
-    ) -> Step<'_, R> {
-        workflows::call(name, &to.0, method, &to_payload(method, &arguments));
-        self.begun(name, Kind::Work)
-    }
-
-    /// Returns the functions of this object's class `C`, which begin a step that runs them as a
-    /// [task](crate::task).
-    #[must_use = "call the function that is to run"]
-    pub fn task<C: Class>(&self, name: &str) -> C::Methods<TaskStep<'_>> {
-        C::methods(TaskStep {
-            flow: self,
+    /// Returns the [tasks](crate::task) of this object's class, which begin a step that runs them.
+    /// `D` is `Self`, or the interface of its workers.
+    #[must_use = "call the task that is to run"]
+    pub fn task<D: Callee>(&self, name: &str) -> D::Tasks<TaskStep<'_>> {
+        task::check_own_class::<D>();
+        D::tasks_on(TaskStep {
+            steps: &self.steps,
             name: name.to_owned(),
         })
     }
 
     /// Begins a step that ends at a time. Unlike `std::thread::sleep`, it leaves the object free.
-    pub fn sleep(&self, name: &str, until: Due) -> Step<'_, ()> {
-        workflows::sleep(name, until.into());
-        self.begun(name, Kind::Wait)
+    pub fn sleep(&self, name: &str, until: impl Into<Due>) -> Step<'_, ()> {
+        workflows::sleep(name, until.into().into());
+        Step::begun(&self.steps, name, Kind::Wait)
     }
 
     /// Begins a step that takes the oldest [`signal`] with its name. Without one, it fails after
     /// the `timeout`.
-    pub fn signal<T: DeserializeOwned>(
-        &self,
-        name: &str,
-        timeout: Option<Duration>,
-    ) -> Step<'_, T> {
+    pub fn signal<T: Value>(&self, name: &str, timeout: Option<Duration>) -> Step<'_, T> {
         self.signal_as(name, name, timeout)
     }
 
     /// Like [`Self::signal`], with another name for the step. So a loop can wait for the same
     /// signal again.
-    pub fn signal_as<T: DeserializeOwned>(
+    pub fn signal_as<T: Value>(
         &self,
         name: &str,
         signal: &str,
         timeout: Option<Duration>,
     ) -> Step<'_, T> {
-        workflows::await_signal(name, signal, timeout.map(storage::milliseconds));
-        self.begun(name, Kind::Wait)
+        workflows::await_signal(name, signal, timeout.map(milliseconds));
+        Step::begun(&self.steps, name, Kind::Wait)
     }
 
     /// Waits for the first of these steps. [`Step::map`] gives their results one type.
@@ -284,24 +276,13 @@ impl Flow {
     /// Forgets all steps, and runs the method again with `arguments`, a tuple such as `(3, "red")`,
     /// or `()`. The workflow keeps its id, its caller and its waiting signals.
     pub fn continue_as_new(&self, arguments: impl Serialize) -> ! {
-        let payload = to_payload("the arguments of `continue_as_new`", &arguments);
+        let json = to_json("the arguments of `continue_as_new`", &arguments);
+        // no body means no arguments
+        let payload = if json == "null" { "" } else { &json };
         self.steps.borrow_mut().finish();
         flush_output();
-        workflows::continue_as_new(&payload);
+        workflows::continue_as_new(payload.as_bytes());
         unreachable!("`continue_as_new` ends the turn")
-    }
-
-    fn begun<T: DeserializeOwned>(&self, name: &str, kind: Kind) -> Step<'_, T> {
-        self.steps.borrow_mut().begin(name, kind);
-        Step {
-            handle: Handle {
-                flow: self,
-                name: name.to_owned(),
-                attempts: None,
-                timeout_ms: None,
-            },
-            read: Box::new(|name, json| parse("result", name, json)),
-        }
     }
 }
 
@@ -315,6 +296,21 @@ pub struct Step<'f, T> {
     read: ReadResult<'f, T>,
 }
 
+impl<'f, T: Value> Step<'f, T> {
+    fn begun(steps: &'f RefCell<Steps>, name: &str, kind: Kind) -> Self {
+        steps.borrow_mut().begin(name, kind);
+        Self {
+            handle: Handle {
+                steps,
+                name: name.to_owned(),
+                attempts: None,
+                timeout_ms: None,
+            },
+            read: Box::new(|name, json| parse("result", name, json)),
+        }
+    }
+}
+
 impl<T> Step<'_, T> {
     fn result(&self, end: &Completion) -> Result<T, StepError> {
         match &end.outcome {
@@ -322,7 +318,7 @@ impl<T> Step<'_, T> {
             Err(failure) => Err(StepError {
                 step: end.step.clone(),
                 failure: failure.clone(),
-                _live: self.handle.flow.steps.borrow_mut().fail(),
+                _live: self.handle.steps.borrow_mut().fail(),
             }),
         }
     }
@@ -333,7 +329,7 @@ type ReadResult<'f, T> = Box<dyn Fn(&str, &[u8]) -> T + 'f>;
 
 /// The part of a [`Step`] that does not depend on the type of its result.
 struct Handle<'f> {
-    flow: &'f Flow,
+    steps: &'f RefCell<Steps>,
     name: String,
     attempts: Option<u32>,
     timeout_ms: Option<u64>,
@@ -347,7 +343,7 @@ impl Handle<'_> {
 
 impl Drop for Handle<'_> {
     fn drop(&mut self) {
-        self.flow.steps.borrow_mut().release(&self.name);
+        self.steps.borrow_mut().release(&self.name);
     }
 }
 
@@ -357,7 +353,8 @@ impl<'f, T: 'f> Step<'f, T> {
     /// # Errors
     /// If the step has failed or timed out, or the workflow is cancelled.
     pub fn wait(self) -> Result<T, StepError> {
-        self.handle.flow.race([self])
+        let (_, end) = self.handle.steps.borrow_mut().race(&[&self.handle.name]);
+        self.result(&end)
     }
 
     /// Waits for the result, and returns none after a timeout. That is no failure then, so the
@@ -366,8 +363,8 @@ impl<'f, T: 'f> Step<'f, T> {
     /// # Errors
     /// If the step has failed, or the workflow is cancelled.
     pub fn wait_or_timeout(self) -> Result<Option<T>, StepError> {
-        let Handle { flow, name, .. } = &self.handle;
-        let (_, end) = flow.steps.borrow_mut().race(&[name]);
+        let Handle { steps, name, .. } = &self.handle;
+        let (_, end) = steps.borrow_mut().race(&[name]);
         match &end.outcome {
             Err(failure) if failure.code == "timeout" => Ok(None),
             _ => self.result(&end).map(Some),
@@ -384,7 +381,7 @@ impl<'f, T: 'f> Step<'f, T> {
     /// For a call or task: stops it after this time, over all attempts. It then fails with
     /// `timeout`, unless it has succeeded.
     pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.handle.timeout_ms = Some(storage::milliseconds(timeout));
+        self.handle.timeout_ms = Some(milliseconds(timeout));
         self.handle.apply_limits();
         self
     }
@@ -392,8 +389,8 @@ impl<'f, T: 'f> Step<'f, T> {
     /// Gives up the step. Its task or child workflow is cancelled, and it takes no signal. The call
     /// of a method still gets its first attempt.
     pub fn abandon(self) {
-        let Handle { flow, name, .. } = &self.handle;
-        flow.steps.borrow_mut().abandon(name);
+        let Handle { steps, name, .. } = &self.handle;
+        steps.borrow_mut().abandon(name);
     }
 
     /// The same step with a converted result.
@@ -429,7 +426,7 @@ impl StepError {
 
     /// The own error of the method or task; none after any other failure. One that is no `E`
     /// pauses the workflow.
-    pub fn method_error<E: DeserializeOwned>(&self) -> Option<E> {
+    pub fn method_error<E: Value>(&self) -> Option<E> {
         let json = self.failure.error.as_ref()?;
         Some(parse("error", &self.step, json.as_bytes()))
     }
@@ -445,48 +442,50 @@ impl fmt::Display for StepError {
 impl std::error::Error for StepError {}
 
 /// The target of [`Flow::call`].
+#[doc(hidden)]
 pub struct CallStep<'f> {
-    flow: &'f Flow,
+    steps: &'f RefCell<Steps>,
     name: String,
-    to: Object,
+    to: ObjectRef,
 }
 
-impl<'f> Target for CallStep<'f> {
-    type Output<R, E> = Step<'f, R>;
+impl<'f, A: Answer> Target<A> for CallStep<'f> {
+    type Output = Step<'f, A::Value>;
 
-    fn invoke<R: DeserializeOwned, E>(
-        &self,
-        method: &str,
-        arguments: impl Serialize,
-    ) -> Step<'f, R> {
-        self.flow
-            .call_object(&self.name, &self.to, method, arguments)
+    fn invoke(&self, method: &'static str, payload: Vec<u8>) -> Self::Output {
+        workflows::call(&self.name, &self.to, method, &payload);
+        Step::begun(self.steps, &self.name, Kind::Work)
     }
 }
+
+impl StartsWorkflows for CallStep<'_> {}
 
 /// The target of [`Flow::task`].
+#[doc(hidden)]
 pub struct TaskStep<'f> {
-    flow: &'f Flow,
+    steps: &'f RefCell<Steps>,
     name: String,
 }
 
-impl<'f> Target for TaskStep<'f> {
-    type Output<R, E> = Step<'f, R>;
+impl<'f, A: Answer> Target<A> for TaskStep<'f> {
+    type Output = Step<'f, A::Value>;
 
-    fn invoke<R: DeserializeOwned, E>(
-        &self,
-        function: &str,
-        arguments: impl Serialize,
-    ) -> Step<'f, R> {
-        workflows::run_task(&self.name, function, &to_payload(function, &arguments));
-        self.flow.begun(&self.name, Kind::Work)
+    fn invoke(&self, function: &'static str, payload: Vec<u8>) -> Self::Output {
+        workflows::run_task(&self.name, function, &payload);
+        Step::begun(self.steps, &self.name, Kind::Work)
     }
 }
 
-/// Parses the result or the error of a step. Another type is no [`StepError`]: compensation would
-/// take a call that has succeeded for one that has failed.
-fn parse<T: DeserializeOwned>(part: &str, step: &str, json: &[u8]) -> T {
-    object::parse(part, &format!("the step `{step}`"), json).unwrap_or_else(|detail| {
+/// Parses the result or the error of a step that other code has ended.
+fn parse<T: Value>(part: &str, step: &str, json: &[u8]) -> T {
+    let what = format_args!("the {part} of the step `{step}`");
+    accept(step, value::parse_answer(what, json))
+}
+
+/// Pauses the workflow if the value of a step has another type. That is no [`StepError`]:
+/// compensation would take a call that has succeeded for one that has failed.
+fn accept<T>(step: &str, parsed: Result<T, String>) -> T {
+    parsed.unwrap_or_else(|detail| {
         workflows::reject_value(step, &detail);
         unreachable!("`reject_value` ends the turn")
     })

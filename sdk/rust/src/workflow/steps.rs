@@ -12,7 +12,7 @@ use std::io::{self, Write as _};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use crate::bindings::oprc::odgm::workflows::{self, Completion};
+use crate::bindings::odgm::workflows::{self, Completion};
 
 /// What a step does.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -41,6 +41,7 @@ fn without_credentials(at: &Attempt<'_>) -> Vec<Row> {
     let mut rows = vec![
         at.rest("GET /healthz"),
         at.rest("GET /readyz"),
+        at.rest("GET /odgm.wit"),
         at.rest("GET /openapi.json"),
         at.rest("GET /console"),
         at.rest("GET /console/"),
@@ -393,7 +394,7 @@ fn keys(at: &Attempt<'_>) -> Vec<Row> {
 
 fn class_changes(at: &Attempt<'_>) -> Vec<Row> {
     let component = guests::diary();
-    let manifest = MANIFEST.replace("\nmethods = [", "\nmethods = [\"peek\", ");
+    let manifest = MANIFEST.replace("[class.allow]", "[class.allow]\nmethods = [\"peek\"]");
     let parts = [("manifest", manifest.as_bytes()), ("component", &component)];
     let upload = |line| at.rest(line).with(|call| multipart(call, &parts));
     let project = json!({ "classes": [CLASS] });

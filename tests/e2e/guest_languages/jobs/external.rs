@@ -1,7 +1,7 @@
 //! Each SDK uses the functions and tasks of a worker, and accepts no result of another type.
 
 use oprc_tests::saga::{call, start};
-use oprc_tests::{Class, Kind, Server, eventually, run, saga};
+use oprc_tests::{Class, Kind, Server, eventually, run};
 use oprc_types::error::Code;
 use serde_json::json;
 
@@ -17,29 +17,28 @@ limits.wall_ms = 60000";
 #[ignore = "needs Node.js and Python"]
 fn each_language_uses_a_worker() {
     let classes = [
-        ("RustSaga", saga::MANIFEST, Language::Rust),
-        ("TypeScriptSaga", "", Language::TypeScript),
-        ("PythonSaga", "", Language::Python),
+        ("RustSaga", Language::Rust),
+        ("TypeScriptSaga", Language::TypeScript),
+        ("PythonSaga", Language::Python),
     ];
-    let classes = classes.map(|(name, keys, language)| (name, keys, language.components()));
+    let classes = classes.map(|(name, language)| (name, language.components()));
     run(Box::pin(async {
         let server = Server::prepare(Kind::Embedded);
         server.accept_zenoh_queries();
         server.launch().await;
         let _logs_on_panic = server.show_logs_on_panic();
 
-        for (name, keys, components) in classes {
+        for (name, components) in classes {
             let class = Class {
                 http: server.http(),
                 name: name.to_owned(),
             };
             let component = components.sagas[0].clone();
-            let manifest = format!("{keys}{MANIFEST}");
-            class.redeploy(component.clone(), &manifest).await.ok();
+            class.redeploy(component.clone(), MANIFEST).await.ok();
             Box::pin(function(&server, &class)).await;
             Box::pin(tasks(&server, &class)).await;
 
-            let atomic = format!("{manifest}\natomic = ['call-external']");
+            let atomic = format!("{MANIFEST}\natomic = ['call-external']");
             class.redeploy(component, &atomic).await.ok();
             let object = class.object("atomic");
             let reply = object.invoke("call-external", json!(["a"])).await;

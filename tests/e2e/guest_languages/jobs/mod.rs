@@ -1,4 +1,4 @@
-//! Tasks, replies and workflows behave alike in all SDKs. `tests/guests/saga/wit/world.wit`
+//! Tasks, replies and workflows behave alike in all SDKs. `tests/guests/saga/src/lib.rs`
 //! describes the class.
 //!
 //! The scenarios of a language are one test, because they share a cluster and its elections.
@@ -11,7 +11,7 @@ mod pending;
 mod replay;
 mod tasks;
 
-use oprc_tests::{Class, Cluster, Ingress as _, ModelServer, Plan, run, saga};
+use oprc_tests::{Class, Cluster, Ingress as _, ModelServer, Plan, run};
 
 use self::fixture::Saga;
 use super::projects::{Components, Language, in_each_language};
@@ -62,18 +62,18 @@ fn saga_in(
     language: Language,
     components: &'static Components,
 ) -> Saga {
-    let (name, keys) = match language {
-        Language::Rust => ("RustSaga", saga::MANIFEST),
-        Language::TypeScript => ("TypeScriptSaga", ""),
+    let name = match language {
+        Language::Rust => "RustSaga",
+        Language::TypeScript => "TypeScriptSaga",
         // Python finds the class of another object by its name in the source.
-        Language::Python => ("Saga", ""),
+        Language::Python => "Saga",
     };
     Saga {
         class: Class {
             http: cluster.http(),
             name: name.to_owned(),
         },
-        manifest: format!("{keys}{}[class.messages]\nattempts = 2", model.allow()),
+        manifest: format!("{}[class.messages]\nattempts = 2", model.allow()),
         language,
         editions: &components.sagas,
     }

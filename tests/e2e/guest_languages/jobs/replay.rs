@@ -57,14 +57,20 @@ async fn clock_and_random_numbers_are_replayed_and_logs_are_not(class: &Class) {
 
 async fn mistakes_are_named(saga: &Saga) {
     let line = line_of_the_stale_read(saga.language);
-    assert_refused(&saga.class, "read", &["count", "outside a step", &line]).await;
-    assert_refused(&saga.class, "config", &["LIMIT", "outside a step"]).await;
-
-    for (how, code, words) in [
+    let mut mistakes = vec![
         ("twice", "invalid", &["two steps", "`nap`"][..]),
-        ("loose", "invalid", &["count", "outside a step"]),
         ("misfit", DIVERGED, &["`go`"]),
-    ] {
+    ];
+    // In Rust, only a step has the fields, so code that uses them elsewhere does not compile.
+    if saga.language == Language::Rust {
+        assert_refused(&saga.class, "config", &["LIMIT", "outside a step", &line]).await;
+    } else {
+        assert_refused(&saga.class, "read", &["count", "outside a step", &line]).await;
+        assert_refused(&saga.class, "config", &["LIMIT", "outside a step"]).await;
+        mistakes.push(("loose", "invalid", &["count", "outside a step"]));
+    }
+
+    for (how, code, words) in mistakes {
         let object = saga.class.object(how);
         start(&object, "wrong", json!([how])).await;
         if how == "misfit" {

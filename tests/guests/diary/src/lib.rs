@@ -1,97 +1,105 @@
-//! End users with the Rust SDK. `wit/world.wit` describes the methods.
+//! End users with the Rust SDK.
 
 use std::time::Duration;
 
-use oprc_sdk::task::Task;
-use oprc_sdk::{Access, Due, Field, context, emit, socket, timer, workflow};
+use oprc::task::Task;
+use oprc::workflow::{Flow, StepError};
+use oprc::{Class, User, context, emit, socket};
 
-wit_bindgen::generate!({ path: "wit", world: "diary" });
+const DAY: Duration = Duration::from_hours(24);
 
-oprc_sdk::class! {
-    struct Diary {
-        fn recite(text: &str);
-        fn housekeeping();
-    }
+/// An object that only its owner may use, with each kind of data that an object can have.
+#[oprc::class]
+#[derive(Default)]
+struct Diary {
+    owner: Option<String>,
+    text: String,
 }
 
-const OWNER: Field<String> = Field::new("owner");
-const TEXT: Field<String> = Field::new("text");
-const TOMORROW: Due = Due::After(Duration::from_secs(86_400));
-
-oprc_sdk::authorize!(authorize);
-
-fn authorize(access: &Access) -> bool {
-    if access.user.id == "mutating" {
-        OWNER.set(&access.user.id);
-    }
-    match OWNER.find() {
-        Some(owner) => owner == access.user.id,
-        None => access.method == "take_over",
-    }
-}
-
-struct Component;
-
-impl Guest for Component {
-    fn take_over() {
-        OWNER.set(&context::user().id);
-    }
-
-    fn note(text: String) -> String {
-        TEXT.set(&text);
-        emit("written", &text);
-        println!("{text}");
-        Task::new().start::<Diary>().recite(&text);
-        timer::<Diary>("daily", TOMORROW).housekeeping();
-        text
-    }
-
-    fn recall() -> String {
-        TEXT.get()
-    }
-
-    fn online() -> Vec<String> {
-        let connections = socket::connections().into_iter();
-        connections
-            .filter_map(|connection| connection.user)
-            .collect()
-    }
-
-    fn burn(erase: bool) {
-        if erase {
-            oprc_sdk::erase_object();
-        } else {
-            oprc_sdk::delete_object();
+#[oprc::methods]
+impl Diary {
+    fn authorize(&self, user: &User, method: DiaryMethod) -> bool {
+        if user.id == "mutating" {
+            oprc::delete_object();
+        }
+        match &self.owner {
+            Some(owner) => *owner == user.id,
+            None => method == DiaryMethod::TakeOver,
         }
     }
 
-    fn seal() {
-        workflow::run(|flow| flow.sleep("day", TOMORROW).wait());
+    /// Makes the user the owner of a diary that has none.
+    #[public]
+    pub fn take_over(&mut self) {
+        self.owner = Some(context::user().id);
     }
 
-    fn who_am_i() -> (String, Option<String>) {
+    /// Stores, emits and logs a text, starts a task with it, sets a timer, and returns the text.
+    #[public]
+    pub fn note(&mut self, text: String) -> String {
+        self.text.clone_from(&text);
+        emit("written", &text);
+        println!("{text}");
+        Self::start(Task::new()).recite(&text);
+        Self::timer("daily", DAY).housekeeping();
+        text
+    }
+
+    #[public]
+    pub fn recall(&self) -> String {
+        self.text.clone()
+    }
+
+    /// Returns the users of the open connections.
+    #[public]
+    pub fn online(&self) -> Vec<String> {
+        let connections = socket::connections().into_iter();
+        connections.filter_map(|it| it.user).collect()
+    }
+
+    /// Deletes the diary.
+    #[public]
+    pub fn burn(&mut self, erase: bool) {
+        if erase {
+            oprc::erase_object();
+        } else {
+            oprc::delete_object();
+        }
+    }
+
+    /// Waits for a day.
+    #[public]
+    pub fn seal(flow: &Flow<Self>) -> Result<(), StepError> {
+        flow.sleep("day", DAY).wait()
+    }
+
+    /// Returns the id of the user, and the claim `email`.
+    #[public(users)]
+    pub fn who_am_i() -> (String, Option<String>) {
         let user = context::user();
         (user.id, user.claims["email"].as_str().map(str::to_owned))
     }
 
-    fn housekeeping() {}
+    /// The target of the timer.
+    pub fn housekeeping(&mut self) {}
 
-    fn peek() -> String {
-        TEXT.get()
+    pub fn peek(&self) -> String {
+        self.text.clone()
     }
 
-    fn recite(text: String) {
-        emit("recited", &text);
+    #[task]
+    fn recite(text: &str) {
+        emit("recited", text);
     }
 
-    fn greet(connection: String) {
-        socket::send_text(Some(&connection), &TEXT.get());
+    /// Sends the text to a new connection.
+    pub fn greet(&mut self, connection: &str) {
+        socket::send_text(Some(connection), &self.text);
     }
 
-    fn dictate(connection: String, text: String) {
-        TEXT.set(&text);
-        socket::send_text(Some(&connection), "noted");
+    /// Stores the message of a connection, and confirms it.
+    pub fn dictate(&mut self, connection: &str, text: String) {
+        self.text = text;
+        socket::send_text(Some(connection), "noted");
     }
 }
-
-export!(Component);

@@ -2,36 +2,36 @@
 
 use std::time::Duration;
 
-use oprc_sdk::{Due, workflow};
+use oprc::workflow::{Flow, StepError};
 
-wit_bindgen::generate!({ path: "wit" });
+#[oprc::class]
+#[derive(Default)]
+struct Fixtures;
 
-struct Component;
-
-impl Guest for Component {
-    fn test_simple_text() -> String {
+#[oprc::methods]
+impl Fixtures {
+    pub fn test_simple_text(&mut self) -> String {
         "some text".to_owned()
     }
 
-    fn test_error_handling() -> Result<(), String> {
+    pub fn test_error_handling(&mut self) -> Result<(), String> {
         Err("refused".to_owned())
     }
 
-    fn greet(name: String) -> String {
+    pub fn greet(&mut self, name: &str) -> String {
         format!("Hello, {name}!")
     }
 
-    fn slow_compute(seconds: u64, label: Option<String>) -> Option<String> {
-        workflow::run(|flow| {
-            let due = Due::After(Duration::from_secs(seconds));
-            flow.sleep("compute", due).wait()?;
-            Ok(label)
-        })
+    pub fn slow_compute(
+        flow: &Flow<Self>,
+        seconds: u64,
+        label: Option<String>,
+    ) -> Result<Option<String>, StepError> {
+        flow.sleep("compute", Duration::from_secs(seconds)).wait()?;
+        Ok(label)
     }
 
-    fn failing_job() -> Result<(), String> {
-        workflow::run(|_| Ok(Err("refused".to_owned())))
+    pub fn failing_job(_: &Flow<Self>) -> Result<Result<(), String>, StepError> {
+        Ok(Err("refused".to_owned()))
     }
 }
-
-export!(Component);

@@ -1,70 +1,83 @@
-//! Tasks, requests and workflows with the Rust SDK. `wit/world.wit` describes the methods.
+//! Tasks, requests and workflows with the Rust SDK. `tests/sdks` has the same class in TypeScript
+//! and Python. `peer` is the id of another Saga.
 
 use std::hint::black_box;
 use std::io::BufRead as _;
 use std::time::{Duration, UNIX_EPOCH};
 
-use oprc_sdk::http::Request;
-use oprc_sdk::task::{self, Running, Task};
-use oprc_sdk::workflow::{self, Flow, Step, StepError};
-use oprc_sdk::{Due, Field, FieldList, Object, Reply, config, context, emit, functions};
+use oprc::http::Request;
+use oprc::task::{self, Running, Task};
+use oprc::workflow::{self, Step, StepError};
+use oprc::{Class, Due, FieldList, Lazy, Outcome, config, context, emit};
 
-wit_bindgen::generate!({ path: ["../../../wit", "wit"], world: "test:saga/saga", generate_all });
+const DAY_MS: u32 = 86_400_000;
+const SOON: Duration = Duration::from_millis(1);
 
-oprc_sdk::class! {
-    struct Saga {
-        fn work(mode: &str) -> Result<String, String>;
-    }
+type Flow<C = Saga> = workflow::Flow<C>;
+type Ended<T = String> = Result<T, StepError>;
 
-    /// The deployment that has workers.
-    struct RustSaga {
-        fn shout_now(text: &str, times: u32) -> String;
-        fn shout_later(text: &str, times: u32) -> String;
-    }
+#[oprc::interface(external)]
+trait Workers {
+    fn shout_now(text: &str, times: u32) -> String;
+    #[task]
+    fn shout_later(text: &str, times: u32) -> String;
 }
 
-const COUNT: Field<u32> = Field::new("count");
-const LOG: FieldList<String> = FieldList::new("log");
-const BALLAST: Field<Vec<String>> = Field::new("ballast");
-const DAY_MS: u32 = 86_400_000;
-const SOON: Due = Due::After(Duration::from_millis(1));
+#[oprc::class]
+#[derive(Default)]
+struct Saga {
+    count: u32,
+    log: FieldList<String>,
+    ballast: Lazy<Vec<String>>,
+}
 
-struct Component;
-
-impl Guest for Component {
-    fn note(text: String) -> Result<String, String> {
+#[oprc::methods]
+impl Saga {
+    /// Appends a text to the log, and returns it. Refuses `bad`.
+    pub fn note(&mut self, text: &str) -> Result<String, String> {
         if text == "bad" {
             return Err("refused".to_owned());
         }
-        LOG.push_back(&text);
-        Ok(text)
+        self.append(text);
+        Ok(text.to_owned())
     }
 
-    fn notes() -> Vec<String> {
-        LOG.iter().collect()
+    /// The log.
+    pub fn notes(&self) -> Vec<String> {
+        self.log.iter().cloned().collect()
     }
 
-    fn total() -> u32 {
-        COUNT.get()
+    /// The count, to which steps add.
+    pub fn total(&self) -> u32 {
+        self.count
     }
 
-    fn notify(name: String, text: String) {
-        workflow::signal(&name, &text);
+    /// Sends a signal to all workflows of the object.
+    pub fn notify(&mut self, name: &str, text: &str) {
+        workflow::signal(name, text);
     }
 
-    fn give_up() {
+    /// Cancels all workflows of the object.
+    pub fn give_up(&mut self) {
         workflow::cancel();
     }
 
-    fn work(mode: String) -> Result<String, String> {
+    /// The task. Its modes:
+    /// - `ok` emits two tokens, and `refuse` returns an error.
+    /// - `flaky` traps in its first attempt, and `bug` in the edition `v1`.
+    /// - `id` emits the id of the task, traps in its first attempt, and returns the id.
+    /// - `pay URL` posts to `URL/ann` and `URL/bob`, and traps. Later attempts begin with `bob`.
+    /// - Any other mode is a URL, whose lines it emits and counts.
+    #[task]
+    fn work(mode: &str) -> Result<String, String> {
         let Running { id, attempt, .. } = task::current().expect("this is a task");
         if let Some(url) = mode.strip_prefix("pay ") {
             return Ok(pay(url, attempt));
         }
-        match mode.as_str() {
+        match mode {
             "ok" => {
-                emit("token", &"a");
-                emit("token", &"b");
+                emit("token", "a");
+                emit("token", "b");
                 Ok("done".to_owned())
             }
             "refuse" => Err("refused".to_owned()),
@@ -93,300 +106,291 @@ impl Guest for Component {
         }
     }
 
-    fn begin(mode: String) {
-        let task = Task::new().key("job").reply("finished");
-        task.start::<Saga>().work(&mode);
+    /// Starts the task with the key `job`.
+    pub fn begin(&mut self, mode: &str) {
+        Self::start(Task::new().key("job").reply(Self::REPLIES.finished)).work(mode);
     }
 
-    fn stop() {
+    /// Cancels that task.
+    pub fn stop(&mut self) {
         task::cancel("job");
     }
 
-    fn ask(peer: String, text: String) {
-        saga(&peer).send(Reply::to("finished").key("ask"), "note", (text,));
+    /// Requests `note` with the key `ask`.
+    pub fn ask(&mut self, peer: &str, text: &str) {
+        Self::message(peer, Self::REPLIES.finished.key("ask")).note(text);
     }
 
-    fn begin_external(text: String) {
-        let task = Task::new().key("job").reply("finished");
-        task.start::<RustSaga>().shout_later(&text, 2);
+    /// Starts the external task with the key `job`.
+    pub fn begin_external(&mut self, text: &str) {
+        Workers::start(Task::new().key("job").reply(Self::REPLIES.finished)).shout_later(text, 2);
     }
 
-    fn call_external(text: String) -> String {
-        let result = functions::<RustSaga>().shout_now(&text, 2);
-        result.expect("the worker returns a text")
+    /// Returns the result of the external function.
+    pub fn call_external(&mut self, text: &str) -> String {
+        Workers::functions().shout_now(text, 2)
     }
 
-    fn finished(outcome: Outcome) {
-        let end = match outcome.failure {
-            None => format!("ok:{}", outcome.value.expect("a success has a value")),
-            Some(Failure { code, error, .. }) => match error {
-                Some(json) => format!("{code}:{}", json.trim_matches('"')),
-                None => code,
+    /// Appends a reply to the log.
+    fn finished(&mut self, outcome: Outcome<String>) {
+        let end = match outcome.result {
+            Ok(value) => format!("ok:{value}"),
+            Err(failure) => match failure.method_error::<String>() {
+                Some(error) => format!("{}:{error}", failure.code),
+                None => failure.code,
             },
         };
-        LOG.push_back(&format!("{}:{end}", outcome.key));
+        self.append(&format!("{}:{end}", outcome.key));
     }
 
-    fn checkout(peer: String, mode: String, patience: u32) -> String {
-        workflow::run(|flow| {
-            let opened = flow.step("open", increment);
-            call_note(flow, "reserve", &peer, "reserve").wait()?;
-            match charge_and_ship(flow, &mode, Duration::from_millis(patience.into())) {
-                Ok(receipt) => {
-                    flow.step("close", increment);
-                    Ok(format!("{opened}:{receipt}:{}", edition()))
-                }
-                Err(error) => {
-                    call_note(flow, "release", &peer, "release").wait()?;
-                    flow.step("undone", || LOG.push_back(&"undone".to_owned()));
-                    Ok(format!("undone:{}", error.code()))
-                }
+    /// Reserves, runs the task, and waits `patience` milliseconds for the signal `shipped`.
+    /// Releases after a failure.
+    pub fn checkout(flow: &Flow<Self>, peer: &str, mode: &str, patience: u32) -> Ended {
+        let opened = flow.step("open", Self::increment);
+        call_note(flow, "reserve", peer, "reserve").wait()?;
+        match charge_and_ship(flow, mode, Duration::from_millis(patience.into())) {
+            Ok(receipt) => {
+                flow.step("close", Self::increment);
+                Ok(format!("{opened}:{receipt}:{}", edition()))
             }
-        })
-    }
-
-    fn relay(peer: String) -> String {
-        workflow::run(|flow| {
-            let pause = |name| signal(flow, name).wait();
-            pause("s1")?;
-            flow.step("one", || {
-                increment();
-                LOG.push_back(&edition());
-            });
-            pause("s2")?;
-            let text = flow.step("edition", edition);
-            call_note(flow, "two", &peer, &text).wait()?;
-            pause("s3")?;
-            flow.task::<Saga>("three").work("ok").wait()?;
-            pause("s4")?;
-            flow.sleep("four", SOON).wait()?;
-            flow.step("five", increment);
-            Ok(edition())
-        })
-    }
-
-    fn fan(peer: String) -> String {
-        workflow::run(|flow| {
-            let [a, b] = ["a", "b"].map(|name| call_note(flow, name, &peer, name));
-            // `a` ends first, so the SDK has to keep its result.
-            let b = b.wait()?;
-            let a = a.wait()?;
-            let first: String =
-                flow.race([flow.signal("left", None), flow.signal("right", None)])?;
-            let again = flow.signal_as("again", "left", None);
-            let joined = again.map(|last: String| format!("{a},{b},{first},{last}"));
-            joined.wait()
-        })
-    }
-
-    fn chain(peer: String, steps: u32) {
-        workflow::run(|flow| {
-            for step in 0..steps {
-                call_note(flow, &step.to_string(), &peer, "x").wait()?;
+            Err(error) => {
+                call_note(flow, "release", peer, "release").wait()?;
+                flow.step("undone", |saga| saga.append("undone"));
+                Ok(format!("undone:{}", error.code()))
             }
-            Ok(())
+        }
+    }
+
+    /// Has a step of each kind, each after one of the signals `s1` to `s4`.
+    pub fn relay(flow: &Flow<Self>, peer: &str) -> Ended {
+        let pause = |name| signal(flow, name).wait();
+        pause("s1")?;
+        flow.step("one", |saga| {
+            saga.increment();
+            saga.append(&edition());
         });
+        pause("s2")?;
+        let text = flow.step("edition", |_| edition());
+        call_note(flow, "two", peer, &text).wait()?;
+        pause("s3")?;
+        flow.task::<Self>("three").work("ok").wait()?;
+        pause("s4")?;
+        flow.sleep("four", SOON).wait()?;
+        flow.step("five", Self::increment);
+        Ok(edition())
     }
 
-    fn wrong(how: String) -> Result<String, String> {
-        workflow::run(|flow| {
-            let sleep = |name| flow.sleep(name, SOON).wait();
-            match how.as_str() {
-                "twice" => {
-                    sleep("nap")?;
-                    sleep("nap")?;
-                }
-                "loose" => {
-                    sleep("a")?;
-                    increment();
-                    sleep("b")?;
-                }
-                "uncaught" => {
-                    flow.step("mark", increment);
-                    call_note(flow, "bad", &this().id, "bad").wait()?;
-                }
-                "own" => {
-                    sleep("a")?;
-                    flow.step("mark", increment);
-                    return Ok(Err("refused".to_owned()));
-                }
-                "read" => {
-                    COUNT.get(); // the stale read
-                    sleep("a")?;
-                }
-                "config" => {
-                    config("LIMIT");
-                    sleep("a")?;
-                }
-                "unawaited" => drop(flow.task::<Saga>("mail").work("ok")),
-                "forgotten" => {
-                    let _mail = flow.task::<Saga>("mail").work("refuse");
-                    signal(flow, "go").wait()?;
-                }
-                "abandoned" => {
-                    signal(flow, "never").abandon();
-                    return Ok(Ok("abandoned".to_owned()));
-                }
-                "misfit" => {
-                    flow.signal::<u32>("go", None).wait()?;
-                }
-                _ => {
-                    sleep("a")?;
-                    assert!(is_new(), "this edition has a bug");
-                }
+    /// Makes two calls at once, waits for the signal `left` or `right`, and then for `left`.
+    pub fn fan(flow: &Flow<Self>, peer: &str) -> Ended {
+        let [a, b] = ["a", "b"].map(|name| call_note(flow, name, peer, name));
+        // `a` ends first, so the SDK has to keep its result.
+        let b = b.wait()?;
+        let a = a.wait()?;
+        let first: String = flow.race([flow.signal("left", None), flow.signal("right", None)])?;
+        let again = flow.signal_as("again", "left", None);
+        let joined = again.map(|last: String| format!("{a},{b},{first},{last}"));
+        joined.wait()
+    }
+
+    /// Calls `note` this many times, one step after the other. Only benchmarks use it, so the other
+    /// languages lack it.
+    pub fn chain(flow: &Flow<Self>, peer: &str, steps: u32) -> Ended<()> {
+        for step in 0..steps {
+            call_note(flow, &step.to_string(), peer, "x").wait()?;
+        }
+        Ok(())
+    }
+
+    /// Makes the mistake, or ends in the way, that `how` names. The edition `v2` has no `bug`. The
+    /// other languages can also use a field outside a step, with `read` and `loose`.
+    pub fn wrong(flow: &Flow<Self>, how: &str) -> Ended<Result<String, String>> {
+        let sleep = |name| flow.sleep(name, SOON).wait();
+        match how {
+            "twice" => {
+                sleep("nap")?;
+                sleep("nap")?;
             }
-            Ok(Ok("fixed".to_owned()))
-        })
-    }
-
-    fn limited(mode: String, attempts: u32, timeout: u32) -> String {
-        workflow::run(|flow| {
-            let timeout = Duration::from_millis(timeout.into());
-            let charge = flow.task::<Saga>("charge").work(&mode);
-            charge.attempts(attempts).timeout(timeout).wait()
-        })
-    }
-
-    fn outsourced(text: String) -> String {
-        workflow::run(|flow| flow.task::<RustSaga>("shout").shout_later(&text, 2).wait())
-    }
-
-    fn replayed(peer: String) -> String {
-        workflow::run(|flow| {
-            let before = stamp();
-            println!("before the wait");
-            let first = [before, flow.step("inside", stamp), stamp()].join(",");
-            call_note(flow, "first", &peer, &first).wait()?;
-
-            signal(flow, "go").wait()?;
-            println!("after the wait");
-            let second = stamp();
-            call_note(flow, "second", &peer, &second).wait()?;
-            Ok(format!("{first},{second}"))
-        })
-    }
-
-    fn changed(peer: String, how: String) -> String {
-        workflow::run(|flow| {
-            let note = |step, text: &str| call_note(flow, step, &peer, text).wait().map(drop);
-            match (how.as_str(), is_new()) {
-                ("arguments", _) => note("charge", &edition())?,
-                ("shape", false) => _ = flow.step("quote", || 1),
-                ("shape", true) => _ = flow.step("quote", || "one".to_owned()),
-                ("unknown", true) => note("pay", "charge")?,
-                ("renamed", true) => {
-                    flow.renamed("charge", "pay");
-                    note("pay", "charge")?;
-                }
-                ("removed", true) => flow.removed("charge"),
-                ("patched", true) if flow.patched("audit") => note("audit", "audit")?,
-                ("patched", _) => {}
-                _ => note("charge", "charge")?,
+            "uncaught" => {
+                flow.step("mark", Self::increment);
+                call_note(flow, "bad", &context::id(), "bad").wait()?;
             }
-            signal(flow, "go").wait()?;
-            Ok(edition())
-        })
+            "own" => {
+                sleep("a")?;
+                flow.step("mark", Self::increment);
+                return Ok(Err("refused".to_owned()));
+            }
+            "config" => {
+                config("LIMIT"); // the stale read
+                sleep("a")?;
+            }
+            "unawaited" => drop(flow.task::<Self>("mail").work("ok")),
+            "forgotten" => {
+                let _mail = flow.task::<Self>("mail").work("refuse");
+                signal(flow, "go").wait()?;
+            }
+            "abandoned" => {
+                signal(flow, "never").abandon();
+                return Ok(Ok("abandoned".to_owned()));
+            }
+            "misfit" => {
+                flow.signal::<u32>("go", None).wait()?;
+            }
+            _ => {
+                sleep("a")?;
+                assert!(is_new(), "this edition has a bug");
+            }
+        }
+        Ok(Ok("fixed".to_owned()))
     }
 
-    fn rounds(how: String, left: u32) -> String {
-        workflow::run(|flow| {
-            signal(flow, "go").wait()?;
-            for index in 0..2 {
-                let job = flow
-                    .signal_as(&format!("take {index}"), "job", None)
-                    .wait()?;
-                flow.step(&format!("do {index}"), || LOG.push_back(&job));
-            }
-            if left == 1 {
-                return Ok(flow.id());
-            }
-            if how == "new" {
-                flow.continue_as_new((how, left - 1));
-            }
-            saga(&this().id).send(Due::Now, "rounds", (how, left - 1));
-            Ok("handed over".to_owned())
-        })
+    /// Runs the task with these limits, and catches nothing.
+    pub fn limited(flow: &Flow<Self>, mode: &str, attempts: u32, timeout: u32) -> Ended {
+        let timeout = Duration::from_millis(timeout.into());
+        let charge = flow.task::<Self>("charge").work(mode);
+        charge.attempts(attempts).timeout(timeout).wait()
     }
 
-    fn approval(how: String) -> String {
-        workflow::run(|flow| {
-            let reused = (how == "reused").then(|| signal(flow, "approve").map(Some));
-            let mut round = 0;
-            loop {
-                let begin = |name| flow.signal_as::<String>(&format!("{name} {round}"), name, None);
-                let remind = || begin("remind").map(|_| None);
-                let approval = match &reused {
-                    Some(approve) => flow.race([approve, &remind()])?,
-                    None => flow.race([begin("approve").map(Some), remind()])?,
-                };
-                if let Some(text) = approval {
-                    return Ok(format!("{round}:{text}"));
-                }
-                begin("resume").wait()?;
-                round += 1;
+    /// Returns the result of the external task.
+    pub fn outsourced(flow: &Flow<Self>, text: &str) -> Ended {
+        flow.task::<Workers>("shout").shout_later(text, 2).wait()
+    }
+
+    /// Takes a stamp (the time and two random values) before, in and after a step, and one after
+    /// the signal `go`. Notes them as it goes, returns all four, and logs around the wait.
+    pub fn replayed(flow: &Flow<Self>, peer: &str) -> Ended {
+        let before = stamp();
+        println!("before the wait");
+        let first = [before, flow.step("inside", |_| stamp()), stamp()].join(",");
+        call_note(flow, "first", peer, &first).wait()?;
+
+        signal(flow, "go").wait()?;
+        println!("after the wait");
+        let second = stamp();
+        call_note(flow, "second", peer, &second).wait()?;
+        Ok(format!("{first},{second}"))
+    }
+
+    /// Has a first step that the edition `v2` changes in the way `how`. Then waits for `go`.
+    pub fn changed(flow: &Flow<Self>, peer: &str, how: &str) -> Ended {
+        let note = |step, text: &str| call_note(flow, step, peer, text).wait().map(drop);
+        match (how, is_new()) {
+            ("arguments", _) => note("charge", &edition())?,
+            ("shape", false) => _ = flow.step("quote", |_| 1),
+            ("shape", true) => _ = flow.step("quote", |_| "one".to_owned()),
+            ("unknown", true) => note("pay", "charge")?,
+            ("renamed", true) => {
+                flow.renamed("charge", "pay");
+                note("pay", "charge")?;
             }
-        })
+            ("removed", true) => flow.removed("charge"),
+            ("patched", true) if flow.patched("audit") => note("audit", "audit")?,
+            ("patched", _) => {}
+            _ => note("charge", "charge")?,
+        }
+        signal(flow, "go").wait()?;
+        Ok(edition())
     }
 
-    fn parent(peer: String) -> String {
-        workflow::run(|flow| {
-            let arguments = (this().id, "ok", DAY_MS);
-            let child = flow.call_object("child", &saga(&peer), "checkout", arguments);
-            child
-                .wait()
-                .or_else(|error| Ok(format!("child:{}", error.code())))
-        })
+    /// In each of `left` rounds, waits for `go` and logs two signals `job`. It gets to the next one
+    /// as `new`, or with a `message`. The last round returns the id of the workflow.
+    pub fn rounds(flow: &Flow<Self>, how: &str, left: u32) -> Ended {
+        signal(flow, "go").wait()?;
+        for index in 0..2 {
+            let take = flow.signal_as::<String>(&format!("take {index}"), "job", None);
+            let job = take.wait()?;
+            flow.step(&format!("do {index}"), |saga| saga.append(&job));
+        }
+        if left == 1 {
+            return Ok(flow.id());
+        }
+        if how == "new" {
+            flow.continue_as_new((how, left - 1));
+        }
+        Self::message(context::id(), Due::Now).rounds(how, left - 1);
+        Ok("handed over".to_owned())
     }
 
-    fn refund(url: String, how: String) -> String {
-        workflow::run(|flow| {
-            let refund = || flow.task::<Saga>("refund").work(&url).wait();
-            if how == "explicit" {
-                flow.compensate(refund)?;
-            } else if flow.task::<Saga>("charge").work("refuse").wait().is_err() {
-                refund()?;
+    /// Races the signals `approve` and `remind` in a loop, and waits for `resume` after a reminder.
+    /// The step for `approve` is `fresh` or `reused`; `native` uses the race of the language.
+    pub fn approval(flow: &Flow<Self>, how: &str) -> Ended {
+        let reused = (how == "reused").then(|| signal(flow, "approve").map(Some));
+        let mut round = 0;
+        loop {
+            let begin = |name| flow.signal_as::<String>(&format!("{name} {round}"), name, None);
+            let remind = || begin("remind").map(|_| None);
+            let approval = match &reused {
+                Some(approve) => flow.race([approve, &remind()])?,
+                None => flow.race([begin("approve").map(Some), remind()])?,
+            };
+            if let Some(text) = approval {
+                return Ok(format!("{round}:{text}"));
             }
-            flow.step("refunded", || LOG.push_back(&"refunded".to_owned()));
-            signal(flow, "never").wait()
-        })
+            begin("resume").wait()?;
+            round += 1;
+        }
     }
 
-    fn ship(url: String) -> String {
-        workflow::run(|flow| {
-            let veto = flow.signal("veto", Some(Duration::from_millis(1)));
-            match veto.wait_or_timeout()? {
-                Some(reason) => Ok(reason),
-                None => flow.task::<Saga>("ship").work(&url).wait(),
-            }
-        })
+    /// Has the peer's `checkout` as its child.
+    pub fn parent(flow: &Flow<Self>, peer: &str) -> Ended {
+        let child = flow.call::<Self>("child", peer);
+        let ended = child.checkout(&context::id(), "ok", DAY_MS).wait();
+        ended.or_else(|error| Ok(format!("child:{}", error.code())))
     }
 
-    fn siblings() -> String {
-        workflow::run(|flow| {
-            let steps = [flow.task::<Saga>("a").work("refuse"), signal(flow, "never")];
-            let all: Result<String, _> = steps.into_iter().map(Step::wait).collect();
-            all.or_else(|error| Ok(error.code().to_owned()))
-        })
+    /// Posts a refund to the URL, after a `caught` failure or as an `explicit` compensation. Then
+    /// waits for ever.
+    pub fn refund(flow: &Flow<Self>, url: &str, how: &str) -> Ended {
+        let refund = || flow.task::<Self>("refund").work(url).wait();
+        if how == "explicit" {
+            flow.compensate(refund)?;
+        } else if flow.task::<Self>("charge").work("refuse").wait().is_err() {
+            refund()?;
+        }
+        flow.step("refunded", |saga| saga.append("refunded"));
+        signal(flow, "never").wait()
     }
 
-    fn long(steps: u32, bytes: u32) -> String {
-        workflow::run(|flow| {
-            flow.step("fill", || BALLAST.set(&vec!["x".repeat(100); 1000]));
-            let mut sum = 0;
-            for step in 0..steps {
-                let value = flow.step(&step.to_string(), || {
-                    increment();
-                    "x".repeat(bytes as usize)
-                });
-                sum += value.len();
-            }
-            signal(flow, "go").wait()?;
-            Ok(sum.to_string())
-        })
+    /// Posts to the URL, unless the signal `veto` comes at once. Only Rust needs a call of its own
+    /// for that, so the other languages lack it.
+    pub fn ship(flow: &Flow<Self>, url: &str) -> Ended {
+        match flow.signal("veto", Some(SOON)).wait_or_timeout()? {
+            Some(reason) => Ok(reason),
+            None => flow.task::<Self>("ship").work(url).wait(),
+        }
+    }
+
+    /// Waits for a task that fails and for a signal, and returns the code of the failure.
+    pub fn siblings(flow: &Flow<Self>) -> Ended {
+        let steps = [flow.task::<Self>("a").work("refuse"), signal(flow, "never")];
+        let all: Ended = steps.into_iter().map(Step::wait).collect();
+        all.or_else(|error| Ok(error.code().to_owned()))
+    }
+
+    /// Stores 100 KB, runs local steps with values of this size, and waits for `go`. Returns the
+    /// size of all values.
+    pub fn long(flow: &Flow<Self>, steps: u32, bytes: u32) -> Ended {
+        flow.step("fill", |saga| *saga.ballast = vec!["x".repeat(100); 1000]);
+        let mut sum = 0;
+        for step in 0..steps {
+            let value = flow.step(&step.to_string(), |saga| {
+                saga.increment();
+                "x".repeat(bytes as usize)
+            });
+            sum += value.len();
+        }
+        signal(flow, "go").wait()?;
+        Ok(sum.to_string())
+    }
+
+    fn append(&mut self, text: &str) {
+        self.log.push_back(text.to_owned());
+    }
+
+    fn increment(&mut self) -> u32 {
+        self.count += 1;
+        self.count
     }
 }
-
-export!(Component);
 
 fn pay(url: &str, attempt: u32) -> String {
     let mut people = ["ann", "bob"];
@@ -418,13 +422,7 @@ fn charge_and_ship(flow: &Flow, mode: &str, patience: Duration) -> Result<String
 }
 
 fn call_note<'f>(flow: &'f Flow, step: &str, peer: &str, text: &str) -> Step<'f, String> {
-    flow.call_object(step, &saga(peer), "note", (text,))
-}
-
-fn increment() -> u32 {
-    let count = COUNT.get() + 1;
-    COUNT.set(&count);
-    count
+    flow.call::<Saga>(step, peer).note(text)
 }
 
 /// Tests replace the mark in the component, so the compiler must keep it whole.
@@ -434,13 +432,4 @@ fn edition() -> String {
 
 fn is_new() -> bool {
     edition().ends_with('2')
-}
-
-/// An object of this class, which each test deploys under another name.
-fn saga(id: &str) -> Object {
-    Object::new(this().class, id)
-}
-
-fn this() -> context::ObjectRef {
-    context::self_().expect("this is a method")
 }

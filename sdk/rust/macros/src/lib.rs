@@ -1,0 +1,96 @@
+//! The attribute macros of `oprc-sdk`. Use them through that crate.
+//!
+//! The macros only read names and marks. What a type is, the compiler finds out in the generated
+//! code, so aliases work. That code carries the spans of the source, so an error names the user's
+//! line.
+
+mod class;
+mod interface;
+mod marks;
+mod member;
+mod methods;
+mod stubs;
+mod types;
+
+use proc_macro::TokenStream;
+
+/// Makes a struct the state of a class. The class has the name of the struct, and each object has
+/// its fields. The struct's `Default` is the state of a new object.
+///
+/// | type of a field | is loaded | is stored |
+/// | --- | --- | --- |
+/// | any `Value` | for each call | if it has changed |
+/// | `Lazy<T>` | at its first use | if it has changed |
+/// | `FieldMap<T>`, `FieldList<T>` | entry by entry | entry by entry |
+///
+/// The struct gets the constant `FIELDS`, whose members name its fields in queries.
+#[proc_macro_attribute]
+pub fn class(options: TokenStream, item: TokenStream) -> TokenStream {
+    class::expand(options.into(), syn::parse_macro_input!(item)).into()
+}
+
+/// Makes the functions of an `impl` the API of its class. Their doc comments and types describe it
+/// to clients. A class has one such `impl`.
+///
+/// | in the source | is |
+/// | --- | --- |
+/// | `pub fn` with `&mut self` | a method. If it panics or returns an `Err`, it stores nothing |
+/// | `pub fn` with `&self` | a read-only method. It cannot emit, send or call one that writes |
+/// | `pub fn` without `self` | a function, which runs without an object |
+/// | `pub fn` with `flow: &Flow<Self>` first | a workflow |
+/// | `fn` with only an `Outcome<T>` | a method for replies, and a member of the constant `REPLIES` |
+/// | `fn authorize(&self, user: &User, method: NAMEMethod) -> bool` | the rule for end users |
+/// | any other `fn` | a helper |
+///
+/// | mark | meaning |
+/// | --- | --- |
+/// | `#[atomic]` | the method commits together with all that it calls, or nothing does |
+/// | `#[public]` | users can call the method if `authorize` admits them. On a function: clients with the scope `call` can |
+/// | `#[public(users)]` | every signed-in user can call the function |
+/// | `#[private]` | timers, messages, triggers, schedules and sockets can call the method, but no client |
+/// | `#[readonly]` | the function only reads |
+/// | `#[task]` | the function is a task |
+/// | `#[http]` | the function is the HTTP handler of the class |
+/// | `#[upgrade(version = 2)]` | the function converts objects to this state version; see `StoredState` |
+///
+/// Parameters, results and errors are `Value`s. A parameter can also be a reference to one, such as
+/// `&str`. A caller can leave out an `Option`.
+///
+/// For `authorize`, the macro declares an enum such as `BoardMethod`. It has a case for each
+/// method, and `Connection` for opening and keeping a connection.
+#[proc_macro_attribute]
+pub fn methods(options: TokenStream, item: TokenStream) -> TokenStream {
+    methods::expand(options.into(), syn::parse_macro_input!(item)).into()
+}
+
+/// Declares a class of another project or language, so that the compiler checks its calls. Write a
+/// trait with the methods that you use; it becomes a type with the functions of `Class`.
+///
+/// ```ignore
+/// #[oprc::interface]
+/// trait Stock {
+///     /// A method.
+///     fn take(&mut self, count: u32, #[optional] note: Option<&str>) -> Result<u64, String>;
+///     /// A function.
+///     fn total() -> u64;
+/// }
+///
+/// let price = Stock::at("tea").take(2, None)?;
+/// ```
+///
+/// - The name of the trait is that of the deployed class, unless `#[oprc::interface(name = "...")]`
+///   gives another one. The spelling of a method does not matter: `put_back` calls `putBack`.
+/// - The members of structs need the callee's spelling, such as by
+///   `#[serde(rename_all = "camelCase")]`.
+/// - `None` is sent as `null`. With `#[optional]`, it is left out at the end of the arguments.
+/// - Mark a workflow with `#[workflow]`.
+/// - `#[oprc::interface(external)]` declares the workers of the running class: its functions, and
+///   its tasks with the mark `#[task]`.
+#[proc_macro_attribute]
+pub fn interface(options: TokenStream, item: TokenStream) -> TokenStream {
+    let item = syn::parse_macro_input!(item);
+    let expanded = interface::expand(options.into(), item);
+    expanded
+        .unwrap_or_else(syn::Error::into_compile_error)
+        .into()
+}

@@ -1,0 +1,144 @@
+//! The requests that a class serves.
+
+use serde::Serialize;
+use wasip2::http::types::{Fields, IncomingRequest, Method, OutgoingResponse, ResponseOutparam};
+
+use super::body::{Body, find_header, header_list, write_body};
+use crate::registry::{self, Handler};
+use crate::turn;
+use crate::value::to_json;
+
+/// The host names the class of a request in this header.
+const CLASS_HEADER: &str = "oprc-class";
+
+/// A request for the handler of a class.
+#[derive(Debug)]
+pub struct ServerRequest {
+    /// The method, such as `GET`.
+    pub method: String,
+    /// The path below that of the handler, such as `/polls/lunch`. It is percent-encoded.
+    pub path: String,
+    /// The query without its `?`; empty if there is none. It is percent-encoded.
+    pub query: String,
+    /// The headers, with names in lower case.
+    pub headers: Vec<(String, String)>,
+    /// The body.
+    pub body: Body,
+    /// It must outlive its body.
+    _incoming: IncomingRequest,
+}
+
+impl ServerRequest {
+    /// Returns the first header with this name.
+    pub fn header(&self, name: &str) -> Option<&str> {
+        find_header(&self.headers, name)
+    }
+
+    fn new(incoming: IncomingRequest) -> Self {
+        let method = match incoming.method() {
+            Method::Get => "GET".to_owned(),
+            Method::Head => "HEAD".to_owned(),
+            Method::Post => "POST".to_owned(),
+            Method::Put => "PUT".to_owned(),
+            Method::Delete => "DELETE".to_owned(),
+            Method::Connect => "CONNECT".to_owned(),
+            Method::Options => "OPTIONS".to_owned(),
+            Method::Trace => "TRACE".to_owned(),
+            Method::Patch => "PATCH".to_owned(),
+            Method::Other(other) => other,
+        };
+        let target = incoming.path_with_query().unwrap_or_default();
+        let (path, query) = target.split_once('?').unwrap_or((&target, ""));
+        let headers = header_list(&incoming.headers());
+        let body = incoming.consume().expect("the body is taken once");
+        Self {
+            method,
+            path: path.to_owned(),
+            query: query.to_owned(),
+            headers,
+            body: Body::new(body, "this handler"),
+            _incoming: incoming,
+        }
+    }
+}
+
+/// The response of the handler of a class.
+#[must_use]
+pub struct ServerResponse {
+    status: u16,
+    headers: Vec<(String, Vec<u8>)>,
+    pieces: Box<dyn Iterator<Item = Vec<u8>>>,
+}
+
+impl ServerResponse {
+    /// A response with a status such as 200, and without a body.
+    pub fn new(status: u16) -> Self {
+        Self {
+            status,
+            headers: Vec::new(),
+            pieces: Box::new(std::iter::empty()),
+        }
+    }
+
+    /// Adds a header.
+    pub fn header(mut self, name: &str, value: impl AsRef<str>) -> Self {
+        let value = value.as_ref().trim().into();
+        self.headers.push((name.to_ascii_lowercase(), value));
+        self
+    }
+
+    /// Sets the body.
+    pub fn body(self, body: impl Into<Vec<u8>>) -> Self {
+        self.stream([body.into()])
+    }
+
+    /// Sets a body of JSON and its `Content-Type`.
+    ///
+    /// # Panics
+    /// If the value has no JSON form. This ends the call.
+    pub fn json(self, value: &impl Serialize) -> Self {
+        self.header("content-type", "application/json")
+            .body(to_json("the body", value))
+    }
+
+    /// Sets a body whose pieces the client gets while they are made, such as server-sent events.
+    pub fn stream(mut self, pieces: impl IntoIterator<Item: Into<Vec<u8>>> + 'static) -> Self {
+        self.pieces = Box::new(pieces.into_iter().map(Into::into));
+        self
+    }
+
+    fn send(self, outparam: ResponseOutparam) {
+        let headers = Fields::from_list(&self.headers);
+        let response =
+            OutgoingResponse::new(headers.expect("a header of the response is not valid"));
+        let status = response.set_status_code(self.status);
+        status.expect("the status of the response is not valid");
+
+        let body = response.body().expect("the body is taken once");
+        ResponseOutparam::set(outparam, Ok(response));
+        write_body(body, self.pieces);
+    }
+}
+
+/// The entry of a handler in the registry.
+pub const fn handler<H: Serve>() -> Handler {
+    Handler {
+        route,
+        serve: |request, outparam| H::SERVE(ServerRequest::new(request)).send(outparam),
+    }
+}
+
+/// A class with the mark `#[http]` on a function.
+pub trait Serve {
+    const SERVE: fn(ServerRequest) -> ServerResponse;
+}
+
+fn route(request: IncomingRequest, outparam: ResponseOutparam) {
+    let name = request.headers().get(CLASS_HEADER).pop();
+    let name = String::from_utf8_lossy(&name.unwrap_or_default()).into_owned();
+    let class = registry::deployed(&name);
+    let handler = class.http.expect("the host calls only described handlers");
+
+    let _turn = turn::begin(class.name, name);
+    (handler.serve)(request, outparam);
+}

@@ -1,0 +1,258 @@
+//! Runs the calls and messages of a unit test, each as a turn that commits or leaves nothing.
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::time::{Duration, SystemTime};
+
+use serde_json::value::RawValue;
+
+use super::world::{Object, Run, Work, World, refuse, with};
+use crate::bindings::odgm::objects::{Error, Problem};
+use crate::bindings::odgm::types::{Identity, ObjectRef};
+use crate::registry::{self, ClassEntry, Kind, MethodEntry, Public};
+use crate::turn;
+
+/// The messages that one advance of the clock runs. Some classes set timers for ever.
+const MESSAGES_MAX: usize = 100_000;
+
+/// How a method passes on the JSON of its callee's error.
+pub(super) struct Propagated(pub(super) String);
+
+/// Calls a method, or without `id` a function, for the test or for the running method.
+pub(super) fn call(
+    class: &str,
+    id: Option<&str>,
+    method: &str,
+    payload: &[u8],
+) -> Result<Vec<u8>, Error> {
+    let (entry, method) = find(class, method);
+    let (caller, user) = with(|world| match world.runs.last() {
+        Some(run) => (Some((run.class.clone(), run.kind)), run.user.clone()),
+        None => (None, world.user.clone()),
+    });
+
+    let is_callee = |run: &Run| run.class == class && id.is_some() && run.id.as_deref() == id;
+    if with(|world| world.runs.iter().any(is_callee)) {
+        return Err(problem("reentrant-call", "the object waits for this call"));
+    }
+    match (&caller, &user) {
+        (Some((_, Kind::ReadOnly)), _) if method.kind != Kind::ReadOnly || id.is_none() => {
+            panic!("a read-only method can call only read-only methods")
+        }
+        (None, _) if method.is_private => {
+            return Err(problem("denied", &format!("{} is private", method.name)));
+        }
+        (None, Some(user)) => admit(entry, id, method, user)?,
+        _ => {}
+    }
+
+    let run = Run {
+        user,
+        calling_class: caller.map(|(class, _)| class),
+        ..new_run(entry, id, method.kind)
+    };
+    run_method(entry, method, run, payload)
+}
+
+/// Runs `body` like a method of an object, and returns its value.
+pub(crate) fn run_on_object<T>(class: &str, id: &str, body: impl FnOnce() -> T) -> T {
+    let class = find_class(class);
+    let run = Run {
+        user: with(|world| world.user.clone()),
+        ..new_run(class, Some(id), Kind::Plain)
+    };
+    in_turn(class, run, || Ok(body())).unwrap_or_else(|error| panic!("{error:?}"))
+}
+
+/// Moves the clock, and runs each message at the time at which it is due.
+pub(crate) fn advance(time: Duration) {
+    let end = with(World::now) + time;
+    for _ in 0..MESSAGES_MAX {
+        let Some((sender, work)) = with(|world| take_due(world, end)) else {
+            return with(|world| world.time = Some(end));
+        };
+        deliver(sender, work);
+    }
+    panic!("more than {MESSAGES_MAX} messages were due; advance the clock by less");
+}
+
+/// Removes the next message that is due by `end`, and moves the clock to its time. Returns it with
+/// the class of its sender.
+fn take_due(world: &mut World, end: SystemTime) -> Option<(String, Work)> {
+    let waiting = world.objects.iter().flat_map(|(sender, object)| {
+        let messages = object.outbox.iter().enumerate();
+        messages.map(move |(index, message)| (message.due, message.number, sender, index))
+    });
+    let (due, _, sender, index) = waiting.min().filter(|(due, ..)| *due <= end)?;
+
+    let sender = sender.clone();
+    let message = world.objects.get_mut(&sender)?.outbox.remove(index);
+    world.time = world.time.max(Some(due));
+    Some((sender.0, message.work))
+}
+
+fn deliver(sender: String, work: Work) {
+    let (ObjectRef { class, id }, method, payload) = match work {
+        Work::Call {
+            to,
+            method,
+            payload,
+        } => (to, method, payload),
+        Work::Unsupported(what) => refuse(&what),
+    };
+    let (entry, method) = find(&class, &method);
+    let run = Run {
+        calling_class: Some(sender),
+        ..new_run(entry, Some(&id), method.kind)
+    };
+    if let Err(error) = run_method(entry, method, run, &payload) {
+        let name = method.name;
+        refuse(&format!(
+            "retry the message to {class}/{id}.{name}, which has failed with {error:?}"
+        ));
+    }
+}
+
+fn find_class(name: &str) -> &'static ClassEntry {
+    let class = registry::classes().find(|class| class.name == name);
+    class.unwrap_or_else(|| refuse(&format!("call {name}, which is no class of this crate")))
+}
+
+fn find(class: &str, method: &str) -> (&'static ClassEntry, &'static MethodEntry) {
+    let entry = find_class(class);
+    match entry.method(method) {
+        Some(found) if found.kind != Kind::Workflow => (entry, found),
+        Some(_) => refuse(&format!("run the workflow {class}.{method}")),
+        None => refuse(&format!(
+            "call {class}.{method}, which is not in this crate"
+        )),
+    }
+}
+
+fn new_run(class: &ClassEntry, id: Option<&str>, kind: Kind) -> Run {
+    Run {
+        class: class.name.to_owned(),
+        id: id.map(str::to_owned),
+        kind,
+        has_changed_others: false,
+        tentative: BTreeMap::new(),
+        user: None,
+        calling_class: None,
+    }
+}
+
+/// Applies the rules for end users.
+fn admit(
+    class: &'static ClassEntry,
+    id: Option<&str>,
+    method: &MethodEntry,
+    user: &Identity,
+) -> Result<(), Error> {
+    let name = method.name;
+    let rule = match (method.public, class.authorize) {
+        (Some(Public::UserFunction), _) => return Ok(()),
+        (Some(Public::Method), Some(rule)) => rule,
+        (Some(Public::Method), None) => {
+            return Err(problem("denied", "the class has no `authorize`"));
+        }
+        _ => {
+            return Err(problem(
+                "denied",
+                &format!("{name} is not public for users"),
+            ));
+        }
+    };
+
+    let run = Run {
+        user: Some(user.clone()),
+        ..new_run(class, id, Kind::ReadOnly)
+    };
+    let ask = || Ok(rule(&user.clone().into(), name));
+    match in_turn(class, run, ask) {
+        Ok(true) => Ok(()),
+        _ => Err(problem("denied", "`authorize` has refused the user")),
+    }
+}
+
+fn run_method(
+    class: &'static ClassEntry,
+    method: &MethodEntry,
+    run: Run,
+    payload: &[u8],
+) -> Result<Vec<u8>, Error> {
+    let arguments: Vec<&RawValue> = serde_json::from_slice(payload).unwrap_or_default();
+    let arguments = arguments.iter().map(|json| Some(json.get().to_owned()));
+    let body = || (method.run)(arguments.collect()).map_err(Error::Failed);
+    in_turn(class, run, body).map(String::into_bytes)
+}
+
+/// Runs `body`. If it fails, its object is as before, and for an atomic method all objects are.
+fn in_turn<T>(
+    class: &'static ClassEntry,
+    run: Run,
+    body: impl FnOnce() -> Result<T, Error>,
+) -> Result<T, Error> {
+    let key = run.id.clone().map(|id| (run.class.clone(), id));
+    let is_atomic = run.kind == Kind::Atomic;
+    let (own_before, all_before) = with(|world| {
+        world.runs.push(run);
+        let own = key.is_some().then(|| without_expired(world).clone());
+        (own, is_atomic.then(|| world.objects.clone()))
+    });
+
+    let ended = catch_unwind(AssertUnwindSafe(|| {
+        let _turn = turn::begin(class.name, class.name.to_owned());
+        body()
+    }));
+
+    let run = with(|world| world.runs.pop()).expect("it was pushed");
+    let result = ended.unwrap_or_else(|panic| Err(failure_of(panic)));
+    let in_transaction = with(|world| world.runs.iter().any(|run| run.kind == Kind::Atomic));
+    if result.is_err() && in_transaction && run.has_changed_others {
+        refuse("undo a call of an atomic method that has changed further objects before it failed");
+    }
+
+    with(|world| {
+        match (result.is_ok(), all_before) {
+            (true, _) => {}
+            (false, Some(objects)) => world.objects = objects,
+            (false, None) => world.objects.extend(key.clone().zip(own_before.clone())),
+        }
+        let own = key.and_then(|key| world.objects.get(&key));
+        let has_changed = run.has_changed_others || own != own_before.as_ref();
+        if let Some(caller) = world.runs.last_mut() {
+            caller.has_changed_others |= has_changed;
+        }
+    });
+    result
+}
+
+/// Deletes the fields of the current object whose time has come, and returns it.
+fn without_expired(world: &mut World) -> &Object {
+    let now = world.now();
+    let object = world.object();
+    for (key, _) in object.expirations.extract_if(.., |_, due| *due <= now) {
+        object.fields.remove(&key);
+    }
+    object
+}
+
+fn failure_of(panic: Box<dyn Any + Send>) -> Error {
+    if with(|world| world.has_refused) {
+        resume_unwind(panic);
+    }
+    if let Some(Propagated(json)) = panic.downcast_ref() {
+        return Error::Failed(json.clone());
+    }
+    let text = panic.downcast_ref::<String>().map(String::as_str);
+    let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
+    problem("trap", text.unwrap_or("the method has panicked"))
+}
+
+fn problem(code: &str, detail: &str) -> Error {
+    Error::Problem(Problem {
+        code: code.to_owned(),
+        detail: detail.to_owned(),
+    })
+}

@@ -1,0 +1,311 @@
+//! Maps with one field for each entry.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::time::Duration;
+use std::{fmt, iter, mem};
+
+use elsa::FrozenBTreeMap;
+use schemars::{Schema, SchemaGenerator};
+
+use super::storage::{self, Baseline};
+use super::stored::{SecondDefault, Stored};
+use crate::calls::milliseconds;
+use crate::value::Value;
+
+/// The entries of a map or list that are read after an upgrade. With all of them, even the renaming
+/// of one field would take longer the more entries an object has.
+pub(super) const CHECKED_ENTRIES: usize = 100;
+
+/// A map from texts to values, with the methods of a `BTreeMap`. A call pays only for the entries
+/// that it uses, because each has a field of its own: `stock/apple` for the key `apple` of the map
+/// `stock`.
+///
+/// ```
+/// let mut stock = oprc::FieldMap::<u32>::default();
+/// stock.insert("apple", 3);
+/// *stock.entry("apple").or_default() += 1;
+/// assert_eq!(stock.get("apple"), Some(&4));
+/// ```
+pub struct FieldMap<T> {
+    /// The field of the class that it was loaded from. Without one, all entries are in `changed`.
+    source: Option<&'static str>,
+    /// The entries that were loaded and cannot have changed, with their keys.
+    read: FrozenBTreeMap<String, Box<(String, T)>>,
+    changed: BTreeMap<String, Changed<T>>,
+    /// Keys, with their lifetimes in milliseconds.
+    expirations: Vec<(String, Option<u64>)>,
+}
+
+/// An entry that the method could have changed.
+struct Changed<T> {
+    /// None if it is removed, or has never existed.
+    value: Option<T>,
+    /// None if it is not stored.
+    baseline: Option<Baseline>,
+}
+
+/// An entry of a [`FieldMap`], which need not exist.
+pub struct Entry<'m, T>(&'m mut Option<T>);
+
+impl<T> Default for FieldMap<T> {
+    fn default() -> Self {
+        Self {
+            source: None,
+            read: FrozenBTreeMap::new(),
+            changed: BTreeMap::new(),
+            expirations: Vec::new(),
+        }
+    }
+}
+
+impl<T: Value> FieldMap<T> {
+    /// An empty map.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Returns the value of an entry; none if it does not exist.
+    #[must_use]
+    pub fn get(&self, key: &str) -> Option<&T> {
+        if let Some(changed) = self.changed.get(key) {
+            return changed.value.as_ref();
+        }
+        let known = self.read.get(key);
+        let entry = known.or_else(|| Some(self.remember(key, self.load_entry(key)?)));
+        entry.map(|(_, value)| value)
+    }
+
+    /// Like [`Self::get`], to change the value.
+    pub fn get_mut(&mut self, key: &str) -> Option<&mut T> {
+        self.entry(key).0.as_mut()
+    }
+
+    /// Returns whether an entry exists.
+    pub fn contains_key(&self, key: &str) -> bool {
+        self.get(key).is_some()
+    }
+
+    /// Returns whether the map has no entries.
+    pub fn is_empty(&self) -> bool {
+        self.iter().next().is_none()
+    }
+
+    /// Sets the value of an entry, and returns the one that it had.
+    pub fn insert(&mut self, key: impl Into<String>, value: T) -> Option<T> {
+        self.entry(key).0.replace(value)
+    }
+
+    /// Removes an entry, and returns its value.
+    pub fn remove(&mut self, key: &str) -> Option<T> {
+        self.entry(key).0.take()
+    }
+
+    /// Returns an entry, to change or to create it.
+    pub fn entry(&mut self, key: impl Into<String>) -> Entry<'_, T> {
+        let key = key.into();
+        if !self.changed.contains_key(&key) {
+            let known = self.read.as_mut().remove(&key).map(|entry| entry.1);
+            let value = known.or_else(|| self.load_entry(&key));
+            let baseline = value.as_ref().map(Baseline::of);
+            self.changed
+                .insert(key.clone(), Changed { value, baseline });
+        }
+        Entry(&mut self.changed.get_mut(&key).expect("it was added").value)
+    }
+
+    /// Removes all entries.
+    pub fn clear(&mut self) {
+        *self = Self {
+            expirations: mem::take(&mut self.expirations),
+            ..Self::default()
+        };
+    }
+
+    /// Sets the time after which an entry is deleted; none if it is to remain. The time stays if
+    /// the entry is written, or removed and inserted again.
+    pub fn expire(&mut self, key: impl Into<String>, after: Option<Duration>) {
+        self.expirations.push((key.into(), after.map(milliseconds)));
+    }
+
+    /// Returns the entries, ordered by key.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &T)> {
+        self.starting_with("")
+    }
+
+    /// Returns the keys in order.
+    pub fn keys(&self) -> impl Iterator<Item = &str> {
+        self.iter().map(|(key, _)| key)
+    }
+
+    /// Returns the values, ordered by key.
+    pub fn values(&self) -> impl Iterator<Item = &T> {
+        self.iter().map(|(_, value)| value)
+    }
+
+    /// Returns the entries whose keys begin with `prefix`, in order.
+    pub fn starting_with(&self, prefix: &str) -> impl Iterator<Item = (&str, &T)> + use<'_, T> {
+        let mut stored = self.stored_entries(prefix).peekable();
+
+        let from = (Bound::Included(prefix), Bound::Unbounded);
+        let changed = self.changed.range::<str, _>(from);
+        let prefix = prefix.to_owned();
+        let mut changed = changed
+            .take_while(move |(key, _)| key.starts_with(&prefix))
+            .filter_map(|(key, entry)| Some((key.as_str(), entry.value.as_ref()?)))
+            .peekable();
+
+        iter::from_fn(move || match (stored.peek(), changed.peek()) {
+            (Some((stored_key, _)), Some((key, _))) if stored_key < key => stored.next(),
+            (_, Some(_)) => changed.next(),
+            (_, None) => stored.next(),
+        })
+    }
+
+    /// The stored entries with this prefix, without those in `changed`.
+    fn stored_entries(&self, prefix: &str) -> impl Iterator<Item = (&str, &T)> + use<'_, T> {
+        let fields = self.source.map(|name| format!("{name}/{prefix}"));
+        let fields = fields.into_iter().flat_map(storage::starting_with);
+        fields.filter_map(|field| {
+            let (_, key) = field.key.split_once('/')?;
+            if self.changed.contains_key(key) {
+                return None;
+            }
+            let parse = || self.remember(key, storage::from_json(&field.key, &field.value));
+            let (key, value) = self.read.get(key).unwrap_or_else(parse);
+            Some((key.as_str(), value))
+        })
+    }
+
+    fn load_entry(&self, key: &str) -> Option<T> {
+        storage::load(&format!("{}/{key}", self.source?))
+    }
+
+    fn remember(&self, key: &str, value: T) -> &(String, T) {
+        let entry = Box::new((key.to_owned(), value));
+        self.read.insert(key.to_owned(), entry)
+    }
+
+    /// Whether it was loaded from another field of the class than `key`.
+    pub(super) fn has_moved_to(&self, key: &str) -> bool {
+        self.source.is_some_and(|source| source != key)
+    }
+
+    /// Writes the changed entries to the map `name`, and leaves its other fields.
+    pub(super) fn save_changes(&self, name: &str) {
+        for (key, Changed { value, baseline }) in &self.changed {
+            let field = format!("{name}/{key}");
+            match value {
+                Some(value) => storage::store(&field, value, baseline.as_ref()),
+                None if baseline.is_some() => storage::delete(&field),
+                None => {}
+            }
+        }
+        for (key, after_ms) in &self.expirations {
+            storage::expire(&format!("{name}/{key}"), *after_ms);
+        }
+    }
+}
+
+impl<'m, T> Entry<'m, T> {
+    /// Returns the value, which is `default` if the entry is new.
+    pub fn or_insert(self, default: T) -> &'m mut T {
+        self.0.get_or_insert(default)
+    }
+
+    /// Like [`Self::or_insert`], with a function that makes the value.
+    pub fn or_insert_with(self, default: impl FnOnce() -> T) -> &'m mut T {
+        self.0.get_or_insert_with(default)
+    }
+
+    /// Like [`Self::or_insert`], with the type's default.
+    pub fn or_default(self) -> &'m mut T
+    where
+        T: Default,
+    {
+        self.0.get_or_insert_default()
+    }
+}
+
+impl<K: Into<String>, T: Value> Extend<(K, T)> for FieldMap<T> {
+    fn extend<I: IntoIterator<Item = (K, T)>>(&mut self, entries: I) {
+        for (key, value) in entries {
+            self.insert(key, value);
+        }
+    }
+}
+
+impl<K: Into<String>, T: Value> FromIterator<(K, T)> for FieldMap<T> {
+    fn from_iter<I: IntoIterator<Item = (K, T)>>(entries: I) -> Self {
+        let mut map = Self::new();
+        map.extend(entries);
+        map
+    }
+}
+
+impl<'m, T: Value> IntoIterator for &'m FieldMap<T> {
+    type Item = (&'m str, &'m T);
+    type IntoIter = Box<dyn Iterator<Item = Self::Item> + 'm>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        Box::new(self.iter())
+    }
+}
+
+impl<T: Value> IntoIterator for FieldMap<T> {
+    type Item = (String, T);
+    type IntoIter = std::vec::IntoIter<Self::Item>;
+
+    fn into_iter(mut self) -> Self::IntoIter {
+        let keys: Vec<_> = self.keys().map(str::to_owned).collect();
+        let entry = |key: String| self.remove(&key).map(|value| (key, value));
+        Vec::from_iter(keys.into_iter().filter_map(entry)).into_iter()
+    }
+}
+
+impl<T: Value + fmt::Debug> fmt::Debug for FieldMap<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_map().entries(self).finish()
+    }
+}
+
+#[diagnostic::do_not_recommend]
+impl<T: Value + Sync> Stored for FieldMap<T> {
+    fn load(&mut self, key: &'static str, _: Option<SecondDefault>) -> bool {
+        assert!(
+            self.changed.is_empty(),
+            "the field {key} must begin empty; add its entries in a method"
+        );
+        self.source = Some(key);
+        false
+    }
+
+    fn detach_unless(&mut self, key: &str) {
+        if self.has_moved_to(key) {
+            let expirations = mem::take(&mut self.expirations);
+            *self = mem::take(self).into_iter().collect();
+            self.expirations = expirations;
+        }
+    }
+
+    fn save(&mut self, key: &str, _: Option<&Baseline>) {
+        if self.source.is_none() {
+            for replaced in storage::starting_with(format!("{key}/")) {
+                storage::delete(&replaced.key);
+            }
+        }
+        self.save_changes(key);
+    }
+
+    fn check(&self) {
+        self.iter().take(CHECKED_ENTRIES).for_each(drop);
+    }
+
+    fn suffix(&self) -> &'static str {
+        "/*"
+    }
+
+    fn schema(&self, generator: &mut SchemaGenerator) -> Schema {
+        generator.subschema_for::<T>()
+    }
+}

@@ -1,0 +1,97 @@
+//! The fields of the current object as JSON.
+
+use std::any::type_name;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::bindings::odgm::fields::Field;
+use crate::failure::abort;
+use crate::host::fields;
+use crate::{json, turn};
+
+/// The bytes of a stored value that an error shows.
+const SHOWN_BYTES_MAX: usize = 200;
+/// The fields that one request to the host lists.
+const PAGE: u32 = 100;
+
+/// Returns the value of a field; none if it does not exist. One of another type ends the call.
+pub(crate) fn load<T: DeserializeOwned>(key: &str) -> Option<T> {
+    fields::get(key).map(|json| from_json(key, &json))
+}
+
+/// Reads the value of a field. One of another type ends the call.
+pub(crate) fn from_json<T: DeserializeOwned>(key: &str, json: &[u8]) -> T {
+    serde_json::from_slice(json).unwrap_or_else(|error| {
+        let shown = String::from_utf8_lossy(&json[..json.len().min(SHOWN_BYTES_MAX)]);
+        abort(&format!(
+            "the field {key} is no {}: {error}; it has {shown}",
+            type_name::<T>()
+        ))
+    })
+}
+
+/// What a value was like before a method could change it.
+///
+/// It is the value's own JSON, and not the stored one. That can differ without a change, as by the
+/// order of a `HashMap`.
+pub struct Baseline(String);
+
+impl Baseline {
+    pub(crate) fn of(value: &impl Serialize) -> Self {
+        Self(json::exact(value).unwrap_or_else(|error| inexact(value, &error)))
+    }
+}
+
+/// Describes a value that cannot be stored, so that a change of it is noticed. An initial value
+/// such as an infinite minimum is no error while it stays.
+fn inexact(value: &impl Serialize, error: &serde_json::Error) -> String {
+    let json = serde_json::to_string(value).unwrap_or_default();
+    format!("{error}: {json}")
+}
+
+/// Sets a field, unless the value equals its `baseline`. A value that could not be read again ends
+/// the call: it is nested too deeply, or its `Serialize` and `Deserialize` do not agree.
+pub(crate) fn store<T>(key: &str, value: &T, baseline: Option<&Baseline>)
+where
+    T: Serialize + DeserializeOwned,
+{
+    let json = json::exact(value);
+    let is_as = |Baseline(before): &Baseline| match &json {
+        Ok(json) => before == json,
+        Err(error) => *before == inexact(value, error),
+    };
+    if baseline.is_some_and(is_as) {
+        return;
+    }
+    match json.and_then(|json| serde_json::from_slice::<T>(json.as_bytes()).map(|_| json)) {
+        Ok(json) => fields::set(key, json.as_bytes()),
+        Err(error) => abort(&format!("the field {key} cannot be stored: {error}")),
+    }
+    turn::note_write();
+}
+
+/// Deletes a field, if it exists.
+pub(crate) fn delete(key: &str) {
+    if fields::delete(key) {
+        turn::note_write();
+    }
+}
+
+/// Deletes a field after this number of milliseconds, or never.
+pub(crate) fn expire(key: &str, after_ms: Option<u64>) {
+    fields::expire(key, after_ms);
+    turn::note_write();
+}
+
+/// Returns the fields whose keys begin with `prefix`, in order. It reads them in pages.
+pub(crate) fn starting_with(prefix: String) -> impl Iterator<Item = Field> {
+    let mut after = Some(String::new());
+    let pages = std::iter::from_fn(move || {
+        let page = fields::list(&prefix, &after.take()?, PAGE);
+        let last = page.items.last().filter(|_| page.more);
+        after = last.map(|field| field.key.clone());
+        Some(page.items)
+    });
+    pages.flatten()
+}

@@ -1,0 +1,74 @@
+//! What the SDK remembers while one method runs. An instance can run many, and a unit test nests
+//! them.
+
+use std::cell::{Cell, RefCell};
+
+thread_local! {
+    /// The name of the running class in the source, and the one under which it is deployed.
+    static CLASS: RefCell<Option<(&'static str, String)>> = const { RefCell::new(None) };
+    static HAS_WRITTEN: Cell<bool> = const { Cell::new(false) };
+    static DELETION: Cell<Option<Deletion>> = const { Cell::new(None) };
+}
+
+/// How a method has asked to end its object.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Deletion {
+    Delete,
+    Erase,
+}
+
+/// The values of the caller, which are back when this is dropped.
+pub(crate) struct Outer {
+    class: Option<(&'static str, String)>,
+    has_written: bool,
+    deletion: Option<Deletion>,
+}
+
+/// Begins a run of the class with the name `declared`, which is deployed as `deployed`.
+pub(crate) fn begin(declared: &'static str, deployed: String) -> Outer {
+    Outer {
+        class: CLASS.replace(Some((declared, deployed))),
+        has_written: HAS_WRITTEN.take(),
+        deletion: DELETION.take(),
+    }
+}
+
+impl Drop for Outer {
+    fn drop(&mut self) {
+        CLASS.set(self.class.take());
+        HAS_WRITTEN.set(self.has_written);
+        DELETION.set(self.deletion);
+    }
+}
+
+/// Returns the name under which the running class is deployed.
+pub fn running_class() -> String {
+    let name = CLASS.with_borrow(|class| Some(class.as_ref()?.1.clone()));
+    name.expect("only the code of a class can use its workers")
+}
+
+/// Returns the deployed name of a class. The only class of a component can have any.
+pub(crate) fn deployed_name(declared: &str) -> String {
+    CLASS.with_borrow(|class| match class {
+        Some((running, deployed)) if *running == declared => deployed.clone(),
+        _ => declared.to_owned(),
+    })
+}
+
+/// Notes a change after which the object must exist, with all its initial values.
+pub(crate) fn note_write() {
+    HAS_WRITTEN.set(true);
+}
+
+/// Returns whether there was such a change since the last call of this function.
+pub(crate) fn take_write() -> bool {
+    HAS_WRITTEN.take()
+}
+
+pub(crate) fn request_deletion(deletion: Deletion) {
+    DELETION.set(DELETION.get().max(Some(deletion)));
+}
+
+pub(crate) fn take_deletion() -> Option<Deletion> {
+    DELETION.take()
+}

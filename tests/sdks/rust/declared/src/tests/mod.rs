@@ -1,0 +1,17 @@
+mod agreement;
+mod kit;
+mod server;
+mod unit;
+
+use std::fmt::Debug;
+
+use oprc::CallError;
+
+/// Returns the code of the problem that a call has ended with.
+#[track_caller]
+fn code(result: Result<impl Debug, CallError>) -> String {
+    match result {
+        Err(CallError::Problem { code, .. }) => code,
+        other => panic!("{other:?} is no problem"),
+    }
+}

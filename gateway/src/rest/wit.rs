@@ -5,11 +5,14 @@ use oprc_types::WIT_PACKAGE;
 
 use crate::http::bytes;
 
+const CONTENT_TYPE: &str = "text/plain; charset=utf-8";
+
 /// Read the WIT package
 ///
 /// A component imports `oprc:odgm` to reach the fields of its object and other objects.
 #[utoipa::path(get, path = "/odgm.wit", operation_id = "witPackage",
-    responses((status = 200, description = "The package `oprc:odgm`.", body = String)))]
+    responses((status = 200, description = "The package `oprc:odgm`.", body = String,
+        content_type = CONTENT_TYPE)))]
 pub(crate) async fn read() -> Response {
-    bytes("text/plain; charset=utf-8", WIT_PACKAGE)
+    bytes(CONTENT_TYPE, WIT_PACKAGE)
 }

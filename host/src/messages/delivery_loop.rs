@@ -4,8 +4,8 @@
 //! | --- | --- | --- |
 //! | ready | [`DeliveryWindow`] gives it a slot | running, or blocked if an unfinished turn has locked its object |
 //! | blocked, without a slot | that turn ends | ready |
-//! | a task, without a slot | its class runs fewer than `tasks_max`, and this host is not handing over the partition | running |
-//! | external, without a slot | a worker is free for it | running |
+//! | a task, queued without a slot | its class runs fewer than `tasks_max`, and this host is not handing over the partition | running |
+//! | external, queued without a slot | a worker is free for it | running |
 //! | running | its run ends | settled; or ready after a pause, if the failure was not its own |
 //!
 //! A log entry settles a message: it is consumed, forwarded, made a dead letter, or gets a new key
@@ -25,7 +25,7 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, MethodName};
 use oprc_wasm::limits::{ClassPool, KeyedSemaphores, Reservation};
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::yield_now;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -52,16 +52,11 @@ const PARTITION_RUNNING_MAX: usize = 128;
 /// Messages of all partitions of this host that run at the same time. Half of them can be of one
 /// class.
 const HOST_RUNNING_MAX: usize = 512;
-/// Messages of one partition that wait in memory for unfinished turns or for other tasks. Half of
-/// them can be of one class. Further ones are postponed, and so wait on the disk.
+/// Messages of one partition that wait in memory for unfinished turns. Half of them can be of one
+/// class. Further ones are postponed, and so wait on the disk.
 const PARTITION_BLOCKED_MAX: usize = 1_024;
-/// Messages of all partitions of this host that wait in memory for workers. Half of them can be of
-/// one class. Further ones are postponed.
-const HOST_EXTERNAL_MAX: usize = 32_768;
 /// Ready messages that one step of a search reads.
 const PAGE_MESSAGES: usize = 128;
-/// How long a task is postponed that has no slot to wait in memory.
-const TASK_POSTPONEMENT_MS: u64 = 30_000;
 /// The longest pause of a message that stays ready. It keeps its delivery slot meanwhile.
 const PAUSE_MAX: Duration = Duration::from_secs(3);
 
@@ -73,12 +68,12 @@ pub(crate) async fn run(
     stop: CancellationToken,
 ) {
     let slots = ClassPool::new(HOST_RUNNING_MAX);
-    let external = ClassPool::new(HOST_EXTERNAL_MAX);
     let views = odgm.catalog().watch();
     let tracker = TaskTracker::new();
     let isolation = Arc::new(Isolation::new());
     let tasks = Arc::new(KeyedSemaphores::new(0));
     let work = |partition: Arc<Partition>, term| {
+        let (starts, started) = mpsc::unbounded_channel();
         let delivery = DeliveryLoop {
             turns: turns.clone(),
             invocations: invocations.clone(),
@@ -87,13 +82,13 @@ pub(crate) async fn run(
             term,
             slots: slots.clone(),
             blocked: ClassPool::new(PARTITION_BLOCKED_MAX),
-            external: external.clone(),
+            starts,
             views: views.clone(),
             isolation: isolation.clone(),
             tasks: tasks.clone(),
             failures: Mutex::default(),
         };
-        Arc::new(delivery).run(DeliveryTasks::new(tracker.clone()))
+        Arc::new(delivery).run(DeliveryTasks::new(tracker.clone()), started)
     };
     odgm.while_leading(work, stop).await;
     tracker.close();
@@ -107,10 +102,10 @@ struct DeliveryLoop {
     partition: Arc<Partition>,
     term: u64,
     slots: ClassPool,
-    /// For the messages that wait for an unfinished turn or for other tasks.
+    /// For the messages that wait for an unfinished turn.
     blocked: ClassPool,
-    /// For the messages that wait for workers.
-    external: ClassPool,
+    /// Tells the loop that a queued delivery no longer waits. Each does so at most once.
+    starts: mpsc::UnboundedSender<ReadyKey>,
     /// Says which classes are read-only.
     views: watch::Receiver<Arc<CatalogView>>,
     /// The partition's time at the start of the term.
@@ -137,10 +132,10 @@ enum Progress {
 /// A delivery that can take long, and so gives up its slot.
 enum LongDelivery {
     Blocked(BlockedMessage),
-    /// A task, with the limit of its class and its slot for waiting.
-    Task(Arc<Semaphore>, Reservation),
+    /// A task, with the limit of its class.
+    Task(Arc<Semaphore>),
     /// The same for work that needs a worker.
-    External(Box<ExternalWork>, Arc<Semaphore>, Reservation),
+    External(Box<ExternalWork>, Arc<Semaphore>),
 }
 
 /// A message that can only run after an unfinished turn.
@@ -152,7 +147,11 @@ struct BlockedMessage {
 }
 
 impl DeliveryLoop {
-    async fn run(self: Arc<Self>, mut deliveries: DeliveryTasks<Progress>) {
+    async fn run(
+        self: Arc<Self>,
+        mut deliveries: DeliveryTasks<Progress>,
+        mut started: mpsc::UnboundedReceiver<ReadyKey>,
+    ) {
         let mut window = DeliveryWindow::new(PARTITION_RUNNING_MAX);
         let mut sleeper = Sleeper::default();
         let mut views = self.views.clone();
@@ -163,10 +162,14 @@ impl DeliveryLoop {
                 Some(self.partition.now_ms() + 1_000)
             });
             tokio::select! {
+                Some(key) = started.recv() => window.free_place(key),
                 Some(end) = deliveries.join_next() => match end {
                     Progress::Delivery(end) => window.done(end),
                     Progress::Long(entry, delivery) => {
-                        window.free_slot(entry.key);
+                        match delivery {
+                            LongDelivery::Blocked(_) => window.free_place(entry.key),
+                            _ => window.queue(&entry),
+                        }
                         deliveries.spawn(self.clone().deliver_long(entry, delivery));
                     }
                 },
@@ -221,17 +224,17 @@ impl DeliveryLoop {
         // The runs are boxed, so that a delivery needs little memory while it waits.
         let result = match delivery {
             LongDelivery::Blocked(blocked) => return self.wait_for_turn(entry, blocked).await,
-            LongDelivery::Task(limit, waiting_slot) => {
+            LongDelivery::Task(limit) => {
                 let _permit = limit.acquire().await;
                 let _running = self.partition.admit_task().await;
-                drop(waiting_slot);
+                self.starts.send(entry.key).ok();
                 Box::pin(self.run_task(entry.key)).await
             }
-            LongDelivery::External(work, limit, waiting_slot) => {
+            LongDelivery::External(work, limit) => {
                 let Some(_worker) = work.wait(&self.turns, &self.partition, &limit).await else {
                     return self.end(entry);
                 };
-                drop(waiting_slot);
+                self.starts.send(entry.key).ok();
                 if work.is_task() {
                     Box::pin(self.run_task(entry.key)).await
                 } else {
@@ -320,7 +323,7 @@ impl DeliveryLoop {
             .filter(|_| runs_here)
             .map(Box::new);
         if external.is_some() || ready.message.kind() == MessageKind::Task {
-            return self.queue_long(&ready, &entry.class, external).await;
+            return Ok(Some(self.queued(&ready, &entry.class, external)));
         }
         failpoint("before-turn");
         // The code is loaded first, so that a crash during a long compilation does not count for
@@ -393,41 +396,23 @@ impl DeliveryLoop {
         settled
     }
 
-    /// Lets a task wait in memory until its class may run another one, and `external` work until a
-    /// worker is free. Returns `None` if it was postponed.
-    async fn queue_long(
+    /// Lets a task wait until its class may run another one, and `external` work until a worker is
+    /// free.
+    fn queued(
         &self,
         ready: &ReadyMessage,
         class: &ClassName,
         external: Option<Box<ExternalWork>>,
-    ) -> Result<Option<LongDelivery>, Problem> {
-        let slots = if external.is_some() {
-            &self.external
-        } else {
-            &self.blocked
-        };
-        if let Ok(waiting_slot) = slots.take(class) {
-            let catalog = self.turns.locator.catalog();
-            let settings = receiver_settings(&catalog, &ready.message);
-            let max = settings.map_or(1, |settings| settings.limits.tasks_max as usize);
-            let name = external.as_ref().map(|work| work.function.1.clone());
-            let limit = self.tasks.with_permits(&(class.clone(), name, max), max);
-            return Ok(Some(match external {
-                Some(work) => LongDelivery::External(work, limit, waiting_slot),
-                None => LongDelivery::Task(limit, waiting_slot),
-            }));
+    ) -> LongDelivery {
+        let catalog = self.turns.locator.catalog();
+        let settings = receiver_settings(&catalog, &ready.message);
+        let max = settings.map_or(1, |settings| settings.limits.tasks_max as usize);
+        let name = external.as_ref().map(|work| work.function.1.clone());
+        let limit = self.tasks.with_permits(&(class.clone(), name, max), max);
+        match external {
+            Some(work) => LongDelivery::External(work, limit),
+            None => LongDelivery::Task(limit),
         }
-
-        let crowded = || Problem::not_run(Code::Overloaded, "too much work waits for workers");
-        let postponement = SettleMessage {
-            retry_at_ms: self.partition.now_ms() + TASK_POSTPONEMENT_MS,
-            // An asynchronous call needs a problem; see `block_or_postpone`.
-            problem: ready.message.async_invocation.is_some().then(crowded),
-            ..settle(ready.key, SettleAction::Postpone)
-        };
-        self.turns.metrics.record_attempt(AttemptResult::Postponed);
-        self.partition.settle(self.term, postponement).await?;
-        Ok(None)
     }
 
     /// Runs a task and settles it. Each run is counted first, which numbers the attempt and ends a

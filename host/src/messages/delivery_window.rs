@@ -4,7 +4,11 @@
 //! A class that has its quota of the slots does not delay the messages of others: the search passes
 //! over its messages, and remembers the first one. The end of a delivery never moves a search back,
 //! because it would read such a backlog again.
+//!
+//! The same holds for a function whose calls wait for `tasks_max` or for a worker. Only the first
+//! few wait in memory. The others stay on the disk, where they cost nothing.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use oprc_odgm::{ReadyEntry, ReadyKey};
@@ -18,23 +22,40 @@ const LAST_KEY: ReadyKey = ReadyKey {
     nth: u32::MAX,
 };
 
+/// Messages that wait for the same thing: those of a class, or of one of its functions.
+type Lane = (ClassName, Option<String>);
+
 /// The messages of one partition that are being delivered.
 #[derive(Debug)]
 pub(super) struct DeliveryWindow {
     slots: ClassPool,
-    /// A delivery has no slot while it waits for a durable turn.
-    delivering: BTreeMap<ReadyKey, Option<Reservation>>,
-    /// The messages that are still ready after their delivery, with their classes. They get slots
-    /// before the other messages of their class, so their number is limited like that of its slots
-    /// and blocked messages.
-    unsettled: BTreeMap<ReadyKey, ClassName>,
-    /// For some classes, a key that none of their waiting messages is before.
-    waiting: BTreeMap<ClassName, ReadyKey>,
+    delivering: BTreeMap<ReadyKey, Stage>,
+    /// The number of deliveries at [`Stage::Queued`], for each function that has some.
+    queued: BTreeMap<Lane, usize>,
+    /// With that many, a function gets no further slot.
+    queued_max: usize,
+    /// The messages that are still ready after their delivery. They get slots before the other
+    /// messages of their class, so their number is limited like that of its deliveries.
+    unsettled: BTreeMap<ReadyKey, ReadyEntry>,
+    /// For some lanes, a key that none of their waiting messages is before.
+    waiting: BTreeMap<Lane, ReadyKey>,
     /// The classes whose messages are not delivered.
     held_back: BTreeSet<ClassName>,
-    /// The ready messages before this key are being delivered or `unsettled`, or their classes are
+    /// The ready messages before this key are being delivered or `unsettled`, or their lanes are
     /// in `waiting`.
     from: ReadyKey,
+}
+
+/// What a delivery keeps others from.
+#[derive(Debug)]
+enum Stage {
+    Running {
+        _slot: Reservation,
+    },
+    /// It waits for `tasks_max` or for a worker.
+    Queued(Lane),
+    /// It waits for a durable turn, or runs as a task or on a worker.
+    Long,
 }
 
 /// How a delivery ended.
@@ -74,6 +95,8 @@ impl DeliveryWindow {
         Self {
             slots: ClassPool::new(size),
             delivering: BTreeMap::new(),
+            queued: BTreeMap::new(),
+            queued_max: size / 2,
             unsettled: BTreeMap::new(),
             waiting: BTreeMap::new(),
             held_back: BTreeSet::new(),
@@ -86,33 +109,41 @@ impl DeliveryWindow {
         self.held_back = classes;
     }
 
-    fn has_capacity(&self, class: &ClassName) -> bool {
-        !self.held_back.contains(class) && self.slots.has_capacity(class)
+    fn has_capacity(&self, lane: &Lane) -> bool {
+        let (class, _) = lane;
+        !self.held_back.contains(class) && self.slots.has_capacity(class) && !self.is_full(lane)
+    }
+
+    fn is_full(&self, lane: &Lane) -> bool {
+        self.queued.get(lane) >= Some(&self.queued_max)
     }
 
     /// Returns the unsettled messages to deliver again now. Call it before each search.
     pub(super) fn take_retries(&mut self) -> Vec<ReadyEntry> {
         let mut ready = Vec::new();
-        for (key, class) in std::mem::take(&mut self.unsettled) {
-            if self.take_slot(key, &class) {
-                ready.push(ReadyEntry { key, class });
+        for (key, entry) in std::mem::take(&mut self.unsettled) {
+            if self.take_slot(&entry).is_ok() {
+                ready.push(entry);
             } else {
-                self.unsettled.insert(key, class);
+                self.unsettled.insert(key, entry);
             }
         }
         ready
     }
 
-    /// Gives a message a slot. Returns `false` if it must wait.
-    fn take_slot(&mut self, key: ReadyKey, class: &ClassName) -> bool {
-        if self.held_back.contains(class) {
-            return false;
+    /// Gives a message a slot, or returns the lane in which it must wait.
+    fn take_slot(&mut self, entry: &ReadyEntry) -> Result<(), Lane> {
+        let lane = lane_of(entry);
+        if self.is_full(&lane) {
+            return Err(lane);
         }
-        let Ok(slot) = self.slots.take(class) else {
-            return false;
-        };
-        self.delivering.insert(key, Some(slot));
-        true
+        let (class, _) = lane;
+        if self.held_back.contains(&class) {
+            return Err((class, None));
+        }
+        let slot = self.slots.take(&class).map_err(|_| (class, None))?;
+        self.set_stage(entry.key, Some(Stage::Running { _slot: slot }));
+        Ok(())
     }
 
     /// Begins a search. `clock_ms` is the partition's clock from before it: what becomes ready
@@ -125,13 +156,13 @@ impl DeliveryWindow {
         self.next_page(self.from, clock)
     }
 
-    /// Continues a search with the messages that a class has a slot for again, and then with those
+    /// Continues a search with the messages that a lane has a slot for again, and then with those
     /// that were not read yet.
     fn next_page(&self, read_up_to: ReadyKey, clock: ReadyKey) -> Search {
         let waiting = self
             .waiting
             .iter()
-            .filter(|(class, _)| self.has_capacity(class));
+            .filter(|(lane, _)| self.has_capacity(lane));
         let from = waiting.map(|(_, key)| *key).fold(read_up_to, ReadyKey::min);
         Search {
             from,
@@ -153,7 +184,7 @@ impl DeliveryWindow {
             .last()
             .filter(|_| !is_last)
             .map_or(LAST_KEY, |last| last.key);
-        let mut passed: BTreeMap<ClassName, ReadyKey> = BTreeMap::new();
+        let mut passed: BTreeMap<Lane, ReadyKey> = BTreeMap::new();
         for entry in page {
             if entry.key.at_ms > now_ms {
                 fill.next_ms = Some(entry.key.at_ms);
@@ -163,10 +194,11 @@ impl DeliveryWindow {
             if self.delivering.contains_key(&entry.key) || self.unsettled.contains_key(&entry.key) {
                 continue;
             }
-            if self.take_slot(entry.key, &entry.class) {
-                fill.ready.push(entry);
-            } else {
-                passed.entry(entry.class).or_insert(entry.key);
+            match self.take_slot(&entry) {
+                Ok(()) => fill.ready.push(entry),
+                Err(lane) => {
+                    passed.entry(lane).or_insert(entry.key);
+                }
             }
         }
         // the page has shown what waits from its beginning to `end`
@@ -177,8 +209,8 @@ impl DeliveryWindow {
         {
             *first = end.max(*first);
         }
-        for (class, key) in passed {
-            self.wait_from(class, key);
+        for (lane, key) in passed {
+            self.wait_from(lane, key);
         }
         let read_up_to = search.read_up_to.max(end);
         self.waiting.retain(|_, first| *first < read_up_to);
@@ -190,27 +222,57 @@ impl DeliveryWindow {
         fill
     }
 
-    fn wait_from(&mut self, class: ClassName, key: ReadyKey) {
-        let first = self.waiting.entry(class).or_insert(key);
+    fn wait_from(&mut self, lane: Lane, key: ReadyKey) {
+        let first = self.waiting.entry(lane).or_insert(key);
         *first = key.min(*first);
     }
 
-    /// Frees the slot of a delivery that goes on. No search finds its message.
-    pub(super) fn free_slot(&mut self, key: ReadyKey) {
-        self.delivering.insert(key, None);
+    /// Frees the slot of a delivery that waits for `tasks_max` or for a worker.
+    pub(super) fn queue(&mut self, entry: &ReadyEntry) {
+        self.set_stage(entry.key, Some(Stage::Queued(lane_of(entry))));
+    }
+
+    /// Lets another delivery take the place of one that goes on. No search finds its message.
+    pub(super) fn free_place(&mut self, key: ReadyKey) {
+        if self.delivering.contains_key(&key) {
+            self.set_stage(key, Some(Stage::Long));
+        }
     }
 
     /// Ends a delivery.
     pub(super) fn done(&mut self, end: DeliveryEnd) {
         let key = match end {
             DeliveryEnd::Settled(key) => key,
-            DeliveryEnd::Unsettled(ReadyEntry { key, class }) => {
-                self.unsettled.insert(key, class);
+            DeliveryEnd::Unsettled(entry) => {
+                let key = entry.key;
+                self.unsettled.insert(key, entry);
                 key
             }
         };
-        self.delivering.remove(&key);
+        self.set_stage(key, None);
     }
+
+    fn set_stage(&mut self, key: ReadyKey, stage: Option<Stage>) {
+        if let Some(Stage::Queued(lane)) = &stage {
+            *self.queued.entry(lane.clone()).or_default() += 1;
+        }
+        let earlier = match stage {
+            Some(stage) => self.delivering.insert(key, stage),
+            None => self.delivering.remove(&key),
+        };
+        if let Some(Stage::Queued(lane)) = earlier
+            && let Entry::Occupied(mut count) = self.queued.entry(lane)
+        {
+            *count.get_mut() -= 1;
+            if *count.get() == 0 {
+                count.remove();
+            }
+        }
+    }
+}
+
+fn lane_of(entry: &ReadyEntry) -> Lane {
+    (entry.class.clone(), entry.function.clone())
 }
 
 #[cfg(test)]

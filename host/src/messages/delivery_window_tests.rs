@@ -1,5 +1,7 @@
 #![allow(clippy::unwrap_used)]
 
+use std::cell::Cell;
+
 use proptest::prelude::*;
 
 use super::*;
@@ -12,14 +14,22 @@ fn key(at_ms: u64, index: u64) -> ReadyKey {
     }
 }
 
-fn entry(class: &str, key: ReadyKey) -> ReadyEntry {
+/// `receiver` is `CLASS` or `CLASS.FUNCTION`.
+fn entry(receiver: &str, key: ReadyKey) -> ReadyEntry {
+    let mut names = receiver.split('.');
     ReadyEntry {
         key,
-        class: ClassName::parse(class).unwrap(),
+        class: ClassName::parse(names.next().unwrap()).unwrap(),
+        function: names.next().map(str::to_owned),
     }
 }
 
-/// The ready messages of a partition, with their classes.
+thread_local! {
+    /// The number of messages that searches have read.
+    static READ: Cell<usize> = const { Cell::new(0) };
+}
+
+/// The ready messages of a partition, with their receivers.
 type Stored = BTreeMap<ReadyKey, &'static str>;
 
 /// Runs a whole search, with pages of `page` messages. Returns the messages to deliver, and when
@@ -40,6 +50,7 @@ fn search(
             .take(page)
             .map(|(key, class)| entry(class, *key));
         let found: Vec<_> = found.collect();
+        READ.set(READ.get() + found.len());
         let is_last = found.len() < page;
         let fill = window.fill(search, found, is_last, now_ms);
         ready.extend(fill.ready.into_iter().map(|entry| entry.key));
@@ -164,12 +175,63 @@ fn unsettled_message_waits_while_its_class_is_held_back() {
     assert_eq!(search(&mut window, &stored, 1, 9, 8).0, [key(1, 1)]);
 }
 
+/// Searches until all that gets a slot is queued, and returns that.
+fn queue_all(window: &mut DeliveryWindow, stored: &Stored) -> Vec<ReadyKey> {
+    let mut queued = Vec::new();
+    loop {
+        let (ready, _) = search(window, stored, 9, 9, 8);
+        if ready.is_empty() {
+            return queued;
+        }
+        for key in ready {
+            window.queue(&entry(stored[&key], key));
+            queued.push(key);
+        }
+    }
+}
+
+#[test]
+fn function_whose_calls_wait_delays_nothing_else_of_its_class() {
+    let mut window = DeliveryWindow::new(4);
+    let mut stored: Stored = (1..=1_000).map(|index| (key(1, index), "A.f")).collect();
+    assert_eq!(queue_all(&mut window, &stored), [key(1, 1), key(1, 2)]);
+
+    stored.extend([(key(9, 1), "A"), (key(9, 2), "A.g")]);
+    let (ready, _) = search(&mut window, &stored, 9, 9, 8);
+    assert_eq!(ready, [key(9, 1), key(9, 2)]);
+}
+
+#[test]
+fn start_of_a_task_queues_the_next_one_at_a_cost_that_the_backlog_does_not_change() {
+    let read_for_each = [200, 4_000].map(|tasks| {
+        let mut window = DeliveryWindow::new(4);
+        let mut stored: Stored = (1..=tasks).map(|index| (key(1, index), "A.f")).collect();
+        let mut queued = Vec::new();
+        READ.set(0);
+        for index in 1..=tasks {
+            queued.extend(queue_all(&mut window, &stored));
+            assert!(queued.len() <= 4);
+            let next = queued.remove(0);
+            assert_eq!(next, key(1, index));
+            window.free_place(next);
+            stored.remove(&next);
+            window.done(DeliveryEnd::Settled(next));
+        }
+        assert!(window.queued.is_empty() && window.delivering.is_empty());
+        READ.get() as u64 / tasks
+    });
+    assert!(
+        read_for_each[1] <= read_for_each[0] + 1,
+        "{read_for_each:?}"
+    );
+}
+
 proptest! {
-    /// Messages become ready, fail, and are settled in any order: each one is delivered as soon as
-    /// its class has a slot.
+    /// Messages become ready, are queued, fail, and are settled in any order: each one is delivered
+    /// as soon as its lane has a slot.
     #[test]
     fn every_message_is_delivered(
-        steps in proptest::collection::vec((0..6_u8, any::<usize>(), 0..5_u64), 0..200),
+        steps in proptest::collection::vec((0..9_u8, any::<usize>(), 0..5_u64), 0..200),
         page in 2..6_usize,
     ) {
         let mut window = DeliveryWindow::new(6);
@@ -181,7 +243,7 @@ proptest! {
             match step {
                 0 | 1 => {
                     clock += ms;
-                    let class = ["A", "A", "Red1", "Red2", "C"][which % 5];
+                    let class = ["A", "A.f", "A.f", "A.g", "C"][which % 5];
                     let new = (0..which % 7).map(|nth| ReadyKey { nth: nth as u32, ..key(clock, index) });
                     stored.extend(new.map(|key| (key, class)));
                 }
@@ -200,18 +262,27 @@ proptest! {
                     let done = delivering.swap_remove(nth);
                     window.done(DeliveryEnd::Unsettled(entry(stored[&done], done)));
                 }
+                5 | 6 if !delivering.is_empty() => {
+                    let entry = entry(stored[&delivering[nth]], delivering[nth]);
+                    match window.delivering[&entry.key] {
+                        Stage::Running { .. } if entry.function.is_some() => window.queue(&entry),
+                        _ => window.free_place(entry.key),
+                    }
+                }
                 _ => {
                     let now = clock + ms;
                     delivering.extend(search(&mut window, &stored, clock, now, page).0);
                     let waits = |(key, class): (&ReadyKey, &&str)| {
                         key.at_ms <= now
                             && !delivering.contains(key)
-                            && window.has_capacity(&ClassName::parse(class).unwrap())
+                            && window.has_capacity(&lane_of(&entry(class, *key)))
                     };
                     prop_assert!(!stored.iter().any(waits));
                 }
             }
-            prop_assert!(delivering.len() <= 6);
+            let is_running = |stage: &&Stage| matches!(stage, Stage::Running { .. });
+            prop_assert!(window.delivering.values().filter(is_running).count() <= 6);
+            prop_assert!(window.queued.values().all(|count| *count < 6));
         }
         while !stored.is_empty() {
             delivering.extend(search(&mut window, &stored, clock, u64::MAX, page).0);

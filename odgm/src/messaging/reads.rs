@@ -43,6 +43,8 @@ pub struct ReadyEntry {
     pub key: ReadyKey,
     /// The class of its receiver.
     pub class: ClassName,
+    /// The function or task that it calls; none if it is for an object.
+    pub function: Option<String>,
 }
 
 /// A message with a name that is not due yet, or that waits because a turn has locked its object.
@@ -220,9 +222,14 @@ impl<'s> Messages<'s> {
     ) -> Result<Vec<ReadyEntry>, OdgmError> {
         let [start, end] = [range.start, range.end].map(|at| keys::READY_MESSAGE.at(at));
         let entries = self.range(&start, &end).map(|key, value| {
-            let class = keys::receiver_class(&decode::<ReadyRecord>(value)?.queue);
+            let ready: ReadyRecord = decode(value)?;
+            let class = keys::receiver_class(&ready.queue);
             let class = class.ok_or_else(|| OdgmError::corrupt("a ready message", "its queue"))?;
-            keys::parse_at(key).map(|key| ReadyEntry { key, class })
+            Ok(ReadyEntry {
+                key: keys::parse_at(key)?,
+                class,
+                function: ready.function,
+            })
         });
         entries.take(limit).collect()
     }

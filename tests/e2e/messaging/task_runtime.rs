@@ -1,6 +1,7 @@
 //! What a running task takes from its host, and what its attempts have in common.
 
-use oprc_tests::{HttpOrigin, Object, Server, embedded, eventually, guests};
+use oprc_tests::metrics::Metrics;
+use oprc_tests::{HttpOrigin, Kind, Object, Server, embedded, eventually, guests, run};
 use oprc_types::limits::HTTP_REQUESTS_PER_HOST_MAX;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -66,6 +67,37 @@ async fn waiting_tasks_leave_turns_their_resources(server: Server) {
         .await;
     assert_eq!(turn.expect(200).json(), "200 1");
     owner.delete().send().await.expect(204);
+}
+
+/// It has its own server, because it counts all attempts.
+#[test]
+fn backlog_of_tasks_runs_without_further_attempts_and_beside_one_that_lacks_a_worker() {
+    /// Several times what waits in memory.
+    const TASKS: usize = 600;
+    run(async {
+        let server = Server::prepare(Kind::Embedded);
+        let _logs_on_panic = server.show_logs_on_panic();
+        server.launch().await;
+        let origin = HttpOrigin::new().await;
+        let manifest = format!("{FETCH}\nexternal.tasks = ['unserved']\nlimits.tasks_max = 8");
+        let owner = owner(&server, &manifest, origin.url()).await;
+
+        for function in ["unserved", "fetch"] {
+            start(&owner, function, origin.url() + "/count", TASKS).await;
+        }
+        eventually("all tasks have replied", || async {
+            (owner.fields().await["replies"] == TASKS).then_some(())
+        })
+        .await;
+
+        assert_eq!(origin.received("/count").len(), TASKS);
+        let metrics = Metrics::of_host(&server).await;
+        let postponed = [("result", "postponed")];
+        assert_eq!(
+            metrics.sum("oprc_host_message_attempts_total", &postponed),
+            0
+        );
+    });
 }
 
 async fn cancelled_task_closes_its_connection(server: Server) {

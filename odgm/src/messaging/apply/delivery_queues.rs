@@ -54,8 +54,13 @@ pub(super) fn append(
         queue,
         number,
         job: job_index::key_of(message).filter(|_| message.has_own_queue()),
+        function: function_of(message),
         ..ReadyRecord::default()
     }))
+}
+
+fn function_of(message: &Message) -> Option<String> {
+    message.object.is_empty().then(|| message.method.clone())
 }
 
 /// Counts a message that enters (1) or leaves (-1) its queue.
@@ -140,11 +145,17 @@ fn remove_first(
         return Ok(None);
     }
     messages.put(key, &bounds);
-    Ok(Some(ReadyRecord {
+
+    let mut next = ReadyRecord {
         queue: ready.queue.clone(),
         number: bounds.head,
         ..ReadyRecord::default()
-    }))
+    };
+    // A queue has messages for one object, or for any functions of a class.
+    if ready.function.is_some() {
+        next.function = function_of(&first(messages, &next)?);
+    }
+    Ok(Some(next))
 }
 
 /// Removes `message`, which is the [`first`] one of its queue, and makes the next one ready.

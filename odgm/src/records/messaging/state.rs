@@ -157,6 +157,9 @@ pub(crate) struct ReadyRecord {
     /// An [`InvocationFailure`] is stored under the id of the message.
     #[prost(bool, tag = "7")]
     pub(crate) has_failure: bool,
+    /// See [`crate::ReadyEntry::function`].
+    #[prost(string, optional, tag = "8")]
+    pub(crate) function: Option<String>,
 }
 
 /// An unfinished task or workflow, or a workflow that has ended recently.

@@ -1,5 +1,5 @@
-//! Background tasks that keep the stored components and the idle instances in line with the
-//! catalog.
+//! Background tasks that keep the stored components, their code and the idle instances in line
+//! with the catalog.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,6 +21,8 @@ const BACKFILL_INTERVAL: Duration = Duration::from_secs(5);
 const BACKFILL_INTERVAL_MAX: Duration = Duration::from_mins(5);
 /// The interval between two runs.
 const REMOVAL_INTERVAL: Duration = Duration::from_mins(10);
+/// Replaced code is unloaded between one and two of these after its last use.
+const UNLOAD_INTERVAL: Duration = Duration::from_secs(30);
 /// The interval between two runs while the catalog does not change.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -66,6 +68,9 @@ pub(crate) async fn backfill(odgm: Arc<Odgm>, fetcher: ComponentFetcher) {
 /// A component is stored before the catalog refers to it, so an unused one may be about to be
 /// deployed. It stays for an hour after its last use or upload. The hour counts only up to the time
 /// at which the catalog here was current.
+///
+/// Also deletes the compiled code of old versions, which is most of their size. That of the
+/// previous version stays, so that the usual rollback needs no compiler.
 pub(crate) async fn remove_unused(odgm: Arc<Odgm>, runtime: Runtime) {
     loop {
         tokio::time::sleep(REMOVAL_INTERVAL).await;
@@ -85,6 +90,23 @@ pub(crate) async fn remove_unused(odgm: Arc<Odgm>, runtime: Runtime) {
         for digest in runtime.remove_unused(used, as_of).await {
             tracing::info!(%digest, "removed a component that no class uses");
         }
+
+        let old = odgm.catalog().old_components();
+        let old = old
+            .iter()
+            .filter_map(|bytes| Digest::from_bytes(bytes).ok());
+        runtime.remove_compiled_code(old.collect()).await;
+    }
+}
+
+/// Unloads the code of versions that were replaced, removed, or never deployed.
+pub(crate) async fn unload_replaced(odgm: Arc<Odgm>, runtime: Runtime) {
+    loop {
+        sleep(UNLOAD_INTERVAL).await;
+        let view = odgm.catalog().view();
+        let deployed = view.classes.iter().flat_map(|class| class.variants());
+        let deployed = deployed.filter_map(|class| Digest::from_bytes(&class.digest).ok());
+        runtime.unload_replaced(deployed.collect()).await;
     }
 }
 

@@ -179,6 +179,7 @@ impl Host {
         self.spawn(preload::run(classes.clone()));
         self.spawn(maintenance::backfill(odgm(), classes.fetcher.clone()));
         self.spawn(maintenance::remove_unused(odgm(), self.runtime.clone()));
+        self.spawn(maintenance::unload_replaced(odgm(), self.runtime.clone()));
         self.spawn(maintenance::expire_instances(odgm(), self.runtime.clone()));
         // before the leaders, because their announcements name the cluster
         mesh.announce_catalog(self.odgm.catalog().view());

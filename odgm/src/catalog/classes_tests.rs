@@ -299,6 +299,16 @@ fn replicas_of_a_partition_are_on_different_hosts_and_all_hosts_have_some() {
 }
 
 #[test]
+fn component_is_old_once_no_class_has_it_in_its_last_two_versions() {
+    let mut catalog = TestCatalog::with_nodes(1);
+    catalog.deploy("B", "two", None).unwrap();
+    for code in ["one", "two", "three", "four"] {
+        catalog.deploy("A", code, None).unwrap();
+    }
+    assert_eq!(Vec::from_iter(catalog.state.old_components()), ["one"]);
+}
+
+#[test]
 fn oldest_versions_are_deleted() {
     let mut catalog = TestCatalog::with_nodes(1);
     for n in 0..=VERSIONS_MAX {

@@ -201,6 +201,18 @@ impl CatalogState {
             .collect()
     }
 
+    /// Those of [`Self::components`] that no class has in its last two versions.
+    pub(crate) fn old_components(&self) -> BTreeSet<Bytes> {
+        let mut old = self.components();
+        for entry in self.classes.values() {
+            let recent = entry.versions.iter().rev().take(2);
+            for class in recent.flat_map(|class| class.variants()) {
+                old.remove(&class.digest);
+            }
+        }
+        old
+    }
+
     fn deployments(&self) -> impl Iterator<Item = &Class> {
         self.classes
             .values()

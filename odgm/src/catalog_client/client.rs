@@ -125,6 +125,11 @@ impl Catalog {
         self.shared.with(CatalogState::components)
     }
 
+    /// Those of [`Self::components`] that no class has in its last two versions.
+    pub fn old_components(&self) -> BTreeSet<Bytes> {
+        self.shared.with(CatalogState::old_components)
+    }
+
     /// Milliseconds since the local copy was certainly up to date. `None` if it has not been since
     /// the start.
     pub fn stale_ms(&self) -> Option<u64> {

@@ -4,7 +4,7 @@
 //! names the engine, and the SHA-256 of all that. So a load does not read the component itself. The
 //! file's name has the engine's code version and the component's digest. The process executes this
 //! code, so only its own user can access the directory and its files. A file with a wrong checksum
-//! is deleted. Any other one stays as long as the component store has its component.
+//! is deleted. Any other one stays until its component is old or unused.
 //!
 //! The engine maps the files, so the kernel can reclaim their pages. Therefore a file never
 //! changes: it is renamed into place. All functions here block on the file system.

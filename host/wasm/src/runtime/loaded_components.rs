@@ -4,7 +4,7 @@
 //! because that would free nothing. So the cache can exceed its limits until the next load. That
 //! does little harm, since the code is mapped from files.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -18,6 +18,8 @@ pub(super) struct LoadedComponents {
     entries: RwLock<HashMap<Digest, Entry>>,
     /// A logical clock, which advances with each use of a component.
     clock: AtomicU64,
+    /// The clock at the last call of [`Self::remove_idle`].
+    swept_at: AtomicU64,
     pub(super) bytes_max: usize,
     /// The number has a limit too, because each component keeps a file open.
     components_max: usize,
@@ -29,11 +31,18 @@ struct Entry {
     used_at: AtomicU64,
 }
 
+impl Entry {
+    fn has_calls(&self) -> bool {
+        Arc::strong_count(&self.component) > 1
+    }
+}
+
 impl LoadedComponents {
     pub(super) fn new(bytes_max: usize, components_max: usize) -> Self {
         Self {
             entries: RwLock::default(),
             clock: AtomicU64::new(0),
+            swept_at: AtomicU64::new(0),
             bytes_max,
             components_max,
         }
@@ -69,6 +78,17 @@ impl LoadedComponents {
         drop(removed); // after the lock, because unloading takes time
     }
 
+    /// Removes the components that nothing has used since the last call of this function, except
+    /// those in `kept`.
+    pub(super) fn remove_idle(&self, kept: &BTreeSet<Digest>) {
+        let since = self.swept_at.swap(self.tick(), Ordering::Relaxed);
+        let is_idle = |digest: &Digest, entry: &mut Entry| {
+            !kept.contains(digest) && !entry.has_calls() && *entry.used_at.get_mut() < since
+        };
+        let removed: Vec<_> = self.entries.write().extract_if(is_idle).collect();
+        drop(removed); // after the lock
+    }
+
     fn tick(&self) -> u64 {
         self.clock.fetch_add(1, Ordering::Relaxed)
     }
@@ -83,7 +103,7 @@ impl LoadedComponents {
         }
         let (&oldest, _) = entries
             .iter()
-            .filter(|(_, entry)| Arc::strong_count(&entry.component) == 1)
+            .filter(|(_, entry)| !entry.has_calls())
             .min_by_key(|(_, entry)| entry.used_at.load(Ordering::Relaxed))?;
         entries.remove(&oldest)
     }

@@ -254,6 +254,29 @@ impl Runtime {
         idle.take_expired(now, |key| !is_deployed(&key.class))
     }
 
+    /// Unloads the components that are not `deployed`, and that nothing has used since the last
+    /// call of this function.
+    pub async fn unload_replaced(&self, deployed: BTreeSet<Digest>) {
+        let shared = Arc::clone(&self.0);
+        let unloaded = blocking(move || {
+            shared.loaded.remove_idle(&deployed);
+            Ok(())
+        });
+        unloaded.await.unwrap_or_default(); // a panic only delays it
+    }
+
+    /// Deletes the compiled code of these components. Their next load compiles them again.
+    pub async fn remove_compiled_code(&self, digests: BTreeSet<Digest>) {
+        let compiler = Arc::clone(&self.0.compiler);
+        let removed = blocking(move || {
+            for digest in &digests {
+                compiler.cache.remove(digest);
+            }
+            Ok(())
+        });
+        removed.await.unwrap_or_default(); // a panic only delays it
+    }
+
     /// Removes components that no class has used for some time, with their compiled code; see
     /// [`ComponentStore::remove_unused`]. Returns them.
     pub async fn remove_unused(&self, used: BTreeSet<Digest>, as_of: Instant) -> Vec<Digest> {

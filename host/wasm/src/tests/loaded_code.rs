@@ -1,5 +1,6 @@
 //! The size of compiled code, and its eviction from memory.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -88,6 +89,46 @@ async fn idle_component_is_evicted_for_another_and_loaded_again() {
     let usage = fixture.runtime.usage();
     assert_eq!(usage.loads, [("memory", 0), ("disk", 1), ("compiled", 4)]);
     assert!((3 * MIB..=usage.code_bytes_max).contains(&usage.code_bytes));
+}
+
+#[tokio::test]
+async fn replaced_component_is_unloaded_after_its_last_use() {
+    let fixture = Fixture::new();
+    let components = [1, 2, 3, 4].map(|value| component(0, value, ""));
+    let [deployed, running, just_used, _] = &components;
+    let sweep = || {
+        let deployed = BTreeSet::from([Digest::of(deployed)]);
+        fixture.runtime.unload_replaced(deployed)
+    };
+    for component in &components {
+        fixture.load(component).await.unwrap();
+    }
+    let _call = fixture.load(running).await.unwrap();
+
+    sweep().await;
+    assert!(is_loaded(&fixture, just_used));
+    sweep().await;
+    let loaded = components.each_ref().map(|c| is_loaded(&fixture, c));
+    assert_eq!(loaded, [true, true, true, false]);
+}
+
+#[tokio::test]
+async fn component_runs_on_without_its_compiled_code_and_is_compiled_again() {
+    let fixture = Fixture::new();
+    let old = component(0, 7, "");
+    let loaded = fixture.load(&old).await.unwrap();
+    let digests = BTreeSet::from([Digest::of(&old)]);
+    fixture.runtime.remove_compiled_code(digests).await;
+    assert!(code_files(&fixture).is_empty());
+    assert_eq!(call_json(&loaded, "last", "").await, "7");
+
+    drop(loaded);
+    for _ in 0..2 {
+        fixture.runtime.unload_replaced(BTreeSet::new()).await;
+    }
+    let again = fixture.load(&old).await.unwrap();
+    assert_eq!(call_json(&again, "last", "").await, "7");
+    assert_eq!(fixture.runtime.usage().loads[2], ("compiled", 2));
 }
 
 #[tokio::test]

@@ -388,7 +388,8 @@ async fn readonly_method_calls_only_readonly_methods(server: Server) {
 async fn slow_read_only_method_is_not_awaited(server: Server) {
     let manifest = "readonly = [\"peek-twice\"]\n[class.limits]\nwall_ms = 60000";
     let slow = Class::deploy(&server, "Slow", guests::prober(), manifest).await;
-    let a = deploy(&server, "[class.limits]\nwall_ms = 1000")
+    // The turn has an eighth of this to cancel the call and go on, also on a busy machine.
+    let a = deploy(&server, "[class.limits]\nwall_ms = 4000")
         .await
         .object("a");
     let read = json!({ "class": slow.name, "id": "x", "key": "k", "ms": 50_000 });

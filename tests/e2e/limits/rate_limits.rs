@@ -126,7 +126,7 @@ async fn calls_in_flight_of_a_class_are_limited(server: Server) {
         problem["detail"]
             .as_str()
             .unwrap()
-            .contains("limit concurrency"),
+            .contains("limit `concurrency`"),
         "{problem}"
     );
     naps[0].abort();

@@ -137,13 +137,17 @@ impl DeliveryWindow {
         if self.is_full(&lane) {
             return Err(lane);
         }
-        let (class, _) = lane;
-        if self.held_back.contains(&class) {
-            return Err((class, None));
+        if !self.held_back.contains(&entry.class)
+            && let Ok(slot) = self.slots.take(&entry.class)
+        {
+            self.set_stage(entry.key, Some(Stage::Running { _slot: slot }));
+            return Ok(());
         }
-        let slot = self.slots.take(&class).map_err(|_| (class, None))?;
-        self.set_stage(entry.key, Some(Stage::Running { _slot: slot }));
-        Ok(())
+        // A function keeps its lane. A search for its class would read its whole backlog again.
+        if self.waiting.contains_key(&lane) {
+            return Err(lane);
+        }
+        Err((entry.class.clone(), None))
     }
 
     /// Begins a search. `clock_ms` is the partition's clock from before it: what becomes ready

@@ -150,6 +150,7 @@ async fn start(dir: &Path) -> (SocketAddr, Arc<Odgm>, Host) {
         secret_keys: SecretKeys::default(),
         allow_team_async: false,
         paused_classes: ClassPatterns::default(),
+        always_replays: false,
     };
     let host = Host::start(config, mesh.clone(), odgm.clone()).await;
     let config = GatewayConfig {

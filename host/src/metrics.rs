@@ -74,6 +74,8 @@ pub(crate) struct Metrics {
     pub(crate) replays: Counter,
     /// Turns that were aborted and retried, because each of two waited for the other.
     pub(crate) yields: Counter,
+    /// Steps of workflows that later turns have replayed.
+    pub(crate) replayed_steps: Counter,
     /// Objects that were locked for a turn that calls others. Each costs a log entry.
     pub(crate) locks: Counter,
     /// Those that were free again without an effect, because the turn was aborted. Each costs

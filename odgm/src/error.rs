@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::GroupId;
+use oprc_types::id::{GroupId, ObjectId};
 
 /// What to do with a data directory that has lost something. In a cluster, a copy would lack writes
 /// that the host has acknowledged since.
@@ -94,6 +94,9 @@ pub enum OdgmError {
     /// The stored values do not allow a correct answer to a query.
     #[error("{0}")]
     Query(Problem),
+    /// A query can be answered when these objects have been upgraded, and maybe others.
+    #[error("the query needs objects that are not upgraded yet")]
+    Outdated(Vec<ObjectId>),
     /// The limit of the read meter has stopped a read.
     #[error("the read has reached its limit")]
     ReadLimit,

@@ -61,7 +61,7 @@ pub use idempotency::ListedOutcome;
 pub use index::query::QueryReader;
 pub use index::rows::ObjectWrite;
 pub use index::state_versions::OutdatedObject;
-pub use load_statistics::GuestWork;
+pub use load_statistics::CallWork;
 pub use locks::LockedObject;
 pub use messaging::{Messages, NEVER_MS, NamedTimer, ReadyEntry, ReadyMessage};
 #[doc(hidden)]
@@ -78,10 +78,10 @@ pub use records::{
     Connection, DELETION_TIMER, DeadLetterAction, DeadLetterKey, DeadLetterRecord, EXPIRY_TIMER,
     EndState, EnqueueResult, Erasure, Head, InvocationFailure, JobAddress, JobEnd, JobRecord,
     JournalEntry, JournalEvent, LockChange, LockTotals, Message, MessageEffects, MessageKind,
-    NewInputs, ObjectLock, OutgoingMessage, PendingInvocation, PlannedOutcome, Progress, ReadyKey,
-    Rejection, ReleasedCall, ReplaceTurn, ReplyAddress, RunStart, SentAttempt, SettleAction,
-    SettleMessage, StepEnd, StepFailure, StepStart, StoredOutcome, StoredResult, TimerTotals,
-    WorkflowEnd, field_timer, shortened_problem, step_task_key,
+    NewInputs, ObjectLock, OutgoingMessage, PendingInvocation, PlannedOutcome, PrepareRows,
+    Progress, ReadyKey, Rejection, ReleasedCall, ReplaceTurn, ReplyAddress, RunStart, SentAttempt,
+    SettleAction, SettleMessage, StepEnd, StepFailure, StepStart, StoredOutcome, StoredResult,
+    TimerTotals, TriedUpgrade, WorkflowEnd, field_timer, shortened_problem, step_task_key,
 };
 pub use startup::OpenedDataDir;
 pub use storage::log_writer::LogStats;

@@ -1,5 +1,5 @@
 //! The load of this host: commits and processor time of the last minute for the status, and the
-//! work of guests in each partition for the split by load.
+//! work of calls in each partition for the split by load.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -67,12 +67,12 @@ impl CommitRate {
     }
 }
 
-/// The guest code that has run successfully for the objects of one partition.
+/// The calls and reads of the objects of one partition that have succeeded.
 #[derive(Debug, Default, Clone, Copy)]
-pub struct GuestWork {
-    /// The number of runs.
+pub struct CallWork {
+    /// Their number.
     pub runs: u32,
-    /// What they have used together.
+    /// What their guests have used together.
     pub processor_time: Duration,
 }
 

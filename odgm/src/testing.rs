@@ -200,7 +200,11 @@ pub(crate) fn commit(
 /// The content of an entry with commits to one partition.
 pub(crate) fn commits_to(partition: PartitionId, batch: CommitBatch) -> SharedOperation {
     SharedOperation::Commits(SharedCommits {
-        partitions: vec![PartitionCommits { partition, batch }],
+        partitions: vec![PartitionCommits {
+            partition,
+            batch,
+            commands: Vec::new(),
+        }],
         ..SharedCommits::default()
     })
 }

@@ -6,6 +6,7 @@ mod credentials;
 pub(crate) mod crypto_provider;
 mod flags;
 mod http_client;
+pub(crate) mod own_key;
 mod remote;
 mod request;
 mod server_health;

@@ -175,6 +175,7 @@ impl NodeConfig {
             secret_keys: secret_keys::read(args.secrets_key_file.as_deref(), &args.data_dir)?,
             allow_team_async: args.allow_team_async,
             paused_classes: ClassPatterns::new(args.pause_classes),
+            always_replays: tuning.always_replays,
         };
         let store = OpenFiles::raise_limit()?.limit_databases(OdgmConfig {
             data_dir: args.data_dir,

@@ -27,6 +27,8 @@ pub(crate) struct Tuning {
     pub(crate) store: OdgmConfig,
     pub(crate) compiler: CompilerConfig,
     pub(crate) host_memory_mib: Option<u32>,
+    /// Set by the servers for development and tests; it has no key.
+    pub(crate) always_replays: bool,
     pub(crate) gateway: GatewayConfig,
     /// The limits of each subject of JWTs.
     pub(crate) jwt: RateLimits,
@@ -82,6 +84,7 @@ impl Reader {
             store: self.store(host_memory_mib),
             compiler,
             host_memory_mib,
+            always_replays: false,
             gateway: self.gateway(),
             jwt: self.jwt(),
         }

@@ -72,6 +72,11 @@ fn of_one_subject(op: &Op) -> Option<AuditedOperation> {
         Op::ChangeGrid(change) => of_grid(change)?,
         Op::ChangeConfig(change) => of_config(change),
         Op::ChangeSuspension(change) => of_suspension(change),
+        Op::PruneVersions(prune) => of_class(
+            "prune-versions",
+            &prune.class,
+            json!({ "keep": prune.keep }),
+        ),
         Op::ChangeWork(change) => of_work(change),
         Op::ReadInvocation(read) if read.cancel => AuditedOperation {
             object: read.object.clone().unwrap_or_default(),

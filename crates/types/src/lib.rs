@@ -28,6 +28,7 @@ pub mod id;
 pub mod indexes;
 pub mod invocation_id;
 pub mod json;
+pub mod key_range;
 pub mod limits;
 pub mod loopback;
 pub mod loose_names;

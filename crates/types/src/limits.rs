@@ -120,6 +120,9 @@ pub const SCHEDULE_RUNS_WAITING_MAX: u64 = 16;
 /// A schedule that could not run for this long after its time has missed it.
 pub const SCHEDULE_DELAY_MS_MAX: u64 = 60_000;
 
+/// How many collections one turn can clear; one more is `write-limit`.
+pub const CLEARED_COLLECTIONS_MAX: usize = 100;
+
 /// How often a guest can emit data in one turn; one more is `write-limit`.
 pub const EMITTED_EVENTS_MAX: usize = 256;
 /// Total size of emitted topics and payloads in one turn; more is `write-limit`.
@@ -367,7 +370,7 @@ pub const TASKS_MAX: LimitSetting = LimitSetting {
 pub const OUTPUT_PIECE_BYTES_MAX: usize = 64 * KIB;
 /// Maximum number of steps in a workflow. Each turn replays them all. A further step fails with
 /// `write-limit`.
-pub const WORKFLOW_STEPS_MAX: usize = 2_000;
+pub const WORKFLOW_STEPS_MAX: usize = 5_000;
 /// Size of the steps, results and signals of a workflow. Beyond it, a further step or signal is
 /// `write-limit`.
 pub const WORKFLOW_BYTES_MAX: u64 = 8 * MIB_U64;

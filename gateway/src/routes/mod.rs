@@ -146,6 +146,7 @@ fn classes(table: Table) -> Table {
         .with_body(None)
         .route("roll back", Authenticated, routes!(project::roll_back))
         .route("promote", Authenticated, routes!(project::promote))
+        .route("delete versions", DEPLOY, routes!(catalog::prune_versions))
         .route("remove class", DEPLOY, routes!(catalog::remove))
         .route("list configuration", DEPLOY, routes!(config::values))
         .route("change configuration", DEPLOY, routes!(config::set_values))

@@ -176,6 +176,7 @@ async fn query_of_an_index_that_is_being_built_is_rejected() {
         name: "by-due".into(),
         fields: vec!["due".into()],
         times: Vec::new(),
+        state_version: 0,
     };
     let settings = ClassSettings {
         indexes: vec![index],

@@ -69,11 +69,7 @@ export class Assistant {
    * @public @readonly
    */
   view(): { entries: Entry[]; answering?: string } {
-    const length = Math.min(this.entries.length, ENTRIES_MAX);
-    return {
-      entries: Array.from({ length }, (_, index) => this.entries.at(index - length)!),
-      answering: this.answering,
-    };
+    return { entries: this.entries.slice(-ENTRIES_MAX), answering: this.answering };
   }
 
   /** A task: it runs beside the object for as long as the model writes. */

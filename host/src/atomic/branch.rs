@@ -456,6 +456,7 @@ impl EntryBudget {
             base: snapshot.base(),
             change: write_set.change.change,
             writes: &write_set.change.writes,
+            cleared: &write_set.change.cleared,
         })?;
 
         let bytes = write_set.bytes();

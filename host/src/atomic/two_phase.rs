@@ -212,6 +212,7 @@ pub(crate) async fn end_locks(
         if !is_committed {
             commit.set_change(Change::Keep);
             commit.writes.clear();
+            commit.cleared.clear();
             commit.emitted.clear();
             commit = commit.with_messages(MessageEffects::default());
         }

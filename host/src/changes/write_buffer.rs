@@ -1,15 +1,15 @@
 //! The fields that a turn has written so far. Reads see them above the committed fields. Pure:
 //! committed fields come in as values.
 
-use std::collections::BTreeMap;
-use std::ops::Bound;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use oprc_odgm::Change;
 use oprc_types::catalog::ClassLimits;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::FieldKey;
-use oprc_types::limits::{FIELD_VALUE_BYTES_MAX, PAGE_BYTES_MAX};
+use oprc_types::key_range::{KeyRange, collection_of};
+use oprc_types::limits::{CLEARED_COLLECTIONS_MAX, FIELD_VALUE_BYTES_MAX, PAGE_BYTES_MAX};
 use oprc_types::wire::{Field, FieldWrite};
 
 use crate::problems::check_limit;
@@ -19,6 +19,8 @@ use crate::problems::check_limit;
 pub(crate) struct WriteBuffer {
     /// The turn deleted the object: no committed field is visible.
     cleared: bool,
+    /// The collections whose committed entries the turn has deleted.
+    cleared_collections: BTreeSet<String>,
     /// The last write of each field. `None` deletes it.
     writes: BTreeMap<FieldKey, Option<Bytes>>,
     /// Size of keys and values in `writes`.
@@ -39,14 +41,22 @@ pub(crate) enum Lookup {
 pub(crate) struct ObjectChange {
     pub(crate) change: Change,
     pub(crate) writes: Vec<FieldWrite>,
+    /// The collections that are cleared before the writes.
+    pub(crate) cleared: Vec<String>,
 }
 
 impl ObjectChange {
     /// The object stays as it is.
     pub(crate) fn none() -> Self {
+        Self::new(Change::Keep, Vec::new())
+    }
+
+    /// A change that clears no collection.
+    pub(crate) fn new(change: Change, writes: Vec<FieldWrite>) -> Self {
         Self {
-            change: Change::Keep,
-            writes: Vec::new(),
+            change,
+            writes,
+            cleared: Vec::new(),
         }
     }
 }
@@ -57,17 +67,16 @@ impl WriteBuffer {
         self.bytes
     }
 
-    /// Number of written and deleted fields.
+    /// Number of written and deleted fields, and of cleared collections.
     pub(crate) fn items(&self) -> usize {
-        self.writes.len()
+        self.writes.len() + self.cleared_collections.len()
     }
 
     /// Writes of earlier commits. They are within their limits.
     pub(crate) fn of(writes: BTreeMap<FieldKey, Option<Bytes>>) -> Self {
         Self {
-            cleared: false,
-            bytes: 0,
             writes,
+            ..Self::default()
         }
     }
 
@@ -75,7 +84,7 @@ impl WriteBuffer {
     pub(crate) fn get(&self, key: &FieldKey) -> Lookup {
         match self.writes.get(key) {
             Some(value) => Lookup::Buffered(value.clone()),
-            None if self.cleared => Lookup::Buffered(None),
+            None if self.hides(key.as_str()) => Lookup::Buffered(None),
             None => Lookup::NotBuffered,
         }
     }
@@ -100,13 +109,43 @@ impl WriteBuffer {
     /// # Errors
     /// `write-limit` above the class's `write_keys` or `write_kib`.
     pub(crate) fn delete(&mut self, key: FieldKey, limits: &ClassLimits) -> Result<(), Problem> {
-        if self.cleared {
-            if let Some(Some(value)) = self.writes.remove(&key) {
-                self.bytes -= key.as_str().len() + value.len();
-            }
+        if self.hides(key.as_str()) {
+            self.forget(&key);
             return Ok(());
         }
         self.put(key, None, limits)
+    }
+
+    /// Deletes the entries of a collection. `is_stored` says whether it has committed ones.
+    ///
+    /// # Errors
+    /// `write-limit` if the turn clears too many collections.
+    pub(crate) fn clear_collection(&mut self, name: &str, is_stored: bool) -> Result<(), Problem> {
+        if is_stored && self.shows_collection(name) {
+            if self.cleared_collections.len() == CLEARED_COLLECTIONS_MAX {
+                let detail =
+                    format!("the turn clears more than {CLEARED_COLLECTIONS_MAX} collections");
+                return Err(Problem::new(Code::WriteLimit, detail).hint("clear fewer at once"));
+            }
+            self.cleared_collections.insert(name.to_owned());
+        }
+
+        let entries = KeyRange::of_collection(name);
+        let written: Vec<_> = self
+            .writes_in(&entries)
+            .map(|(key, _)| key.clone())
+            .collect();
+        for key in &written {
+            self.forget(key);
+        }
+        Ok(())
+    }
+
+    /// Drops the write of a field.
+    fn forget(&mut self, key: &FieldKey) {
+        if let Some(value) = self.writes.remove(key) {
+            self.bytes -= key.as_str().len() + value.map_or(0, |value| value.len());
+        }
     }
 
     fn put(
@@ -144,36 +183,51 @@ impl WriteBuffer {
         !self.cleared
     }
 
-    /// Merges a page of committed fields with the writes into at most `limit` items. The page is in
-    /// key order; its keys are greater than `after` and begin with `prefix`. `more` says whether
-    /// other committed fields follow.
+    /// Whether the committed entries of a collection are visible.
+    pub(crate) fn shows_collection(&self, name: &str) -> bool {
+        !self.cleared && !self.cleared_collections.contains(name)
+    }
+
+    /// Whether a committed field is deleted with its object or its collection.
+    fn hides(&self, key: &str) -> bool {
+        self.cleared || self.cleared_collection_of(key).is_some()
+    }
+
+    fn cleared_collection_of<'k>(&self, key: &'k str) -> Option<&'k str> {
+        collection_of(key).filter(|name| self.cleared_collections.contains(*name))
+    }
+
+    /// Merges the first committed fields of `keys` with the writes into at most `limit` items.
+    /// `more` says whether other committed fields follow that page.
     pub(crate) fn merge(
         &self,
         page: &[Field],
         more: bool,
-        prefix: &str,
-        after: &str,
+        keys: &KeyRange,
         limit: usize,
     ) -> MergedPage {
-        let horizon = page.last().filter(|_| more).map(|field| field.key.as_str());
-        let mut merged: BTreeMap<&str, Bytes> = BTreeMap::new();
-        if !self.cleared {
-            merged.extend(
-                page.iter()
-                    .map(|field| (field.key.as_str(), field.value.clone())),
-            );
-        }
-
-        let mut beyond = false;
-        let mut written = 0;
-        for (key, value) in self.range(prefix, after) {
-            if horizon.is_some_and(|horizon| key > horizon) {
-                beyond |= value.is_some();
-                break;
+        // All visible committed fields of `known` are in the page.
+        let (known, rest) = match page.last().filter(|_| more) {
+            Some(last) => {
+                let (known, rest) = match self.cleared_collection_of(&last.key) {
+                    Some(name) => keys.split_behind_collection(name),
+                    None => keys.split_behind(&last.key),
+                };
+                (known, Some(rest).filter(|rest| !rest.is_empty()))
             }
+            None => (keys.clone(), None),
+        };
+
+        let visible = page.iter().filter(|field| !self.hides(&field.key));
+        let mut merged: BTreeMap<&str, Bytes> = visible
+            .map(|field| (field.key.as_str(), field.value.clone()))
+            .collect();
+
+        let mut written = 0;
+        for (key, value) in self.writes_in(&known) {
             match value {
-                Some(value) => merged.insert(key, value.clone()),
-                None => merged.remove(key),
+                Some(value) => merged.insert(key.as_str(), value.clone()),
+                None => merged.remove(key.as_str()),
             };
             // The page is full with these values alone, so later writes cannot change it.
             written += usize::from(value.is_some());
@@ -185,7 +239,7 @@ impl WriteBuffer {
         let found = merged.len();
         let mut bytes = 0;
         let mut items = Vec::new();
-        for (key, value) in merged.into_iter().take(limit) {
+        for (key, value) in keys.in_order(merged.into_iter()).take(limit) {
             bytes += key.len() + value.len();
             if bytes > PAGE_BYTES_MAX && !items.is_empty() {
                 break;
@@ -195,30 +249,19 @@ impl WriteBuffer {
         }
 
         let whole = items.len() == found;
-        let resume = horizon
-            .filter(|_| whole && items.len() < limit)
-            .map(str::to_owned);
         MergedPage {
-            more: more || beyond || !whole,
+            more: rest.is_some() || !whole,
+            resume: rest.filter(|_| whole && items.len() < limit),
             items,
-            resume,
         }
     }
 
-    fn range<'a>(
+    /// The writes of these keys, in their order.
+    pub(crate) fn writes_in<'a>(
         &'a self,
-        prefix: &'a str,
-        after: &'a str,
-    ) -> impl Iterator<Item = (&'a str, &'a Option<Bytes>)> + 'a {
-        let start = if after >= prefix {
-            Bound::Excluded(after)
-        } else {
-            Bound::Included(prefix)
-        };
-        self.writes
-            .range::<str, _>((start, Bound::Unbounded))
-            .map(|(key, value)| (key.as_str(), value))
-            .take_while(move |(key, _)| key.starts_with(prefix))
+        keys: &KeyRange,
+    ) -> impl Iterator<Item = (&'a FieldKey, &'a Option<Bytes>)> + use<'a> {
+        keys.in_order(self.writes.range::<str, _>(keys.bounds()))
     }
 
     /// The change to commit. `None` if there is none. A deletion counts even if the object has no
@@ -232,25 +275,30 @@ impl WriteBuffer {
                 value,
             })
             .collect();
-        let change = match (self.cleared, writes.is_empty()) {
+        let cleared = Vec::from_iter(self.cleared_collections);
+        let change = match (self.cleared, writes.is_empty() && cleared.is_empty()) {
             (true, true) => Change::Delete,
             (true, false) => Change::Recreate,
             (false, true) => return None,
             (false, false) => Change::Merge,
         };
-        Some(ObjectChange { change, writes })
+        Some(ObjectChange {
+            change,
+            writes,
+            cleared,
+        })
     }
 }
 
 /// A page of [`WriteBuffer::merge`].
 #[derive(Debug, PartialEq)]
 pub(crate) struct MergedPage {
-    /// In key order.
+    /// In the order of the scan.
     pub(crate) items: Vec<Field>,
     /// More fields follow after the last item.
     pub(crate) more: bool,
-    /// Set if deletions made the page shorter than `limit`: its rest is found after this key.
-    pub(crate) resume: Option<String>,
+    /// Set if deletions made the page shorter than `limit`: its rest is among these keys.
+    pub(crate) resume: Option<KeyRange>,
 }
 
 /// Size of the keys and values, in bytes.
@@ -356,80 +404,86 @@ mod tests {
         assert_eq!(problem.kind(), Code::PayloadTooLarge);
     }
 
-    /// Pages through committed fields like the database.
-    fn page_of(
-        committed: &BTreeMap<String, Bytes>,
-        prefix: &str,
-        after: &str,
-        limit: usize,
-    ) -> (Vec<Field>, bool) {
-        let mut rest = committed
-            .iter()
-            .filter(|(key, _)| key.starts_with(prefix) && key.as_str() > after);
-        let items: Vec<_> = rest
-            .by_ref()
-            .take(limit)
-            .map(|(key, value)| Field {
-                key: key.clone(),
-                value: value.clone(),
-            })
-            .collect();
-        (items, rest.next().is_some())
-    }
-
+    /// Lists `keys` page by page, above committed fields that are read like those of the database.
+    /// Also returns the number of pages.
     fn list(
         buffer: &WriteBuffer,
-        committed: &BTreeMap<String, Bytes>,
-        prefix: &str,
+        committed: &BTreeSet<String>,
+        mut keys: KeyRange,
         limit: usize,
-    ) -> Vec<String> {
-        let mut after = String::new();
-        let mut keys = Vec::new();
-        loop {
-            let (page, more) = page_of(committed, prefix, &after, limit);
-            let merged = buffer.merge(&page, more, prefix, &after, limit);
+    ) -> (Vec<String>, usize) {
+        let mut listed = Vec::new();
+        for pages in 1..100 {
+            let mut stored = keys.in_order(committed.range::<str, _>(keys.bounds()));
+            let field = |key: &String| Field {
+                key: key.clone(),
+                value: Bytes::new(),
+            };
+            let page: Vec<_> = stored.by_ref().take(limit).map(field).collect();
+            let merged = buffer.merge(&page, stored.next().is_some(), &keys, limit);
             assert!(
                 merged.items.len() == limit || !merged.more || merged.resume.is_some(),
                 "{merged:?}"
             );
             assert!(merged.items.len() <= limit, "{merged:?}");
-            keys.extend(merged.items.iter().map(|field| field.key.clone()));
-            let last = merged
-                .items
-                .last()
-                .filter(|_| merged.more)
-                .map(|field| field.key.clone());
-            let Some(next) = merged.resume.or(last) else {
-                return keys;
-            };
-            after = next;
+
+            listed.extend(merged.items.iter().map(|field| field.key.clone()));
+            let last = merged.items.last().filter(|_| merged.more);
+            let rest = last.map(|field| keys.split_behind(&field.key).1);
+            match merged.resume.or(rest) {
+                Some(rest) => keys = rest,
+                None => return (listed, pages),
+            }
         }
+        panic!("the listing does not end");
+    }
+
+    #[test]
+    fn listing_passes_a_cleared_collection_with_one_page() {
+        let mut committed: BTreeSet<_> = (0..1_000).map(|n| format!("b/{n}")).collect();
+        committed.extend(["a", "c"].map(String::from));
+        let mut buffer = WriteBuffer::default();
+        buffer.clear_collection("b", true).unwrap();
+        buffer.set(key("b/5"), Bytes::new(), &limits()).unwrap();
+
+        let (listed, pages) = list(&buffer, &committed, KeyRange::ALL, 10);
+        assert_eq!((listed.join(" ").as_str(), pages), ("a b/5 c", 2));
+        let (listed, pages) = list(&buffer, &committed, KeyRange::ALL.reversed(true), 10);
+        assert_eq!((listed.join(" ").as_str(), pages), ("c b/5 a", 2));
     }
 
     proptest! {
         /// Listing page by page equals a map with the writes applied.
         #[test]
         fn listing_equals_the_map_with_the_writes_applied(
-            committed in prop::collection::btree_set("[ab]{1,3}", 0..12),
-            writes in prop::collection::vec(("[ab]{1,3}", any::<bool>()), 0..12),
-            cleared in any::<bool>(), prefix in "[ab]{0,1}", limit in 1usize..5,
+            committed in prop::collection::btree_set("[ab][ab/]{0,2}", 0..16),
+            writes in prop::collection::vec(("[ab][ab/]{0,2}", 0..8), 0..12),
+            prefix in "[ab/]{0,2}", end in "[abc]{1,2}", is_reversed in any::<bool>(),
+            limit in 1usize..5,
         ) {
-            let committed: BTreeMap<String, Bytes> = committed.into_iter().map(|key| (key, Bytes::new())).collect();
-            let mut expected = if cleared { BTreeMap::new() } else { committed.clone() };
+            let mut expected = committed.clone();
             let mut buffer = WriteBuffer::default();
-            if cleared { buffer.clear(); }
-            for (name, set) in writes {
-                if set {
-                    buffer.set(key(&name), Bytes::new(), &limits()).unwrap();
-                    expected.insert(name, Bytes::new());
-                } else {
-                    buffer.delete(key(&name), &limits()).unwrap();
-                    expected.remove(&name);
+            for (name, operation) in writes {
+                match operation {
+                    0..4 => {
+                        buffer.set(key(&name), Bytes::new(), &limits()).unwrap();
+                        expected.insert(name);
+                    }
+                    4..6 => {
+                        buffer.delete(key(&name), &limits()).unwrap();
+                        expected.remove(&name);
+                    }
+                    _ => {
+                        buffer.clear_collection(&name[..1], true).unwrap();
+                        expected.retain(|key| collection_of(key) != Some(&name[..1]));
+                    }
                 }
             }
-            let committed = if buffer.shows_committed() { committed } else { BTreeMap::new() };
-            let expected: Vec<_> = expected.into_keys().filter(|key| key.starts_with(&prefix)).collect();
-            prop_assert_eq!(list(&buffer, &committed, &prefix, limit), expected);
+
+            expected.retain(|key| key.starts_with(&prefix) && *key < end);
+            let keys = KeyRange::with_prefix(&prefix).before(&end).reversed(is_reversed);
+            let expected: Vec<_> = keys.in_order(expected.into_iter()).collect();
+            prop_assert_eq!(list(&buffer, &committed, keys, limit).0, expected);
         }
     }
 }

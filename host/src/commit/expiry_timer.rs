@@ -95,7 +95,7 @@ impl FieldTimes {
             Change::Recreate => {}
             // All records of the object are replaced, but a time belongs to its key.
             Change::Replace => {
-                for (key, at_ms) in snapshot.field_times()? {
+                for (key, at_ms) in snapshot.field_times("")? {
                     times
                         .entry(key)
                         .or_insert(Some(at_ms).filter(|at_ms| *at_ms > snapshot.start_ms));
@@ -210,10 +210,7 @@ mod tests {
                 key: "a".into(),
                 value: Some(vec![0; value_bytes].into()),
             };
-            let change = ObjectChange {
-                change: Change::Merge,
-                writes: vec![write],
-            };
+            let change = ObjectChange::new(Change::Merge, vec![write]);
             check_size(&timers, &change, 1).map_err(|problem| problem.kind())
         };
         let free = 1024 - 2 * timers[0].bytes() - "a".len();

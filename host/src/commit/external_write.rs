@@ -221,7 +221,7 @@ fn change(write: &WriteObject, snapshot: &TurnSnapshot) -> Result<Option<ObjectC
             (Change::Merge, writes)
         }
     };
-    Ok(Some(ObjectChange { change, writes }))
+    Ok(Some(ObjectChange::new(change, writes)))
 }
 
 /// The write set of a write from outside. `None` if the object is already as the write wants it.

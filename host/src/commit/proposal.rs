@@ -86,6 +86,7 @@ pub(crate) fn commit_of(
         base: snapshot.base(),
         change: write_set.change.change as i32,
         writes: write_set.change.writes,
+        cleared: write_set.change.cleared,
         erasure: write_set.erases.then(|| Erasure {
             class: snapshot.class.to_string(),
         }),

@@ -13,6 +13,7 @@ use oprc_odgm::Change;
 use oprc_types::catalog::{Class, Trigger, TriggerEvent};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, FieldKey, MethodName, ObjectId};
+use oprc_types::key_range::KeyRange;
 use oprc_types::limits::{MIB, PAGE_ITEMS_MAX};
 use oprc_types::text::truncated;
 use oprc_types::triggers::SAME_ID;
@@ -233,10 +234,18 @@ pub(super) fn field_events(
         events.add(&write.key, old, write.value.clone())?;
     }
 
-    if let Change::Replace | Change::Delete | Change::Recreate = changed.change {
+    // The fields that the change deletes without naming them.
+    let deleted: Vec<_> = match changed.change {
+        Change::Replace | Change::Delete | Change::Recreate => vec![KeyRange::ALL],
+        Change::Keep | Change::Merge => {
+            let names = changed.cleared.iter();
+            names.map(|name| KeyRange::of_collection(name)).collect()
+        }
+    };
+    for keys in &deleted {
         let written: BTreeSet<_> = changed.writes.iter().map(|write| &write.key).collect();
         for subject in deletion_subjects(triggers) {
-            for_each_field(before, subject, |field| {
+            for_each_field(before, subject, keys, |field| {
                 budget.take(field.value.len())?;
                 if written.contains(&field.key) {
                     return Ok(());
@@ -299,22 +308,25 @@ impl ReadBudget {
     }
 }
 
-/// Passes the fields of an object to `visit` that a trigger with this subject watches.
+/// Passes those fields among `keys` to `visit` that a trigger with this subject watches.
 fn for_each_field(
     object: &TurnSnapshot,
     subject: &str,
+    keys: &KeyRange,
     mut visit: impl FnMut(Field) -> Result<(), Problem>,
 ) -> Result<(), Problem> {
-    let Some(prefix) = subject.strip_suffix('*') else {
-        let value = object.field(&FieldKey::parse(subject)?)?;
-        let key = subject.to_owned();
-        return value.map_or(Ok(()), |value| visit(Field { key, value }));
+    let watched = match subject.strip_suffix('*') {
+        Some(prefix) => KeyRange::with_prefix(prefix),
+        None => KeyRange::with_prefix(subject).split_behind(subject).0,
     };
-    let mut after = String::new();
+    let mut rest = watched.starting_at(keys.start());
+    if let Some(end) = keys.end() {
+        rest = rest.before(end);
+    }
     loop {
-        let (items, more) = object.fields(prefix, &after, PAGE_ITEMS_MAX)?;
+        let (items, more) = object.fields(&rest, PAGE_ITEMS_MAX)?;
         if let Some(last) = items.last() {
-            after.clone_from(&last.key);
+            rest = rest.after(&last.key);
         }
         items.into_iter().try_for_each(&mut visit)?;
         if !more {

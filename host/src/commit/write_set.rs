@@ -386,6 +386,7 @@ impl WriteSet {
             let mut outcome = key.outcome(result, &snapshot.location.limits);
             if key.is_from_client() {
                 outcome.tasks = self.group_tasks(snapshot);
+                key.limit_retention(&mut outcome, snapshot.now_ms());
             }
             self.outcome = Some(outcome);
         }
@@ -479,7 +480,7 @@ impl WriteSet {
     /// Number of changed fields, events, messages and cancelled timers.
     pub(crate) fn items(&self) -> usize {
         let messages = self.messages.sends.len() + self.messages.cancels.len();
-        self.change.writes.len() + self.events.len() + messages
+        self.change.writes.len() + self.change.cleared.len() + self.events.len() + messages
     }
 
     /// Whether the commit neither changes the object nor emits events.
@@ -492,14 +493,15 @@ impl WriteSet {
     }
 
     /// The object after this commit, if the next turn may build on it before it is applied: the
-    /// head must be foreseen, and everything that a turn sees must be in the pipeline. Timers are
-    /// not.
+    /// head must be foreseen, and everything that a turn sees must be in the pipeline. Timers and
+    /// cleared collections are not.
     pub(super) fn next_head(&self, head: Option<Head>) -> Option<Head> {
         let mut head = head?;
         // The log has the end of a lock before the next turn's commits.
         let stays_locked = !matches!(self.lock_change, None | Some(LockChange::End(_)));
         match self.change.change {
             _ if self.changes_timers() || stays_locked || self.keeps_turn => None,
+            Change::Merge if !self.change.cleared.is_empty() => None,
             Change::Merge => {
                 head.tag.version += 1;
                 Some(head)
@@ -512,7 +514,7 @@ impl WriteSet {
     /// Whether the commit sets or cancels timers of its object, or times of its fields. A deletion
     /// cancels all. Connections are stored as timers too.
     pub(crate) fn changes_timers(&self) -> bool {
-        let ObjectChange { change, writes } = &self.change;
+        let ObjectChange { change, writes, .. } = &self.change;
         let mut notices = self.events.iter().filter_map(|item| item.notice);
         change.ends_incarnation()
             || notices.any(|notice| notice.is_change())

@@ -18,10 +18,7 @@ const HEAD: Head = Head {
 
 fn changing(change: Change) -> WriteSet {
     WriteSet {
-        change: ObjectChange {
-            change,
-            writes: Vec::new(),
-        },
+        change: ObjectChange::new(change, Vec::new()),
         ..WriteSet::unchanged()
     }
 }

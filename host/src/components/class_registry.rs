@@ -12,7 +12,7 @@ use oprc_odgm::Odgm;
 use oprc_types::access::{ClassPatterns, Team};
 use oprc_types::catalog::{
     CallTarget, CatalogView, Class, ClassAccess, ClassList, ClassSettings, ConfigEntry,
-    InstancePolicy, merge_config,
+    merge_config,
 };
 use oprc_types::egress::EgressPolicy;
 use oprc_types::error::{Code, Problem};
@@ -60,8 +60,8 @@ pub(crate) struct ClassDefinition {
     pub(crate) access: Arc<ClassAccess>,
     /// The configuration that its guests may read.
     pub(crate) config: Arc<ClassConfig>,
-    /// `None` unless its turns may share instances.
-    pub(crate) reuse: Option<Arc<ClassRevision>>,
+    /// Only turns of the same revision share instances.
+    pub(crate) revision: Arc<ClassRevision>,
 }
 
 impl ClassDefinition {
@@ -233,6 +233,24 @@ impl ClassRegistry {
         self.define(name, class, &set_config, component)
     }
 
+    /// Returns a version that is about to be deployed.
+    ///
+    /// # Errors
+    /// Those of [`Self::load_revision`].
+    pub(crate) async fn load_planned(
+        &self,
+        name: &ClassName,
+        class: &Class,
+    ) -> Result<LoadedClass, Problem> {
+        let catalog = self.odgm.catalog();
+        let set_config = catalog.class_config(name);
+        if catalog.is_purged(class.id) {
+            return Err(not_found(name));
+        }
+        let component = self.component(name, class).await?;
+        self.define(name, class, &set_config, component)
+    }
+
     /// Keeps a definition for later calls. Drops those of earlier revisions and of removed classes.
     fn store(&self, mut loaded: LoadedClass) -> Result<LoadedClass, Problem> {
         let revision = loaded.class.revision;
@@ -307,12 +325,10 @@ impl ClassRegistry {
         let access = Arc::new(class.settings.access.clone().unwrap_or_default());
         let config = merge_config(&class.settings.config, set_config);
         let config = Arc::new(ClassConfig::new(config, self.secret_keys.clone()));
-        let reuse = (class.settings.instances() == InstancePolicy::Reused).then(|| {
-            Arc::new(ClassRevision {
-                class: name.clone(),
-                revision: class.revision,
-                version: class.version,
-            })
+        let revision = Arc::new(ClassRevision {
+            class: name.clone(),
+            revision: class.revision,
+            version: class.version,
         });
         let definition = Arc::new(ClassDefinition {
             name: name.clone(),
@@ -322,7 +338,7 @@ impl ClassRegistry {
             egress,
             access,
             config,
-            reuse,
+            revision,
         });
         Ok(LoadedClass {
             definition,

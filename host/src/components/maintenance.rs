@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use oprc_odgm::Odgm;
 use oprc_types::catalog::{CatalogView, Class};
+use oprc_types::error::Problem;
 use oprc_types::id::Digest;
 use oprc_wasm::{ClassRevision, Runtime};
 use tokio::task::yield_now;
@@ -63,7 +64,8 @@ pub(crate) async fn backfill(odgm: Arc<Odgm>, fetcher: ComponentFetcher) {
 }
 
 /// Removes components that no class uses: those of failed deployments, ended canaries, dropped
-/// versions and purged classes.
+/// versions and purged classes. Those that `locked` returns stay, because an unfinished turn is
+/// replayed with the code that began it.
 ///
 /// A component is stored before the catalog refers to it, so an unused one may be about to be
 /// deployed. It stays for an hour after its last use or upload. The hour counts only up to the time
@@ -71,7 +73,11 @@ pub(crate) async fn backfill(odgm: Arc<Odgm>, fetcher: ComponentFetcher) {
 ///
 /// Also deletes the compiled code of old versions, which is most of their size. That of the
 /// previous version stays, so that the usual rollback needs no compiler.
-pub(crate) async fn remove_unused(odgm: Arc<Odgm>, runtime: Runtime) {
+pub(crate) async fn remove_unused(
+    odgm: Arc<Odgm>,
+    runtime: Runtime,
+    locked: fn(&Odgm) -> Result<BTreeSet<Digest>, Problem>,
+) {
     loop {
         tokio::time::sleep(REMOVAL_INTERVAL).await;
         // read before the components, which are then at least as new as `as_of`
@@ -86,7 +92,11 @@ pub(crate) async fn remove_unused(odgm: Arc<Odgm>, runtime: Runtime) {
             .iter()
             .map(|digest| Digest::from_bytes(digest))
             .collect();
-        let Ok(used) = used else { continue }; // an invalid digest: remove nothing
+        // If a digest or a lock cannot be read, nothing is removed.
+        let (Ok(mut used), Ok(locked)) = (used, locked(&odgm)) else {
+            continue;
+        };
+        used.extend(locked);
         for digest in runtime.remove_unused(used, as_of).await {
             tracing::info!(%digest, "removed a component that no class uses");
         }

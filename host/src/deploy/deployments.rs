@@ -20,6 +20,7 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassId, ClassName, Digest};
 use oprc_types::wire::{
     Deploy, DeployedClasses, DeploymentStart, DeploymentState, DeploymentStatus, ReadDeployment,
+    TrialProgress,
 };
 use oprc_wasm::limits::ClassPool;
 use parking_lot::Mutex;
@@ -117,6 +118,7 @@ pub(crate) struct Progress {
 
 enum Phase {
     Running(DeploymentState),
+    Trying(TrialProgress),
     Ended {
         at: Instant,
         result: Box<Result<DeployedClasses, Problem>>,
@@ -242,6 +244,10 @@ impl Deployments {
         let state = match &*entry.progress.phase.borrow() {
             Phase::Running(DeploymentState::Compiling) if is_waiting => DeploymentState::Waiting,
             Phase::Running(state) => *state,
+            Phase::Trying(trial) => {
+                status.trial = Some(*trial);
+                DeploymentState::TryingUpgrade
+            }
             Phase::Ended { result, .. } => match &**result {
                 Ok(deployed) => {
                     status.deployed = Some(deployed.clone());
@@ -326,7 +332,7 @@ impl Entry {
     fn ended_at(&self) -> Option<Instant> {
         match *self.progress.phase.borrow() {
             Phase::Ended { at, .. } => Some(at),
-            Phase::Running(_) => None,
+            Phase::Running(_) | Phase::Trying(_) => None,
         }
     }
 }
@@ -335,6 +341,11 @@ impl Progress {
     /// Reports that the next step begins.
     pub(crate) fn begin(&self, state: DeploymentState) {
         self.phase.send_replace(Phase::Running(state));
+    }
+
+    /// Reports how far the trial of the upgrade hooks is.
+    pub(crate) fn report_trial(&self, trial: TrialProgress) {
+        self.phase.send_replace(Phase::Trying(trial));
     }
 
     /// Runs the steps of a deployment before its commit.
@@ -364,7 +375,7 @@ impl Waiter {
             .wait_for(|phase| matches!(phase, Phase::Ended { .. }));
         match &*timeout_at(until, ended).await.ok()?.ok()? {
             Phase::Ended { result, .. } => Some((**result).clone()),
-            Phase::Running(_) => None,
+            Phase::Running(_) | Phase::Trying(_) => None,
         }
     }
 }

@@ -48,25 +48,48 @@ pub(super) async fn build_indexes(
     }
 }
 
-/// Asks for the new indexes of all classes, or renews them. Returns whether all are built.
+/// Asks for the new indexes, and returns whether all are built.
 async fn advance(host: &DeployContext, planned: &[Deployed]) -> Result<bool, Problem> {
-    let catalog = host.odgm.catalog();
-    let view = catalog.view();
-    let mut are_built = true;
-    for next in planned {
-        let is_replaced =
-            |current: &&Class| current.id == next.class.id && next.canary_percent == 0;
-        let Some(current) = view.class(&next.class.name).filter(is_replaced) else {
-            continue;
-        };
-        let mut added = next.class.settings.indexes.clone();
-        added.retain(|index| !current.settings.indexes.contains(index));
-        catalog.prepare_indexes(current, &added, now_ms()).await?;
+    keep_indexes(host, planned).await?;
+    let view = host.odgm.catalog().view();
+    for (current, added) in added_indexes(&view, planned) {
         for index in added {
-            are_built = are_built && is_built(host, &view, current, index).await?;
+            if !is_built(host, &view, current, index).await? {
+                return Ok(false);
+            }
         }
     }
-    Ok(are_built)
+    Ok(true)
+}
+
+/// Asks for the new indexes of all classes, or renews them if they are about to end.
+///
+/// # Errors
+/// `not-leader`, `no-quorum` or `unavailable`; `conflict` if a class was removed.
+pub(super) async fn keep_indexes(
+    host: &DeployContext,
+    planned: &[Deployed],
+) -> Result<(), Problem> {
+    let catalog = host.odgm.catalog();
+    let view = catalog.view();
+    for (current, added) in added_indexes(&view, planned) {
+        catalog.prepare_indexes(current, &added, now_ms()).await?;
+    }
+    Ok(())
+}
+
+/// The deployed classes that the `planned` versions replace, each with the indexes that it lacks.
+fn added_indexes<'v>(view: &'v CatalogView, planned: &[Deployed]) -> Vec<(&'v Class, Vec<Index>)> {
+    let with_added = |next: &Deployed| {
+        let is_replaced =
+            |current: &&Class| current.id == next.class.id && next.canary_percent == 0;
+        let current = view.class(&next.class.name).filter(is_replaced)?;
+        let existing = current.stored_indexes();
+        let mut added = next.class.stored_indexes();
+        added.retain(|index| !existing.contains(index));
+        Some((current, added))
+    };
+    planned.iter().filter_map(with_added).collect()
 }
 
 /// Whether all partitions answer a query of the index.

@@ -15,6 +15,7 @@ mod deployments;
 mod distribution;
 mod indexes;
 mod operations;
+mod upgrade_trial;
 
 pub(crate) use self::context::DeployContext;
 pub(crate) use self::deployments::Deployments;

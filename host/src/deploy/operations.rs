@@ -21,6 +21,7 @@ use super::context::DeployContext;
 use super::deployments::{NewDeployment, Progress};
 use super::distribution::distribute;
 use super::indexes::build_indexes;
+use super::upgrade_trial::try_upgrades;
 
 /// Time before the deadline for the response that the work is not done yet.
 const RESPONSE_MARGIN: Duration = Duration::from_millis(100);
@@ -110,6 +111,14 @@ async fn prepare(
 
     progress.begin(DeploymentState::Indexing);
     build_indexes(host, &planned, deadline).await?;
+    Box::pin(try_upgrades(
+        host,
+        &planned,
+        deploy.force,
+        progress,
+        deadline,
+    ))
+    .await?;
 
     for (revision, start) in revisions.iter_mut().zip(starts) {
         revision.start = Some(start);

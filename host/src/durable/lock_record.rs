@@ -1,11 +1,13 @@
 //! How a durable turn is run again: its call, its code and its random numbers. Stored with the
 //! lock; tags never change.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
-use oprc_odgm::ReadyKey;
+use oprc_odgm::{Odgm, ReadyKey};
 use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassName, MethodName, ObjectId, PartitionId};
+use oprc_types::id::{ClassName, Digest, MethodName, ObjectId, PartitionId};
 use oprc_types::wire::{Admission, Invoke, Purpose, Transaction, TurnAge};
 use oprc_wasm::CallContext;
 use oprc_wasm::journal::Journal;
@@ -267,6 +269,25 @@ impl StoredDelivery {
         }
         Some(stored)
     }
+}
+
+/// The components of the turns that have locked objects on this host.
+///
+/// # Errors
+/// A lock cannot be read.
+pub(crate) fn locked_components(odgm: &Odgm) -> Result<BTreeSet<Digest>, Problem> {
+    let mut components = BTreeSet::new();
+    for partition in odgm.partitions() {
+        for (class, object) in partition.locked_ids(None, usize::MAX) {
+            let Some(lock) = partition.object_lock(class, &ObjectId::parse(&object)?)? else {
+                continue;
+            };
+            // The lock of a transaction has no code.
+            let record = LockRecord::read(&lock.turn)?;
+            components.extend(Digest::from_bytes(&record.class.digest).ok());
+        }
+    }
+    Ok(components)
 }
 
 #[cfg(test)]

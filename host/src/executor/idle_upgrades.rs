@@ -13,7 +13,6 @@ use bytes::Bytes;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
-use oprc_odgm::OutdatedObject;
 use oprc_types::catalog::{CallTarget, Class};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, ObjectId};
@@ -139,11 +138,11 @@ async fn take_turn(
 pub(crate) async fn upgrade_objects(
     turns: &TurnExecutor,
     name: &ClassName,
-    objects: Vec<OutdatedObject>,
+    objects: Vec<ObjectId>,
     deadline: Instant,
 ) -> Vec<(ObjectId, Problem)> {
     let mut upgrades = Vec::new();
-    for OutdatedObject { id, .. } in objects {
+    for id in objects {
         let upgrade = async move {
             let problem = upgrade_object(turns, name, &id, None, deadline)
                 .await
@@ -207,6 +206,9 @@ async fn upgrade_partition(
     Leadership { partition, .. }: Leadership,
 ) -> Result<bool, Problem> {
     let name = ClassName::parse(&class.name)?;
+    let Some(index) = class.state_version_index() else {
+        return Ok(true);
+    };
     let mut after = Bytes::new();
     let mut is_done = true;
     loop {
@@ -222,7 +224,7 @@ async fn upgrade_partition(
             .locator
             .partition(partition)?
             .query_reader(class.id, &[], Consistency::Stale)
-            .outdated_objects(class.state_version(), after, CONCURRENT_UPGRADES)?;
+            .outdated_objects(&index, &after, CONCURRENT_UPGRADES)?;
         let Some(outdated) = outdated else {
             return Ok(false);
         };
@@ -232,6 +234,7 @@ async fn upgrade_partition(
         after = last.position.clone();
 
         let deadline = attempt_deadline(&class.settings.limits);
+        let outdated = outdated.into_iter().map(|object| object.id).collect();
         for (object, problem) in upgrade_objects(turns, &name, outdated, deadline).await {
             match problem.kind() {
                 Code::DiskFull | Code::NotLeader => return Err(problem),

@@ -16,7 +16,7 @@ pub(crate) mod participant;
 mod read_only;
 pub(crate) mod reservation;
 pub(crate) mod run_outcome;
-mod state_upgrade;
+pub(crate) mod state_upgrade;
 mod turn_executor;
 mod workflow_turn;
 

@@ -81,7 +81,7 @@ pub(super) async fn upgrade_state(
 
 /// Runs the upgrade hook, and returns what it has changed. The hook may only read other objects,
 /// so a run that is not committed leaves no trace.
-async fn run_hook(
+pub(crate) async fn run_hook(
     guests: &GuestRunner,
     class: &LoadedClass,
     mut snapshot: Box<TurnSnapshot>,
@@ -132,7 +132,7 @@ fn upgrade_limits(class: &ClassLimits) -> ClassLimits {
 }
 
 /// Turns the failure of an upgrade into that of the call which has waited for it.
-fn explain(mut problem: Problem) -> Problem {
+pub(crate) fn explain(mut problem: Problem) -> Problem {
     if !is_unfinished(&problem) {
         problem.detail = format!("the upgrade of the state failed: {}", problem.detail);
     }

@@ -108,6 +108,7 @@ impl TurnExecutor {
         mesh: Mesh,
         classes: Arc<ClassRegistry>,
         tasks: TaskTracker,
+        always_replays: bool,
     ) -> Self {
         let metrics = Arc::<Metrics>::default();
         let runtime = classes.runtime.clone();
@@ -129,6 +130,7 @@ impl TurnExecutor {
                 objects,
                 logs,
                 workers,
+                always_replays,
             },
             output_starts: OutputStarts::default(),
             metrics,
@@ -258,7 +260,12 @@ impl TurnExecutor {
             let term = snapshot.term;
             match check_duplicate(&snapshot, ticket, request.key.as_ref()).await? {
                 DuplicateCheck::New if turn.has_effects => {} // it has begun, so it is finished
-                DuplicateCheck::New => request.check_allowed(&snapshot.location.catalog())?,
+                DuplicateCheck::New => {
+                    if let Some(key) = &request.key {
+                        key.check_not_ended(|| snapshot.location.partition.now_ms())?;
+                    }
+                    request.check_allowed(&snapshot.location.catalog())?;
+                }
                 DuplicateCheck::Duplicate(outcome) => return Ok(*outcome),
                 DuplicateCheck::Again => continue,
             }
@@ -481,7 +488,8 @@ impl TurnExecutor {
             ResolvedBody::Method(class, call)
                 if call.kind(&class.class.settings) == MethodKind::Workflow =>
             {
-                return Box::pin(run_workflow(&self.guests, class, request, call, snapshot)).await;
+                let run = run_workflow(&self.guests, &self.metrics, class, request, call, snapshot);
+                return Box::pin(run).await;
             }
             ResolvedBody::Method(class, call) => {
                 let mode = if call.is_read() {

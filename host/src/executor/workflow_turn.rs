@@ -1,5 +1,8 @@
 //! One turn of a workflow: reads its journal, runs its guest, and plans its commit. The turn has no
 //! effects before that, so it is always complete.
+//!
+//! A replay takes longer with each step. So the guest of a long workflow stays in its instance, and
+//! the next turn reads only the new entries. These also show whether this turn has committed.
 
 use bytes::Bytes;
 use oprc_odgm::{MessageKind, Progress, StoredResult};
@@ -7,7 +10,9 @@ use oprc_telemetry::failpoint::failpoint;
 use oprc_types::catalog::{ClassLimits, MethodKind};
 use oprc_types::error::{Code, Problem};
 use oprc_types::limits::{MEMORY_MIB, WORKFLOW_EXTRA_MEMORY_MIB, WORKFLOW_STEPS_MAX};
-use oprc_wasm::{Authorization, CallContext, CallOutput, Callee};
+use oprc_wasm::{
+    Authorization, CallContext, CallOutput, Callee, SuspendedGuest, WorkflowSteps as _,
+};
 
 use super::run_outcome::{CompletedRun, RunOutcome};
 use crate::changes::buffered_changes::BufferedChanges;
@@ -18,6 +23,7 @@ use crate::guest::external_access::RunMode;
 use crate::guest::method_access::MethodAccess;
 use crate::guest::runner::{GuestRunner, call_context, reply};
 use crate::guest::standing_effects::after_commit;
+use crate::metrics::Metrics;
 use crate::problems::already_settled;
 use crate::turn::idempotency::client_retention_ms;
 use crate::turn::request::{MethodCall, TurnRequest, TurnSource, payload_form};
@@ -26,19 +32,31 @@ use crate::turn::snapshot::TurnSnapshot;
 use crate::workflows::replay::{Replay, TurnEnd};
 use crate::workflows::scheduler::TurnContext;
 
+/// A workflow with fewer steps is replayed, which costs little time and no memory between turns.
+const KEPT_STEPS_MIN: usize = 16;
+
+/// A workflow between two turns.
+struct KeptWorkflow {
+    /// The term of the partition. A later leader may have another journal, after a recovery.
+    term: u64,
+    replay: Replay,
+    guest: SuspendedGuest,
+}
+
 /// The write set of a turn, and its result.
 type Plan = (WriteSet, Result<CallOutput, Problem>);
 
 /// Runs the next turn of a workflow, once.
 pub(super) async fn run_workflow(
     guests: &GuestRunner,
+    metrics: &Metrics,
     class: &LoadedClass,
     request: &TurnRequest<'_>,
     call: &MethodCall<'_>,
     snapshot: Box<TurnSnapshot>,
 ) -> RunOutcome {
-    let replay = match read_workflow(class, call, &snapshot) {
-        Ok(replay) => replay,
+    let (replay, mut suspended) = match read_workflow(class, call, &snapshot) {
+        Ok(read) => read,
         Err(problem) => return RunOutcome::of_write(request, snapshot, Err(problem)),
     };
 
@@ -64,13 +82,28 @@ pub(super) async fn run_workflow(
         };
     }
 
+    let may_stay = !guests.always_replays && replay.steps() >= KEPT_STEPS_MIN;
+    if suspended.is_none() {
+        metrics.replayed_steps.add(replay.steps() as u64);
+    }
     let mut result = Ok(CallOutput::NONE);
-    if !run.workflow.insert(Box::new(replay)).is_over() {
+    if run.workflow.insert(Box::new(replay)).is_over() {
+        suspended = None;
+    } else if may_stay {
+        let ended;
+        (ended, run) = guests
+            .call_workflow(class, context.into(), run, suspended)
+            .await;
+        (result, suspended) = match ended {
+            Ok((output, suspended)) => (Ok(output), suspended),
+            Err(problem) => (Err(problem), None),
+        };
+    } else {
         (result, run) = guests.call(class, context.into(), run).await;
     }
     failpoint("before-commit");
 
-    let Some(replay) = run.workflow.take() else {
+    let Some(mut replay) = run.workflow.take() else {
         return RunOutcome::of_method(class, request, call, *run, result);
     };
     let is_logged = result.is_err();
@@ -85,6 +118,14 @@ pub(super) async fn run_workflow(
     if has_failed {
         // A failed first turn can commit as if it were suspended, but it is no load.
         run.snapshot.processor_time = None;
+    } else if let Some(guest) = suspended {
+        let id = replay.id().to_owned();
+        let kept = KeptWorkflow {
+            term: run.snapshot.term,
+            replay: *replay,
+            guest,
+        };
+        class.component.keep_workflow(&class.revision, id, kept);
     }
     if let Err(problem) = &result
         && !is_logged
@@ -104,19 +145,18 @@ pub(super) async fn run_workflow(
 }
 
 /// Reads the journal of the workflow whose message `call` delivers. It is complete, because the
-/// commit of the turn before has made the message ready under this key.
+/// commit of the turn before has made the message ready under this key. Also returns the guest of
+/// that turn, if it can go on.
 fn read_workflow(
     class: &LoadedClass,
     call: &MethodCall<'_>,
     snapshot: &TurnSnapshot,
-) -> Result<Replay, Problem> {
+) -> Result<(Replay, Option<SuspendedGuest>), Problem> {
     let messages = snapshot.location.partition.messages();
     let ready = messages.ready_message(call.source.delivery().unwrap_or_default().ready)?;
     let id = ready.ok_or_else(already_settled)?.message.id;
-    let entries = messages.journal(&id)?;
-
-    let context = TurnContext {
-        id,
+    let context = || TurnContext {
+        id: id.clone(),
         own: Callee {
             class: class.name.clone(),
             object: Some(snapshot.object.clone()),
@@ -130,7 +170,21 @@ fn read_workflow(
         backoff,
         retention_ms: client_retention_ms(&snapshot.location.limits),
     };
-    Ok(Replay::new(context, entries))
+
+    let kept = class.component.take_workflow(&class.revision, &id);
+    if let Some(KeptWorkflow {
+        term,
+        replay,
+        guest,
+    }) = kept
+        && term == snapshot.term
+    {
+        let stored = messages.journal_from(&id, replay.first_added())?;
+        if let Some(replay) = replay.into_next_turn(context(), stored) {
+            return Ok((replay, Some(guest)));
+        }
+    }
+    Ok((Replay::new(context(), messages.journal(&id)?), None))
 }
 
 fn guest_context(class: &LoadedClass, call: &MethodCall<'_>, replay: &Replay) -> CallContext {

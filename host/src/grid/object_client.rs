@@ -24,7 +24,7 @@ use oprc_types::wire::{
     Op, Operation, QueryObjects, QueryPage, ReadField,
 };
 use oprc_wasm::limits::ClassPool;
-use oprc_wasm::{KeyRange, Runtime};
+use oprc_wasm::{PageRange, Runtime};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -265,7 +265,7 @@ impl ObjectClient {
     pub(crate) async fn list_objects(
         self: &Arc<Self>,
         class: &ClassName,
-        range: &KeyRange,
+        range: &PageRange,
         until: Instant,
     ) -> Result<ObjectPage, Problem> {
         let limit = range.limit.min(PAGE_ITEMS_MAX);
@@ -329,16 +329,17 @@ impl ObjectClient {
     /// least one if more follow.
     ///
     /// # Errors
-    /// `not-found` for the class; `invalid` for a scan beyond its limits; `call-timeout` if a
-    /// partition gives no answer, or is still building the index.
+    /// `not-found` for the class; `invalid` for a scan that is not allowed, or beyond its limits;
+    /// `call-timeout` if a partition gives no answer, or is still building the index.
     pub(crate) async fn find_objects(
         self: &Arc<Self>,
         class: &ClassName,
         query: ObjectQuery,
         limit: usize,
+        may_scan: bool,
         until: Instant,
     ) -> Result<QueryPage, Problem> {
-        let (plan, sets) = self.plan_query(class, query)?;
+        let (plan, sets) = self.plan_query(class, query, may_scan)?;
         let plan = &plan;
         let send = |partition, query: QueryObjects| async move {
             let target = ReadTarget::Partition(partition);
@@ -367,13 +368,14 @@ impl ObjectClient {
         self: &Arc<Self>,
         class: &ClassName,
         conditions: Vec<Condition>,
+        may_scan: bool,
         until: Instant,
     ) -> Result<u64, Problem> {
         let query = ObjectQuery {
             conditions,
             ..ObjectQuery::default()
         };
-        let (plan, sets) = self.plan_query(class, query)?;
+        let (plan, sets) = self.plan_query(class, query, may_scan)?;
         let plan = &plan;
         let send = |partition, query: QueryObjects| async move {
             // A local read need not wait, so a long count would otherwise keep its thread.
@@ -395,6 +397,7 @@ impl ObjectClient {
         &self,
         class: &ClassName,
         query: ObjectQuery,
+        may_scan: bool,
     ) -> Result<(QueryObjects, Vec<Vec<PartitionId>>), Problem> {
         let catalog = self.catalog();
         let known = find_class(&catalog, class)?;
@@ -404,6 +407,10 @@ impl ObjectClient {
         let plan = query
             .plan(known)
             .map_err(|problem| cannot_find(class, problem))?;
+        if plan.is_scan && !may_scan {
+            return Err(cannot_find(class, plan.scan_not_allowed()));
+        }
+
         let plan = QueryObjects {
             consistency: Consistency::Lease as i32,
             revision: known.revision,

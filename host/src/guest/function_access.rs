@@ -14,8 +14,8 @@ use oprc_types::wire::{
     Consistency, EffectState, FieldPage, ListFields, TurnEffects, WriteMode, WriteObject,
 };
 use oprc_wasm::{
-    BucketWrite, CallContext, CallOutcome, Callee, InstanceReuse, KeyRange, ObjectAccess,
-    ObjectRead, OutgoingContext, TaskContext, journal,
+    BucketWrite, CallContext, CallOutcome, Callee, InstanceReuse, ObjectAccess, ObjectRead,
+    OutgoingContext, PageRange, TaskContext, journal,
 };
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
@@ -111,7 +111,7 @@ impl ObjectAccess for FunctionAccess {
         &self,
         call: &CallContext,
         object: ObjectId,
-        range: KeyRange,
+        range: PageRange,
         until: Instant,
     ) -> BoxFuture<'static, Result<Option<FieldPage>, Problem>> {
         if let Some(live) = &self.external.live {

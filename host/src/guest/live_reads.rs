@@ -26,7 +26,7 @@ impl LiveReads {
             ObjectRead::Field(id, _) => return self.add(Dependency::on_object(class, id.as_str())),
             ObjectRead::List(_) => return self.add(Dependency::on_class(class.as_str())),
             ObjectRead::Find { query, .. } => &query.conditions,
-            ObjectRead::Count(conditions) => conditions,
+            ObjectRead::Count { conditions, .. } => conditions,
         };
         let page = match answer {
             Some(Answer::Matches(page)) => Some(page),

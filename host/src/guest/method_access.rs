@@ -1,6 +1,7 @@
 //! A method's run on its object: it reads the snapshot below its own writes, and its changes are
 //! buffered until the commit.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +9,8 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
-use oprc_types::limits::{PAGE_BYTES_MAX, PAGE_ITEMS_MAX};
+use oprc_types::key_range::{KeyRange, collection_of};
+use oprc_types::limits::PAGE_ITEMS_MAX;
 use oprc_types::read_set::Dependency;
 use oprc_types::wire::{ConnectionId, ConnectionStep, Emitted, Field, Notice};
 use oprc_wasm::journal::{Answer, Journal};
@@ -19,6 +21,7 @@ use oprc_wasm::{
 use tokio::time::Instant;
 
 use super::external_access::{AuthorizationState, ExternalAccess, RunMode};
+use super::field_scans;
 use crate::changes::buffered_changes::{BufferedChanges, FieldExpirations};
 use crate::changes::write_buffer::{Lookup, WriteBuffer};
 use crate::durable::state_machine::LazyTurn;
@@ -44,6 +47,9 @@ pub(crate) struct MethodAccess {
     tentative: Option<Box<WriteBuffer>>,
     /// The run upgrades the state of its object, before its method.
     is_upgrading: bool,
+    /// The number of entries of the collections whose size the run has asked for. Its writes keep
+    /// them current, so that a loop can ask after each one.
+    sizes: BTreeMap<String, u64>,
 }
 
 impl MethodAccess {
@@ -63,6 +69,7 @@ impl MethodAccess {
             has_initialized: false,
             tentative: None,
             is_upgrading: false,
+            sizes: BTreeMap::new(),
         })
     }
 
@@ -75,7 +82,22 @@ impl MethodAccess {
     fn adopt_tentative(&mut self) {
         if let Some(fields) = self.tentative.take() {
             self.changes.fields = *fields;
+            self.sizes.clear();
         }
+    }
+
+    /// Precedes a write, after which the field exists or not.
+    fn count_write(&mut self, key: &FieldKey, exists: bool) -> Result<(), Problem> {
+        let Some(entries) = collection_of(key.as_str()).and_then(|name| self.sizes.get_mut(name))
+        else {
+            return Ok(());
+        };
+        let existed = match self.changes.fields.get(key) {
+            Lookup::Buffered(value) => value.is_some(),
+            Lookup::NotBuffered => self.snapshot.live_field(key)?.is_some(),
+        };
+        *entries = (*entries + u64::from(exists)).saturating_sub(existed.into());
+        Ok(())
     }
 
     /// A workflow must not depend on what it reads outside its steps.
@@ -149,6 +171,7 @@ impl ObjectAccess for MethodAccess {
     fn set(&mut self, key: FieldKey, value: Bytes) -> Result<(), Problem> {
         self.check_writable("set", key.as_str())?;
         self.adopt_tentative();
+        self.count_write(&key, true)?;
         self.changes
             .fields
             .set(key, value, &self.snapshot.location.limits)
@@ -162,6 +185,7 @@ impl ObjectAccess for MethodAccess {
             return fields.set(key, value, &self.snapshot.location.limits);
         }
         self.has_initialized = true;
+        self.count_write(&key, true)?;
         self.changes
             .fields
             .set(key, value, &self.snapshot.location.limits)
@@ -171,6 +195,7 @@ impl ObjectAccess for MethodAccess {
         self.check_writable("delete", key.as_str())?;
         let exists = self.get(key)?.is_some();
         if exists {
+            self.count_write(key, false)?;
             self.tentative
                 .as_deref_mut()
                 .unwrap_or(&mut self.changes.fields)
@@ -179,51 +204,52 @@ impl ObjectAccess for MethodAccess {
         Ok(exists)
     }
 
-    /// The fields that the run has deleted are read too, so this can take several steps.
-    fn list<'a>(
-        &'a mut self,
-        prefix: &'a str,
-        after: &'a str,
+    fn scan(
+        &mut self,
+        keys: KeyRange,
         limit: usize,
-    ) -> BoxFuture<'a, Result<(Vec<Field>, bool), Problem>> {
-        self.note_read("list", prefix);
-        Box::pin(async move {
-            let limit = limit.min(PAGE_ITEMS_MAX);
-            let mut found = Vec::new();
-            let mut bytes = 0;
-            let mut after = after.to_owned();
-            loop {
-                tokio::task::coop::consume_budget().await; // the run may have deleted many pages of fields
-                // one more than requested: only then it is certain that a field follows which this
-                // run has not deleted
-                let missing = limit + 1 - found.len();
-                let (page, more) = if self.changes.fields.shows_committed() {
-                    self.snapshot.live_fields(prefix, &after, missing)?
-                } else {
-                    (Vec::new(), false)
-                };
+    ) -> BoxFuture<'_, Result<(Vec<Field>, bool), Problem>> {
+        self.note_read("scan", keys.start());
+        let limit = limit.min(PAGE_ITEMS_MAX);
+        let written = &self.changes.fields;
+        Box::pin(field_scans::page(&self.snapshot, written, keys, limit))
+    }
 
-                let written = &self.changes.fields;
-                let merged = written.merge(&page, more, prefix, &after, missing);
-                for field in merged.items {
-                    bytes += field.key.len() + field.value.len();
-                    found.push(field);
-                }
-                match merged.resume {
-                    Some(key) if found.is_empty() || bytes < PAGE_BYTES_MAX => after = key,
-                    _ => {
-                        let more = merged.more || found.len() > limit;
-                        found.truncate(limit);
-                        return Ok((found, more));
-                    }
-                }
+    fn collection_size<'a>(&'a mut self, name: &'a str) -> BoxFuture<'a, Result<u64, Problem>> {
+        self.note_read("size", name);
+        Box::pin(async move {
+            if let Some(entries) = self.sizes.get(name) {
+                return Ok(*entries);
             }
+            let written = &self.changes.fields;
+            let entries = field_scans::collection_entries(&self.snapshot, written, name).await?;
+            // A run that asks for many collections must not grow the host's memory.
+            if self.sizes.len() == PAGE_ITEMS_MAX {
+                self.sizes.clear();
+            }
+            self.sizes.insert(name.to_owned(), entries);
+            Ok(entries)
         })
+    }
+
+    fn clear_collection(&mut self, name: &str) -> Result<bool, Problem> {
+        self.check_writable("clear-collection", name)?;
+        let keys = KeyRange::of_collection(name);
+        let is_stored = !self.snapshot.live_fields(&keys, 1)?.0.is_empty();
+
+        let fields = self.tentative.as_deref_mut();
+        let fields = fields.unwrap_or(&mut self.changes.fields);
+        let is_change = (is_stored && fields.shows_collection(name))
+            || fields.writes_in(&keys).next().is_some();
+        fields.clear_collection(name, is_stored)?;
+        self.sizes.remove(name);
+        Ok(is_change)
     }
 
     fn clear(&mut self) -> Result<(), Problem> {
         self.check_writable("clear", "")?;
         self.changes.fields.clear();
+        self.sizes.clear();
         self.tentative = None;
         self.changes.expirations = FieldExpirations::default();
         Ok(())
@@ -354,6 +380,7 @@ impl ObjectAccess for MethodAccess {
 
     fn restart(&mut self) {
         self.changes = BufferedChanges::default();
+        self.sizes.clear();
         self.has_initialized = false;
         self.tentative = None;
         self.is_upgrading = false;

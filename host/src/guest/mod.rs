@@ -11,6 +11,7 @@ mod atomic_calls;
 mod durable_calls;
 pub(crate) mod external_access;
 pub(crate) mod external_calls;
+mod field_scans;
 pub(crate) mod function_access;
 mod function_calls;
 pub(crate) mod live_reads;

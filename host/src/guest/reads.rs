@@ -41,7 +41,7 @@ impl ExternalAccess {
             .filter(|own| !matches!(&read, ObjectRead::Field(id, _) if *id != own.object))
             .map(OutputGate::of);
         let live = self.live.clone().map(|live| (live, read.clone()));
-        let is_query = matches!(read, ObjectRead::Find { .. } | ObjectRead::Count(_));
+        let is_query = matches!(read, ObjectRead::Find { .. } | ObjectRead::Count { .. });
         let can_retry = call.kind != MethodKind::Task && !call.is_replay && !self.effects().any();
 
         Box::pin(async move {
@@ -99,7 +99,7 @@ fn ask(journal: &Journal, class: &ClassName, read: &ObjectRead) -> Result<Asked,
             let limit = range.limit.to_le_bytes();
             journal.ask(&[b"list", parts[0], parts[1], parts[2], &limit])
         }
-        ObjectRead::Find { query, limit } => {
+        ObjectRead::Find { query, limit, .. } => {
             let limit = limit.to_le_bytes();
             let conditions = encoded(&query.conditions);
             let mut question = Vec::from(["find", class, &query.order].map(str::as_bytes));
@@ -107,7 +107,7 @@ fn ask(journal: &Journal, class: &ClassName, read: &ObjectRead) -> Result<Asked,
             question.extend(query.fields.iter().map(String::as_bytes));
             journal.ask(&question)
         }
-        ObjectRead::Count(conditions) => {
+        ObjectRead::Count { conditions, .. } => {
             journal.ask(&[b"count", class.as_bytes(), &encoded(conditions)])
         }
     }
@@ -135,12 +135,19 @@ async fn fetch(
             let page = client.list_objects(class, &range, until);
             page.await.map(Answer::Objects)
         }
-        ObjectRead::Find { query, limit } => {
-            let page = client.find_objects(class, query, limit, until);
+        ObjectRead::Find {
+            query,
+            limit,
+            may_scan,
+        } => {
+            let page = client.find_objects(class, query, limit, may_scan, until);
             page.await.map(Answer::Matches)
         }
-        ObjectRead::Count(conditions) => {
-            let count = client.count_objects(class, conditions, until);
+        ObjectRead::Count {
+            conditions,
+            may_scan,
+        } => {
+            let count = client.count_objects(class, conditions, may_scan, until);
             count.await.map(Answer::Count)
         }
     }

@@ -10,14 +10,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use oprc_telemetry::trace::{Span, SpanKind, TRACEPARENT, TRACESTATE};
-use oprc_types::catalog::{Class, MethodKind};
+use oprc_types::catalog::{Class, InstancePolicy, MethodKind};
 use oprc_types::error::{Code, Problem};
 use oprc_types::future::pin_in_place;
 use oprc_types::id::ClassName;
 use oprc_types::wire::{Header, Invoke, Invoked, Tag, TaskOwner};
 use oprc_wasm::logs::{GuestLogContext, GuestLogs};
 use oprc_wasm::{
-    CallContext, CallOutput, HttpRequest, ObjectAccess, ScheduledCall, TaskContext, is_slow_request,
+    CallContext, CallOutput, HttpRequest, ObjectAccess, ScheduledCall, SuspendedGuest, TaskContext,
+    WorkflowOutput, is_slow_request,
 };
 use uuid::Uuid;
 
@@ -27,6 +28,7 @@ use super::standing_effects::{is_from_other_team, with_effects};
 use crate::components::class_registry::LoadedClass;
 use crate::grid::object_client::ObjectClient;
 use crate::problems::{checked, final_failure, is_unfinished};
+use crate::turn::idempotency::has_lasting_key;
 use crate::turn::request::{MethodCall, TurnSource};
 use crate::workers::{Dispatcher, run_on_worker};
 
@@ -45,6 +47,8 @@ pub(crate) struct GuestRunner {
     pub(crate) logs: Arc<GuestLogs>,
     /// Runs what is external.
     pub(crate) workers: Dispatcher,
+    /// Whether each turn of a workflow replays it in a new instance.
+    pub(crate) always_replays: bool,
 }
 
 impl GuestRunner {
@@ -73,6 +77,22 @@ impl GuestRunner {
 
         let component = Arc::clone(&class.component);
         let run = |context| async move { component.call(context, access).await };
+        self.schedule(context, run).await
+    }
+
+    /// Like [`Self::call`], for a turn of a workflow whose guest may stay for the next one.
+    pub(crate) async fn call_workflow<A: ObjectAccess>(
+        &self,
+        class: &LoadedClass,
+        context: Arc<CallContext>,
+        access: Box<A>,
+        suspended: Option<SuspendedGuest>,
+    ) -> (Result<WorkflowOutput, Problem>, Box<A>) {
+        if let Err(problem) = check_kind(class, context.method.as_str(), context.kind) {
+            return (Err(problem), access);
+        }
+        let component = Arc::clone(&class.component);
+        let run = |context| component.call_workflow(context, access, suspended);
         self.schedule(context, run).await
     }
 
@@ -210,6 +230,8 @@ pub(crate) fn call_context(class: &LoadedClass, call: &MethodCall<'_>) -> CallCo
     let invoke = call.invoke;
     let attempt = call.source.attempt_number();
     let kind = call.kind(&class.class.settings);
+    let reuses =
+        kind == MethodKind::Plain && class.class.settings.instances() == InstancePolicy::Reused;
     CallContext {
         kind,
         class: class.name.clone(),
@@ -230,7 +252,7 @@ pub(crate) fn call_context(class: &LoadedClass, call: &MethodCall<'_>) -> CallCo
         limits: class.class.settings.limits,
         deadline: call.deadline,
         client: call.client.cloned(),
-        keyed: invoke.keyed || attempt.is_some(),
+        keyed: attempt.is_some() || has_lasting_key(invoke),
         attempts: attempt.unwrap_or_default(),
         is_replay: false,
         task_owner: None,
@@ -241,7 +263,7 @@ pub(crate) fn call_context(class: &LoadedClass, call: &MethodCall<'_>) -> CallCo
         access: class.access.clone(),
         egress: class.egress.clone(),
         config: class.config.clone(),
-        reuse: class.reuse.clone().filter(|_| kind == MethodKind::Plain),
+        reuse: reuses.then(|| class.revision.clone()),
         log: GuestLogContext::default(),
     }
 }

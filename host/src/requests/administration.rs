@@ -72,6 +72,9 @@ pub(crate) async fn change_catalog(
         Op::ChangeSuspension(change) => answer_to(&change)(Revision {
             revision: catalog.change_suspension(change, description).await?,
         }),
+        Op::PruneVersions(prune) => answer_to(&prune)(Revision {
+            revision: catalog.prune_versions(prune, description).await?,
+        }),
         _ => return Err(unknown_change()),
     })
 }

@@ -12,6 +12,7 @@ pub(crate) mod invoke;
 pub(crate) mod query_objects;
 pub(crate) mod read_object;
 pub(crate) mod response_streams;
+pub(crate) mod try_upgrade;
 pub(crate) mod uploads;
 pub(crate) mod work;
 pub(crate) mod write_object;

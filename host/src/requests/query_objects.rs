@@ -1,13 +1,13 @@
 //! Queries of gateways and guests. One request reads all its partitions that share a group, with
 //! one confirmation of the leadership and one snapshot.
 //!
-//! Conditions and fields are those of the deployed code. So a query only reads a snapshot in which
-//! all objects have the state version of that code, and first upgrades those that do not.
+//! Conditions and fields are those of the deployed code. So a query reads the indexes of that
+//! code's state version, and first upgrades the objects that its answer depends on: those that it
+//! returns, and those whose rows no deployment has prepared. A scan depends on all objects.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use oprc_odgm::{OdgmError, Partition, QueryReader};
 use oprc_system::spawn_blocking;
 use oprc_types::error::{Code, Problem};
@@ -111,11 +111,12 @@ async fn read_when_built<T: Send + 'static>(
 /// scan gets no thread in time.
 async fn read_group<T: Send + 'static>(
     turns: &TurnExecutor,
-    query: QueryObjects,
+    mut query: QueryObjects,
     deadline: Instant,
-    read: impl Fn(&QueryReader, &QueryObjects) -> Result<Option<T>, OdgmError> + Send + 'static,
+    read: impl Fn(&QueryReader, &QueryObjects) -> Result<Option<T>, OdgmError> + Copy + Send + 'static,
 ) -> Result<LogRead<T>, Problem> {
-    let Some((first, others)) = query.partitions.split_first() else {
+    let partitions = std::mem::take(&mut query.partitions);
+    let Some((first, others)) = partitions.split_first() else {
         return Err(Problem::not_run(
             Code::Invalid,
             "the query names no partition",
@@ -130,61 +131,87 @@ async fn read_group<T: Send + 'static>(
         .filter(|_| !query.is_scan)
         .filter_map(|partition_id| turns.locator.partition(*partition_id).ok())
         .collect();
-    let snapshot = || partition.query_reader(class, &local, query.consistency());
-    let reader = if query.limit == 0 {
-        snapshot()
-    } else {
-        // early enough for the caller to learn the reason
-        let until = call_deadline(deadline);
-        let upgraded = timeout_at(until, upgraded_snapshot(turns, &name, snapshot, until));
-        upgraded.await.map_err(|_| still_upgrading(&name))??
-    };
-    let mut skipped = others.to_vec();
-    skipped.retain(|partition_id| !reader.includes(*partition_id));
-    let found = if query.is_scan {
-        scan(turns, &name, deadline, move || read(&reader, &query)).await?
-    } else {
-        let found = read(&reader, &query)?;
+
+    // early enough for the caller to learn the reason
+    let until = call_deadline(deadline);
+    loop {
+        let mut skipped = others.to_vec();
+        let found = {
+            // The snapshot first, so that the catalog knows the state versions of all its objects.
+            let reader = partition.query_reader(class, &local, query.consistency());
+            skipped.retain(|partition_id| !reader.includes(*partition_id));
+            match prepare_read(turns, &name, &reader, &mut query)? {
+                Some(outdated) => Err(OdgmError::Outdated(outdated)),
+                None if query.is_scan => {
+                    let query = query.clone();
+                    scan(turns, &name, deadline, move || read(&reader, &query)).await?
+                }
+                None => read(&reader, &query),
+            }
+        };
+        let found = match found {
+            Err(OdgmError::Outdated(objects)) => {
+                let upgraded = timeout_at(until, upgrade(turns, &name, objects, until));
+                upgraded.await.map_err(|_| still_upgrading(&name))??;
+                continue;
+            }
+            found => found?,
+        };
+
         if found.is_none() && query.limit == 0 {
             // The build does not advance without space, so a deployment must not wait for it.
             partition.check_class_space(class)?;
         }
-        found
-    };
-    Ok(LogRead {
-        found,
-        stale_ms: permission.stale_ms,
-        skipped,
-    })
+        return Ok(LogRead {
+            found,
+            stale_ms: permission.stale_ms,
+            skipped,
+        });
+    }
 }
 
-/// Returns a snapshot without outdated objects of the class, after upgrading them.
+/// Makes a query read the index of the current state version. For a scan, returns some of the
+/// outdated objects unless there are none; the list is empty while they are not known yet.
+fn prepare_read(
+    turns: &TurnExecutor,
+    name: &ClassName,
+    reader: &QueryReader,
+    query: &mut QueryObjects,
+) -> Result<Option<Vec<ObjectId>>, Problem> {
+    // It only asks whether exactly this index is built.
+    if query.limit == 0 {
+        return Ok(None);
+    }
+    let catalog = turns.locator.catalog();
+    let class = find_class(&catalog, name)?;
+    query.index = class.stored_index(std::mem::take(&mut query.index));
+
+    let Some(index) = class.state_version_index().filter(|_| query.is_scan) else {
+        return Ok(None);
+    };
+    Ok(
+        match reader.outdated_objects(&index, &[], CONCURRENT_UPGRADES)? {
+            Some(outdated) if outdated.is_empty() => None,
+            outdated => Some(outdated.into_iter().flatten().map(|it| it.id).collect()),
+        },
+    )
+}
+
+/// Upgrades objects for a query, which then reads again. Without any, it only pauses.
 ///
 /// # Errors
 /// `conflict` if the upgrade of an object fails; `not-leader` on a follower; `suspended`.
-async fn upgraded_snapshot(
+async fn upgrade(
     turns: &TurnExecutor,
     name: &ClassName,
-    snapshot: impl Fn() -> QueryReader,
+    objects: Vec<ObjectId>,
     deadline: Instant,
-) -> Result<QueryReader, Problem> {
-    loop {
-        let outdated = {
-            let reader = snapshot();
-            let catalog = turns.locator.catalog();
-            let class = find_class(&catalog, name)?;
-            let current = class.state_version();
-            match reader.outdated_objects(current, Bytes::new(), CONCURRENT_UPGRADES)? {
-                Some(outdated) if outdated.is_empty() => return Ok(reader),
-                outdated => outdated,
-            }
-        };
-        let Some(outdated) = outdated else {
-            sleep(UPGRADE_PAUSE).await;
-            continue;
-        };
-
-        for (object, problem) in upgrade_objects(turns, name, outdated, deadline).await {
+) -> Result<(), Problem> {
+    if objects.is_empty() {
+        sleep(UPGRADE_PAUSE).await;
+    }
+    for objects in objects.chunks(CONCURRENT_UPGRADES) {
+        for (object, problem) in upgrade_objects(turns, name, objects.to_vec(), deadline).await {
             match problem.kind() {
                 Code::Overloaded | Code::Deadline => sleep(UPGRADE_PAUSE).await,
                 Code::Suspended => return Err(cannot_upgrade(name, &object, problem)),
@@ -194,6 +221,7 @@ async fn upgraded_snapshot(
         }
         tokio::task::yield_now().await; // others may have upgraded all these objects
     }
+    Ok(())
 }
 
 fn still_upgrading(class: &ClassName) -> Problem {
@@ -227,7 +255,7 @@ async fn scan<T: Send + 'static>(
     turns: &TurnExecutor,
     class: &ClassName,
     deadline: Instant,
-    read: impl FnOnce() -> Result<T, OdgmError> + Send + 'static,
+    read: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Problem> {
     let slot = timeout_at(deadline, turns.guests.objects.scans.wait(class)).await;
     let slot = slot.map_err(|_| {
@@ -240,5 +268,5 @@ async fn scan<T: Send + 'static>(
         read()
     });
     let failed = |error| Problem::new(Code::Internal, format!("a scan of {class} failed: {error}"));
-    Ok(scanned.await.map_err(failed)??)
+    scanned.await.map_err(failed)
 }

@@ -2,11 +2,13 @@
 //! mailboxes.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 use oprc_odgm::{EXPIRY_TIMER, FieldRange, Head, OdgmError, Reader};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, FieldKey, ObjectId};
+use oprc_types::key_range::KeyRange;
 use oprc_types::limits::{OBJECT_READ_BYTES_MAX, OBJECT_READ_FIELDS_MAX, PAGE_BYTES_MAX};
 use oprc_types::wire::{
     Consistency, Field, FieldPage, FieldRead, ListFields, ListObjects, Object, ObjectAddress,
@@ -108,6 +110,7 @@ pub(crate) async fn object_snapshot(
         )
     };
     let head = reader.head(class, &object)?.ok_or_else(absent)?;
+    partition.count_call(Duration::ZERO);
     Ok(ObjectSnapshot {
         reader,
         class,
@@ -199,8 +202,7 @@ pub(crate) async fn list_fields(
     let snapshot = object_snapshot(turns, &list.class, &list.object, options).await?;
 
     let range = FieldRange {
-        prefix: &list.prefix,
-        after: &list.after,
+        keys: &KeyRange::with_prefix(&list.prefix).after(&list.after),
         items: limit,
         bytes: PAGE_BYTES_MAX,
     };

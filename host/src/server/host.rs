@@ -27,6 +27,7 @@ use crate::components::fetch::ComponentFetcher;
 use crate::components::{maintenance, preload};
 use crate::connections::close_abandoned;
 use crate::deploy::{DeployContext, Deployments};
+use crate::durable::lock_record::locked_components;
 use crate::events::publish;
 use crate::executor::TurnExecutor;
 use crate::executor::idle_upgrades::upgrade_in_background;
@@ -56,6 +57,9 @@ pub struct HostConfig {
     pub allow_team_async: bool,
     /// The classes whose code this host does not run.
     pub paused_classes: ClassPatterns,
+    /// Each turn of a workflow replays it, so that code which cannot be replayed fails early.
+    /// Otherwise a long workflow can stay in its instance between turns.
+    pub always_replays: bool,
 }
 
 /// Why a host does not start.
@@ -120,7 +124,13 @@ impl Host {
             config.secret_keys,
             config.paused_classes,
         ));
-        let turns = TurnExecutor::new(odgm.clone(), mesh.clone(), classes.clone(), tasks.clone());
+        let turns = TurnExecutor::new(
+            odgm.clone(),
+            mesh.clone(),
+            classes.clone(),
+            tasks.clone(),
+            config.always_replays,
+        );
         let turns = Arc::new(turns);
         let participant = Arc::downgrade(&turns);
         turns.transactions.participant.get_or_init(|| participant);
@@ -178,7 +188,11 @@ impl Host {
         self.spawn(upgrade_in_background(turns()));
         self.spawn(preload::run(classes.clone()));
         self.spawn(maintenance::backfill(odgm(), classes.fetcher.clone()));
-        self.spawn(maintenance::remove_unused(odgm(), self.runtime.clone()));
+        self.spawn(maintenance::remove_unused(
+            odgm(),
+            self.runtime.clone(),
+            locked_components,
+        ));
         self.spawn(maintenance::unload_replaced(odgm(), self.runtime.clone()));
         self.spawn(maintenance::expire_instances(odgm(), self.runtime.clone()));
         // before the leaders, because their announcements name the cluster

@@ -63,6 +63,12 @@ impl HostMetrics {
         out.counters("oprc_host_turns_retried", help, retries)?;
         let help = "Turns that restarted, because they and another turn waited for each other.";
         out.counter("oprc_host_turns_yielded", help, metrics.yields.get())?;
+        let help = "Steps of workflows that were replayed, because their instance had not stayed.";
+        out.counter(
+            "oprc_host_workflow_steps_replayed",
+            help,
+            metrics.replayed_steps.get(),
+        )?;
         let help = "Locks of objects that began because their turns call others.";
         out.counter("oprc_host_locks", help, metrics.locks.get())?;
         let help = "Locks that ended without an effect, because their turns restarted.";

@@ -35,6 +35,7 @@ use crate::requests::invoke::{callee, invoke};
 use crate::requests::query_objects::{count_objects, query_objects};
 use crate::requests::read_object::{list_fields, list_objects, read_field, read_object};
 use crate::requests::response_streams::ResponseStreams;
+use crate::requests::try_upgrade::try_upgrade;
 use crate::requests::uploads::Uploads;
 use crate::requests::work;
 use crate::requests::write_object::write_object;
@@ -187,6 +188,9 @@ impl Server {
                 await_object(turns, request).await?;
                 answer(Empty {})
             }
+            Op::TryUpgrade(request) => {
+                answer_to(&*request)(try_upgrade(turns, *request, deadline).await?)
+            }
             Op::CloseConnection(request) => {
                 connections::close(turns, &request).await?;
                 answer_to(&request)(Empty {})
@@ -301,6 +305,8 @@ fn subject_of(op: &Op) -> (&'static str, String) {
         Op::WriteUpload(_) => ("write", "an upload".to_owned()),
         Op::ReadResponse(_) => ("read", "the response of an HTTP handler".to_owned()),
         Op::AwaitObject(request) => ("wait for", object(&request.class, &request.object)),
+        Op::TryUpgrade(request) => ("deploy", request.class.name.clone()),
+        Op::PruneVersions(prune) => ("delete versions of", prune.class.clone()),
         Op::CloseConnection(close) => ("disconnect from", object(&close.class, &close.object)),
         Op::ReportConnections(_) => ("report", "connections".to_owned()),
         Op::CancelCall(call) => ("withdraw a call of", object(&call.class, &call.object)),

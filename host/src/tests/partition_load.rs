@@ -49,7 +49,7 @@ async fn call(host: &TestHost, revision: u64, method: &str, kib: usize) -> (Opti
     let failure = invoke(&host.turns, request, soon()).await.err();
 
     let location = host.turns.locator.locate(&test_class("A"), &object);
-    let work = location.unwrap().partition.take_guest_work();
+    let work = location.unwrap().partition.take_call_work();
     (failure.map(|problem| problem.kind()), work.runs)
 }
 

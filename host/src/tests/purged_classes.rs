@@ -15,7 +15,7 @@ use oprc_types::wire::{
     WriteObject,
 };
 use oprc_wasm::journal::Answer;
-use oprc_wasm::{BucketWrite, CallContext, Callee, KeyRange, ObjectAccess as _, ObjectRead};
+use oprc_wasm::{BucketWrite, CallContext, Callee, ObjectAccess as _, ObjectRead, PageRange};
 
 use super::object_locks::partition_of;
 use super::test_host::{TestHost, deploy, soon};
@@ -91,7 +91,7 @@ async fn running_code_of_a_purged_class_cannot_use_the_next_class() {
     assert!(matches!(answer, Ok(Answer::Field(field)) if field.value.is_some()));
 
     let purged = context(old.id);
-    let list = ObjectRead::List(KeyRange {
+    let list = ObjectRead::List(PageRange {
         prefix: String::new(),
         after: String::new(),
         limit: 1,
@@ -102,7 +102,7 @@ async fn running_code_of_a_purged_class_cannot_use_the_next_class() {
         method: MethodName::parse("other").unwrap(),
         payload: Bytes::new(),
     };
-    let read = KeyRange {
+    let read = PageRange {
         prefix: String::new(),
         after: String::new(),
         limit: 1,

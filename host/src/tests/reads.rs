@@ -230,7 +230,7 @@ async fn other_objects_are_read_from_their_leader() {
     };
     assert_eq!(read("o").await.unwrap().as_deref(), Some(&b"v"[..]));
     assert_eq!(read("absent").await.unwrap(), None);
-    let range = oprc_wasm::KeyRange {
+    let range = oprc_wasm::PageRange {
         prefix: String::new(),
         after: String::new(),
         limit: 10,

@@ -109,6 +109,7 @@ impl TestHost {
             mesh.clone(),
             classes.clone(),
             tasks,
+            false,
         ));
         tokio::spawn(recovery::run(odgm.clone(), turns.clone(), stop.clone()));
         let watch = watch_branches(turns.transactions.clone());

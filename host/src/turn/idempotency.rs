@@ -4,13 +4,17 @@
 //! A client that sends its own `Idempotency-Key` gets the same answer again, also if the call wrote
 //! nothing or failed. Invocation ids of gateways protect only the gateway's own retries: their
 //! outcomes are stored for a short time, and only if the call took effect.
+//!
+//! Our clients make up [temporary keys](oprc_types::invocation_id). For a synchronous call, such a
+//! key ends a minute after its time. Later attempts are refused, so its outcome can expire then.
 
 use bytes::Bytes;
 use oprc_odgm::{CommitOutcome, PlannedOutcome, StoredOutcome, StoredResult};
 use oprc_types::catalog::ClassLimits;
+use oprc_types::clock::now_ms;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ClassId;
-use oprc_types::invocation_id::split_invocation_id;
+use oprc_types::invocation_id::{key_until_ms, split_invocation_id};
 use oprc_types::limits::{
     IDEMPOTENCY_RETENTION_HOURS, NESTED_CALL_RETENTION_MS, RETENTION_PAST_DEADLINE_MS,
     STORED_RESULT_BYTES_MAX,
@@ -25,6 +29,10 @@ use tokio::time::Instant;
 use super::snapshot::TurnSnapshot;
 use crate::mailbox::MailboxTicket;
 
+/// How long after its time a temporary key still begins a call. This covers the delay of a request,
+/// and a client whose clock is somewhat behind.
+const TEMPORARY_KEY_MARGIN_MS: u64 = 60_000;
+
 /// Identifies a call that takes effect once.
 pub(crate) struct IdempotencyKey<'a> {
     invocation: &'a str,
@@ -36,6 +44,8 @@ pub(crate) struct IdempotencyKey<'a> {
     is_nested: bool,
     /// The replay of a durable turn waits for the call.
     is_for_replay: bool,
+    /// The partition's time from which no attempt begins, if the key is temporary.
+    end_ms: Option<u64>,
     deadline: Instant,
 }
 
@@ -96,8 +106,43 @@ impl<'a> IdempotencyKey<'a> {
             fingerprint: Bytes::new(),
             is_nested,
             is_for_replay: false,
+            end_ms: end_ms(invocation).filter(|_| keyed && !is_nested),
             deadline,
         })
+    }
+
+    /// The same key for an asynchronous call, which may run and be asked for much later.
+    pub(crate) fn lasting(self) -> Self {
+        Self {
+            end_ms: None,
+            ..self
+        }
+    }
+
+    /// Checks that a call without a stored outcome may begin. `now_ms` reads the partition's clock.
+    ///
+    /// # Errors
+    /// `idempotency-mismatch` if the key has ended, because its outcome may have expired.
+    pub(crate) fn check_not_ended(&self, now_ms: impl FnOnce() -> u64) -> Result<(), Problem> {
+        if self.end_ms.is_none_or(|end_ms| now_ms() < end_ms) {
+            return Ok(());
+        }
+        let (key, _) = split_invocation_id(self.invocation);
+        let detail = format!("the time of the key {key:?} is over, so this attempt was not run");
+        let hint = "an earlier attempt may have taken effect; if there was none, check the \
+                    client's clock, or send a key that does not begin with `until-`";
+        Err(Problem::not_run(Code::IdempotencyMismatch, detail)
+            .public()
+            .hint(hint))
+    }
+
+    /// Lets the outcome of a temporary key expire when no attempt can ask for it any more. The
+    /// output of tasks is found by their outcome, so that remains.
+    pub(crate) fn limit_retention(&self, outcome: &mut CommitOutcome, now_ms: u64) {
+        if let Some(end_ms) = self.end_ms.filter(|_| outcome.tasks.is_none()) {
+            let needed_ms = end_ms.saturating_sub(now_ms) + RETENTION_PAST_DEADLINE_MS;
+            outcome.retention_ms = outcome.retention_ms.min(needed_ms);
+        }
     }
 
     /// The invocation id.
@@ -155,10 +200,24 @@ impl<'a> IdempotencyKey<'a> {
     }
 }
 
+/// When the temporary key of an invocation id ends. `None` for any other key.
+fn end_ms(invocation: &str) -> Option<u64> {
+    Some(key_until_ms(invocation)? + TEMPORARY_KEY_MARGIN_MS)
+}
+
+/// Whether the client of a synchronous call can repeat it for longer than nested calls keep their
+/// outcomes by default.
+pub(crate) fn has_lasting_key(invoke: &Invoke) -> bool {
+    // Half of the time covers the differences between clocks.
+    let ends_soon = |end_ms| end_ms < now_ms() + NESTED_CALL_RETENTION_MS / 2;
+    let is_of_method = invoke.object.is_some() && invoke.chain.is_empty();
+    invoke.keyed && !(is_of_method && end_ms(&invoke.invocation).is_some_and(ends_soon))
+}
+
 /// The kind of outcome that the turn of a call will store. `None` if the call has no invocation id.
 pub(crate) fn planned_outcome(invoke: &Invoke, limits: &ClassLimits) -> Option<PlannedOutcome> {
     // The ids of gateways are in the same space as those of nested calls.
-    let retention_ms = if invoke.keyed {
+    let retention_ms = if has_lasting_key(invoke) {
         client_retention_ms(limits)
     } else {
         NESTED_CALL_RETENTION_MS
@@ -605,5 +664,36 @@ mod outcome_tests {
             (again.kind(), again.error.as_str()),
             (Code::FunctionError, "null")
         );
+    }
+
+    #[test]
+    fn outcome_of_a_temporary_key_outlasts_its_last_attempt_and_little_more() {
+        let now = now_ms();
+        let invoke = Invoke {
+            object: Some("o".into()),
+            invocation: oprc_types::invocation_id::temporary_key(now + 30_000, "k").into(),
+            keyed: true,
+            ..Invoke::default()
+        };
+        let key = || IdempotencyKey::of_call(&invoke, Instant::now()).unwrap();
+        let retention_ms = |key: IdempotencyKey<'_>, tasks| {
+            let limits = ClassLimits::default();
+            let outcome = key.outcome(StoredResult::TooLarge(1), &limits);
+            let mut outcome = CommitOutcome { tasks, ..outcome };
+            key.limit_retention(&mut outcome, now);
+            outcome.retention_ms
+        };
+        assert_eq!(retention_ms(key(), None), 120_000);
+        assert!(key().check_not_ended(|| now + 89_999).is_ok());
+        assert!(key().check_not_ended(|| now + 90_000).is_err());
+        assert!(!has_lasting_key(&invoke));
+
+        let day_ms = 24 * 3_600_000;
+        assert_eq!(
+            retention_ms(key(), Some(oprc_odgm::TaskGroup::default())),
+            day_ms
+        );
+        assert_eq!(retention_ms(key().lasting(), None), day_ms);
+        assert!(key().lasting().check_not_ended(|| now + day_ms).is_ok());
     }
 }

@@ -193,10 +193,13 @@ impl<'a> TurnRequest<'a> {
     /// A turn that runs a method.
     pub(crate) fn method(class: &'a ClassName, object: &'a ObjectId, call: MethodCall<'a>) -> Self {
         let mut request = Self::in_transaction(class, object, call);
-        // A message needs no key: it takes effect once because the turn's commit settles it.
-        if !matches!(call.source, TurnSource::Message { .. }) {
-            request.key = IdempotencyKey::of_call(call.invoke, call.deadline);
-        }
+        let key = || IdempotencyKey::of_call(call.invoke, call.deadline);
+        request.key = match call.source {
+            TurnSource::Caller => key(),
+            TurnSource::AsyncInvocation { .. } => key().map(IdempotencyKey::lasting),
+            // A message takes effect once because the turn's commit settles it.
+            TurnSource::Message { .. } => None,
+        };
         request
     }
 

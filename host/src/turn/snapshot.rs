@@ -1,5 +1,6 @@
 //! What an attempt of a turn starts from: the object, and everything that its commit is fenced by.
 
+use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use oprc_odgm::{AwakeGuard, Connection, FieldRange, Head, Reader, Rejection, Tim
 use oprc_types::catalog::{Class, STATE_VERSION_FIELD, stored_state_version};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
+use oprc_types::key_range::KeyRange;
 use oprc_types::limits::{KIB, PAGE_BYTES_MAX, WRITE_KIB};
 use oprc_types::wire::{ConnectionId, Field, Tag};
 
@@ -100,7 +102,7 @@ impl TurnSnapshot {
     /// commit if it has one: load splits groups for good, which a bug in a class must not do.
     pub(crate) fn count_as_load(&self) {
         if let Some(time) = self.processor_time {
-            self.location.partition.count_guest_run(time);
+            self.location.partition.count_call(time);
         }
     }
 
@@ -207,17 +209,17 @@ impl TurnSnapshot {
             .field_time(self.location.class, &self.object, head, key)?)
     }
 
-    /// The same for all fields that have a time.
+    /// The same for all fields that have a time, and whose keys begin with `prefix`.
     ///
     /// # Errors
     /// The database cannot be read.
-    pub(crate) fn field_times(&self) -> Result<Vec<(String, u64)>, Problem> {
+    pub(crate) fn field_times(&self, prefix: &str) -> Result<Vec<(String, u64)>, Problem> {
         let Some(head) = &self.head else {
             return Ok(Vec::new());
         };
         Ok(self
             .reader
-            .field_times(self.location.class, &self.object, head)?)
+            .field_times(self.location.class, &self.object, head, prefix)?)
     }
 
     /// Whether the time of a field was over when the turn began.
@@ -247,37 +249,33 @@ impl TurnSnapshot {
     /// The database cannot be read.
     pub(crate) fn live_fields(
         &self,
-        prefix: &str,
-        after: &str,
+        keys: &KeyRange,
         items: usize,
     ) -> Result<(Vec<Field>, bool), Problem> {
         let Some(head) = &self.head else {
-            return self.fields(prefix, after, items);
+            return self.fields(keys, items);
         };
-        let page = |after: &str| self.fields(prefix, after, items);
+        let page = |keys: &KeyRange| self.fields(keys, items);
         let class = self.location.class;
         self.reader
-            .live_page(class, &self.object, head, after, self.start_ms, page)
+            .live_page(class, &self.object, head, keys, self.start_ms, page)
     }
 
-    /// At most `items` fields whose keys begin with `prefix` and are greater than `after`, and
-    /// whether more follow.
+    /// The first `items` fields among `keys`, and whether more follow.
     ///
     /// # Errors
     /// The database cannot be read.
     pub(crate) fn fields(
         &self,
-        prefix: &str,
-        after: &str,
+        keys: &KeyRange,
         items: usize,
     ) -> Result<(Vec<Field>, bool), Problem> {
         let Some(head) = &self.head else {
             return Ok((Vec::new(), false));
         };
-        let committed = |after: &str| -> Result<(Vec<Field>, bool), Problem> {
+        let committed = |keys: &KeyRange| -> Result<(Vec<Field>, bool), Problem> {
             let range = FieldRange {
-                prefix,
-                after,
+                keys,
                 items,
                 bytes: PAGE_BYTES_MAX,
             };
@@ -286,18 +284,53 @@ impl TurnSnapshot {
         };
 
         let Some(state) = &self.speculative else {
-            return committed(after);
+            return committed(keys);
         };
         let writes = state.pipeline.writes(); // before the committed state, as in `field`
-        let mut after = after.to_owned();
+        let mut keys = keys.clone();
         loop {
-            let (page, more) = committed(&after)?;
-            let merged = writes.merge(&page, more, prefix, &after, items);
+            let (page, more) = committed(&keys)?;
+            let merged = writes.merge(&page, more, &keys, items);
             match merged.resume {
-                Some(key) if merged.items.is_empty() => after = key,
+                Some(rest) if merged.items.is_empty() => keys = rest,
                 _ => return Ok((merged.items, merged.more)),
             }
         }
+    }
+
+    /// The number of entries of a collection that have not expired. `None` if only a scan can tell.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub(crate) fn collection_entries(&self, name: &str) -> Result<Option<u64>, Problem> {
+        let keys = KeyRange::of_collection(name);
+        // Whether an entry exists, for those of which the committed state may say otherwise.
+        let mut exists = BTreeMap::new();
+        if let Some(state) = &self.speculative {
+            let writes = state.pipeline.writes(); // before the committed state, as in `field`
+            let writes = writes.writes_in(&keys);
+            exists.extend(writes.map(|(key, value)| (key.clone(), value.is_some())));
+        }
+        for (key, at_ms) in self.field_times(keys.start())? {
+            if at_ms <= self.start_ms {
+                exists.insert(FieldKey::parse(&key)?, false);
+            }
+        }
+
+        // The count and the entries must be of one moment, although commits are being applied.
+        let class = self.location.class;
+        let reader = self.reader.frozen(class, &self.object)?;
+        let Some(head) = reader.head(class, &self.object)? else {
+            return Ok(Some(0));
+        };
+        let Some(mut entries) = reader.collection_entries(class, &self.object, &head, name)? else {
+            return Ok(None);
+        };
+        for (key, exists) in exists {
+            let is_counted = reader.field(class, &self.object, &head, &key)?.is_some();
+            entries = entries + u64::from(exists) - u64::from(is_counted);
+        }
+        Ok(Some(entries))
     }
 
     /// A connection of the object. Turns that change connections are never built on, so the

@@ -28,6 +28,9 @@ pub(super) struct Journal {
     pub(super) is_terminated: bool,
     /// The entries of attempts that later ones have replaced.
     pub(super) obsolete: Vec<Position>,
+    /// The size that counts for the limit of a workflow. Waiting signals and accidents have limits
+    /// of their own, so that they cannot stop it.
+    pub(super) counted_bytes: u64,
 }
 
 /// A step that has begun.
@@ -83,10 +86,9 @@ impl Step {
 impl Journal {
     pub(super) fn new(entries: Vec<(Position, JournalEntry)>) -> Self {
         let mut journal = Self::default();
-        for (position, entry) in &entries {
-            journal.interpret(*position, entry);
+        for (position, entry) in entries {
+            journal.insert(position, entry);
         }
-        journal.entries = entries.into_iter().collect();
         journal
     }
 
@@ -100,9 +102,60 @@ impl Journal {
     /// position. So entries refer only to inputs by their positions.
     pub(super) fn push(&mut self, entry: JournalEntry) -> Position {
         let position = self.end();
-        self.interpret(position, &entry);
-        self.entries.insert(position, entry);
+        self.insert(position, entry);
         position
+    }
+
+    fn insert(&mut self, position: Position, entry: JournalEntry) {
+        self.interpret(position, &entry);
+        self.counted_bytes += counted_bytes(&entry);
+        self.entries.insert(position, entry);
+    }
+
+    /// Brings the journal of a turn up to date, at a cost that does not grow with its length. The
+    /// turn has added the entries from the position `added` on, and `stored` has those of the
+    /// partition from there on.
+    ///
+    /// Returns `None` unless `stored` consists of the added entries, and of signals and answers.
+    /// Anything else shows that the turn has not committed or was not the last one, or needs
+    /// decisions that only a replay can make.
+    pub(super) fn catch_up(
+        mut self,
+        added: Position,
+        stored: Vec<(Position, JournalEntry)>,
+    ) -> Option<Self> {
+        let is_input = |entry: &JournalEntry| match &entry.event {
+            Some(JournalEvent::Signal(_)) => true,
+            Some(JournalEvent::Reply(reply)) => is_answer(reply),
+            _ => false,
+        };
+        let has_gap = (added..).zip(&stored).any(|(next, (at, _))| next != *at);
+        let (inputs, own): (Vec<_>, Vec<_>) = stored.into_iter().partition(|(_, it)| is_input(it));
+        let provisional = self.entries.split_off(&added);
+        if has_gap || !provisional.values().eq(own.iter().map(|(_, entry)| entry)) {
+            return None;
+        }
+
+        // Inputs that have arrived during the turn come before its entries.
+        for (position, entry) in own {
+            let step = self.index_of(entry.step).map(|at| &mut self.steps[at]);
+            match (step, &entry.event) {
+                (Some(step), Some(JournalEvent::Sent(_))) => step.sent = Some(position),
+                (Some(step), Some(JournalEvent::Ended(_))) => step.end = Some(position),
+                _ => {}
+            }
+            self.entries.insert(position, entry);
+        }
+        // A commit with entries deletes these.
+        if !provisional.is_empty() {
+            for position in self.obsolete.drain(..) {
+                self.counted_bytes -= counted_bytes(&self.entries.remove(&position)?);
+            }
+        }
+        for (position, input) in inputs {
+            self.insert(position, input);
+        }
+        Some(self)
     }
 
     fn interpret(&mut self, position: Position, entry: &JournalEntry) {
@@ -167,7 +220,9 @@ impl Journal {
             JournalEvent::Ended(end) => {
                 step.end = Some(position);
                 if let Some(input) = end.input {
-                    self.signals.remove(&input);
+                    if self.signals.remove(&input) {
+                        self.counted_bytes += self.entries[&input].bytes();
+                    }
                     self.cancellation.take_if(|position| *position == input);
                 }
             }
@@ -216,18 +271,13 @@ impl Journal {
     pub(super) fn last_problem(&self, step: &Step) -> Option<Problem> {
         Some(*self.outcome_at(step.accident?).problem?)
     }
+}
 
-    /// The size that counts for the limit of a workflow. Waiting signals and accidents have limits
-    /// of their own, so that they cannot stop it.
-    pub(super) fn counted_bytes(&self) -> u64 {
-        let counted = self
-            .entries
-            .iter()
-            .filter(|(position, entry)| match &entry.event {
-                Some(JournalEvent::Signal(_)) => !self.signals.contains(position),
-                Some(JournalEvent::Reply(reply)) => is_answer(reply),
-                _ => true,
-            });
-        counted.map(|(_, entry)| entry.bytes()).sum()
+/// What an entry adds to [`Journal::counted_bytes`] at first. A signal counts when it is taken.
+fn counted_bytes(entry: &JournalEntry) -> u64 {
+    match &entry.event {
+        Some(JournalEvent::Signal(_)) => 0,
+        Some(JournalEvent::Reply(reply)) if !is_answer(reply) => 0,
+        _ => entry.bytes(),
     }
 }

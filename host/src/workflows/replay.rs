@@ -4,6 +4,7 @@
 //! A turn sends only with its commit. So if a check fails, nothing has left the workflow.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::mem::take;
 
 use bytes::Bytes;
 use oprc_odgm::{
@@ -116,6 +117,36 @@ impl Replay {
         }
     }
 
+    /// The number of steps that have begun.
+    pub(crate) fn steps(&self) -> usize {
+        self.scheduler.journal.steps.len()
+    }
+
+    /// The position of the first entry that this turn adds to the journal.
+    pub(crate) fn first_added(&self) -> u64 {
+        self.scheduler.read_until
+    }
+
+    /// The next turn, for the guest that waits at the end of this one. `stored` has the entries of
+    /// the partition from [`Self::first_added`] on. `None` if that turn needs a replay.
+    pub(crate) fn into_next_turn(
+        self,
+        context: TurnContext,
+        stored: Vec<(u64, JournalEntry)>,
+    ) -> Option<Self> {
+        self.environment
+            .begin_turn(&seed(&context, "steps"), context.now_ms);
+        let scheduler = self.scheduler.into_next_turn(context, stored)?;
+        let callees = scheduler.open.values().flat_map(|open| &open.callee);
+        Some(Self {
+            argument_bytes: callees.map(|callee| callee.payload.len()).sum(),
+            scheduler,
+            new_waits: 0,
+            phase: Phase::BetweenSteps,
+            ..self
+        })
+    }
+
     /// Whether the workflow ends without a run of its guest.
     pub(crate) fn is_over(&self) -> bool {
         matches!(self.phase, Phase::Failed(..))
@@ -127,9 +158,9 @@ impl Replay {
         start.payload.clone()
     }
 
-    /// The memory that the guest has made the turn use.
+    /// The memory that the guest has made the turn use, with its journal.
     pub(crate) fn buffered_bytes(&self) -> usize {
-        self.argument_bytes + self.scheduler.new_bytes as usize
+        self.argument_bytes + self.scheduler.journal.counted_bytes as usize
     }
 
     /// Notes that the guest writes, emits or sends. Outside a step that is allowed only if no wait
@@ -144,7 +175,7 @@ impl Replay {
     /// # Errors
     /// The turn has failed, and must commit nothing.
     pub(crate) fn finish(
-        mut self,
+        &mut self,
         result: Result<CallOutput, Problem>,
     ) -> Result<TurnEnd, Problem> {
         let (kind, result) = match (self.phase.clone(), result) {
@@ -193,14 +224,14 @@ impl Replay {
                 end: Some(end),
                 ..self.scheduler.progress()
             },
-            messages: self.scheduler.messages,
+            messages: take(&mut self.scheduler.messages),
             result: Some(result),
         })
     }
 
-    fn suspend(mut self) -> Result<TurnEnd, Problem> {
+    fn suspend(&mut self) -> Result<TurnEnd, Problem> {
         let mut progress = self.scheduler.suspend();
-        if self.scheduler.journal.counted_bytes() > WORKFLOW_BYTES_MAX {
+        if self.scheduler.journal.counted_bytes > WORKFLOW_BYTES_MAX {
             return Err(too_large());
         }
         if matches!(self.phase, Phase::Yielded) {
@@ -208,20 +239,20 @@ impl Replay {
         }
         Ok(TurnEnd {
             progress,
-            messages: self.scheduler.messages,
+            messages: take(&mut self.scheduler.messages),
             result: None,
         })
     }
 
     /// Keeps only the inputs that no step has taken.
-    fn begin_as_new(self, payload: Bytes) -> TurnEnd {
+    fn begin_as_new(&mut self, payload: Bytes) -> TurnEnd {
         let mut progress = self.scheduler.progress();
         let Scheduler {
             context,
             journal,
             messages,
             ..
-        } = self.scheduler;
+        } = &mut self.scheduler;
 
         let read = journal.entries.range(..progress.read_until);
         progress.obsolete = read
@@ -230,7 +261,7 @@ impl Replay {
             .collect();
 
         let start = RunStart {
-            seed: seed(&context, "next run"),
+            seed: seed(context, "next run"),
             payload: Some(payload),
             earlier_steps: journal.number_of(journal.steps.len()) - 1,
         };
@@ -242,7 +273,7 @@ impl Replay {
         progress.due_ms = Some(context.now_ms);
         TurnEnd {
             progress,
-            messages,
+            messages: take(messages),
             result: None,
         }
     }

@@ -68,7 +68,7 @@ pub(super) struct Scheduler {
     pub(super) context: TurnContext,
     pub(super) journal: Journal,
     /// The position of the first entry that this turn adds.
-    read_until: Position,
+    pub(super) read_until: Position,
     /// The size of the entries that it has added.
     pub(super) new_bytes: u64,
     /// The steps without an end that the guest has reached.
@@ -92,6 +92,21 @@ impl Scheduler {
             undelivered: BTreeSet::new(),
             messages: Vec::new(),
         }
+    }
+
+    /// The scheduler of the next turn, for a guest that goes on where this one has left it. Fails
+    /// like [`Journal::catch_up`].
+    pub(super) fn into_next_turn(
+        self,
+        context: TurnContext,
+        stored: Vec<(Position, JournalEntry)>,
+    ) -> Option<Self> {
+        let journal = self.journal.catch_up(self.read_until, stored)?;
+        Some(Self {
+            open: self.open,
+            shielded: self.shielded,
+            ..Self::new(context, journal)
+        })
     }
 
     /// Adds an entry to the journal.

@@ -30,7 +30,17 @@ struct Workflow {
 
 impl Workflow {
     fn replay(&self) -> Replay {
-        let context = TurnContext {
+        Replay::new(self.context(), self.entries.clone().into_iter().collect())
+    }
+
+    /// The turn after `last`, without a replay.
+    fn resume(&self, last: Replay) -> Option<Replay> {
+        let stored = self.entries.clone().split_off(&last.first_added());
+        last.into_next_turn(self.context(), stored.into_iter().collect())
+    }
+
+    fn context(&self) -> TurnContext {
+        TurnContext {
             id: "w".into(),
             own: callee(),
             class: ClassId(1),
@@ -39,14 +49,18 @@ impl Workflow {
             attempts: 3,
             backoff: |earlier| Duration::from_millis(10 << earlier),
             retention_ms: 0,
-        };
-        Replay::new(context, self.entries.clone().into_iter().collect())
+        }
     }
 
     /// Runs and commits a turn. Returns what `guest` has returned.
     fn turn<T>(&mut self, guest: impl Fn(&mut Replay) -> Option<T>) -> Option<T> {
         let mut replay = self.replay();
         let result = guest(&mut replay);
+        self.commit(&mut replay);
+        result
+    }
+
+    fn commit(&mut self, replay: &mut Replay) {
         let end = replay.finish(Ok(CallOutput::NONE)).unwrap();
         self.sent
             .extend(end.messages.into_iter().map(|message| message.purpose));
@@ -57,7 +71,6 @@ impl Workflow {
             self.append(entry.clone());
         }
         self.progress = end.progress;
-        result
     }
 
     fn append(&mut self, entry: JournalEntry) {
@@ -490,4 +503,64 @@ fn number_of_steps_is_limited() {
         begin(WORKFLOW_STEPS_MAX).unwrap_err().kind(),
         Code::WriteLimit
     );
+}
+
+/// A turn that has begun the tasks `a` and `b`, and one after it that has got the reply of `a` and
+/// has begun `c`. That one is not committed.
+fn second_of_three_tasks() -> (Workflow, Replay) {
+    let mut workflow = Workflow::default();
+    let mut first = workflow.replay();
+    for name in ["a", "b"] {
+        first.begin_wait(&key(name), task("")).unwrap();
+    }
+    assert!(first.next().unwrap().is_none());
+    workflow.commit(&mut first);
+    workflow.reply(1, success());
+
+    let mut second = workflow.resume(first).unwrap();
+    assert_eq!(second.next().unwrap().unwrap().0, "a");
+    second.begin_wait(&key("c"), task("")).unwrap();
+    assert!(second.next().unwrap().is_none());
+    (workflow, second)
+}
+
+#[test]
+fn kept_workflow_goes_on_past_inputs_that_arrive_during_its_turn() {
+    let (mut workflow, mut second) = second_of_three_tasks();
+    workflow.reply(2, Outcome::returned("early".into()));
+    workflow.commit(&mut second);
+    workflow.reply(3, Outcome::returned("late".into()));
+
+    let mut third = workflow.resume(second).unwrap();
+    assert_eq!(third.buffered_bytes(), workflow.replay().buffered_bytes());
+    third.set_awaited(&key("a"), true).unwrap();
+    for (name, value) in [("a", "ok"), ("b", "early"), ("c", "late")] {
+        let expected = (name.to_owned(), Outcome::returned(value.into()));
+        assert_eq!(third.next().unwrap(), Some(expected));
+    }
+    assert_eq!(workflow.sent_attempts(), 3);
+}
+
+#[test]
+fn kept_workflow_is_replayed_unless_its_turn_was_the_last_and_only_answers_have_come() {
+    let changes: [fn(&mut Workflow, &mut Replay); 4] = [
+        |workflow, _uncommitted| workflow.reply(2, success()),
+        |workflow, turn| {
+            workflow.commit(turn);
+            workflow.reply(2, accident());
+        },
+        |workflow, turn| {
+            workflow.commit(turn);
+            workflow.cancel();
+        },
+        |workflow, turn| {
+            workflow.commit(turn);
+            workflow.input(1, "", JournalEvent::Patched(true));
+        },
+    ];
+    for (nth, change) in changes.into_iter().enumerate() {
+        let (mut workflow, mut turn) = second_of_three_tasks();
+        change(&mut workflow, &mut turn);
+        assert!(workflow.resume(turn).is_none(), "change {nth}");
+    }
 }

@@ -42,9 +42,9 @@ pub use admission::{ClientCall, ClientGuard};
 pub use assets::{Asset, AssetFile, Assets, with_assets, without_assets};
 pub use call::{
     Authorization, BucketWrite, CallContext, CallOutcome, Callee, ClassRevision, EffectPermission,
-    GuestMessage, InstanceLease, InstanceReuse, KeyBasis, KeyRange, ObjectAccess, ObjectRead,
-    OutgoingContext, OutputGateCheck, Purpose, ReplyTo, RequestEffect, TaskContext, Wait,
-    WorkflowSteps, call_deadline,
+    GuestMessage, InstanceLease, InstanceReuse, KeyBasis, ObjectAccess, ObjectRead,
+    OutgoingContext, OutputGateCheck, PageRange, Purpose, ReplyTo, RequestEffect, TaskContext,
+    Wait, WorkflowSteps, call_deadline,
 };
 pub use compiler::{
     Compiler, CompilerConfig, CompilerProgram, ComponentStore, LoadPurpose, restore_component,
@@ -55,7 +55,9 @@ pub use instance::{
     GuestOutput, check_result_size, is_queue_timeout, is_slow_request, log_failure,
 };
 pub use limits::ScheduledCall;
-pub use runtime::{LoadedComponent, Runtime, RuntimeConfig, RuntimeUsage};
+pub use runtime::{
+    LoadedComponent, Runtime, RuntimeConfig, RuntimeUsage, SuspendedGuest, WorkflowOutput,
+};
 pub use serve::{HttpRequest, ReceivedResponse, UploadBody, UploadPiece};
 
 pub use crate::value::{CallOutput, NOTHING_WRITTEN};

@@ -58,6 +58,7 @@ pub(super) fn apply_command(
         CatalogCommand::ChangeGrid(change) => grids::change(state, change, index),
         CatalogCommand::ChangeKey(change) => api_keys::change(state, change, index),
         CatalogCommand::ChangeConfig(change) => class_config::change(state, change, index),
+        CatalogCommand::PruneVersions(prune) => classes::prune_versions(state, prune, index),
         CatalogCommand::ChangeSuspension(change) => class_suspension::change(state, change, index),
         CatalogCommand::RecordOperation(_) => unchanged(state),
     }

@@ -1,9 +1,11 @@
 //! Commands that deploy and remove classes.
 
+use std::sync::Arc;
+
 use oprc_types::catalog::{Canary, Class};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassId;
-use oprc_types::wire::Deployed;
+use oprc_types::wire::{Deployed, PruneVersions};
 
 use super::change_set::{ChangeSet, CommandResult, deployment, unchanged};
 use super::class_grid::{choose_grid, keep_grid};
@@ -15,7 +17,12 @@ use crate::catalog::records::{
     CatalogChange, CatalogCommand, CatalogItem, ClassRecord, DeployRecord, RemoveRecord,
 };
 
-/// Stored versions of a class. Older ones are deleted.
+/// The newest versions of a class, which a deployment keeps for rollbacks.
+pub(super) const VERSIONS_KEPT: usize = 10;
+/// It deletes an older one if that was replaced at least this long ago. Until then, the calls that
+/// began with it may still ask about it.
+pub(super) const REPLACED_KEPT_MS: u64 = 3_600_000;
+/// Beyond this number, it deletes the oldest versions in any case.
 pub(super) const VERSIONS_MAX: usize = 256;
 
 /// Deploys a new version of a class. The same component, settings and methods as before change
@@ -91,8 +98,8 @@ pub(super) fn deploy_version(
     })
 }
 
-/// Makes `class` the current version. The previous one loses its canary, which is returned, and the
-/// oldest one is deleted if there are too many.
+/// Makes `class` the current version. The previous one loses its canary, which is returned, and old
+/// ones are deleted.
 pub(super) fn replace_current<'s>(
     changes: &mut ChangeSet,
     entry: Option<&'s ClassEntry>,
@@ -101,12 +108,8 @@ pub(super) fn replace_current<'s>(
     if let Some(before) = entry.and_then(ClassEntry::current) {
         standby_indexes::inherit(&mut class, before);
     }
-    if let Some(entry) = entry.filter(|entry| entry.versions.len() >= VERSIONS_MAX) {
-        changes.delete(CatalogKey::Version {
-            class: class.id,
-            version: entry.versions[0].version,
-        });
-    }
+    let versions = entry.map_or(&[][..], |entry| &entry.versions);
+    delete_versions(changes, expired_versions(versions, class.deployed_at_ms));
     let with_canary = entry
         .and_then(ClassEntry::newest)
         .filter(|before| before.canary.is_some());
@@ -118,6 +121,43 @@ pub(super) fn replace_current<'s>(
     }
     changes.put(CatalogItem::Version(class));
     with_canary?.canary.as_deref()
+}
+
+/// The oldest of `versions`, which a deployment at `now_ms` deletes.
+fn expired_versions(versions: &[Arc<Class>], now_ms: u64) -> &[Arc<Class>] {
+    let beyond = |limit| (versions.len() + 1).saturating_sub(limit);
+    let successors = versions.iter().skip(1).take(beyond(VERSIONS_KEPT));
+    let is_old = |next: &&Arc<Class>| next.deployed_at_ms + REPLACED_KEPT_MS <= now_ms;
+    &versions[..successors
+        .take_while(is_old)
+        .count()
+        .max(beyond(VERSIONS_MAX))]
+}
+
+fn delete_versions(changes: &mut ChangeSet, versions: &[Arc<Class>]) {
+    for class in versions {
+        changes.delete(CatalogKey::Version {
+            class: class.id,
+            version: class.version,
+        });
+    }
+}
+
+/// Deletes all but the newest versions of a class, which may be a removed one.
+pub(crate) fn prune_versions(
+    state: &CatalogState,
+    prune: &PruneVersions,
+    index: u64,
+) -> CommandResult {
+    let entry = state.classes.get(&prune.class);
+    let versions = &entry.ok_or_else(|| no_class(&prune.class))?.versions;
+    let old = &versions[..versions.len().saturating_sub(prune.keep.max(1) as usize)];
+    if old.is_empty() {
+        return unchanged(state);
+    }
+    let mut changes = ChangeSet::new(state, index);
+    delete_versions(&mut changes, old);
+    changes.changed()
 }
 
 /// The version of a class that `record` counts last. Its schedules have not started.
@@ -206,12 +246,7 @@ pub(crate) fn remove(state: &CatalogState, remove: &RemoveRecord, index: u64) ->
         if remove.keeps_suspended {
             check_not_suspended(&entry.record)?;
         }
-        for version in &entry.versions {
-            changes.delete(CatalogKey::Version {
-                class: version.id,
-                version: version.version,
-            });
-        }
+        delete_versions(&mut changes, &entry.versions);
         if entry
             .versions
             .iter()

@@ -8,11 +8,12 @@ use oprc_types::catalog::{CATALOG_PARTITION, DEFAULT_GRID, Node, OwnGrid};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, PartitionId};
 use oprc_types::limits::SLOTS;
+use oprc_types::wire::PruneVersions;
 
 use super::change_set::CatalogReply;
-use super::classes::VERSIONS_MAX;
+use super::classes::{REPLACED_KEPT_MS, VERSIONS_KEPT, VERSIONS_MAX};
 use super::test_catalog::{TestCatalog, node};
-use crate::catalog::records::{CatalogChange, CatalogCommand, RemoveRecord};
+use crate::catalog::records::{CatalogChange, CatalogCommand, DeployRecord, RemoveRecord};
 
 fn remove(catalog: &mut TestCatalog, class: &str, purge: bool) -> Result<CatalogReply, Problem> {
     catalog.run(&CatalogCommand::Remove(RemoveRecord {
@@ -318,4 +319,36 @@ fn oldest_versions_are_deleted() {
     }
     let versions = catalog.state.versions("A").unwrap();
     assert_eq!((versions.len(), versions[0].version), (VERSIONS_MAX, 2));
+}
+
+#[test]
+fn versions_beyond_the_last_ten_stay_for_an_hour_or_until_they_are_pruned() {
+    let mut catalog = TestCatalog::with_nodes(1);
+    let deploy = |catalog: &mut TestCatalog, number: u8, deployed_at_ms| {
+        let record = DeployRecord {
+            class: "A".into(),
+            digest: vec![number].into(),
+            deployed_at_ms,
+            ..DeployRecord::default()
+        };
+        catalog.run(&CatalogCommand::Deploy(record)).unwrap();
+        catalog.state.components().len()
+    };
+    for number in 1..=30 {
+        assert_eq!(deploy(&mut catalog, number, number.into()), number.into());
+    }
+    // The versions up to 14 were replaced an hour ago.
+    assert_eq!(deploy(&mut catalog, 31, REPLACED_KEPT_MS + 15), 17);
+    assert_eq!(
+        deploy(&mut catalog, 32, 9 * REPLACED_KEPT_MS),
+        VERSIONS_KEPT
+    );
+
+    for (keep, left) in [(20, 23..=32), (2, 31..=32), (0, 32..=32)] {
+        let class = "A".to_owned();
+        let prune = CatalogCommand::PruneVersions(PruneVersions { class, keep });
+        catalog.run(&prune).unwrap();
+        let versions = catalog.state.versions("A").unwrap();
+        assert!(versions.iter().map(|class| class.version).eq(left));
+    }
 }

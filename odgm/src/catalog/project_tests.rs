@@ -124,7 +124,7 @@ fn indexes_of_both_versions_exist_around_a_switch() {
     };
     let names_at = |catalog: &TestCatalog, at_ms| -> Vec<String> {
         let active = catalog.state.current("A").unwrap().indexes_at(at_ms);
-        active.map(|index| index.name.clone()).collect()
+        active.into_iter().map(|index| index.name).collect()
     };
     let mut catalog = TestCatalog::with_nodes(1);
     catalog.run(&indexed("old")).unwrap();

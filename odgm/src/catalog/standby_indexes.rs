@@ -23,7 +23,7 @@ pub(crate) const PREPARED_MS: u64 = 5 * 60_000;
 /// How long an index stays for queries that were planned with the previous version.
 const RETIRED_MS: u64 = 30_000;
 /// Enough for the previous and the next version. Beyond it, the oldest ones are dropped.
-const STANDBY_MAX: usize = 2 * CLASS_INDEXES_MAX;
+const STANDBY_MAX: usize = 2 * (CLASS_INDEXES_MAX + 1);
 
 /// Adds standby indexes to the current version of a class.
 pub(super) fn prepare(state: &CatalogState, record: &PrepareIndexes, index: u64) -> CommandResult {
@@ -36,21 +36,20 @@ pub(super) fn prepare(state: &CatalogState, record: &PrepareIndexes, index: u64)
 /// Passes the indexes that the version `next` does not declare on to it, as standby indexes.
 pub(super) fn inherit(next: &mut Class, before: &Class) {
     next.standby_indexes.clone_from(&before.standby_indexes);
-    add(
-        next,
-        &before.settings.indexes,
-        next.deployed_at_ms,
-        RETIRED_MS,
-    );
+    let mut retired = before.stored_indexes();
+    // Queries read only the indexes of the current state version.
+    retired.retain(|index| *index == next.stored_index(index.clone()));
+    add(next, &retired, next.deployed_at_ms, RETIRED_MS);
 }
 
 fn add(class: &mut Class, indexes: &[Index], now_ms: u64, duration_ms: u64) {
+    let in_use = class.stored_indexes();
     let standby = &mut class.standby_indexes;
     standby.retain(|it| it.until_ms > now_ms && !indexes.contains(&it.index));
     standby.extend(indexes.iter().map(|index| StandbyIndex {
         index: index.clone(),
         until_ms: now_ms.saturating_add(duration_ms),
     }));
-    standby.retain(|it| !class.settings.indexes.contains(&it.index));
+    standby.retain(|it| !in_use.contains(&it.index));
     standby.drain(..standby.len().saturating_sub(STANDBY_MAX));
 }

@@ -11,7 +11,7 @@ use oprc_types::error::Problem;
 use oprc_types::id::{ClassId, ClassName, Digest, NodeId, PartitionId};
 use oprc_types::wire::{
     AuditPage, AuditedOperation, ChangeConfig, ChangeGrid, ChangeSuspension, Deployed,
-    DeploymentStart, Empty, ReadAuditLog, SplitGroup,
+    DeploymentStart, Empty, PruneVersions, ReadAuditLog, SplitGroup,
 };
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -188,8 +188,8 @@ impl Catalog {
         indexes: &[Index],
         at_ms: u64,
     ) -> Result<(), Problem> {
-        let lasting: Vec<_> = current.indexes_at(at_ms + PREPARED_MS / 2).collect();
-        if indexes.iter().all(|index| lasting.contains(&index)) {
+        let lasting = current.indexes_at(at_ms + PREPARED_MS / 2);
+        if indexes.iter().all(|index| lasting.contains(index)) {
             return Ok(());
         }
         let record = PrepareIndexes {
@@ -361,6 +361,19 @@ impl Catalog {
         operation: &AuditedOperation,
     ) -> Result<u64, Problem> {
         let command = CatalogCommand::ChangeSuspension(change);
+        Ok(self.request(command, operation).await?.revision)
+    }
+
+    /// Deletes the old versions of a class. Returns the new revision of the catalog.
+    ///
+    /// # Errors
+    /// `not-found` for the class; `not-leader`, `no-quorum` or `unavailable`.
+    pub async fn prune_versions(
+        &self,
+        prune: PruneVersions,
+        operation: &AuditedOperation,
+    ) -> Result<u64, Problem> {
+        let command = CatalogCommand::PruneVersions(prune);
         Ok(self.request(command, operation).await?.revision)
     }
 

@@ -207,7 +207,7 @@ impl Catalog {
         };
         match result {
             Ok(Ok(Reply::Catalog(reply))) => reply,
-            Ok(Ok(Reply::None | Reply::Commits(_) | Reply::Messages(_))) => Err(Problem::new(
+            Ok(Ok(Reply::None | Reply::Commits(_))) => Err(Problem::new(
                 Code::Internal,
                 "the catalog has replied like a partition",
             )),
@@ -278,6 +278,7 @@ fn is_repeatable(command: &CatalogCommand) -> bool {
         | CatalogCommand::SplitGroup(_)
         | CatalogCommand::KeepHost(_)
         | CatalogCommand::ChangeSuspension(_)
+        | CatalogCommand::PruneVersions(_)
         | CatalogCommand::PrepareIndexes(_)
         // Rather two records than none.
         | CatalogCommand::RecordOperation(_) => true,

@@ -12,18 +12,23 @@ use oprc_types::catalog::{CatalogView, Grid, NodeState, PartitionInfo};
 use oprc_types::id::{GroupId, NodeId, PartitionId};
 
 use crate::catalog::records::SplitGroupCommand;
-use crate::load_statistics::GuestWork;
+use crate::load_statistics::CallWork;
 use crate::raft::Members;
 
-/// Interval in which the work of guests is measured.
+/// Interval in which the work of calls is measured.
 pub(super) const WORK_INTERVAL: Duration = Duration::from_secs(2);
-/// The guests of a busy group use this much processor time in an interval: a fifth of a core. The
+/// The calls of a busy grid use this much processor time in an interval: a fifth of a core. The
 /// utilisation of the machine is no measure, because hosts can share one, or run in containers with
 /// limits.
 const BUSY_TIME_MIN: Duration = Duration::from_millis(400);
-/// The mean processor time of a run in a busy group. More groups make smaller batches, which costs
-/// lighter calls more than they gain.
+/// What a call costs its leader besides the time of its guest.
+const CALL_OVERHEAD: Duration = Duration::from_micros(50);
+/// A guest with this mean time costs so much more than its part of an entry that smaller batches do
+/// not matter.
 const HEAVY_RUN_MIN: Duration = Duration::from_micros(500);
+/// Lighter calls are spread only if a single group would have more than this many for each entry.
+/// Otherwise each group would get batches so small that calls cost more than they gain.
+const CALLS_PER_ENTRY_MIN: u64 = 64;
 /// A group is split after this number of busy intervals in a row, because a split cannot be undone.
 const BUSY_INTERVALS_MIN: u32 = 4;
 /// Entries that a voter may lack when its group is split. Those of a busy group are always some
@@ -64,35 +69,78 @@ impl Replication {
 /// The groups that a host leads, by number.
 pub(super) type LedGroups = BTreeMap<GroupId, Replication>;
 
-/// What a host knows about the work of its guests.
+/// What a host knows about the work of its calls.
 #[derive(Debug, Default)]
 pub(super) struct Load {
     /// The processor time of each partition in the last interval, in microseconds.
     micros: BTreeMap<PartitionId, u64>,
+    /// The last index of each group that the host has led at the end of that interval.
+    last_indexes: BTreeMap<GroupId, u64>,
     /// For each group, the number of intervals in a row in which it has been busy.
     busy_intervals: BTreeMap<GroupId, u32>,
 }
 
 impl Load {
-    /// Records the work of each partition in one [`WORK_INTERVAL`].
-    pub(crate) fn record(&mut self, view: &CatalogView, work: &BTreeMap<PartitionId, GuestWork>) {
-        let mut groups = BTreeMap::<GroupId, GuestWork>::new();
-        let before = std::mem::take(self).busy_intervals;
-        for info in view.partitions() {
-            let work = work.get(&info.id).copied().unwrap_or_default();
-            let micros = work.processor_time.as_micros() as u64;
-            self.micros.insert(info.id, micros);
-            let sum = groups.entry(info.group).or_default();
-            sum.runs += work.runs;
-            sum.processor_time += work.processor_time;
-        }
-        for (group, work) in groups {
-            if work.processor_time >= BUSY_TIME_MIN.max(HEAVY_RUN_MIN * work.runs) {
-                let intervals = before.get(&group).unwrap_or(&0) + 1;
-                self.busy_intervals.insert(group, intervals);
+    /// Records the work of each partition in one [`WORK_INTERVAL`], and the last index of each
+    /// group that this host leads at its end.
+    pub(crate) fn record(
+        &mut self,
+        view: &CatalogView,
+        work: &BTreeMap<PartitionId, CallWork>,
+        last_indexes: BTreeMap<GroupId, u64>,
+    ) {
+        let before = std::mem::take(self);
+        for grid in &view.grids {
+            let mut groups = BTreeMap::<GroupId, GroupWork>::new();
+            for info in &grid.partitions {
+                let work = work.get(&info.id).copied().unwrap_or_default();
+                self.micros
+                    .insert(info.id, time_of(work).as_micros() as u64);
+                let sum = groups.entry(info.group).or_default();
+                sum.partitions += 1;
+                sum.calls.runs += work.runs;
+                sum.calls.processor_time += work.processor_time;
+            }
+
+            for (group, work) in groups {
+                if let Some(first) = before.last_indexes.get(&group)
+                    && let Some(last) = last_indexes.get(&group)
+                    && work.is_worth_spreading(last.saturating_sub(*first), grid)
+                {
+                    let intervals = before.busy_intervals.get(&group).unwrap_or(&0) + 1;
+                    self.busy_intervals.insert(group, intervals);
+                }
             }
         }
+        self.last_indexes = last_indexes;
     }
+}
+
+/// The work of a group in one interval.
+#[derive(Default)]
+struct GroupWork {
+    partitions: u32,
+    calls: CallWork,
+}
+
+impl GroupWork {
+    /// Whether the grid would gain from a group on each host, if all its partitions were as busy as
+    /// these. So the parts of a split come to the same answer as the whole, and splits go on until
+    /// the groups are even. `entries` is the number of those that the group has appended.
+    fn is_worth_spreading(&self, entries: u64, grid: &Grid) -> bool {
+        let Self { partitions, calls } = *self;
+        let all = grid.partitions.len() as u32;
+        let is_busy = time_of(calls) * all >= BUSY_TIME_MIN * partitions;
+        let is_heavy = calls.processor_time >= HEAVY_RUN_MIN * calls.runs;
+        let has_large_batches = u64::from(calls.runs) * u64::from(all)
+            > CALLS_PER_ENTRY_MIN * entries * u64::from(partitions);
+        is_busy && (is_heavy || has_large_batches)
+    }
+}
+
+/// The estimated processor time of calls on their leader.
+fn time_of(work: CallWork) -> Duration {
+    work.processor_time + CALL_OVERHEAD * work.runs
 }
 
 /// A group that could be split.

@@ -96,8 +96,9 @@ fn split_waits_for_lost_hosts_moves_and_other_splits() {
 }
 
 /// The numbers of partitions in the groups of a grid of 16, after a minute. `work` returns the runs
-/// and their milliseconds for an interval and a partition.
-fn logs_after(hosts: u64, work: fn(u32, u64) -> (u32, u64)) -> Vec<usize> {
+/// and their milliseconds for an interval and a partition. Each group appends `entries` in each
+/// interval.
+fn logs_after(hosts: u64, entries: u64, work: fn(u32, u64) -> (u32, u64)) -> Vec<usize> {
     let mut view = view();
     let first = view.grids[0].partitions[0].clone();
     view.grids[0].partitions = (1..=16)
@@ -119,13 +120,15 @@ fn logs_after(hosts: u64, work: fn(u32, u64) -> (u32, u64)) -> Vec<usize> {
             let processor_time = Duration::from_millis(ms);
             (
                 PartitionId(number),
-                GuestWork {
+                CallWork {
                     runs,
                     processor_time,
                 },
             )
         };
-        load.record(&view, &(1..=16).map(of_partition).collect());
+        let last_index = |group| (group, entries * u64::from(interval));
+        let last_indexes = view.groups().into_keys().map(last_index).collect();
+        load.record(&view, &(1..=16).map(of_partition).collect(), last_indexes);
         let split = view
             .groups()
             .keys()
@@ -142,21 +145,26 @@ fn logs_after(hosts: u64, work: fn(u32, u64) -> (u32, u64)) -> Vec<usize> {
 }
 
 #[test]
-fn heavy_calls_get_one_log_for_each_host() {
+fn heavy_calls_and_many_light_ones_get_one_log_for_each_host() {
     let heavy = |_, partition| (100, 150 + partition);
-    assert_eq!(logs_after(1, heavy), [16]);
-    assert_eq!(logs_after(3, heavy), [5, 5, 6]);
-    assert_eq!(logs_after(6, heavy), [2, 2, 3, 3, 3, 3]);
+    let light = |_, _| (1_000, 10);
+    let reads = |_, _| (1_000, 0);
+    for (entries, work) in [(1_000, heavy as fn(_, _) -> _), (200, light), (0, reads)] {
+        assert_eq!(logs_after(1, entries, work), [16]);
+        assert_eq!(logs_after(3, entries, work), [5, 5, 6]);
+        assert_eq!(logs_after(6, entries, work), [2, 2, 3, 3, 3, 3]);
+    }
 }
 
 #[test]
 fn other_loads_keep_one_log() {
+    // 64 clients that are all in each entry
     let light = |_, _| (10_000, 1_000);
     let rare = |_, _| (1, 20);
     let bursts = |interval, _| (1, 200 * u64::from(interval % BUSY_INTERVALS_MIN));
     let one_object = |_, partition| (1, if partition == 5 { 2_000 } else { 10 });
     for (nth, work) in [light, rare, bursts, one_object].into_iter().enumerate() {
-        assert_eq!(logs_after(6, work), [16], "load {nth}");
+        assert_eq!(logs_after(6, 2_500, work), [16], "load {nth}");
     }
 }
 

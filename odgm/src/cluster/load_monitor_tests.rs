@@ -18,7 +18,7 @@ async fn heavy_calls_are_spread_evenly_over_six_hosts() {
             let mut led = host.partitions();
             led.retain(|partition| partition.leader_term().is_ok());
             for partition in &led {
-                partition.count_guest_run(Duration::from_secs(1));
+                partition.count_call(Duration::from_secs(1));
             }
             is_even &= (2..=3).contains(&led.len());
         }

@@ -14,7 +14,7 @@ use crate::catalog::records::{CatalogItem, CatalogRecord};
 use crate::error::OdgmError;
 use crate::objects::field_times::parse_time_record;
 use crate::raft::{BackupPiece, Pair, split_key};
-use crate::records::ObjectRecord;
+use crate::records::{ObjectRecord, SIZE_PREFIX};
 use crate::storage::state_key::StateKey;
 
 /// Reads the objects of one class from the pieces of a group's state.
@@ -169,6 +169,9 @@ impl OpenPart {
     fn push(&mut self, field: Field) -> Option<ObjectPart> {
         if let Some((key, at_ms)) = parse_time_record(&field) {
             self.times.insert(key.to_owned(), at_ms);
+            return None;
+        }
+        if field.key.starts_with(SIZE_PREFIX) {
             return None;
         }
         if field.key == STATE_VERSION_FIELD {

@@ -28,6 +28,8 @@ pub(crate) struct AppliedCommit<'a> {
     /// It erases the history of the object.
     pub(crate) erases: bool,
     pub(crate) connections_changed: bool,
+    /// The entries of the collections that it clears. The event only counts them.
+    pub(crate) cleared_entries: u64,
 }
 
 /// Creates the event of a commit; `None` if the commit neither changed the object nor emitted
@@ -48,6 +50,7 @@ pub(crate) fn commit_event(
         after,
         erases,
         connections_changed,
+        cleared_entries,
     } = applied;
     // Even if the object does not exist, an erasure needs an event for its bookmark, and
     // connections need one for their end.
@@ -75,7 +78,7 @@ pub(crate) fn commit_event(
     let writes = writes
         .iter()
         .filter(|write| !write.key.starts_with(char::is_control));
-    let mut unlisted = writes.clone().count() as u64;
+    let mut unlisted = writes.clone().count() as u64 + cleared_entries;
     for write in writes.take(EVENT_CHANGES_MAX) {
         let old = match compared {
             Some(_) if *bytes_left == 0 => break,

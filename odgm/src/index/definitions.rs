@@ -12,13 +12,17 @@ use prost::Message as _;
 use rocksdb::WriteBatch;
 
 use super::keys::row_key;
-use super::rows::{RowWrite, row_tag};
+use super::outdated_rows::{
+    PREPARED_SECTION, STALE_SECTION, delete_prepared, is_outdated, stored_version,
+};
+use super::rows::{ObjectWrite, RowWrite, row_tag, written_values};
 use super::values::IndexValues;
 use crate::error::OdgmError;
 use crate::objects::CommittedState as _;
 use crate::records::{
-    BuildIndex, ClassIndexes, ClassRevisionRecord, DefineIndexes, INCARNATION_POSITION_BITS,
-    IndexChange, IndexOperation, StoredIndex, row_value,
+    BuildIndex, Change, ClassIndexes, ClassRevisionRecord, DefineIndexes,
+    INCARNATION_POSITION_BITS, IndexChange, IndexOperation, PrepareRows, PreparedRows, StoredIndex,
+    row_value,
 };
 use crate::storage::ReplicaState;
 
@@ -35,6 +39,7 @@ pub(crate) fn put_index_change(
             define_indexes(state, batch, change.class, define, position)
         }
         Some(IndexOperation::Build(build)) => build_index(state, batch, change.class, build),
+        Some(IndexOperation::Prepare(prepare)) => prepare_rows(state, batch, change.class, prepare),
         None => Err(OdgmError::corrupt(
             "a change of indexes in the log",
             "this build does not know it",
@@ -126,16 +131,27 @@ fn build_index(
         let Some(record) = state.object(class, object)? else {
             continue;
         };
+        let rows = space.index_rows_prefix(class, index.number);
+        if index.definition.state_version != 0 {
+            let version = stored_version(state, class, object, record.head)?;
+            if is_outdated(version, &index.definition) {
+                let mark = row_key(rows, &[STALE_SECTION], object);
+                batch.put(mark, row_value(object, None));
+                continue;
+            }
+        }
+
         values.read(state, class, object, record.head)?;
         index.list_bits |= values.list_bits(&index.definition);
-        let rows = space.index_rows_prefix(class, index.number);
         for row in values.element_rows(&index.definition) {
             batch.put(row_key(rows.clone(), &row, object), row_value(object, None));
         }
-        batch.put(
-            row_key(rows, &values.row(&index.definition), object),
-            row_value(object, row_tag(&record)),
-        );
+        if let Some(row) = values.row(&index.definition) {
+            batch.put(
+                row_key(rows, &row, object),
+                row_value(object, row_tag(&record)),
+            );
+        }
     }
     index.is_built |= build.is_last;
     index.built_through = build
@@ -145,6 +161,70 @@ fn build_index(
         .cloned()
         .unwrap_or_default();
     batch.put(space.class_indexes(class), indexes.encode_to_vec());
+    Ok(())
+}
+
+/// Replaces the marks or the prepared rows of outdated objects by the rows of their upgrades.
+fn prepare_rows(
+    state: &ReplicaState,
+    batch: &mut WriteBatch,
+    class: ClassId,
+    prepare: &PrepareRows,
+) -> Result<(), OdgmError> {
+    let space = state.space();
+    let mut indexes = Arc::unwrap_or_clone(state.indexes(class)?);
+    let mut stored = IndexValues::new(&prepare.indexes);
+    for upgrade in &prepare.upgrades {
+        let object = upgrade.object.as_str();
+        let head = state.head(class, object)?;
+        let Some(head) = head.filter(|head| head.tag == upgrade.base) else {
+            continue;
+        };
+        let write = ObjectWrite {
+            class,
+            object,
+            base: upgrade.base,
+            change: upgrade.change(),
+            writes: &upgrade.writes,
+            cleared: &upgrade.cleared,
+        };
+        stored.read(state, class, object, head)?;
+        let keeps_fields = matches!(write.change, Change::Keep | Change::Merge);
+        let upgraded = written_values(&stored, keeps_fields, write);
+        let version = stored_version(state, class, object, head)?;
+
+        for index in &mut indexes.items {
+            let definition = &index.definition;
+            if !prepare.indexes.contains(definition) || !is_outdated(version, definition) {
+                continue;
+            }
+            let prefix = space.index_rows_prefix(class, index.number);
+            let key = |values: &[u8]| row_key(prefix.clone(), values, object);
+            delete_prepared(state, batch, &prefix, object)?;
+            batch.delete(key(&[STALE_SECTION]));
+
+            let main = upgraded
+                .row(definition)
+                .filter(|_| write.change != Change::Delete);
+            let prepared = PreparedRows {
+                object: object.to_owned(),
+                component: prepare.component.clone(),
+                rows: upgraded
+                    .element_rows(definition)
+                    .into_iter()
+                    .chain(main)
+                    .collect(),
+            };
+            for row in &prepared.rows {
+                batch.put(key(row), row_value(object, None));
+            }
+            batch.put(key(&[PREPARED_SECTION]), prepared.encode_to_vec());
+            index.list_bits |= upgraded.list_bits(definition);
+        }
+    }
+    if !indexes.items.is_empty() {
+        batch.put(space.class_indexes(class), indexes.encode_to_vec());
+    }
     Ok(())
 }
 

@@ -9,9 +9,14 @@
 //! An object also has one row for each distinct element of an indexed list. These rows are in a
 //! section of their own for each field. A query with `has` reads the rows of one element there, and
 //! other queries read only the main section, so no query meets an object twice.
+//!
+//! Objects that are not upgraded to the state version of an index have [`outdated_rows`].
 
 mod definitions;
 pub(crate) mod keys;
+mod outdated_rows;
+#[cfg(test)]
+mod outdated_rows_tests;
 pub(crate) mod query;
 mod query_rows;
 pub(crate) mod rows;

@@ -13,7 +13,7 @@ use oprc_types::limits::{COUNT_STEP_MAX, PAGE_BYTES_MAX, QUERY_VALUES_BYTES_MAX}
 use oprc_types::wire::{Field, ObjectEntry, QueryMatch, QueryObjects};
 
 use super::keys::field_of;
-use super::query_rows::{QueriedPartition, RowMerge};
+use super::query_rows::{QueriedPartition, RowMerge, check_none_outdated};
 use crate::error::OdgmError;
 use crate::objects::CommittedState as _;
 use crate::objects::reader::Reader;
@@ -26,8 +26,8 @@ use crate::storage::database_snapshot::DatabaseSnapshot;
 /// exists.
 pub struct QueryReader {
     snapshot: Arc<DatabaseSnapshot>,
-    class: ClassId,
-    partitions: Vec<QueriedPartition>,
+    pub(super) class: ClassId,
+    pub(super) partitions: Vec<QueriedPartition>,
     /// Fields that have expired at this time are absent.
     now_ms: u64,
 }
@@ -79,13 +79,17 @@ impl QueryReader {
     /// most `items` objects, and ends early if their requested fields are large.
     ///
     /// # Errors
-    /// The database cannot be read.
+    /// [`OdgmError::Outdated`] if objects may belong to the result after their upgrade, or do. The
+    /// database cannot be read.
     pub fn query(
         &self,
         query: &QueryObjects,
         items: usize,
     ) -> Result<Option<(Vec<QueryMatch>, bool)>, OdgmError> {
         let class = self.class;
+        if items > 0 {
+            self.check_none_stale(query)?;
+        }
         let Some(mut rows) = RowMerge::open(&self.partitions, class, query)? else {
             return Ok(None);
         };
@@ -93,7 +97,8 @@ impl QueryReader {
         let mut page = Vec::new();
         let mut value_bytes = 0;
         let mut objects_read = 0;
-        while page.len() < items
+        let mut outdated = Vec::new();
+        while page.len() + outdated.len() < items
             && value_bytes < value_bytes_max
             && let Some(row) = rows.first()
         {
@@ -118,6 +123,11 @@ impl QueryReader {
                 ObjectId::parse(id).map_err(|error| OdgmError::corrupt("an index row", error))?;
             let reader = reader.clone().pin(class, &object)?;
             let head = reader.head_of_row(class, &object)?;
+            if reader.is_outdated_in(&query.index, class, &object, &head)? {
+                outdated.push(object);
+                rows.advance()?;
+                continue;
+            }
             let is_expired = |key: &str| reader.is_expired(class, &object, &head, key, self.now_ms);
             // The row has the old value of an expired field until the field is deleted.
             let mut compared = query
@@ -135,6 +145,7 @@ impl QueryReader {
             rows.advance()?;
         }
         self.record(&rows, objects_read);
+        check_none_outdated(outdated)?;
         Ok(Some((page, rows.first().is_some())))
     }
 
@@ -142,8 +153,10 @@ impl QueryReader {
     /// position of the last one, which is empty if no more follow. `None` as for [`Self::query`].
     ///
     /// # Errors
-    /// The database cannot be read.
+    /// [`OdgmError::Outdated`] if objects may belong to the result after their upgrade. The
+    /// database cannot be read.
     pub fn count(&self, query: &QueryObjects) -> Result<Option<(u64, Bytes)>, OdgmError> {
+        self.check_none_stale(query)?;
         let Some(mut rows) = RowMerge::open(&self.partitions, self.class, query)? else {
             return Ok(None);
         };
@@ -162,6 +175,11 @@ impl QueryReader {
         }
         self.record(&rows, 0);
         Ok(Some((count, last.into())))
+    }
+
+    fn check_none_stale(&self, query: &QueryObjects) -> Result<(), OdgmError> {
+        let mut partitions = self.partitions.iter();
+        partitions.try_for_each(|partition| partition.check_none_stale(self.class, &query.index))
     }
 
     fn record(&self, rows: &RowMerge<'_>, objects: usize) {

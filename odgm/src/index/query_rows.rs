@@ -5,12 +5,14 @@
 //! The merge is lazy: it reads one row of each partition, and then one for each row that the caller
 //! takes.
 
+use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::binary_heap::PeekMut;
 use std::collections::{BTreeSet, BinaryHeap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
+use oprc_types::catalog::Index;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ObjectId};
 use oprc_types::limits::{
@@ -23,6 +25,7 @@ use super::keys::{
     invert, matching_ranges, meets_condition, needs_single_value, push_field, row_key, section,
     undecided_rows, value_key,
 };
+use super::outdated_rows::STALE_SECTION;
 use crate::error::OdgmError;
 use crate::objects::reader::Reader;
 use crate::records::{ClassIndexes, Head, StoredIndex, parse_row_value};
@@ -30,6 +33,8 @@ use crate::storage::scan::Records;
 
 /// Stands for the prefix of an index's rows in a scan.
 const SCAN_PREFIX: &[u8] = &[0];
+/// The stale objects that one attempt of a query names.
+const STALE_OBJECTS_MAX: usize = 64;
 
 /// A partition in the snapshot of a query.
 pub(super) struct QueriedPartition {
@@ -47,22 +52,63 @@ impl QueriedPartition {
         query: &QueryObjects,
         wanted: &IndexRanges,
     ) -> Result<Option<Vec<PartitionRows<'_>>>, OdgmError> {
-        let reader = &self.reader;
-        let stored: ClassIndexes;
-        let indexes = if let Some(cached) = self.indexes.as_deref() {
-            cached
-        } else {
-            let key = reader.space().class_indexes(class);
-            stored = reader.scan_source().get(&key)?.unwrap_or_default();
-            &stored
-        };
-
-        let mut built = indexes.items.iter().filter(|index| index.is_built);
-        let index = built.find(|index| index.definition == query.index);
-        index
-            .map(|index| reader.rows_in(class, query, index, wanted))
-            .transpose()
+        let index = self.built_index(class, &query.index)?;
+        let rows = index.map(|index| self.reader.rows_in(class, query, &index, wanted));
+        rows.transpose()
     }
+
+    /// The index with this definition, if the partition has all of it.
+    pub(super) fn built_index(
+        &self,
+        class: ClassId,
+        definition: &Index,
+    ) -> Result<Option<Cow<'_, StoredIndex>>, OdgmError> {
+        let is_wanted = |index: &StoredIndex| index.is_built && index.definition == *definition;
+        if let Some(cached) = &self.indexes {
+            return Ok(cached
+                .items
+                .iter()
+                .find(|it| is_wanted(it))
+                .map(Cow::Borrowed));
+        }
+        let key = self.reader.space().class_indexes(class);
+        let stored: ClassIndexes = self.reader.scan_source().get(&key)?.unwrap_or_default();
+        Ok(stored.items.into_iter().find(is_wanted).map(Cow::Owned))
+    }
+
+    /// Checks that each object has its rows in an index.
+    ///
+    /// # Errors
+    /// [`OdgmError::Outdated`] with some of the stale objects.
+    pub(super) fn check_none_stale(&self, class: ClassId, index: &Index) -> Result<(), OdgmError> {
+        if index.state_version == 0 {
+            return Ok(());
+        }
+        let Some(index) = self.built_index(class, index)? else {
+            return Ok(());
+        };
+        let mut section = self.reader.space().index_rows_prefix(class, index.number);
+        section.push(STALE_SECTION);
+        let marks = self.reader.scan_source().prefix(section);
+        let stale = marks
+            .map(|_, value| object_id(value))
+            .take(STALE_OBJECTS_MAX);
+        check_none_outdated(stale.collect::<Result<_, _>>()?)
+    }
+}
+
+/// Fails with [`OdgmError::Outdated`] if there are any `objects`.
+pub(super) fn check_none_outdated(objects: Vec<ObjectId>) -> Result<(), OdgmError> {
+    if objects.is_empty() {
+        return Ok(());
+    }
+    Err(OdgmError::Outdated(objects))
+}
+
+/// The object that the value of a row without a version names.
+pub(super) fn object_id(value: &[u8]) -> Result<ObjectId, OdgmError> {
+    let id = ObjectId::parse(&String::from_utf8_lossy(value));
+    id.map_err(|error| OdgmError::corrupt("an index row", error))
 }
 
 /// A row that a query finds. Rows sort by their positions.
@@ -295,7 +341,7 @@ impl Reader {
     /// Computes the rows that a query finds among these objects. `None` beyond [`SCAN_BYTES_MAX`].
     ///
     /// # Errors
-    /// [`OdgmError::Query`] if a condition compares a whole list.
+    /// [`OdgmError::Query`] if a condition compares a whole list; [`OdgmError::Outdated`].
     fn compute_rows(
         &self,
         class: ClassId,
@@ -305,11 +351,16 @@ impl Reader {
         let ranges = remaining_rows(SCAN_PREFIX, query);
         let mut rows = Vec::new();
         let mut read_bytes = 0;
+        let mut outdated = Vec::new();
         'objects: for object in objects {
             let id =
                 ObjectId::parse(&object).map_err(|error| OdgmError::corrupt("an id", error))?;
             let reader = self.clone().pin(class, &id)?;
             let head = reader.head_of_row(class, &id)?;
+            if reader.is_outdated_in(&query.index, class, &id, &head)? {
+                outdated.push(id);
+                continue;
+            }
             let mut values = Vec::new();
             for field in query.index.parsed_fields() {
                 let value = reader.value(class, &id, &head, field.key())?;
@@ -340,6 +391,7 @@ impl Reader {
                 rows.push(ScannedRow { key, object });
             }
         }
+        check_none_outdated(outdated)?;
         rows.sort_unstable_by(|left, right| left.key.cmp(&right.key));
         if query.is_reversed {
             rows.reverse();

@@ -1,18 +1,23 @@
 //! The rows of indexes: they change with the objects, in the same commit. So an index is never
 //! behind.
 
+use oprc_types::catalog::STATE_VERSION_FIELD;
 use oprc_types::id::ClassId;
 use oprc_types::wire::{FieldWrite, Tag};
 use rocksdb::WriteBatch;
 
 use super::keys::row_key;
+use super::outdated_rows::{
+    STALE_SECTION, delete_prepared, is_outdated, stored_version, version_in,
+};
 use super::values::{IndexValues, ROW_OVERHEAD_BYTES};
 use crate::error::OdgmError;
 use crate::objects::CommittedState;
 use crate::records::{
-    Change, ClassIndexes, Commit, Head, ObjectRecord, StoredIndex, TIME_PREFIX, row_value,
+    Change, ClassIndexes, Commit, Head, ObjectRecord, StoredIndex, TIME_PREFIX, is_entry_of,
+    row_value,
 };
-use crate::storage::key_layout::KeySpace;
+use crate::storage::ReplicaState;
 
 /// The part of a commit that changes the fields of one object.
 #[derive(Debug, Clone, Copy)]
@@ -27,10 +32,37 @@ pub struct ObjectWrite<'a> {
     pub change: Change,
     /// See [`crate::Commit::writes`].
     pub writes: &'a [FieldWrite],
+    /// See [`crate::Commit::cleared`].
+    pub cleared: &'a [String],
+}
+
+impl<'a> ObjectWrite<'a> {
+    /// That part of a commit.
+    pub(crate) fn of(commit: &'a Commit) -> Self {
+        Self {
+            class: commit.class,
+            object: &commit.object,
+            base: commit.base,
+            change: commit.change(),
+            writes: &commit.writes,
+            cleared: &commit.cleared,
+        }
+    }
+
+    /// The value that it gives a field, which is `Some(None)` for a deletion. `None` if it does not
+    /// name the field.
+    #[expect(clippy::option_option, reason = "a write can be a deletion")]
+    fn value(self, key: &str) -> Option<Option<&'a [u8]>> {
+        match self.writes.iter().rfind(|write| write.key == key) {
+            _ if self.change == Change::Delete => Some(None),
+            Some(write) => Some(write.value.as_deref()),
+            None => is_entry_of(self.cleared, key).then_some(None),
+        }
+    }
 }
 
 /// Moves an object in an index, from the row with the `old` values to the one with the `new`
-/// values.
+/// values. An outdated object moves from or to its mark, which stands for its prepared rows too.
 #[derive(Debug, PartialEq)]
 pub(crate) struct RowWrite<'a> {
     pub(crate) class: ClassId,
@@ -46,17 +78,23 @@ pub(crate) struct RowWrite<'a> {
 
 impl RowWrite<'_> {
     /// Adds the move to the batch of its entry.
-    pub(crate) fn put(&self, batch: &mut WriteBatch, space: KeySpace) {
-        let key = |values| {
-            let prefix = space.index_rows_prefix(self.class, self.index);
-            row_key(prefix, values, self.object)
-        };
+    pub(crate) fn put(
+        &self,
+        state: &ReplicaState,
+        batch: &mut WriteBatch,
+    ) -> Result<(), OdgmError> {
+        let prefix = || state.space().index_rows_prefix(self.class, self.index);
+        if self.old.as_deref() == Some(&[STALE_SECTION]) {
+            delete_prepared(state, batch, &prefix(), self.object)?;
+        }
         if let Some(old) = self.old.as_ref().filter(|_| self.old != self.new) {
-            batch.delete(key(old));
+            batch.delete(row_key(prefix(), old, self.object));
         }
         if let Some(new) = &self.new {
-            batch.put(key(new), row_value(self.object, self.tag));
+            let value = row_value(self.object, self.tag);
+            batch.put(row_key(prefix(), new, self.object), value);
         }
+        Ok(())
     }
 }
 
@@ -81,41 +119,34 @@ pub(crate) fn write_index_rows<'a>(
         return Ok(());
     }
     let stored = state.object(class, object)?;
-    let kept = stored.as_ref().filter(|_| keeps_fields);
-    let record = after.and_then(|head| ObjectRecord::small(head, kept, &commit.writes));
+    let kept = stored.clone().filter(|_| keeps_fields);
+    let kept = kept.map(|kept| kept.without(&commit.cleared));
+    let record = after.and_then(|head| ObjectRecord::small(head, kept.as_ref(), &commit.writes));
     let tag = record.as_ref().and_then(row_tag);
     let has_same_tag = tag == stored.as_ref().and_then(row_tag);
-    let touched = touched_indexes(&indexes, keeps_fields && has_same_tag, &commit.writes);
+    let write = ObjectWrite::of(commit);
+    let versions = state_versions(state, &indexes, write, before, after)?;
+    let outdated_in = |index: &StoredIndex| {
+        versions.map(|version| version.is_some_and(|it| is_outdated(it, &index.definition)))
+    };
+    let is_moved = |index: &&StoredIndex| {
+        is_touched(index, keeps_fields && has_same_tag, write) || outdated_in(index).contains(&true)
+    };
+    let touched: Vec<_> = indexes.items.iter().filter(is_moved).collect();
     if touched.is_empty() {
         return Ok(());
     }
-    let mut old = IndexValues::new(touched.iter().map(|index| &index.definition));
+
+    let unset = || IndexValues::new(touched.iter().map(|index| &index.definition));
+    let mut old = unset();
     if let Some(head) = before {
         old.read(state, class, object, head)?;
     }
-    let writes = after.map_or(&[][..], |_| &commit.writes[..]);
-    let new = written_values(&old, keeps_fields, writes);
-    for index in touched {
-        let list_bits = new.list_bits(&index.definition) & !index.list_bits;
-
-        // The rows of elements have no version, so a commit writes only those that change.
-        let [removed, added] = old.element_changes(&new, &index.definition);
-        let removed = removed.into_iter().map(|row| (Some(row), None));
-        for (old, new) in removed.chain(added.into_iter().map(|row| (None, Some(row)))) {
-            write_row(RowWrite {
-                class,
-                index: index.number,
-                object,
-                old,
-                new,
-                tag: None,
-                list_bits,
-            });
-        }
-
-        let old = before.map(|_| old.row(&index.definition));
-        let new = after.map(|_| new.row(&index.definition));
-        if old != new || !has_same_tag {
+    let new = written_values(&old, keeps_fields, write);
+    for index in &touched {
+        let definition = &index.definition;
+        let list_bits = new.list_bits(definition) & !index.list_bits;
+        let mut move_row = |old, new, tag| {
             write_row(RowWrite {
                 class,
                 index: index.number,
@@ -125,21 +156,81 @@ pub(crate) fn write_index_rows<'a>(
                 tag,
                 list_bits,
             });
+        };
+
+        // First, because ordinary rows can have the keys of the prepared ones.
+        let [was_outdated, is_outdated] = outdated_in(index);
+        let none = (was_outdated || is_outdated).then(unset);
+        if none.is_some() {
+            let mark = || vec![STALE_SECTION];
+            move_row(was_outdated.then(mark), is_outdated.then(mark), None);
+        }
+        let old = none.as_ref().filter(|_| was_outdated).unwrap_or(&old);
+        let new = none.as_ref().filter(|_| is_outdated).unwrap_or(&new);
+
+        // The rows of elements have no version, so a commit writes only those that change.
+        let [removed, added] = old.element_changes(new, definition);
+        for row in removed {
+            move_row(Some(row), None, None);
+        }
+        for row in added {
+            move_row(None, Some(row), None);
+        }
+
+        let old = before
+            .filter(|_| !was_outdated)
+            .and_then(|_| old.row(definition));
+        let new = after
+            .filter(|_| !is_outdated)
+            .and_then(|_| new.row(definition));
+        if old != new || (new.is_some() && !has_same_tag) {
+            move_row(old, new, tag);
         }
     }
     Ok(())
 }
 
-/// The values of an object after these writes.
-fn written_values<'i>(
+/// The state versions of an object before and after a write. `None` where it does not exist, and if
+/// no index needs them.
+fn state_versions(
+    state: &impl CommittedState,
+    indexes: &ClassIndexes,
+    write: ObjectWrite<'_>,
+    before: Option<Head>,
+    after: Option<Head>,
+) -> Result<[Option<u32>; 2], OdgmError> {
+    if indexes
+        .items
+        .iter()
+        .all(|it| it.definition.state_version == 0)
+    {
+        return Ok([None, None]);
+    }
+    let read = |head| stored_version(state, write.class, write.object, head);
+    let old = before.map(read).transpose()?;
+    let new = after.map(
+        |after| match (write.value(STATE_VERSION_FIELD), before, old) {
+            (None, Some(before), Some(old))
+                if before.field_generation == after.field_generation =>
+            {
+                old
+            }
+            (written, ..) => version_in(written.flatten()),
+        },
+    );
+    Ok([old, new])
+}
+
+/// The values of an object after a write.
+pub(super) fn written_values<'i>(
     old: &IndexValues<'i>,
     keeps_fields: bool,
-    writes: &[FieldWrite],
+    write: ObjectWrite<'_>,
 ) -> IndexValues<'i> {
     let mut new = old.clone();
     for field in new.fields_mut() {
-        match last_write(writes, field.key) {
-            Some(write) => field.set(write.value.as_deref()),
+        match write.value(field.key) {
+            Some(value) => field.set(value),
             None if keeps_fields => {}
             None => field.set(None),
         }
@@ -164,7 +255,10 @@ pub(crate) fn index_work(
 ) -> Result<usize, OdgmError> {
     let exists = write.base != Tag::default();
     let keeps_fields = exists && write.change == Change::Merge;
-    let touched = touched_indexes(indexes, keeps_fields, write.writes);
+    let all = indexes.items.iter();
+    let touched: Vec<_> = all
+        .filter(|it| is_touched(it, keeps_fields, write))
+        .collect();
     let mut bytes = 0;
     if touched.is_empty() {
         return Ok(bytes);
@@ -178,7 +272,7 @@ pub(crate) fn index_work(
     if let Some(head) = head {
         old.read(state, write.class, write.object, head)?;
     }
-    let new = written_values(&old, keeps_fields, write.writes);
+    let new = written_values(&old, keeps_fields, write);
     for index in &touched {
         for row in old
             .element_changes(&new, &index.definition)
@@ -194,7 +288,7 @@ pub(crate) fn index_work(
             Some(head) => state.field_bytes(write.class, write.object, head, field.key)?,
             None => 0,
         };
-        let value = last_write(write.writes, field.key).and_then(|write| write.value.as_deref());
+        let value = write.value(field.key).flatten();
         let written = value.map_or(0, <[u8]>::len);
         bytes += field.work_bytes(stored);
         bytes += field.work_bytes(written) - written;
@@ -202,21 +296,9 @@ pub(crate) fn index_work(
     Ok(bytes)
 }
 
-/// The indexes in which the object may move. `keeps_fields` says whether it keeps the fields that
+/// Whether the object may move in an index. `keeps_fields` says whether it keeps the fields that
 /// are not written.
-fn touched_indexes<'i>(
-    indexes: &'i ClassIndexes,
-    keeps_fields: bool,
-    writes: &[FieldWrite],
-) -> Vec<&'i StoredIndex> {
-    let is_touched = |index: &&StoredIndex| {
-        let mut fields = index.definition.parsed_fields();
-        !keeps_fields || fields.any(|field| last_write(writes, field.key()).is_some())
-    };
-    indexes.items.iter().filter(is_touched).collect()
-}
-
-/// The last write to a field, which is the one that counts.
-fn last_write<'w>(writes: &'w [FieldWrite], key: &str) -> Option<&'w FieldWrite> {
-    writes.iter().rfind(|write| write.key == key)
+fn is_touched(index: &StoredIndex, keeps_fields: bool, write: ObjectWrite<'_>) -> bool {
+    let mut fields = index.definition.parsed_fields();
+    !keeps_fields || fields.any(|field| write.value(field.key()).is_some())
 }

@@ -30,6 +30,7 @@ fn index(number: u64, fields: &[&str]) -> StoredIndex {
             name: format!("i{number}"),
             fields: fields.iter().copied().map(str::to_owned).collect(),
             times: Vec::new(),
+            state_version: 0,
         },
         is_built: true,
         ..StoredIndex::default()
@@ -229,14 +230,7 @@ fn commit_reads_each_field_once_for_all_indexes() {
 fn work_of_a_commit_includes_the_fields_that_it_does_not_write() {
     const ROWS: usize = 16 * (ROW_OVERHEAD_BYTES + "d#/a0d#/bd#/ct".len());
     let work = |model: &Model, commit: Commit| {
-        let write = ObjectWrite {
-            class: ClassId(1),
-            object: "a",
-            base: commit.base,
-            change: commit.change(),
-            writes: &commit.writes,
-        };
-        index_work(model, &model.indexes, write).unwrap()
+        index_work(model, &model.indexes, ObjectWrite::of(&commit)).unwrap()
     };
     let model = with_document(1_000);
     let base = model.tag("a");

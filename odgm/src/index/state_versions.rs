@@ -1,74 +1,66 @@
-//! The index of objects by their state version. Each class with a state version above 1 has it
-//! beside its own indexes, so that a host finds the objects that still need an upgrade without
-//! reading the others.
+//! Lists the objects that still need an upgrade, without reading the others.
 
 use bytes::Bytes;
-use oprc_types::catalog::{Class, Index, STATE_VERSION_FIELD};
+use oprc_types::catalog::Index;
 use oprc_types::id::ObjectId;
-use oprc_types::wire::{Condition, ConditionOperator, QueryMatch, QueryObjects};
 
+use super::outdated_rows::{PREPARED_SECTION, STALE_SECTION};
 use super::query::QueryReader;
+use super::query_rows::object_id;
 use crate::error::OdgmError;
+use crate::records::PreparedRows;
+use crate::storage::scan::decode;
 
-/// An object with another state version than its class.
+/// An object with another state version than its index.
 #[derive(Debug)]
 pub struct OutdatedObject {
     /// The object's id.
     pub id: ObjectId,
+    /// The digest of the component that has prepared its rows; empty if it has none.
+    pub prepared_by: Bytes,
     /// Where [`QueryReader::outdated_objects`] continues after this object.
     pub position: Bytes,
 }
 
-/// The index, if the class needs it.
-pub(crate) fn state_version_index(class: &Class) -> Option<Index> {
-    (class.state_version() > 1).then(definition)
-}
-
-fn definition() -> Index {
-    Index {
-        name: STATE_VERSION_FIELD.to_owned(),
-        fields: vec![STATE_VERSION_FIELD.to_owned()],
-        ..Index::default()
-    }
-}
-
 impl QueryReader {
-    /// Returns up to `items` objects that do not have the state version `current`, from the
-    /// position `after` on. `None` while a partition builds the index.
+    /// Returns up to `items` objects of the first partition that are outdated in `index`, after the
+    /// position `after`. `None` while the partition builds the index.
     ///
     /// # Errors
     /// The database cannot be read.
     pub fn outdated_objects(
         &self,
-        current: u32,
-        after: Bytes,
+        index: &Index,
+        after: &[u8],
         items: usize,
     ) -> Result<Option<Vec<OutdatedObject>>, OdgmError> {
-        if current <= 1 {
-            return Ok(Some(Vec::new()));
-        }
-
-        let query = QueryObjects {
-            index: definition(),
-            conditions: vec![Condition {
-                field: STATE_VERSION_FIELD.to_owned(),
-                operator: ConditionOperator::NotEqual as i32,
-                value: current.to_string(),
-                ..Condition::default()
-            }],
-            after,
-            ..QueryObjects::default()
+        let partition = &self.partitions[0];
+        let Some(index) = partition.built_index(self.class, index)? else {
+            return Ok(None);
         };
-        let page = self.query(&query, items)?;
-        page.map(|(found, _)| found.into_iter().map(outdated).collect())
-            .transpose()
-    }
-}
+        let reader = &partition.reader;
+        let prefix = reader.space().index_rows_prefix(self.class, index.number);
+        let key = |rest: &[u8]| [&prefix, rest].concat();
+        let sections = key(&[PREPARED_SECTION])..key(&[STALE_SECTION + 1]);
+        let mut records = reader.scan_source().range(sections).after(&key(after));
 
-fn outdated(found: QueryMatch) -> Result<OutdatedObject, OdgmError> {
-    let id = ObjectId::parse(&found.object.id);
-    Ok(OutdatedObject {
-        id: id.map_err(|error| OdgmError::corrupt("an index row", error))?,
-        position: found.position,
-    })
+        let mut found = Vec::new();
+        while found.len() < items
+            && let Some((key, value)) = records.next_record()?
+        {
+            let position = Bytes::copy_from_slice(&key[prefix.len()..]);
+            let (id, prepared_by) = if position.starts_with(&[STALE_SECTION]) {
+                (object_id(value)?, Bytes::new())
+            } else {
+                let prepared: PreparedRows = decode(value)?;
+                (object_id(prepared.object.as_bytes())?, prepared.component)
+            };
+            found.push(OutdatedObject {
+                id,
+                prepared_by,
+                position,
+            });
+        }
+        Ok(Some(found))
+    }
 }

@@ -98,9 +98,9 @@ impl<'i> IndexValues<'i> {
     }
 
     /// The section and values of the main row in `index`, which is one of those given to
-    /// [`Self::new`].
-    pub(super) fn row(&self, index: &Index) -> Vec<u8> {
-        self.row_in(index, MAIN_SECTION, &[])
+    /// [`Self::new`]. An index without fields has no rows: it only lists outdated objects.
+    pub(super) fn row(&self, index: &Index) -> Option<Vec<u8>> {
+        (!index.fields.is_empty()).then(|| self.row_in(index, MAIN_SECTION, &[]))
     }
 
     /// The same for the rows of the elements of lists.

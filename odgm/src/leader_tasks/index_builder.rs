@@ -18,7 +18,6 @@ use oprc_types::wire::ObjectEntry;
 use crate::catalog::SharedCatalog;
 use crate::error::OdgmError;
 use crate::index::IndexValues;
-use crate::index::state_versions::state_version_index;
 use crate::objects::CommittedState as _;
 use crate::partition::handle::Partition;
 use crate::records::{BuildIndex, DefineIndexes, IndexChange, IndexOperation, StoredIndex};
@@ -96,8 +95,7 @@ pub(crate) async fn maintain_indexes(partition: &Partition, catalog: &SharedCata
 /// Proposes at most one entry for the indexes of a class.
 async fn take_step(partition: &Partition, class: &Class, step: &mut Step) -> Result<(), Problem> {
     let now_ms = partition.now_ms();
-    let mut indexes: Vec<_> = class.indexes_at(now_ms).cloned().collect();
-    indexes.extend(state_version_index(class));
+    let indexes = class.indexes_at(now_ms);
 
     let stored = partition.state().indexes(class.id)?;
     let definitions = stored.items.iter().map(|index| &index.definition);

@@ -47,6 +47,7 @@ async fn propose_time(partition: &Partition, now_ms: u64) -> bool {
         partitions: vec![PartitionCommits {
             partition: partition.id(),
             batch,
+            commands: Vec::new(),
         }],
         cross_partition: Vec::new(),
     });

@@ -24,8 +24,7 @@ use crate::records::{Message, MessageOperation, RunSchedule};
 
 /// Longest sleep before the clock is read again, because it may be corrected meanwhile.
 const SLEEP_MAX: Duration = Duration::from_secs(30);
-/// Schedules of a partition that are decided at the same time. Each has an entry of its own in the
-/// log.
+/// Schedules of a partition that are decided at the same time.
 const CONCURRENT_MAX: usize = 8;
 /// Pause after a failure, and while too many runs wait. It doubles with each further attempt.
 const RETRY_MS_MIN: u64 = 1_000;

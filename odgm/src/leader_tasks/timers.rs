@@ -163,11 +163,7 @@ mod tests {
                 from_ms,
                 limit: 1,
             }));
-            let command = MessageCommand {
-                term: 1,
-                now_ms: 200,
-                operation,
-            };
+            let command = MessageCommand { term: 1, operation };
             message_entry(&state, index, 200, |messages| {
                 apply_command(messages, &command, 1).unwrap();
             });

@@ -103,7 +103,6 @@ fn drain_outbox(state: &ReplicaState, messages: usize, index: &mut u64) {
         });
         let trim = MessageCommand {
             term: 1,
-            now_ms: 1,
             operation: Some(trim),
         };
         message_entry(state, *index, 1, |transaction| {
@@ -128,7 +127,6 @@ fn fire_timers(state: &ReplicaState, messages: usize, index: &mut u64) {
         let now_ms = 1_000 + messages as u64; // all of them are due
         let fire = MessageCommand {
             term: 1,
-            now_ms,
             operation: Some(MessageOperation::FireTimers(FireTimers {
                 from_ms,
                 limit: 256,

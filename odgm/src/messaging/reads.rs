@@ -375,10 +375,23 @@ impl<'s> Messages<'s> {
     /// The journal of the workflow with this id, with the position of each entry. It remains as
     /// long as the record of the workflow.
     pub fn journal(self, workflow: &str) -> Result<Vec<(u64, JournalEntry)>, OdgmError> {
+        self.journal_from(workflow, 0)
+    }
+
+    /// The same from the position `first` on.
+    pub fn journal_from(
+        self,
+        workflow: &str,
+        first: u64,
+    ) -> Result<Vec<(u64, JournalEntry)>, OdgmError> {
         let index: Option<JournalIndex> = self.get(&keys::JOURNAL_INDEX.raw(workflow))?;
         let mut entries = Vec::new();
         for range in index.unwrap_or_default().ranges() {
-            let [start, end] = [range.start, range.end].map(|at| keys::journal_entry(workflow, at));
+            if range.end <= first {
+                continue;
+            }
+            let positions = [range.start.max(first), range.end];
+            let [start, end] = positions.map(|at| keys::journal_entry(workflow, at));
             let mut records = self.range(&start, &end);
             while let Some((mut key, value)) = records.next_record()? {
                 let position = u64::from_be_bytes(keys::take_last(&mut key)?);

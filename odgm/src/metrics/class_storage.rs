@@ -1,5 +1,7 @@
 //! What the classes store on this host, for the status, statistics and metrics.
 
+use std::collections::BTreeMap;
+
 use oprc_types::wire::ClassStorage;
 
 use crate::node::Odgm;
@@ -13,7 +15,8 @@ impl Odgm {
         Some(class_storage(&self.context.store.state, catalog, class))
     }
 
-    /// A sentence for each limit that a class has reached on this host, with the remedy.
+    /// A sentence for each limit that a class has reached on this host, and for a field of each
+    /// class that nears its limit. Each has the remedy.
     pub fn reached_limits(&self) -> Vec<String> {
         let mut reached = Vec::new();
         for (name, storage) in self.stored_classes() {
@@ -25,6 +28,10 @@ impl Odgm {
                 )
             }));
         }
+
+        let partitions = self.partitions();
+        let large_fields = partitions.iter().flat_map(|it| it.large_field_warnings());
+        reached.extend(large_fields.collect::<BTreeMap<_, _>>().into_values());
         reached
     }
 

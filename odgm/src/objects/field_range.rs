@@ -1,14 +1,13 @@
 //! Selects a page of an object's fields.
 
+use oprc_types::key_range::KeyRange;
 use oprc_types::wire::Field;
 
-/// The fields of a page, in key order.
+/// The fields of a page.
 #[derive(Debug, Clone, Copy)]
 pub struct FieldRange<'a> {
-    /// Only fields whose keys begin with this text.
-    pub prefix: &'a str,
-    /// Only fields whose keys are greater than this one; empty for all.
-    pub after: &'a str,
+    /// Their keys and their order.
+    pub keys: &'a KeyRange,
     /// Maximum number of fields.
     pub items: usize,
     /// Maximum size of keys and values together. A page has at least one field, however large it
@@ -19,9 +18,9 @@ pub struct FieldRange<'a> {
 impl FieldRange<'_> {
     /// The first fields of an object.
     pub fn first(items: usize, bytes: usize) -> Self {
+        static ALL: KeyRange = KeyRange::ALL;
         Self {
-            prefix: "",
-            after: "",
+            keys: &ALL,
             items,
             bytes,
         }

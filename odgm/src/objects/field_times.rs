@@ -7,6 +7,7 @@
 
 use bytes::Bytes;
 use oprc_types::id::{ClassId, ObjectId};
+use oprc_types::key_range::KeyRange;
 use oprc_types::wire::{Field, FieldWrite};
 
 use super::field_range::FieldRange;
@@ -84,21 +85,22 @@ impl Reader {
         head: &Head,
     ) -> Result<bool, OdgmError> {
         let first = FieldRange {
-            prefix: TIME_PREFIX,
+            keys: &KeyRange::with_prefix(TIME_PREFIX),
             ..FieldRange::first(1, 0)
         };
         Ok(!self.records(class, object, head, first)?.0.is_empty())
     }
 
-    /// The keys of all fields that have a time, with that time.
+    /// The keys that begin with `prefix` and have a time, with that time.
     pub fn field_times(
         &self,
         class: ClassId,
         object: &ObjectId,
         head: &Head,
+        prefix: &str,
     ) -> Result<Vec<(String, u64)>, OdgmError> {
         let all = FieldRange {
-            prefix: TIME_PREFIX,
+            keys: &KeyRange::with_prefix(&[TIME_PREFIX, prefix].concat()),
             ..FieldRange::first(usize::MAX, usize::MAX)
         };
         let (records, _) = self.records(class, object, head, all)?;
@@ -131,31 +133,31 @@ impl Reader {
         range: FieldRange<'_>,
         now_ms: u64,
     ) -> Result<(Vec<Field>, bool), OdgmError> {
-        let page = |after: &str| self.fields(class, object, head, FieldRange { after, ..range });
-        self.live_page(class, object, head, range.after, now_ms, page)
+        let page = |keys: &KeyRange| self.fields(class, object, head, FieldRange { keys, ..range });
+        self.live_page(class, object, head, range.keys, now_ms, page)
     }
 
-    /// Reads a page of fields with `page`, which gets the key to begin after, and removes those
+    /// Reads a page of fields with `page`, which gets the keys that remain, and removes those
     /// that have expired at `now_ms`. Reads further pages until one has a field or is the last.
     pub fn live_page<E: From<OdgmError>>(
         &self,
         class: ClassId,
         object: &ObjectId,
         head: &Head,
-        after: &str,
+        keys: &KeyRange,
         now_ms: u64,
-        page: impl Fn(&str) -> Result<(Vec<Field>, bool), E>,
+        page: impl Fn(&KeyRange) -> Result<(Vec<Field>, bool), E>,
     ) -> Result<(Vec<Field>, bool), E> {
         if !self.has_field_times(class, object, head)? {
-            return page(after);
+            return page(keys);
         }
-        let mut after = after.to_owned();
+        let mut rest = keys.clone();
         loop {
-            let (fields, more) = page(&after)?;
+            let (fields, more) = page(&rest)?;
             let mut live = Vec::with_capacity(fields.len());
             for field in fields {
                 if self.is_expired(class, object, head, &field.key, now_ms)? {
-                    after = field.key;
+                    (_, rest) = rest.split_behind(&field.key);
                 } else {
                     live.push(field);
                 }

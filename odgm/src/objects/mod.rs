@@ -12,6 +12,9 @@
 //! [`apply`] changes objects and moves them between the forms. The [`reader`] hides the difference.
 
 pub(crate) mod apply;
+pub(crate) mod collections;
+#[cfg(test)]
+mod collections_tests;
 mod committed_state;
 pub(crate) mod field_range;
 pub(crate) mod field_times;

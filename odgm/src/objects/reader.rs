@@ -34,8 +34,8 @@ const STEPS_BEFORE_SEEK: usize = 8;
 const SKIPPED_BYTES_MAX: usize = 8 * MIB;
 
 /// Sorts after the hidden records of an object, and before the keys of all fields: see
-/// `field_times.rs`.
-const AFTER_HIDDEN_RECORDS: &str = "\u{2}";
+/// `field_times.rs` and `collections.rs`.
+const AFTER_HIDDEN_RECORDS: &str = "\u{3}";
 
 /// Reads one partition.
 ///
@@ -97,6 +97,20 @@ impl Reader {
                 Self::snapshot(state).pin(class, object)
             }
             _ => Ok(reader),
+        }
+    }
+
+    /// A reader that reads the same state of the object at all calls: this one's, or the current
+    /// one if this reads the newest.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn frozen(&self, class: ClassId, object: &ObjectId) -> Result<Self, OdgmError> {
+        match &self.source {
+            Source::Newest(state) if self.pinned.is_none() => {
+                Self::object_snapshot(state, class, object)
+            }
+            _ => Ok(self.clone()),
         }
     }
 
@@ -256,7 +270,7 @@ impl Reader {
         Ok(timer.and_then(|timer| Some(*timer.outgoing.message.connection?)))
     }
 
-    /// Returns a page of the object's fields in key order, and whether more follow.
+    /// Returns a page of the object's fields, and whether more follow.
     ///
     /// # Errors
     /// The database cannot be read.
@@ -267,8 +281,8 @@ impl Reader {
         head: &Head,
         range: FieldRange<'_>,
     ) -> Result<(Vec<Field>, bool), OdgmError> {
-        let after = range.after.max(AFTER_HIDDEN_RECORDS);
-        self.records(class, object, head, FieldRange { after, ..range })
+        let keys = &range.keys.clone().starting_at(AFTER_HIDDEN_RECORDS);
+        self.records(class, object, head, FieldRange { keys, ..range })
     }
 
     /// Like [`Self::fields`], with the hidden records before the fields.
@@ -279,11 +293,13 @@ impl Reader {
         head: &Head,
         range: FieldRange<'_>,
     ) -> Result<(Vec<Field>, bool), OdgmError> {
-        let FieldRange { prefix, after, .. } = range;
+        let keys = range.keys;
         if let Some(record) = self.small(class, object, head)? {
-            let is_selected = |key: &str| key.starts_with(prefix) && key > after;
-            let selected = record.fields().filter(|(key, _)| is_selected(key));
-            return range.page(selected.map(|(key, value)| {
+            let selected: Vec<_> = record
+                .fields()
+                .filter(|(key, _)| keys.contains(key))
+                .collect();
+            return range.page(keys.in_order(selected.into_iter()).map(|(key, value)| {
                 let key = key.to_owned();
                 let value = record.encoded().slice_ref(value);
                 Ok(Field { key, value })
@@ -292,9 +308,16 @@ impl Reader {
         read_meter::count(LOOKUP_BYTES);
         let space = self.space();
         let stored_key = |key| space.field(class, object.as_str(), head.field_generation, key);
-        let first = stored_key(prefix);
-        let name_at = first.len() - prefix.len();
-        let selected = self.scan_source().prefix(first).after(&stored_key(after));
+        let all = stored_key("");
+        let name_at = all.len();
+        let mut selected = self.scan_source().prefix(all);
+        selected = selected.starting_at(stored_key(keys.start()));
+        if let Some(end) = keys.end() {
+            selected = selected.before(stored_key(end));
+        }
+        if keys.is_reversed() {
+            selected = selected.reversed();
+        }
         range.page(selected.map(|key, value| {
             let key = String::from_utf8(key[name_at..].to_vec())
                 .map_err(|error| OdgmError::corrupt("a field's key", error))?;

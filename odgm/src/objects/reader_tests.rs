@@ -54,8 +54,7 @@ fn page(
     bytes: usize,
 ) -> (Vec<String>, bool) {
     let range = FieldRange {
-        prefix,
-        after,
+        keys: &oprc_types::key_range::KeyRange::with_prefix(prefix).after(after),
         items,
         bytes,
     };

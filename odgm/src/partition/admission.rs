@@ -33,7 +33,7 @@ use crate::events::OLD_VALUES_BYTES_MAX;
 use crate::idempotency::{is_under_client_key, outcome_usage};
 use crate::objects::CommittedState as _;
 use crate::records::{ClassUsage, Commit, LockChange};
-use crate::state_machine::object_bytes_after;
+use crate::state_machine::sizes_after;
 use crate::storage::StateDb;
 use crate::{ReadyKey, SettleAction};
 
@@ -182,7 +182,7 @@ impl Partition {
         let head = state.head(commit.class, &commit.object)?;
         let before = head.map_or(0, |head| head.bytes);
         let mut bytes_left = OLD_VALUES_BYTES_MAX;
-        let after = object_bytes_after(state, commit, head, &mut bytes_left)?;
+        let after = sizes_after(state, commit, head, &mut bytes_left)?.object_bytes;
         if after < before {
             return Ok(false);
         }

@@ -1,4 +1,5 @@
-//! Combines the commits of one log into Raft entries. Several partitions can share the log.
+//! Combines the commits of one log into Raft entries. Several partitions can share the log. The
+//! commands that move messages wait in the same queue, and are treated like commits.
 //!
 //! An entry costs each replica an fsync, messages and several switches of threads, which is as much
 //! as many commits. So the proposer makes few entries. For each one, it
@@ -18,21 +19,20 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use oprc_types::error::Problem;
-use oprc_types::id::PartitionId;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, SemaphorePermit, mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::bytes_in_flight::BytesPermit;
-use super::entry_builder::EntryBuilder;
+use super::entry_builder::{Content, EntryBuilder};
 use super::pending_entry::{Answer, CHECK_INTERVAL, answer_callers};
 use super::problems::{no_quorum, not_leader, proposal_failed};
 use crate::raft::Group;
-use crate::records::{Commit, ENTRY_COMMITS_MAX, SharedOperation};
+use crate::records::{ENTRY_COMMITS_MAX, SharedOperation};
 
 /// Size of an entry, with the [work](super::commit_work) of its commits. A single commit may be
 /// larger.
-const ENTRY_BYTES_MAX: usize = 1024 * 1024;
+pub(super) const ENTRY_BYTES_MAX: usize = 1024 * 1024;
 /// Entries that may be pending at a time.
 const PENDING_ENTRIES_MAX: u32 = 2;
 /// When an entry has been pending for this long, the next one no longer waits for it.
@@ -47,11 +47,10 @@ const GROWTH_WAIT_MAX: Duration = Duration::from_millis(1);
 /// How long a stopping proposer waits for pending entries. By then, all callers have an answer.
 const STOP_MAX: Duration = Duration::from_secs(8);
 
-/// Commits that take effect together, and their caller. Most callers have only one.
+/// What a caller waits for.
 pub(super) struct Submission {
-    /// Each with its partition; at most [`ENTRY_COMMITS_MAX`]. The caller gets the reply of the
-    /// first one.
-    pub(super) commits: Vec<(PartitionId, Commit)>,
+    /// At most [`ENTRY_COMMITS_MAX`] commits.
+    pub(super) content: Content,
     /// Counted towards the size of its entry.
     pub(super) bytes: usize,
     /// Its part of the bytes that its class may have in flight.
@@ -176,7 +175,7 @@ impl Proposer {
         let mut callers = Vec::with_capacity(entry.len());
         let mut permits = Vec::new();
         for submission in entry {
-            builder.add(submission.commits);
+            builder.add(submission.content);
             callers.push(submission.caller);
             permits.extend(submission.permit);
         }
@@ -224,7 +223,7 @@ fn take_entry(
     let waiting = std::iter::once(first).chain(std::iter::from_fn(|| queue.try_recv().ok()));
     for next in waiting.filter(|next| !next.caller.is_closed()) {
         bytes += next.bytes;
-        commits += next.commits.len();
+        commits += next.content.count();
         if !entry.is_empty() && (commits > ENTRY_COMMITS_MAX || bytes > ENTRY_BYTES_MAX) {
             return (entry, Some(next));
         }
@@ -235,7 +234,10 @@ fn take_entry(
 
 #[cfg(test)]
 mod tests {
+    use oprc_types::id::PartitionId;
+
     use super::*;
+    use crate::records::Commit;
 
     #[test]
     fn only_a_busy_log_waits_and_only_for_callers_that_it_has_seen() {
@@ -253,7 +255,7 @@ mod tests {
             assert!(
                 sender
                     .try_send(Submission {
-                        commits,
+                        content: Content::Commits(commits),
                         bytes,
                         permit: None,
                         caller

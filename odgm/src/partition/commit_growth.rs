@@ -93,7 +93,7 @@ fn growth_without_lock(commit: &Commit) -> Option<Growth> {
     }
     let deletes_fields = match commit.change() {
         Change::Delete | Change::Replace | Change::Recreate => existed,
-        Change::Merge => !commit.writes.is_empty(),
+        Change::Merge => !commit.writes.is_empty() || !commit.cleared.is_empty(),
         Change::Keep => false,
     };
     let marks_object = commit.sends.iter().any(|sent| sent.message.is_deletion());

@@ -6,12 +6,15 @@
 //! written, and are removed only once. So a commit to a class without indexes needs no read of the
 //! database here.
 
+use super::batch_proposer::ENTRY_BYTES_MAX;
 use crate::error::OdgmError;
 use crate::index::rows::{ObjectWrite, index_work};
 use crate::locks::ObjectLocks as _;
+use crate::messaging::Messages;
 use crate::objects::CommittedState as _;
-use crate::records::{Change, Commit, LockChange};
+use crate::records::{Change, Commit, LockChange, MessageOperation};
 use crate::storage::ReplicaState;
+use crate::storage::range_deletion::SMALL_RANGE_BYTES_MAX;
 
 /// Counted for each message that a commit sends or timer that it cancels: each replica changes
 /// several records for it.
@@ -25,20 +28,37 @@ pub(super) fn work_bytes(state: &ReplicaState, commit: &Commit) -> Result<usize,
     // The log has the id of the object once, but the database may have it in the key of each field.
     let mut bytes = (1 + commit.writes.len() + commit.emitted.len()) * ITEM_OVERHEAD_BYTES
         + commit.writes.len() * commit.object.len()
+        + commit.cleared.len() * SMALL_RANGE_BYTES_MAX as usize
         + (commit.sends.len() + commit.cancels.len()) * MESSAGE_OVERHEAD_BYTES;
     if let Some(LockChange::AddInputs(_)) = commit.lock_change {
         // Replicas store the durable turn again, with the arguments of its call.
         let lock = state.lock_header(commit.class, &commit.object);
         bytes += lock.map_or(0, |lock| lock.turn_bytes);
     }
-    let write = ObjectWrite {
-        class: commit.class,
-        object: &commit.object,
-        base: commit.base,
-        change: commit.change(),
-        writes: &commit.writes,
-    };
+    let write = ObjectWrite::of(commit);
     Ok(bytes + index_bytes(state, write)?)
+}
+
+/// The size and the work of a command that changes the messages of the partition with this state.
+pub(super) fn command_bytes(
+    state: &ReplicaState,
+    operation: &MessageOperation,
+) -> Result<usize, OdgmError> {
+    let messages = match operation {
+        MessageOperation::Accept(batch) => batch.messages.len(),
+        MessageOperation::TrimOutbox(trim) | MessageOperation::ReturnOutbox(trim) => {
+            let outbox = Messages(state).outbox(trim.to_partition)?;
+            outbox.numbers(trim.through).count()
+        }
+        MessageOperation::FireTimers(fire) => fire.limit as usize,
+        MessageOperation::Enqueue(_) | MessageOperation::RunSchedule(_) => 1,
+        // Each of these does as much as one entry may.
+        MessageOperation::ChangeDeadLetters(_)
+        | MessageOperation::PurgeQueues(_)
+        | MessageOperation::RunNow(_)
+        | MessageOperation::ForgetWorkflows(_) => return Ok(ENTRY_BYTES_MAX),
+    };
+    Ok(operation.encoded_len() + messages * MESSAGE_OVERHEAD_BYTES)
 }
 
 /// The work for the indexes of an object.

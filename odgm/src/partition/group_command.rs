@@ -18,22 +18,11 @@ pub(crate) const COMMAND_MAX: Duration = Duration::from_secs(8);
 /// # Errors
 /// `not-leader`, `no-quorum` or `unavailable`, each with whether it may have taken effect.
 pub(crate) async fn run_command(group: &Arc<Group>, command: Command) -> Result<Reply, Problem> {
-    run_holding(group, command, ()).await
-}
-
-/// Like [`run_command`]. The entry keeps `permits` until it has an outcome, even after a timeout or
-/// if the future is dropped. A caller could otherwise fill the log by disconnecting or retrying.
-pub(crate) async fn run_holding(
-    group: &Arc<Group>,
-    command: Command,
-    permits: impl Send + 'static,
-) -> Result<Reply, Problem> {
     if group.has_lost_quorum() {
         return Err(no_quorum());
     }
     let (sender, receiver) = oneshot::channel::<Result<Reply, ProposalError>>();
     let done = move |result| {
-        drop(permits);
         let _ = sender.send(result); // The caller may have timed out.
     };
     group

@@ -1,5 +1,6 @@
 //! One partition's replica on this host, as its callers see it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -13,12 +14,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::leadership::HostLeaderships;
 use super::local_log::LocalLog;
-use super::pending_messages::SenderLocks;
 use super::problems::{majority_is_full, no_quorum, not_leader, proposal_failed};
+use super::sender_locks::SenderLocks;
 use crate::error::OdgmError;
 use crate::events::{EventFilter, read_events};
 use crate::index::query::QueryReader;
-use crate::load_statistics::GuestWork;
+use crate::load_statistics::CallWork;
 use crate::objects::CommittedState as _;
 use crate::objects::reader::Reader;
 use crate::raft::{AwakeGuard, Group, LeaderStatus};
@@ -36,10 +37,12 @@ pub struct Partition {
     /// This host may have proposed that the partition moves to another group, which may then have
     /// another leader.
     is_leaving: AtomicBool,
-    guest_work: Mutex<GuestWork>,
+    call_work: Mutex<CallWork>,
     /// Ends [`Self::follow`].
     left: CancellationToken,
     pub(crate) senders: SenderLocks,
+    /// For each class, the object and the key of the last large field that has grown.
+    pub(super) large_fields: Mutex<BTreeMap<ClassId, (String, String)>>,
 }
 
 impl Partition {
@@ -52,9 +55,10 @@ impl Partition {
             leader: Arc::default(),
             is_serving: watch::Sender::new(false),
             is_leaving: AtomicBool::new(false),
-            guest_work: Mutex::default(),
+            call_work: Mutex::default(),
             left: CancellationToken::new(),
             senders: SenderLocks::default(),
+            large_fields: Mutex::default(),
         }
     }
 
@@ -88,17 +92,17 @@ impl Partition {
         &self.state
     }
 
-    /// Counts a successful run of guest code for an object of this partition. Groups with much of
-    /// that are split.
-    pub fn count_guest_run(&self, processor_time: Duration) {
-        let mut work = self.guest_work.lock();
+    /// Counts a successful call or read of an object of this partition, with the time of its guest.
+    /// Groups with many of them are split.
+    pub fn count_call(&self, processor_time: Duration) {
+        let mut work = self.call_work.lock();
         work.runs = work.runs.saturating_add(1);
         work.processor_time += processor_time;
     }
 
-    /// The runs that were counted since the last call.
-    pub fn take_guest_work(&self) -> GuestWork {
-        std::mem::take(&mut self.guest_work.lock())
+    /// The work that was counted since the last time.
+    pub fn take_call_work(&self) -> CallWork {
+        std::mem::take(&mut self.call_work.lock())
     }
 
     /// The partition's id.

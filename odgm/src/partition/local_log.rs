@@ -9,7 +9,6 @@ use tokio_util::task::TaskTracker;
 
 use super::batch_proposer::{Pacing, Proposer, Submission};
 use super::bytes_in_flight::BytesInFlight;
-use super::pending_messages::MessageBudgets;
 use crate::catalog::SharedCatalog;
 use crate::raft::Group;
 use crate::storage::failure_latch::Poison;
@@ -23,7 +22,6 @@ pub(crate) struct LocalLog {
     pub(crate) poison: Poison,
     pub(super) commits: mpsc::Sender<Submission>,
     pub(super) in_flight: BytesInFlight,
-    pub(crate) budgets: MessageBudgets,
     /// The proposer, and those of [`Self::spawn`].
     tasks: TaskTracker,
     /// Has the limits of classes.
@@ -46,7 +44,6 @@ impl LocalLog {
             group,
             commits,
             in_flight: BytesInFlight::default(),
-            budgets: MessageBudgets::new(),
             tasks: TaskTracker::new(),
             catalog,
             pacing: Arc::new(Pacing::new()),

@@ -11,7 +11,8 @@ use oprc_types::wire::{CloseConnection, Emitted, JobKind, TaskRun};
 use tokio::time::timeout;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-use super::group_command::{COMMAND_MAX, run_holding};
+use super::commit_work::command_bytes;
+use super::group_command::COMMAND_MAX;
 use super::handle::Partition;
 use super::problems::{not_leader, stopped_while_pending, unconfirmed};
 use crate::error::OdgmError;
@@ -19,12 +20,11 @@ use crate::events::has_group_end;
 use crate::messaging::keys::KeyParts as _;
 use crate::messaging::{Messages, ReadyEntry, keys};
 use crate::objects::CommittedState as _;
-use crate::raft::{Command, Reply};
 use crate::records::{
     AcceptMessages, Change, ChangeDeadLetters, Commit, CommitOutcome, CommitReply,
-    EnqueueInvocation, EnqueueResult, JobAddress, KeyList, Message, MessageCommand, MessageKind,
-    MessageOperation, MessageReply, OutgoingMessage, PartitionMessages, PurgeQueues, ReadyKey,
-    Rejection, SettleAction, SettleMessage, SharedOperation, StoredOutcome,
+    EnqueueInvocation, EnqueueResult, JobAddress, KeyList, Message, MessageKind, MessageOperation,
+    MessageReply, OutgoingMessage, PurgeQueues, ReadyKey, Rejection, SettleAction, SettleMessage,
+    StoredOutcome,
 };
 
 /// Attempts to cancel a call that fails and runs again meanwhile.
@@ -177,10 +177,8 @@ impl Partition {
                 letters: change.letters.drain(..count).collect(),
                 action: change.action,
             });
-            let permit = self
-                .wait_for_bytes(self.class_number(&change.class), bytes)
-                .await?;
-            total += self.run_operation(operation, permit).await?.number()?;
+            let class = self.class_number(&change.class);
+            total += self.run_for_class(class, operation).await?.number()?;
         }
         Ok(total)
     }
@@ -251,11 +249,10 @@ impl Partition {
             }
             let partition = self.clone();
             let task = self.log.spawn(async move {
-                let bytes = batch.messages.iter().map(Message::bytes).sum();
-                let permits = (sender_lock, partition.log.budgets.admit_batch(bytes).await);
-                partition.check_space()?;
+                let _until_outcome = sender_lock;
+                let class = batch.messages.first().map_or(ClassId::NONE, Message::owner);
                 let operation = MessageOperation::Accept(batch);
-                partition.run_operation(operation, permits).await?.number()
+                partition.run_for_class(class, operation).await?.number()
             });
             let result = task.await.ok().flatten();
             result.unwrap_or_else(|| Err(stopped_while_pending(&self.log.poison)))
@@ -265,34 +262,31 @@ impl Partition {
             .unwrap_or_else(|_| Err(unconfirmed()))
     }
 
-    /// Runs an operation that replies with the number of changed records.
+    /// Runs an operation that replies with the number of changed records, and that has no data of a
+    /// class. Each caller has only one of them in flight.
     pub(crate) async fn change_messages(
         &self,
         operation: MessageOperation,
     ) -> Result<u64, Problem> {
-        self.run_operation(operation, ()).await?.number()
+        let bytes = command_bytes(self.state(), &operation)?;
+        self.submit_command(operation, bytes, None).await?.number()
     }
 
-    /// Proposes an operation as an entry of its own, and waits until it is applied. The entry keeps
-    /// `permits` until then.
-    async fn run_operation(
+    /// Runs an operation when it fits into the bytes that a class may have in flight.
+    async fn run_for_class(
         &self,
+        class: ClassId,
         operation: MessageOperation,
-        permits: impl Send + 'static,
     ) -> Result<MessageReply, Problem> {
-        let command = MessageCommand {
-            term: self.leader_term()?,
-            now_ms: self.now_ms(),
-            operation: Some(operation),
-        };
-        let command = Command::from(SharedOperation::Messages(PartitionMessages {
-            partition: self.id(),
-            command,
-        }));
-        match run_holding(self.raft(), command, permits).await? {
-            Reply::Messages(reply) => Ok(reply),
-            _ => Err(unconfirmed()),
+        let bytes = command_bytes(self.state(), &operation)?;
+        let permit = self.wait_for_bytes(class, bytes).await?;
+        // After the wait, so that the entries before this one count.
+        match &operation {
+            MessageOperation::Enqueue(_) => self.admit_call(class)?,
+            MessageOperation::Accept(_) => self.check_space()?,
+            _ => {}
         }
+        self.submit_command(operation, bytes, permit).await
     }
 
     /// Accepts an asynchronous call. Returns when it is durable. The limits are those of the calls
@@ -307,17 +301,14 @@ impl Partition {
         calls_max: u64,
         bytes_max: u64,
     ) -> Result<EnqueueResult, Problem> {
-        let permit = self
-            .wait_for_bytes(message.owner(), message.bytes())
-            .await?;
-        self.admit_call(message.owner())?;
+        let class = message.owner();
         let call = EnqueueInvocation {
             message,
             calls_max,
             bytes_max,
         };
         let operation = MessageOperation::Enqueue(call);
-        match self.run_operation(operation, permit).await? {
+        match self.run_for_class(class, operation).await? {
             MessageReply::Enqueued(result) => Ok(result),
             _ => Err(not_leader(None)),
         }

@@ -15,6 +15,7 @@ mod commit_work;
 mod entry_builder;
 pub(crate) mod group_command;
 pub(crate) mod handle;
+mod large_fields;
 pub(crate) mod leadership;
 pub(crate) mod local_log;
 pub(crate) mod local_partitions;
@@ -22,8 +23,8 @@ mod locks;
 mod messages;
 mod outcomes;
 mod pending_entry;
-mod pending_messages;
 pub(crate) mod problems;
+mod sender_locks;
 mod side_commits;
 pub(crate) mod submission;
 

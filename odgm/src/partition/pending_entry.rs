@@ -11,8 +11,9 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use super::entry_builder::ReplyIndex;
 use crate::raft::Reply;
-use crate::records::CommitReply;
+use crate::records::{CommitReply, MessageReply};
 
 /// Interval between two checks of whether a log can still commit entries.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -21,10 +22,11 @@ pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// continues.
 const FAILED_CHECKS_MAX: u32 = 12;
 
-/// What the caller of a commit receives. If the sender is dropped instead, the log has stopped and
-/// the outcome is unknown.
+/// What the caller of a commit or command receives. If the sender is dropped instead, the log has
+/// stopped and the outcome is unknown.
 pub(super) enum Answer {
-    Applied(CommitReply),
+    Commit(CommitReply),
+    Command(MessageReply),
     Failed(Box<Problem>),
     /// The entry is still pending. The token is cancelled when its outcome is final.
     Unconfirmed(CancellationToken),
@@ -34,7 +36,7 @@ pub(super) enum Answer {
 /// of its reply among those of the entry. Callers that have disconnected are ignored.
 pub(super) async fn answer_callers(
     mut outcome: oneshot::Receiver<Result<Reply, Problem>>,
-    callers: Vec<(oneshot::Sender<Answer>, usize)>,
+    callers: Vec<(oneshot::Sender<Answer>, ReplyIndex)>,
     can_commit: impl Fn() -> bool,
     check_interval: Duration,
 ) {
@@ -46,7 +48,10 @@ pub(super) async fn answer_callers(
         };
         for (caller, index) in callers {
             let _ = caller.send(match &outcome {
-                Ok(Ok(Reply::Commits(replies))) => Answer::Applied(replies[index].clone()),
+                Ok(Ok(Reply::Commits(replies))) => match index {
+                    ReplyIndex::Commit(index) => Answer::Commit(replies.commits[index].clone()),
+                    ReplyIndex::Command(index) => Answer::Command(replies.commands[index]),
+                },
                 Ok(Err(problem)) => Answer::Failed(Box::new(problem.clone())),
                 Ok(Ok(_)) | Err(_) => return,
             });
@@ -74,7 +79,8 @@ mod tests {
         let checks = AtomicU32::new(0);
         // The fifth check succeeds, which resets the count.
         let can_commit = || checks.fetch_add(1, Ordering::Relaxed) == 4;
-        let answering = answer_callers(outcome, vec![(caller, 0)], can_commit, Duration::ZERO);
+        let callers = vec![(caller, ReplyIndex::Commit(0))];
+        let answering = answer_callers(outcome, callers, can_commit, Duration::ZERO);
         let waiting = async {
             let Ok(Answer::Unconfirmed(ended)) = answer.await else {
                 panic!("the entry has no outcome");

@@ -8,8 +8,8 @@ use super::handle::Partition;
 use super::problems::not_leader;
 use crate::objects::CommittedState as _;
 use crate::records::{
-    Change, Commit, CommitReply, IndexChange, PartitionIndexes, PartitionPurge, PurgeClass,
-    Rejection, SharedOperation,
+    Change, Commit, CommitReply, IndexChange, IndexOperation, PartitionIndexes, PartitionPurge,
+    PrepareRows, PurgeClass, Rejection, SharedOperation,
 };
 
 /// Attempts to commit something beside an object while its class is deployed again and again.
@@ -58,6 +58,16 @@ impl Partition {
         let partition = self.id();
         let operation = SharedOperation::Purge(PartitionPurge { partition, purge });
         run_command(self.raft(), operation.into()).await.map(drop)
+    }
+
+    /// Gives outdated objects of a class the index rows of their upgrades.
+    ///
+    /// # Errors
+    /// `disk-full`; `not-leader`, `no-quorum` or `unavailable`.
+    pub async fn prepare_rows(&self, class: ClassId, rows: PrepareRows) -> Result<(), Problem> {
+        self.check_space()?;
+        let operation = Some(IndexOperation::Prepare(rows));
+        self.change_indexes(IndexChange { class, operation }).await
     }
 
     /// Proposes a change of the indexes of a class, and waits until it is applied.

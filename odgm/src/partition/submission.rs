@@ -7,19 +7,23 @@ use std::sync::Arc;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ClassId;
 use oprc_types::limits::MIB;
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::batch_proposer::Submission;
 use super::bytes_in_flight::{BytesPermit, SMALL_COMMIT_BYTES_MAX};
 use super::commit_work::{index_bytes, work_bytes};
+use super::entry_builder::Content;
 use super::handle::Partition;
 use super::pending_entry::{Answer, CHECK_INTERVAL};
 use super::problems::{no_quorum, stopped_while_pending, unconfirmed};
 use crate::error::OdgmError;
 use crate::index::rows::ObjectWrite;
-use crate::records::{Commit, CommitReply, ENTRY_COMMITS_MAX, LockChange};
+use crate::records::{
+    Commit, CommitReply, ENTRY_COMMITS_MAX, LockChange, MessageCommand, MessageOperation,
+    MessageReply,
+};
 use crate::storage::class_throttles::WaitingCommit;
 use crate::storage::failure_latch::Poison;
 
@@ -86,13 +90,13 @@ impl PendingCommit {
     /// Those of [`Partition::commit`].
     pub async fn wait(&mut self) -> Result<CommitReply, Problem> {
         match (&mut self.answer).await {
-            Ok(Answer::Applied(reply)) => Ok(reply),
+            Ok(Answer::Commit(reply)) => Ok(reply),
             Ok(Answer::Failed(problem)) => Err(*problem),
             Ok(Answer::Unconfirmed(end)) => {
                 self.end = Some(end);
                 Err(unconfirmed())
             }
-            Err(_) => Err(stopped_while_pending(&self.poison)),
+            Ok(Answer::Command(_)) | Err(_) => Err(stopped_while_pending(&self.poison)),
         }
     }
 
@@ -203,32 +207,75 @@ impl Partition {
             let _waiting = self.begin_wait(first, log_bytes, space)?;
             let bytes = log_bytes + work;
             let permit = self.wait_for_bytes(first.class, bytes).await?;
-            let poison = self.log.poison.clone();
-            let queue = &self.log.commits;
-            let Ok(slot) = queue.reserve().await else {
-                return Err(stopped_while_pending(&poison).with_execution(Execution::NotRun));
-            };
+            let slot = self.queue_slot().await?;
             // After the waits, so that the commits before this one count.
             if space == Space::Needed {
                 for (partition, (_, commit)) in partitions().zip(&mut commits) {
                     partition.admit(commit)?;
+                    partition.note_large_fields(commit)?;
                 }
             }
-            let (caller, answer) = oneshot::channel();
-            slot.send(Submission {
-                commits,
-                bytes,
-                permit,
-                caller,
-            });
-            let queued = queue.max_capacity() - queue.capacity();
-            self.log.pacing.report_queued(queued);
             Ok(PendingCommit {
-                answer,
+                answer: self.send(slot, Content::Commits(commits), bytes, permit),
                 end: None,
-                poison,
+                poison: self.log.poison.clone(),
             })
         }
+    }
+
+    /// Queues a command that changes the partition's messages, and waits until it is applied.
+    /// `bytes` and `permit` are those of [`Self::wait_for_bytes`].
+    ///
+    /// # Errors
+    /// `not-leader`, `no-quorum` or `unavailable`, each with whether it may have taken effect.
+    pub(super) async fn submit_command(
+        &self,
+        operation: MessageOperation,
+        bytes: usize,
+        permit: Option<BytesPermit>,
+    ) -> Result<MessageReply, Problem> {
+        let command = Box::new(MessageCommand {
+            term: self.leader_term()?,
+            operation: Some(operation),
+        });
+        if self.log.group.has_lost_quorum() {
+            return Err(no_quorum());
+        }
+
+        let slot = self.queue_slot().await?;
+        let content = Content::Command(self.id(), command);
+        match self.send(slot, content, bytes, permit).await {
+            Ok(Answer::Command(reply)) => Ok(reply),
+            Ok(Answer::Failed(problem)) => Err(*problem),
+            Ok(Answer::Unconfirmed(_)) => Err(unconfirmed()),
+            Ok(Answer::Commit(_)) | Err(_) => Err(stopped_while_pending(&self.log.poison)),
+        }
+    }
+
+    /// Waits until the queue of the proposer has capacity.
+    async fn queue_slot(&self) -> Result<mpsc::Permit<'_, Submission>, Problem> {
+        let stopped = |_| stopped_while_pending(&self.log.poison).with_execution(Execution::NotRun);
+        self.log.commits.reserve().await.map_err(stopped)
+    }
+
+    fn send(
+        &self,
+        slot: mpsc::Permit<'_, Submission>,
+        content: Content,
+        bytes: usize,
+        permit: Option<BytesPermit>,
+    ) -> oneshot::Receiver<Answer> {
+        let (caller, answer) = oneshot::channel();
+        slot.send(Submission {
+            content,
+            bytes,
+            permit,
+            caller,
+        });
+        let queue = &self.log.commits;
+        let queued = queue.max_capacity() - queue.capacity();
+        self.log.pacing.report_queued(queued);
+        answer
     }
 
     /// Counts the memory of a large commit while it waits.

@@ -125,10 +125,15 @@ impl fmt::Display for Command {
 pub(crate) enum Reply {
     /// For Raft's own entries, purges, changes of indexes and verifications.
     None,
-    /// One for each commit, in order.
-    Commits(Vec<CommitReply>),
+    Commits(Replies),
     Catalog(Result<CatalogReply, Problem>),
-    Messages(MessageReply),
+}
+
+/// One reply for each commit and each message command of an entry, partition after partition.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Replies {
+    pub(crate) commits: Vec<CommitReply>,
+    pub(crate) commands: Vec<MessageReply>,
 }
 
 /// Callback for the outcome of a proposed entry. It is called once when the entry is applied or

@@ -43,6 +43,10 @@ pub struct Commit {
     /// [`Change::Delete`].
     #[prost(message, repeated, tag = "7")]
     pub writes: Vec<FieldWrite>,
+    /// The names of the collections whose entries are deleted before `writes`. Only with
+    /// [`Change::Merge`].
+    #[prost(string, repeated, tag = "41")]
+    pub cleared: Vec<String>,
     /// The invocation id, unique for the object.
     #[prost(string, tag = "8")]
     pub invocation: String,

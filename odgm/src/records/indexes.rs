@@ -1,8 +1,11 @@
 //! The indexes of a class in a partition.
 
+use bytes::Bytes;
 use oprc_types::catalog::Index;
 use oprc_types::id::ClassId;
-use oprc_types::wire::Tag;
+use oprc_types::wire::{FieldWrite, Tag};
+
+use super::commit::Change;
 
 /// The indexes that a partition has for a class. Absent if it has none.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -40,7 +43,7 @@ pub(crate) struct IndexChange {
     #[prost(message, required, tag = "1")]
     pub(crate) class: ClassId,
     /// `None` if this build does not know the operation.
-    #[prost(oneof = "IndexOperation", tags = "2, 3")]
+    #[prost(oneof = "IndexOperation", tags = "2, 3, 4")]
     pub(crate) operation: Option<IndexOperation>,
 }
 
@@ -51,6 +54,8 @@ pub(crate) enum IndexOperation {
     Define(DefineIndexes),
     #[prost(message, tag = "3")]
     Build(BuildIndex),
+    #[prost(message, tag = "4")]
+    Prepare(PrepareRows),
 }
 
 /// Sets the indexes of a class. Those that it had before keep their rows.
@@ -76,6 +81,53 @@ pub(crate) struct BuildIndex {
     /// The class has no objects after these.
     #[prost(bool, tag = "3")]
     pub(crate) is_last: bool,
+}
+
+/// Gives outdated objects the rows that they will have after their upgrade.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct PrepareRows {
+    /// The indexes of the next state version. Those that the partition lacks are ignored.
+    #[prost(message, repeated, tag = "1")]
+    pub indexes: Vec<Index>,
+    /// The digest of the component whose upgrade hook has run.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub component: Bytes,
+    /// What it would do to each object.
+    #[prost(message, repeated, tag = "3")]
+    pub upgrades: Vec<TriedUpgrade>,
+}
+
+/// What the upgrade of an object would change. The members are those of a [`crate::Commit`].
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct TriedUpgrade {
+    /// The object's id.
+    #[prost(string, tag = "1")]
+    pub object: String,
+    /// The version that the hook has read. The upgrade is ignored if the object has another one.
+    #[prost(message, required, tag = "2")]
+    pub base: Tag,
+    /// What happens to the object as a whole.
+    #[prost(enumeration = "Change", tag = "3")]
+    pub change: i32,
+    /// Only the writes to indexed fields.
+    #[prost(message, repeated, tag = "4")]
+    pub writes: Vec<FieldWrite>,
+    /// The collections that are cleared before the writes.
+    #[prost(string, repeated, tag = "5")]
+    pub cleared: Vec<String>,
+}
+
+/// The rows that [`PrepareRows`] has given an object in one index.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct PreparedRows {
+    #[prost(string, tag = "1")]
+    pub(crate) object: String,
+    /// See [`PrepareRows::component`].
+    #[prost(bytes = "bytes", tag = "2")]
+    pub(crate) component: Bytes,
+    /// The section and the values of each row.
+    #[prost(bytes = "vec", repeated, tag = "3")]
+    pub(crate) rows: Vec<Vec<u8>>,
 }
 
 /// The value of a row: the id of its object, and then a zero and its version if the row has that.

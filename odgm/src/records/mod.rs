@@ -28,9 +28,10 @@ pub(crate) use self::commit::{ENTRY_COMMITS_MAX, INCARNATION_POSITION_BITS};
 pub(crate) use self::commit_batch::CommitBatch;
 pub(crate) use self::damaged_value::stored_value;
 pub(crate) use self::indexes::{
-    BuildIndex, ClassIndexes, DefineIndexes, IndexChange, IndexOperation, StoredIndex,
-    parse_row_value, row_value,
+    BuildIndex, ClassIndexes, DefineIndexes, IndexChange, IndexOperation, PreparedRows,
+    StoredIndex, parse_row_value, row_value,
 };
+pub use self::indexes::{PrepareRows, TriedUpgrade};
 pub(crate) use self::locks::LockHeader;
 pub use self::locks::{
     BeginLock, LockChange, LockTotals, NewInputs, ObjectLock, PlannedOutcome, ReplaceTurn,
@@ -49,7 +50,9 @@ pub use self::messaging::{
     ReplyAddress, RunStart, SentAttempt, SettleAction, SettleMessage, StepEnd, StepFailure,
     StepStart, TimerTotals, WorkflowEnd, field_timer, shortened_problem, step_task_key,
 };
-pub(crate) use self::object::{ObjectRecord, SMALL_BYTES_MAX, TIME_PREFIX};
+pub(crate) use self::object::{
+    CollectionSize, ObjectRecord, SIZE_PREFIX, SMALL_BYTES_MAX, TIME_PREFIX, is_entry_of,
+};
 pub(crate) use self::outcomes::{PackedOutcome, StoredOutcomeRecord};
 pub(crate) use self::purge::{ClassRevisionRecord, PurgeClass, PurgeState};
 pub(crate) use self::raft::{
@@ -58,7 +61,7 @@ pub(crate) use self::raft::{
 };
 pub(crate) use self::shared_logs::{
     CommitPart, CrossPartitionCommit, GenerationRecord, GroupPartitions, NO_REPLICA,
-    PartitionCommits, PartitionIndexes, PartitionMessages, PartitionPurge, SharedCommits,
-    SharedEntry, SharedOperation, SplitGroup,
+    PartitionCommits, PartitionIndexes, PartitionPurge, SharedCommits, SharedEntry,
+    SharedOperation, SplitGroup,
 };
 pub(crate) use self::verification::{VerificationRecord, VerifyReplicas};

@@ -13,6 +13,7 @@
 use std::iter::from_fn;
 
 use bytes::Bytes;
+use oprc_types::key_range::collection_of;
 use oprc_types::wire::FieldWrite;
 use prost::Message as _;
 
@@ -26,6 +27,8 @@ use crate::error::OdgmError;
 pub(crate) const SMALL_BYTES_MAX: usize = 4 * 1024;
 /// The hidden field with the time at which a field expires has this before the key of that field.
 pub(crate) const TIME_PREFIX: &str = "\u{1}";
+/// The hidden field with the [`CollectionSize`] of a collection has this before its name.
+pub(crate) const SIZE_PREFIX: &str = "\u{2}";
 /// Field 4 of Protocol Buffers, with a length.
 const FIELDS_TAG: u8 = 0x22;
 /// The tag and the length before the fields.
@@ -33,6 +36,40 @@ const HEADER_BYTES: usize = 3;
 /// A new record has this much spare memory, so that a value can grow a little without another
 /// allocation.
 const SPARE_BYTES: usize = 32;
+
+/// The size of a collection in a large object.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(crate) struct CollectionSize {
+    #[prost(uint64, tag = "1")]
+    pub(crate) entries: u64,
+    /// The size of their keys and values.
+    #[prost(uint64, tag = "2")]
+    pub(crate) bytes: u64,
+    /// A commit has assumed what an entry was like, instead of reading it. That lasts until the
+    /// collection is cleared.
+    #[prost(bool, tag = "3")]
+    pub(crate) is_estimated: bool,
+}
+
+impl CollectionSize {
+    /// Counts a write, by the sizes of the entry's old and new value.
+    pub(crate) fn replace(&mut self, key: &str, old: Option<usize>, new: Option<usize>) {
+        if let Some(bytes) = new {
+            self.entries += 1;
+            self.bytes += (key.len() + bytes) as u64;
+        }
+        if let Some(bytes) = old {
+            self.entries = self.entries.saturating_sub(1);
+            self.bytes = self.bytes.saturating_sub((key.len() + bytes) as u64);
+        }
+    }
+}
+
+/// Whether the field with this key is an entry of one of these collections.
+pub(crate) fn is_entry_of(collections: &[impl AsRef<str>], key: &str) -> bool {
+    let has_key = |name: &str| collection_of(key) == Some(name);
+    collections.iter().map(AsRef::as_ref).any(has_key)
+}
 
 /// The stored record of an object. Clones share its memory.
 #[derive(Debug, Clone, PartialEq)]
@@ -70,6 +107,22 @@ impl ObjectRecord {
         encoded[start - 2..start].copy_from_slice(&[length as u8 | 0x80, (length >> 7) as u8]);
         encoded.shrink_to(encoded.len() + 2 * SPARE_BYTES); // The cache counts the length.
         Some(Self::new(head, encoded.into()))
+    }
+
+    /// The record without the entries of these collections. Its head stays the same.
+    pub(crate) fn without(self, collections: &[String]) -> Self {
+        if collections.is_empty() || !self.is_small() {
+            return self;
+        }
+        let deletions: Vec<_> = self
+            .fields()
+            .filter(|(key, _)| is_entry_of(collections, key))
+            .map(|(key, _)| FieldWrite {
+                key: key.to_owned(),
+                value: None,
+            })
+            .collect();
+        Self::small(self.head, Some(&self), &deletions).unwrap_or(self)
     }
 
     /// Reads a stored record. Fails if it is damaged.

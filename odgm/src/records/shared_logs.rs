@@ -18,7 +18,7 @@ use super::raft::LogIdRecord;
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct SharedEntry {
     /// `None` if this build does not know the operation.
-    #[prost(oneof = "SharedOperation", tags = "1, 2, 3, 4, 5, 6")]
+    #[prost(oneof = "SharedOperation", tags = "1, 3, 4, 5, 6")]
     pub(crate) operation: Option<SharedOperation>,
 }
 
@@ -26,7 +26,10 @@ impl SharedEntry {
     /// Whether this build knows the operation, and the step that it contains.
     pub(crate) fn is_known(&self) -> bool {
         match &self.operation {
-            Some(SharedOperation::Messages(messages)) => messages.command.operation.is_some(),
+            Some(SharedOperation::Commits(commits)) => {
+                let mut commands = commits.partitions.iter().flat_map(|it| &it.commands);
+                commands.all(|command| command.operation.is_some())
+            }
             Some(SharedOperation::Indexes(indexes)) => indexes.change.operation.is_some(),
             other => other.is_some(),
         }
@@ -43,9 +46,6 @@ pub(crate) enum SharedOperation {
     /// Commits to several partitions.
     #[prost(group, tag = "1")]
     Commits(SharedCommits),
-    /// A step in the delivery of a partition's messages.
-    #[prost(message, tag = "2")]
-    Messages(PartitionMessages),
     /// A step of the purge of a class from a partition.
     #[prost(message, tag = "3")]
     Purge(PartitionPurge),
@@ -110,15 +110,9 @@ pub(crate) struct PartitionCommits {
     pub(crate) partition: PartitionId,
     #[prost(group, required, tag = "2")]
     pub(crate) batch: CommitBatch,
-}
-
-/// A [`MessageCommand`] of one partition.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct PartitionMessages {
-    #[prost(message, required, tag = "1")]
-    pub(crate) partition: PartitionId,
-    #[prost(message, required, tag = "2")]
-    pub(crate) command: MessageCommand,
+    /// Changes of its messages without a turn. They are applied before the commits, at their time.
+    #[prost(message, repeated, tag = "3")]
+    pub(crate) commands: Vec<MessageCommand>,
 }
 
 /// A [`PurgeClass`] of one partition.

@@ -23,7 +23,7 @@
 use oprc_types::wire::Tag;
 
 use super::entry_state::EntryState;
-use super::object_size::object_bytes_after;
+use super::object_size::sizes_after;
 use super::state_write::StateWrite;
 use crate::error::OdgmError;
 use crate::events::{AppliedCommit, StoredEvent, commit_event};
@@ -81,7 +81,8 @@ pub(super) fn apply_to<'a>(
 
     // The size and the event read the same old values, so these count once.
     let mut left_for_size = *old_values_bytes;
-    let bytes = object_bytes_after(state, commit, before, &mut left_for_size)?;
+    let sizes = sizes_after(state, commit, before, &mut left_for_size)?;
+    let bytes = sizes.object_bytes;
     let after = after.map(|head| Head { bytes, ..head });
 
     let event = commit_event(
@@ -92,6 +93,7 @@ pub(super) fn apply_to<'a>(
             after,
             erases,
             connections_changed,
+            cleared_entries: sizes.cleared_entries,
         },
         old_values_bytes,
         |field_generation, key| {
@@ -111,7 +113,7 @@ pub(super) fn apply_to<'a>(
         })?;
         // Last, because all steps before read the old fields.
         let object = state.open(class, &commit.object)?;
-        object.change(after, &commit.writes);
+        object.change(after, commit, sizes.collections);
     }
     Ok(after.map(|head| head.tag))
 }

@@ -7,12 +7,14 @@ use super::apply::{apply_to, check_commit};
 use super::entry_state::EntryState;
 use super::state_write::StateWrite;
 use crate::error::OdgmError;
-use crate::events::OLD_VALUES_BYTES_MAX;
+use crate::events::{OLD_VALUES_BYTES_MAX, StoredEvent};
 use crate::idempotency::{RetainedOutcomes, expire_outcomes, store_outcome};
 use crate::locks::ObjectLocks;
-use crate::messaging::MessageTransaction;
+use crate::messaging::{MessageTransaction, apply_command};
 use crate::objects::CommittedState;
-use crate::records::{Commit, CommitBatch, CommitReply, INCARNATION_POSITION_BITS};
+use crate::records::{
+    Commit, CommitBatch, CommitReply, INCARNATION_POSITION_BITS, MessageCommand, MessageReply,
+};
 
 /// What the commits of a batch have decided.
 pub(crate) struct AppliedBatch<'s, 'a> {
@@ -62,6 +64,25 @@ impl<'s, 'a, S: CommittedState + RetainedOutcomes + ObjectLocks> BatchApplier<'s
                 replies: Vec::with_capacity(batch.commits.len()),
             },
         })
+    }
+
+    /// Applies a command that changes messages. All commands come before the first commit, because
+    /// they read the locks of objects as they were before the entry.
+    pub(crate) fn apply_command(
+        &mut self,
+        command: &MessageCommand,
+    ) -> Result<MessageReply, OdgmError> {
+        let AppliedBatch {
+            writes,
+            messages,
+            replies,
+        } = &mut self.applied;
+        debug_assert!(replies.is_empty(), "a command follows a commit");
+
+        let reply = apply_command(messages, command, self.term)?;
+        let ends = messages.events.drain(..).map(StoredEvent::of_group_end);
+        writes.extend(ends.map(StateWrite::AppendEvent));
+        Ok(reply)
     }
 
     /// Applies the remaining commits.

@@ -16,7 +16,7 @@ use crate::objects::CommittedState;
 use crate::objects::apply::EntryObject;
 use crate::records::{
     ClassIndexes, CommitOutcome, LockHeader, LockTotals, ObjectLock, ObjectRecord, ReadyKey,
-    StoredOutcome,
+    StoredOutcome, is_entry_of,
 };
 
 /// The state after the previous entry, with writes of the current one.
@@ -165,6 +165,9 @@ impl<S: CommittedState> CommittedState for EntryState<'_, '_, S> {
             }
             if let Some(written) = open.fields.get(key) {
                 return Ok(read(written.as_deref()));
+            }
+            if is_entry_of(&open.cleared, key) {
+                return Ok(read(None));
             }
         }
         self.committed

@@ -32,7 +32,7 @@ pub(crate) mod test_model;
 pub(crate) use self::batch_applier::{AppliedBatch, BatchApplier};
 pub(crate) use self::cross_partition::apply_cross_partition;
 pub(crate) use self::entry_numbers::{EntryNumbers, term_after_recovery};
-pub(crate) use self::object_size::object_bytes_after;
+pub(crate) use self::object_size::sizes_after;
 pub(crate) use self::state_write::{StateWrite, put_writes};
 #[cfg(test)]
 pub(crate) use self::test_model::apply_batch;

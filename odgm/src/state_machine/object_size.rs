@@ -1,67 +1,108 @@
-//! The size of an object, which counts for the quota of its class.
+//! The size of an object, which counts for the quota of its class, and the sizes of its
+//! collections.
 
 use std::collections::BTreeSet;
+use std::collections::btree_map::Entry;
+
+use oprc_types::key_range::collection_of;
 
 use crate::error::OdgmError;
 use crate::objects::CommittedState;
-use crate::records::{Change, Commit, Head};
+use crate::objects::apply::CollectionSizes;
+use crate::objects::collections::stored_size;
+use crate::records::{Change, CollectionSize, Commit, Head, is_entry_of};
 
 /// Approximate size of the record of a head or a field, without object id, field key and value.
 const RECORD_OVERHEAD_BYTES: usize = 48;
 
-/// Returns the size of an object after a commit; 0 if it does not exist then. `state` and `before`
-/// are from before the commit.
+/// The sizes after a commit.
+#[derive(Default)]
+pub(crate) struct Sizes<'a> {
+    /// That of the object; 0 if it does not exist then.
+    pub(crate) object_bytes: u64,
+    /// Those of the collections that the commit changes, if it keeps the object's other fields.
+    pub(super) collections: CollectionSizes<'a>,
+    /// The number of entries that the cleared collections had.
+    pub(super) cleared_entries: u64,
+}
+
+/// Returns the sizes after a commit. `state` and `before` are from before the commit.
 ///
 /// The database reads an old value to tell its size, and `bytes_left` bounds these reads. Beyond
 /// it, each further field is assumed to have had the mean size of those before it. All replicas
 /// make the same error, and it ends when the object is replaced or deleted.
-pub(crate) fn object_bytes_after(
+pub(crate) fn sizes_after<'a>(
     state: &impl CommittedState,
-    commit: &Commit,
+    commit: &'a Commit,
     before: Option<Head>,
     bytes_left: &mut usize,
-) -> Result<u64, OdgmError> {
+) -> Result<Sizes<'a>, OdgmError> {
+    let mut sizes = Sizes::default();
     let kept = match commit.change() {
-        Change::Keep => return Ok(before.map_or(0, |head| head.bytes)),
-        Change::Delete => return Ok(0),
+        Change::Keep => {
+            sizes.object_bytes = before.map_or(0, |head| head.bytes);
+            return Ok(sizes);
+        }
+        Change::Delete => return Ok(sizes),
         Change::Replace | Change::Recreate => None,
         Change::Merge => before,
     };
 
-    let overhead = RECORD_OVERHEAD_BYTES + commit.object.len();
-    let has_distinct_keys = commit.writes.is_sorted_by(|one, next| one.key < next.key);
-    let mut seen = BTreeSet::new();
+    let Commit { class, object, .. } = commit;
+    let overhead = RECORD_OVERHEAD_BYTES + object.len();
+    let mut removed = 0;
     let mut added = 0;
-    let mut removed = 0_usize;
 
-    // Only the last write to a field counts.
-    let writes = commit.writes.iter().rev();
-    let writes = writes.filter(|write| has_distinct_keys || seen.insert(write.key.as_str()));
-    for (earlier, write) in writes.enumerate() {
-        let record_bytes =
-            |value: Option<usize>| value.map_or(0, |bytes| overhead + write.key.len() + bytes);
-        let length = |value: Option<&[u8]>| value.map(<[u8]>::len);
-        let new = record_bytes(length(write.value.as_deref()));
-        added += new;
-        removed += match kept {
-            None => 0,
-            Some(_) if *bytes_left == 0 => removed.checked_div(earlier).unwrap_or(new),
-            Some(head) => {
-                let old = state.read_field(
-                    commit.class,
-                    &commit.object,
-                    head.field_generation,
-                    &write.key,
-                    length,
-                )?;
-                *bytes_left = bytes_left.saturating_sub(old.unwrap_or(0));
-                record_bytes(old)
-            }
-        };
+    if let Some(head) = kept {
+        for name in &commit.cleared {
+            let size = stored_size(state, *class, object, head, name)?;
+            removed += size.bytes + size.entries * overhead as u64;
+            sizes.cleared_entries += size.entries.max(size.is_estimated.into());
+            sizes.collections.insert(name, CollectionSize::default());
+        }
     }
 
-    let rest = kept.map_or(0, |head| head.bytes.saturating_sub(removed as u64));
-    Ok(rest.max(overhead as u64) + added as u64)
+    // Only the last write to a field counts.
+    let has_distinct_keys = commit.writes.is_sorted_by(|one, next| one.key < next.key);
+    let mut seen = BTreeSet::new();
+    let writes = commit.writes.iter().rev();
+    let writes = writes.filter(|write| has_distinct_keys || seen.insert(write.key.as_str()));
+
+    let mut old_bytes = 0;
+    for (earlier, write) in writes.enumerate() {
+        let key = write.key.as_str();
+        let record_bytes =
+            |value: Option<usize>| value.map_or(0, |bytes| overhead + key.len() + bytes) as u64;
+        let length = |value: Option<&[u8]>| value.map(<[u8]>::len);
+        let new = length(write.value.as_deref());
+        added += record_bytes(new);
+        let Some(head) = kept else { continue };
+
+        let is_estimated = *bytes_left == 0;
+        let old = if is_entry_of(&commit.cleared, key) {
+            None
+        } else if is_estimated {
+            usize::checked_div(old_bytes, earlier).or(new)
+        } else {
+            state.read_field(*class, object, head.field_generation, key, length)?
+        };
+        *bytes_left = bytes_left.saturating_sub(old.unwrap_or(0));
+        old_bytes += old.unwrap_or(0);
+        removed += record_bytes(old);
+
+        if let Some(name) = collection_of(key) {
+            let size = match sizes.collections.entry(name) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => new.insert(stored_size(state, *class, object, head, name)?),
+            };
+            size.replace(key, old, new);
+            size.is_estimated |= is_estimated;
+        }
+    }
+
+    let rest = kept.map_or(0, |head| head.bytes.saturating_sub(removed));
+    sizes.object_bytes = rest.max(overhead as u64) + added;
+    Ok(sizes)
 }
 
 #[cfg(test)]
@@ -117,7 +158,8 @@ mod tests {
         };
         model.apply(&[writing(&model, Some("1234"))], 1);
         let head = model.head(ClassId(1), "a").unwrap();
-        let after = object_bytes_after(&model, &writing(&model, None), head, &mut 1);
-        assert_eq!(after.unwrap(), RECORD_OVERHEAD_BYTES as u64 + 1);
+        let deletion = writing(&model, None);
+        let after = sizes_after(&model, &deletion, head, &mut 1).unwrap();
+        assert_eq!(after.object_bytes, RECORD_OVERHEAD_BYTES as u64 + 1);
     }
 }

@@ -80,11 +80,11 @@ pub(crate) fn put_writes(
     for write in writes {
         match write {
             StateWrite::Object(object) => {
-                object.put(batch, space);
+                object.put(state, batch);
                 let record = object.record.clone();
                 state.cached.stage_object(object.class, object.id, record);
             }
-            StateWrite::IndexRow(row) => row.put(batch, space),
+            StateWrite::IndexRow(row) => row.put(state, batch)?,
             StateWrite::SetClassRevision { class, revision } => {
                 state.cached.begin_write().revisions.remove(class);
                 let record = NumberRecord { value: *revision };

@@ -21,7 +21,8 @@ use crate::objects::CommittedState;
 use crate::objects::apply::EntryObject;
 use crate::records::{
     ClassIndexes, ClassUsage, Commit, CommitBatch, CommitPart, CommitReply, CrossPartitionCommit,
-    LockHeader, LockTotals, ObjectLock, ObjectRecord, ReadyKey, StoredOutcome, StoredOutcomeRecord,
+    LockHeader, LockTotals, ObjectLock, ObjectRecord, ReadyKey, SIZE_PREFIX, StoredOutcome,
+    StoredOutcomeRecord, is_entry_of,
 };
 use crate::testing::NoMessages;
 
@@ -246,6 +247,10 @@ impl Model {
             self.heads.remove(&(class, id));
             return;
         };
+        self.fields.retain(|(of, other, generation, key), _| {
+            (*of, other, *generation) != (class, &id, record.head.field_generation)
+                || !is_entry_of(&object.cleared, key)
+        });
         for (key, value) in object.fields {
             let key = (class, id.clone(), record.head.field_generation, key.into());
             match value {
@@ -356,6 +361,7 @@ impl Model {
             });
         current
             .map(|((.., key), value)| (key.as_str(), value.as_slice()))
+            .filter(|(key, _)| !key.starts_with(SIZE_PREFIX))
             .chain(record.fields())
             .map(|(key, value)| (key.to_owned(), String::from_utf8(value.to_vec()).unwrap()))
             .collect()

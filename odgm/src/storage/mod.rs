@@ -25,7 +25,7 @@ pub(crate) mod log_keys;
 pub(crate) mod log_writer;
 mod object_cache;
 pub(crate) mod pending_io;
-mod range_deletion;
+pub(crate) mod range_deletion;
 #[cfg(test)]
 mod range_deletion_tests;
 pub(crate) mod read_meter;

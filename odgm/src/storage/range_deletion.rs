@@ -13,12 +13,12 @@ use super::state_db::StateDb;
 
 /// Records up to this size are deleted one by one. About as many larger ranges fit into a write
 /// buffer as it may have range tombstones, so these cause few additional flushes.
-const SMALL_RANGE_BYTES_MAX: u64 = 128 * KIB as u64;
+pub(crate) const SMALL_RANGE_BYTES_MAX: u64 = 128 * KIB as u64;
 
 impl StateDb {
     /// Adds the deletion of all keys that begin with `prefix` to a batch. The prefix must contain a
-    /// class number. No such key may be added before the batch is written, also not by the batch
-    /// itself.
+    /// class number. No such key may be added before the batch is written, also not by an earlier
+    /// part of the batch.
     pub(crate) fn delete_all(&self, batch: &mut WriteBatch, prefix: Vec<u8>) {
         let family = self.family_of(&prefix);
         let listed = read_within(SMALL_RANGE_BYTES_MAX, || self.list_metered(&prefix));

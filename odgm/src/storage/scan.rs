@@ -135,6 +135,12 @@ impl<'db> Records<'db> {
         self.starting_at([key, &[0]].concat())
     }
 
+    /// Leaves out the keys from `key` on.
+    pub(crate) fn before(mut self, key: Vec<u8>) -> Self {
+        self.range.end = take(&mut self.range.end).min(key);
+        self
+    }
+
     /// Begins with the last record.
     pub(crate) fn reversed(mut self) -> Self {
         self.is_reversed = true;

@@ -329,3 +329,33 @@ async fn commit_that_has_waited_for_the_log_cannot_pass_the_quota() {
     assert_eq!(refused.kind(), Code::DiskFull);
     timeout(TIMEOUT, host.shutdown()).await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn field_that_grows_towards_its_limit_is_named_until_it_shrinks() {
+    let (_dir, host, partition) = start().await;
+    let red = deploy(&host, "Red", |_| {}).await;
+    let mut base = Tag::default();
+    let mut warnings_after = async |key, kib: usize| {
+        let writes = vec![write(key, Some(&"1".repeat(kib << 10)))];
+        let commit = Commit {
+            class: red.id,
+            revision: red.revision,
+            ..commit(&partition, "a", base, Change::Merge, writes)
+        };
+        let Ok(CommitReply::Committed(Some(tag))) = partition.commit(commit).await else {
+            panic!("the write has failed");
+        };
+        base = tag;
+        host.reached_limits().join("\n")
+    };
+
+    assert_eq!(warnings_after("picture", 900).await, "");
+    assert_eq!(warnings_after("log", 500).await, "");
+    let warning = warnings_after("log", 520).await;
+    assert!(
+        warning.starts_with("the field \"log\" of Red/a has grown to 520 KiB"),
+        "{warning}"
+    );
+    assert_eq!(warnings_after("log", 1).await, "");
+    timeout(TIMEOUT, host.shutdown()).await.unwrap();
+}

@@ -20,6 +20,7 @@ fn index() -> Index {
         name: "by-size".into(),
         fields: vec!["-size".into()],
         times: Vec::new(),
+        state_version: 0,
     }
 }
 
@@ -133,6 +134,7 @@ async fn small_commits_to_large_indexed_documents_do_not_share_an_entry() {
         name: format!("i{n}"),
         fields: vec![format!("d#/a{n}")],
         times: Vec::new(),
+        state_version: 0,
     };
     let settings = ClassSettings {
         indexes: (0..15).map(member).chain([index()]).collect(),
@@ -172,6 +174,7 @@ async fn small_commits_to_large_indexed_documents_do_not_share_an_entry() {
         base: base("a"),
         change: Change::Delete,
         writes: &[],
+        cleared: &[],
     };
     assert!(partition.index_bytes(delete).unwrap() > 15 * document.len());
 

@@ -11,7 +11,7 @@ use futures::future::join_all;
 use oprc_mesh::testing::LocalNetwork;
 use oprc_odgm::{
     Change, ChangeDeadLetters, Commit, CommitReply, DeadLetterAction, JoinConfig, MessageEffects,
-    Odgm, OdgmConfig, OutgoingMessage, ReadyEntry, ReadyKey, Rejection, SettleAction,
+    Odgm, OdgmConfig, OutgoingMessage, Partition, ReadyEntry, ReadyKey, Rejection, SettleAction,
     SettleMessage,
 };
 use oprc_types::clock::now_ms;
@@ -66,6 +66,39 @@ async fn messages_cross_partitions_and_restarts() {
     assert_eq!(received, expected, "no message is repeated");
     let [host] = all;
     timeout(TIMEOUT, host.shutdown()).await.unwrap();
+}
+
+/// Each pair of partitions has a delivery of its own.
+#[tokio::test(flavor = "multi_thread")]
+async fn deliveries_between_all_partitions_share_entries() {
+    for count in [8, 16] {
+        let dir = tempfile::tempdir().unwrap();
+        let host = open(dir.path()).await;
+        let partitions = &host.partitions()[..count];
+        let before = host.log_stats().entries;
+        let exchange = async |partition: &Arc<Partition>| {
+            let from = partition.id().0.to_string();
+            let to_each = partitions
+                .iter()
+                .map(|to| outgoing(&from, "r", to.id(), ""));
+            let sends = sending(to_each.collect());
+            committed(partition, with(partition, &from, sends)).await;
+            let received = || partition.ready_entries(ReadyKey::default(), count).unwrap();
+            while received().len() < count {
+                sleep(Duration::from_millis(5)).await;
+            }
+        };
+        let exchanged = join_all(partitions.iter().map(exchange));
+        timeout(TIMEOUT, exchanged).await.unwrap();
+
+        let deliveries = (count * (count - 1)) as u64;
+        let entries = host.log_stats().entries - before;
+        assert!(
+            entries < deliveries / 2,
+            "{entries} entries for {deliveries} deliveries"
+        );
+        timeout(TIMEOUT, host.shutdown()).await.unwrap();
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

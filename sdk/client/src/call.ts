@@ -12,10 +12,12 @@ import { snapshot } from "./values.js";
 import { onAbort, startTimer, until } from "./waits.js";
 
 const TIMEOUT_MS = 30_000;
+const DAY_MS = 86_400_000;
 
 export class Call {
   readonly target: MethodTarget;
-  readonly key: string;
+  /** Its idempotency key. A key of our own is temporary: it says when the attempts end. */
+  key: string;
   /** That of the user who has made the call. */
   readonly session: Promise<Session>;
   readonly #args: unknown[];
@@ -26,7 +28,8 @@ export class Call {
 
   constructor(target: MethodTarget, args: unknown[]) {
     this.target = target;
-    this.key = target.options?.idempotencyKey ?? randomKey();
+    const untilMs = Math.ceil(Date.now() + Math.min(this.#timeoutMs(), DAY_MS));
+    this.key = target.options?.idempotencyKey ?? `until-${untilMs}-${randomKey()}`;
     this.#args = snapshot(args);
     this.session = target.core.session();
     // `run` reports the failure, possibly much later.
@@ -73,6 +76,13 @@ export class Call {
     // The method's own error is the outcome of all attempts. A refusal says nothing of the others.
     if (error.code === "function-error") this.#mayHaveRun = false;
     this.#mayHaveRun ||= error.mayHaveTakenEffect;
+
+    // This machine's clock is behind. No attempt has run, so a key without a time will do.
+    const isOwnKey = target.options?.idempotencyKey === undefined && this.key.startsWith("until-");
+    if (error.code === "idempotency-mismatch" && isOwnKey && !this.#mayHaveRun) {
+      this.key = randomKey();
+      return this.#attempt(link, signal);
+    }
 
     // A deployment may have changed how the same arguments are written.
     if (error.code === "invalid" && !this.#mayHaveRun) {
@@ -129,9 +139,13 @@ export class Call {
     }
   }
 
-  #withTimeout<T>(outer: AbortSignal | undefined, body: (limit: AbortSignal) => Promise<T>) {
+  #timeoutMs(): number {
     const { core, options } = this.target;
-    const ms = options?.timeoutMs ?? core.options.timeoutMs ?? TIMEOUT_MS;
+    return options?.timeoutMs ?? core.options.timeoutMs ?? TIMEOUT_MS;
+  }
+
+  #withTimeout<T>(outer: AbortSignal | undefined, body: (limit: AbortSignal) => Promise<T>) {
+    const ms = this.#timeoutMs();
     return abortable(outer, (controller) => {
       const timer = startTimer(ms, () => controller.abort(this.#timedOut(ms)));
       return body(controller.signal).finally(() => clearTimeout(timer));

@@ -17,8 +17,8 @@ class FieldList(Sequence[V], Generic[V]):
     """A list with one field for each element, for state that is too large to read in every call.
 
     It has the methods of a `deque`. Adding or removing an element at either end writes two fields,
-    whatever the length. A change inside an element is stored. In a unit test, the elements are in
-    memory.
+    whatever the length, and a slice such as `[-50:]` reads only its elements. A change inside an
+    element is stored. In a unit test, the elements are in memory.
     """
 
     def __init__(self) -> None:
@@ -86,7 +86,7 @@ class FieldList(Sequence[V], Generic[V]):
         return self._entries.pop(str(positions.start))
 
     def clear(self) -> None:
-        """Removes all elements."""
+        """Removes all elements, at a cost that does not grow with their number."""
         self._entries.clear()
 
     def _positions(self) -> range:

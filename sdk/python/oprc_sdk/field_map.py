@@ -2,6 +2,7 @@
 
 import copy
 import json
+import sys
 from collections.abc import Iterator, MutableMapping
 from typing import Any, Generic, NamedTuple, TypeVar, cast
 
@@ -58,6 +59,24 @@ def is_same_value(field: str, codec: Codec, text: bytes, stored: bytes) -> bool:
     Another writer may have spelled that value differently, and reading alone must write nothing.
     """
     return text == stored or text == text_of(field, codec, value_of(field, codec, stored))
+
+
+def _successor(key: str) -> str:
+    """Returns the least text that is greater than `key`."""
+    return f"{key}\0"
+
+
+class _Discarded:
+    """Stands for the fields of a map that was replaced."""
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+
+    def __getattr__(self, _: str) -> Any:
+        raise RuntimeError(
+            f"this is the old value of {self._name}, whose entries were deleted when its step "
+            "ended; copy them in that step"
+        )
 
 
 class _Entry(NamedTuple):
@@ -127,8 +146,15 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
     def __iter__(self) -> Iterator[str]:
         return self.starting_with("")
 
+    def __reversed__(self) -> Iterator[str]:
+        return self._keys("", "", None, True, None)
+
     def __len__(self) -> int:
-        return sum(1 for _ in self)
+        if not self._fields:
+            return len(self._known)
+        if not self._prefix:
+            return sum(1 for _ in self)
+        return self._fields.collection_size(self._prefix[:-1])
 
     def __copy__(self) -> "FieldMap[V]":
         """The copy is in memory, until it is assigned to an attribute."""
@@ -142,23 +168,74 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
         return copied
 
     def clear(self) -> None:
-        """Deletes all entries."""
-        for key in self:
-            del self[key]
+        """Deletes all entries, at a cost that does not grow with their number."""
+        if self._fields and self._prefix:
+            self._fields.clear_collection(self._prefix[:-1])
+        elif self._fields:
+            # The map of an upgrade has all fields of its object.
+            for key in self:
+                del self[key]
+        self._known.clear()
 
     def starting_with(self, prefix: str) -> Iterator[str]:
         """Returns the keys that begin with `prefix`."""
+        return self._keys(prefix, "", None, False, None)
+
+    def range(
+        self,
+        start: str | None = None,
+        end: str | None = None,
+        *,
+        start_after: str | None = None,
+        prefix: str = "",
+        reverse: bool = False,
+        limit: int | None = None,
+    ) -> Iterator[tuple[str, V]]:
+        """Returns up to `limit` keys with their values: those from `start` on, or after
+        `start_after`, that are less than `end` and begin with `prefix`.
+
+        With `reverse`, it begins with the greatest key. Only these entries are read, so
+        `range(reverse=True, limit=50)` costs the same in a map of any size.
+        """
+        if start is not None and start_after is not None:
+            raise TypeError("a range of keys has either start or start_after")
+        if limit is not None and limit < 0:
+            raise ValueError(f"the limit of a range is a whole number from 0, not {limit}")
+        first = (start or "") if start_after is None else _successor(start_after)
+        return self._items(self._keys(prefix, first, end, reverse, limit))
+
+    def _items(self, keys: Iterator[str]) -> Iterator[tuple[str, V]]:
+        for key in keys:
+            try:
+                value = self[key]
+            except KeyError:
+                continue  # the loop of the caller has removed it
+            yield key, value
+
+    def _keys(
+        self, prefix: str, start: str, end: str | None, reverse: bool, limit: int | None
+    ) -> Iterator[str]:
         if not self._fields:
-            yield from sorted(key for key in self._known if key.startswith(prefix))
+            keys = (key for key in self._known if key.startswith(prefix) and key >= start)
+            keys = (key for key in keys if end is None or key < end)
+            yield from sorted(keys, reverse=reverse)[:limit]
             return
-        after = ""
-        while True:
-            page = self._fields.list(self._prefix + prefix, after, _PAGE)
+
+        prefix = self._field(prefix)
+        start = self._field(start)
+        end = None if end is None else self._field(end)
+        left = sys.maxsize if limit is None else limit
+        while left > 0:
+            page = self._fields.scan(prefix, start, end, reverse, min(left, _PAGE))
             for item in page.items:
                 yield item.key[len(self._prefix) :]
             if not page.more:
                 return
-            after = page.items[-1].key
+            left -= len(page.items)
+            if reverse:
+                end = page.items[-1].key
+            else:
+                start = _successor(page.items[-1].key)
 
     def _attach(self, fields: FieldStore, prefix: str, codec: Codec) -> None:
         """Moves the entries to the fields whose keys begin with `prefix`, and uses these fields
@@ -183,6 +260,13 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
         self.clear()
         self._known = entries
         self._fields = None
+
+    def _discard(self) -> None:
+        """Deletes the entries of a map that another one has replaced, without reading them. Any
+        further use of it raises.
+        """
+        self.clear()
+        self._fields = cast(FieldStore, _Discarded(self._prefix[:-1]))
 
     def _flush(self) -> None:
         """Stores the changes inside the values that were handed out."""

@@ -52,6 +52,7 @@ def find(
     fields: Sequence[str] = (),
     limit: int = 100,
     after: bytes | None = None,
+    scan: bool = False,
 ) -> Page:
     """Finds objects by the values of their fields.
 
@@ -64,19 +65,23 @@ def find(
     Objects meet all conditions. `None` also stands for a missing field, and `"address#/city"` for a
     member inside a field.
 
-    A class with many objects needs a fitting `[[class.index]]` in its manifest. Without it, or with
-    a field that the class does not declare, the query ends the call. A page has up to `limit`
-    objects, 1 to 1000. It can have fewer even if more follow: pass its `next` as `after`.
+    The class needs a fitting `[[class.index]]` in its manifest. Without it, or with a field that
+    the class does not declare, the query ends the call with an error that has the lines to add.
+    `scan` allows reading all objects instead. That works only up to 1,000 objects in a partition,
+    so it is for a class that stays small.
+
+    A page has up to `limit` objects, 1 to 1000. It can have fewer even if more follow: pass its
+    `next` as `after`.
     """
     objects = imports().objects
-    query = objects.Query(_conditions(where or {}), _order(order or {}), list(fields), after)
+    query = objects.Query(_conditions(where or {}), _order(order or {}), list(fields), after, scan)
     page = objects.find(cls.__name__, query, limit)
     return Page([_found(cls, item) for item in page.items], page.next)
 
 
-def count(cls: type, *, where: Mapping[str, object] | None = None) -> int:
+def count(cls: type, *, where: Mapping[str, object] | None = None, scan: bool = False) -> int:
     """Returns the number of all objects that `find` finds."""
-    return int(imports().objects.count(cls.__name__, _conditions(where or {})))
+    return int(imports().objects.count(cls.__name__, _conditions(where or {}), scan))
 
 
 def _conditions(where: Mapping[str, object]) -> list[Any]:

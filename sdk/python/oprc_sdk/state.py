@@ -1,6 +1,7 @@
 """The attributes of a class as fields of its objects."""
 
 import collections
+import copy
 import dataclasses
 import json
 import typing
@@ -60,7 +61,7 @@ def save_before_effect() -> None:
                 "make calls with flow.call, and HTTP requests in flow.task"
             )
         if not _running.deletion:
-            _running.save()
+            _running.save(is_last=False)
 
 
 def note_write() -> None:
@@ -269,7 +270,8 @@ class _NotingFields:
         self._fields = fields
         self._state = state
         self.get = fields.get
-        self.list = fields.list
+        self.scan = fields.scan
+        self.collection_size = fields.collection_size
         self.missing = fields.missing
         self.initialize = fields.initialize
 
@@ -281,6 +283,11 @@ class _NotingFields:
         existed = self._fields.delete(key)
         self._state.is_written |= existed
         return existed
+
+    def clear_collection(self, name: str) -> bool:
+        had_entries = self._fields.clear_collection(name)
+        self._state.is_written |= had_entries
+        return had_entries
 
 
 def _entries_of(collection: FieldMap[Any] | FieldList[Any]) -> FieldMap[Any]:
@@ -311,6 +318,8 @@ class ObjectState:
         self.on_access: Callable[[str], None] | None = None
         #: the attributes that have not been loaded, with their defaults
         self.unused = {name: _raw(self.instance, name) for name in model.values}
+        #: in a workflow, the defaults as no code has changed them
+        self._defaults: dict[str, Any] = {}
         #: the loaded attributes whose fields lack their defaults, or those of new members
         self.unstored: set[str] = set()
         #: the JSON and the summary of each attribute when it was loaded or saved last
@@ -344,8 +353,8 @@ class ObjectState:
         while self.unused:
             self.load(next(iter(self.unused)))
 
-    def save(self) -> None:
-        """Stores what has changed.
+    def save(self, is_last: bool = True) -> None:
+        """Stores what has changed. `is_last` says that the method or step has ended.
 
         Once the method has written anything, it also stores the defaults, so that queries find
         them.
@@ -357,7 +366,7 @@ class ObjectState:
 
         self._reject_undeclared()
         if self._attached:
-            self._save_collections()
+            self._save_collections(is_last)
         for name in list(self.unused):
             if name in self.unused and _raw(self.instance, name) is not _UNLOADED:
                 self.load(name)
@@ -378,6 +387,10 @@ class ObjectState:
         if self.on_access:
             self.on_access(what)
 
+    def remember_defaults(self) -> None:
+        """Prepares for `release`, before any attribute is loaded."""
+        self._defaults = copy.deepcopy(self.unused)
+
     def release(self) -> dict[str, Released]:
         """Unloads all values after `save`, and returns them by field.
 
@@ -387,11 +400,12 @@ class ObjectState:
         for name, (text, _) in self._loaded.items():
             codec = self._model.values[name]
             released[name] = Released(codec, _raw(self.instance, name), text)
-            # Only an attribute without a field needs its default again.
-            self.unused[name] = value_of(name, codec, text) if name in self.unstored else None
+            # Others can delete the field during a wait.
+            self.unused[name] = copy.deepcopy(self._defaults[name])
             object.__setattr__(self.instance, name, _UNLOADED)
         self._loaded.clear()
         self.unstored.clear()
+        self.is_written = False
 
         for collection in self._attached.values():
             released |= _entries_of(collection)._release()
@@ -465,7 +479,7 @@ class ObjectState:
                 )
                 raise ValueMismatch(reason).within(f"cannot store the attribute {name}")
 
-    def _save_collections(self) -> None:
+    def _save_collections(self, is_last: bool) -> None:
         current = {name: _raw(self.instance, name) for name in self._attached}
         replaced = [name for name in current if current[name] is not self._attached[name]]
         for name in replaced:
@@ -480,7 +494,12 @@ class ObjectState:
         # All leave their fields first, because one may move to those of another:
         # `self.archive = self.basket`.
         for name in replaced:
-            _entries_of(self._attached[name])._detach()
+            old = self._attached[name]
+            # Code that still runs may have it in a variable.
+            if not is_last or any(old is other for other in current.values()):
+                _entries_of(old)._detach()
+            else:
+                _entries_of(old)._discard()
         for name in replaced:
             _entries_of(current[name])._attach(
                 self._fields, f"{name}/", self._model.collections[name][1]

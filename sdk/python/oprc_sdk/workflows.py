@@ -277,6 +277,7 @@ class _StateGuard:
         self._released: dict[str, Released] = {}
         #: describes a step that has changed a variable of the workflow
         self._unrecorded: str | None = None
+        state.remember_defaults()
         state.on_access = self._note_access
 
     @contextmanager

@@ -27,8 +27,18 @@ class MemoryFields:
     def delete(self, key: str) -> bool:
         return self._stored.pop(key, None) is not None
 
-    def list(self, prefix: str, after: str, limit: int) -> Any:
-        keys = sorted(key for key in self._stored if key.startswith(prefix) and key > after)
+    def collection_size(self, name: str) -> int:
+        return len(self._entries(name))
+
+    def clear_collection(self, name: str) -> bool:
+        return bool([self._stored.pop(key) for key in self._entries(name)])
+
+    def _entries(self, name: str) -> list[str]:
+        return [key for key in self._stored if key.startswith(f"{name}/")]
+
+    def scan(self, prefix: str, start: str, end: str | None, reverse: bool, limit: int) -> Any:
+        keys = [key for key in self._stored if key.startswith(prefix) and key >= start]
+        keys = sorted((key for key in keys if end is None or key < end), reverse=reverse)
         return SimpleNamespace(
             items=[SimpleNamespace(key=key, value=self.get(key)) for key in keys[:limit]],
             more=len(keys) > limit,

@@ -165,16 +165,16 @@ class CallsTest(unittest.TestCase):
         self.assertEqual(page, Page([FoundObject("o", 3, {"due": 5})], b"n"))
         self.assertEqual(
             self.calls,
-            [("Stock", ("query", [("status", "=", '"open"')], "-due", ["due"], b"a"), 9)],
+            [("Stock", ("query", [("status", "=", '"open"')], "-due", ["due"], b"a", False), 9)],
         )
 
     def test_conditions_keep_their_values(self) -> None:
         self.answer = 7
         digits = "1.000000000000000001"
         where = {"tags": {"has": "null"}, "price": {"gt": Decimal(digits)}, "note": None}
-        self.assertEqual(count(Stock, where=where), 7)
+        self.assertEqual(count(Stock, where=where, scan=True), 7)
         sent = [("tags", "@=", '"null"'), ("price", ">", digits), ("note", "=", "null")]
-        self.assertEqual(self.calls, [("Stock", sent)])
+        self.assertEqual(self.calls, [("Stock", sent, True)])
 
     def test_malformed_query_is_rejected(self) -> None:
         queries: list[tuple[Any, str]] = [

@@ -25,8 +25,8 @@ pub struct Field<C, T> {
 #[must_use]
 pub struct Condition<C>(wit::Condition, PhantomData<C>);
 
-/// A query for objects of the class `C`. A class with many objects needs an index for it:
-/// `[[class.index]]` in its manifest.
+/// A query for objects of the class `C`. The class needs an index for it: `[[class.index]]` in its
+/// manifest.
 ///
 /// ```no_run
 /// use oprc::Class;
@@ -204,6 +204,7 @@ impl<C> Query<C> {
             order: String::new(),
             fields: Vec::new(),
             after: None,
+            scan: false,
         };
         Self {
             class,
@@ -246,9 +247,17 @@ impl<C> Query<C> {
         self
     }
 
+    /// Allows reading all objects of the class if no index fits. That works only up to 1,000
+    /// objects in a partition, so it is for a class that stays small.
+    pub fn scan(mut self) -> Self {
+        self.query.scan = true;
+        self
+    }
+
     /// Returns a page of up to `limit` objects, 1 to 1,000. It can have fewer even if more follow.
     ///
-    /// A query of many objects without a fitting index ends the call, and any query a unit test.
+    /// Without a fitting index or [`Self::scan`], it ends the call with an error that has the lines
+    /// to add to the manifest. Any query ends a unit test.
     #[track_caller]
     pub fn find(&self, limit: u32) -> Page<C> {
         access::note("objects of", &self.class);
@@ -274,7 +283,7 @@ impl<C> Query<C> {
     #[track_caller]
     pub fn count(&self) -> u64 {
         access::note("objects of", &self.class);
-        objects::count(&self.class, &self.query.conditions)
+        objects::count(&self.class, &self.query.conditions, self.query.scan)
     }
 }
 

@@ -49,6 +49,8 @@ export function watchedFields(fields: FieldStore): FieldStore {
     setText: (key, value) => fields.setText(noted(key), value),
     initialize: (key, value) => fields.initialize(noted(key), value),
     delete: (key) => fields.delete(noted(key)),
-    list: (prefix, after, limit) => fields.list(noted(prefix), after, limit),
+    scan: (prefix, ...range) => fields.scan(noted(prefix), ...range),
+    collectionSize: (name) => fields.collectionSize(noted(name)),
+    clearCollection: (name) => fields.clearCollection(noted(name)),
   };
 }

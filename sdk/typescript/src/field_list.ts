@@ -80,13 +80,29 @@ export class FieldList<V> implements Iterable<V> {
     return this.#take(start);
   }
 
-  /** Removes all elements. */
+  /** Removes all elements, at a cost that does not grow with their number. */
   clear(): void {
     this.#entries.clear();
   }
 
-  *[Symbol.iterator](): IterableIterator<V> {
-    const [start, end] = this.#bounds();
+  /**
+   * Returns the elements from `start` on and before `end`, like the method of an array. Only these
+   * are read: `slice(-50)` costs the same in a list of any length.
+   */
+  slice(start = 0, end: number = Infinity): V[] {
+    const [first, last] = this.#bounds();
+    const positionOf = (index: number) => {
+      const whole = Math.trunc(index) || 0;
+      return whole < 0 ? Math.max(last + whole, first) : Math.min(first + whole, last);
+    };
+    return [...this.#between(positionOf(start), positionOf(end))];
+  }
+
+  [Symbol.iterator](): IterableIterator<V> {
+    return this.#between(...this.#bounds());
+  }
+
+  *#between(start: number, end: number): IterableIterator<V> {
     for (let position = start; position < end; position++) {
       const value = this.#entries.get(String(position));
       // the loop of the caller may have removed it

@@ -22,6 +22,22 @@ interface Place {
  */
 type Entry<V> = { value: V; text?: string } | { text: string };
 
+/** Selects entries of a {@link FieldMap} by their keys. All given members apply. */
+export interface KeyRange {
+  /** Only keys that begin with this text. */
+  prefix?: string;
+  /** Only this key and greater ones. */
+  start?: string;
+  /** Only keys that are greater than this one. */
+  startAfter?: string;
+  /** Only keys that are less than this one. */
+  end?: string;
+  /** Begin with the greatest key. */
+  reverse?: boolean;
+  /** The maximum number of entries. */
+  limit?: number;
+}
+
 const PAGE = 100;
 
 /**
@@ -65,13 +81,30 @@ export class FieldMap<V> implements Iterable<[string, V]> {
    * @internal
    */
   static detach<V>(map: FieldMap<V>): void {
-    const entries = [...map.#stored("")].map(
+    const entries = [...map.#stored({})].map(
       ([key, text]) => [key, map.#known.get(key) ?? { text: text! }] as const,
     );
     map.clear();
     map.#known = new Map(entries);
     map.#earlierType = map.#place!.type;
     map.#place = undefined;
+  }
+
+  /**
+   * Deletes the entries of a map that another one has replaced, without reading them. Any further
+   * use of it throws.
+   * @internal
+   */
+  static discard<V>(map: FieldMap<V>): void {
+    const place = map.#place!;
+    map.clear();
+    const fail = () => {
+      throw new ValueError(
+        `this is the old value of ${place.prefix.slice(0, -1)}, whose entries were deleted when ` +
+          "its step ended; copy them in that step",
+      );
+    };
+    map.#place = { ...place, fields: new Proxy(place.fields, { get: fail }) };
   }
 
   /**
@@ -114,6 +147,13 @@ export class FieldMap<V> implements Iterable<[string, V]> {
     else map.#known.set(key, { text });
   }
 
+  /** The number of entries. None of them is read for it. */
+  get size(): number {
+    if (!this.#place) return this.#known.size;
+    const { fields, prefix } = this.#place;
+    return prefix ? Number(fields.collectionSize(prefix.slice(0, -1))) : [...this.keys()].length;
+  }
+
   get(key: string): V | undefined {
     key = String(key);
     const known = this.#known.get(key);
@@ -148,25 +188,34 @@ export class FieldMap<V> implements Iterable<[string, V]> {
     return this.#place ? this.#place.fields.delete(this.#field(key)) : wasKnown;
   }
 
-  /** Deletes all entries. */
+  /** Deletes all entries, at a cost that does not grow with their number. */
   clear(): void {
-    for (const key of this.keys()) this.delete(key);
+    const place = this.#place;
+    if (place?.prefix) place.fields.clearCollection(place.prefix.slice(0, -1));
+    // The map of an upgrade has all fields of its object.
+    else if (place) for (const key of this.keys()) this.delete(key);
+    this.#known.clear();
   }
 
-  /** The entries whose keys begin with `prefix`. */
-  *entries(prefix = ""): IterableIterator<[string, V]> {
-    for (const [key, text] of this.#stored(prefix)) {
+  /**
+   * The entries of a range, or those whose keys begin with a text. Only these are read:
+   * `entries({ reverse: true, limit: 50 })` costs the same in a map of any size.
+   */
+  *entries(range: KeyRange | string = {}): IterableIterator<[string, V]> {
+    for (const [key, text] of this.#stored(range)) {
       const known = this.#known.get(key);
       yield [key, known && "value" in known ? known.value : this.#read(key, text!)];
     }
   }
 
-  *keys(prefix = ""): IterableIterator<string> {
-    for (const [key] of this.#stored(prefix)) yield key;
+  /** The keys of {@link entries}. */
+  *keys(range: KeyRange | string = {}): IterableIterator<string> {
+    for (const [key] of this.#stored(range)) yield key;
   }
 
-  *values(prefix?: string): IterableIterator<V> {
-    for (const [, value] of this.entries(prefix)) yield value;
+  /** The values of {@link entries}. */
+  *values(range?: KeyRange | string): IterableIterator<V> {
+    for (const [, value] of this.entries(range)) yield value;
   }
 
   [Symbol.iterator](): IterableIterator<[string, V]> {
@@ -199,27 +248,54 @@ export class FieldMap<V> implements Iterable<[string, V]> {
     } else this.#known.delete(key);
   }
 
-  /**
-   * The keys that begin with `prefix` in their order, each with its text. It sees what the loop of
-   * the caller writes.
-   */
-  *#stored(prefix: string): Generator<[key: string, text: string | undefined]> {
+  /** The keys of a range, each with its text. It sees what the loop of the caller writes. */
+  *#stored(range: KeyRange | string): Generator<[key: string, text: string | undefined]> {
+    const scan = scanOf(typeof range === "string" ? { prefix: range } : range);
     if (!this.#place) {
-      const keys = [...this.#known.keys()].filter((key) => key.startsWith(prefix)).sort();
-      for (const key of keys) if (this.#known.has(key)) yield [key, this.#known.get(key)!.text];
+      const keys = [...this.#known.keys()].filter((key) => isIn(scan, key)).sort();
+      for (const key of (scan.reverse ? keys.reverse() : keys).slice(0, scan.limit)) {
+        if (this.#known.has(key)) yield [key, this.#known.get(key)!.text];
+      }
       return;
     }
-    const { fields, prefix: start } = this.#place;
-    let page;
-    let after = "";
-    do {
-      page = fields.list(start + prefix, after, PAGE);
+
+    const { fields, prefix: name } = this.#place;
+    const prefix = this.#field(scan.prefix);
+    let start = this.#field(scan.start);
+    let end = scan.end === undefined ? null : this.#field(scan.end);
+    for (let left = scan.limit; left > 0;) {
+      const page = fields.scan(prefix, start, end, scan.reverse, Math.min(left, PAGE));
       const writes = fields.writes;
       for (const { key, value } of page.items) {
         const text = fields.writes === writes ? toText(value) : fields.getText(key);
-        if (text != null) yield [key.slice(start.length), text];
+        if (text == null) continue;
+        left--;
+        yield [key.slice(name.length), text];
       }
-      after = page.items.at(-1)?.key ?? after;
-    } while (page.more);
+      if (!page.more) return;
+      if (scan.reverse) end = page.items.at(-1)!.key;
+      else start = successor(page.items.at(-1)!.key);
+    }
   }
 }
+
+/** A range with its defaults. */
+type Scan = Required<Omit<KeyRange, "startAfter" | "end">> & Pick<KeyRange, "end">;
+
+/** The least text that is greater than `key`. */
+const successor = (key: string): string => `${key}\0`;
+
+function scanOf(range: KeyRange): Scan {
+  const { prefix = "", start, startAfter, end, reverse = false, limit = Infinity } = range;
+  if (start !== undefined && startAfter !== undefined) {
+    throw new TypeError("a range of keys has either start or startAfter");
+  }
+  if (!(limit >= 0) || Math.floor(limit) !== limit) {
+    throw new RangeError(`the limit of a range is a whole number from 0, not ${limit}`);
+  }
+  const first = startAfter === undefined ? (start ?? "") : successor(startAfter);
+  return { prefix, start: first, end, reverse, limit };
+}
+
+const isIn = ({ prefix, start, end }: Scan, key: string): boolean =>
+  key.startsWith(prefix) && key >= start && (end === undefined || key < end);

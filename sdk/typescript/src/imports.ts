@@ -75,7 +75,15 @@ export interface FieldStore {
   setText(key: string, value: string): void;
   initialize(key: string, value: Uint8Array): void;
   delete(key: string): boolean;
-  list(prefix: string, after: string, limit: number): FieldPage;
+  scan(
+    prefix: string,
+    start: string,
+    end: Option<string>,
+    reverse: boolean,
+    limit: number,
+  ): FieldPage;
+  collectionSize(name: string): bigint;
+  clearCollection(name: string): boolean;
 }
 
 export interface Fields extends FieldStore {
@@ -115,10 +123,10 @@ export interface Objects {
   call(className: string, name: string, payload: Uint8Array): Uint8Array;
   find(
     className: string,
-    query: { conditions: Condition[]; order: string; fields: string[]; after: Option<Uint8Array> },
+    query: { conditions: Condition[]; order: string; fields: string[]; after: Option<Uint8Array>; scan: boolean },
     limit: number,
   ): FoundPage;
-  count(className: string, conditions: Condition[]): bigint;
+  count(className: string, conditions: Condition[], scan: boolean): bigint;
 }
 
 export interface Tasks {

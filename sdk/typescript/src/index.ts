@@ -50,7 +50,7 @@ export {
 export { config, context, emit } from "./context.js";
 export { deleteObject } from "./deletion.js";
 export { FieldList } from "./field_list.js";
-export { FieldMap } from "./field_map.js";
+export { FieldMap, type KeyRange } from "./field_map.js";
 export { count, find } from "./query.js";
 export { cancelWorkflow, cancelWorkflows, signal } from "./signals.js";
 export { socket } from "./socket.js";

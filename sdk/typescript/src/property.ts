@@ -30,6 +30,8 @@ export class Property {
   #text: string | undefined;
   /** That of the value when it was parsed. */
   #summary: unknown;
+  /** In a workflow, returns the initial value again. */
+  #initial?: () => unknown;
 
   constructor(name: string, type: TextCodec, fields: CountedFields) {
     this.name = name;
@@ -61,14 +63,25 @@ export class Property {
     }
   }
 
-  /** Makes the next use read the field again, which gives new objects. */
-  unload(): void {
-    // These values are not in the field, so `load` takes them from here.
-    if (this.hasUnstoredInitial()) this.value = this.#type.parse(this.#text!);
-    this.state = "unused";
+  /** Prepares for `unload`. A method can change the initial value, so this keeps its text. */
+  rememberInitial(): void {
+    const initial = this.value;
+    this.#initial = () => initial;
+    if (typeof initial !== "object" || initial === null) return;
+    try {
+      const text = this.#encode()!;
+      this.#initial = () => this.#type.parse(text);
+    } catch {
+      // A load without a field fails in the same way.
+    }
   }
 
-  /** Starts again from an initial value, after the deletion of the object. */
+  /** Makes the next use read the field again, which may have been changed or deleted by then. */
+  unload(): void {
+    if (this.state !== "unused") this.reset(this.#initial?.());
+  }
+
+  /** Starts again from an initial value. */
   reset(initial: unknown): void {
     this.value = initial;
     this.#text = undefined;

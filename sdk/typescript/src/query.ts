@@ -66,6 +66,11 @@ export type Query<T, K extends FieldName<T> = FieldName<T>> = {
   limit?: number;
   /** `next` of the page before. */
   after?: Uint8Array | undefined;
+  /**
+   * Allows reading all objects of the class if no index fits. That works only up to 1,000 objects
+   * in a partition, so it is for a class that stays small.
+   */
+  scan?: boolean;
 };
 
 /** A page of objects that a query has found. */
@@ -131,8 +136,8 @@ export function find<T = Record<string, unknown>>(
  * Finds objects of a class by the values of their fields:
  * `find(Board, { where: { members: { has: user } }, order: { updatedAt: "desc" } })`.
  *
- * A class with many objects needs a fitting `[[class.index]]` in its manifest. Without it, or with
- * a field that the class does not declare, the query ends the call.
+ * The class needs a fitting `[[class.index]]` in its manifest. Without it, or with a field that the
+ * class does not declare, the query ends the call with an error that has the lines to add.
  *
  * To read all pages:
  *
@@ -156,13 +161,14 @@ export function find(target: Target, query: object = {}): Page<unknown> {
     fields = [],
     limit = 100,
     after,
+    scan = false,
     ...others
   } = query as Query<Members>;
   refuseOptions(others);
   const [name, model] = resolve(target);
   const page = host("objects").find(
     name,
-    { conditions: conditionsOf(where), order: orderOf(order), fields: [...fields], after },
+    { conditions: conditionsOf(where), order: orderOf(order), fields: [...fields], after, scan },
     limit,
   );
 
@@ -181,11 +187,11 @@ export function find(target: Target, query: object = {}): Page<unknown> {
 /** Counts all objects that {@link find} finds: `count(Order, { where: { paid: false } })`. */
 export function count<T = Record<string, unknown>>(
   target: string | (new () => T),
-  { where, ...others }: { where?: Where<NoInfer<T>> } = {},
+  { where, scan = false, ...others }: Pick<Query<NoInfer<T>>, "where" | "scan"> = {},
 ): number {
   refuseOptions(others);
   const [name] = resolve(target);
-  return Number(host("objects").count(name, conditionsOf(where ?? {})));
+  return Number(host("objects").count(name, conditionsOf(where ?? {}), scan));
 }
 
 /** The name under which a class is deployed, and the types of its fields. */

@@ -77,6 +77,9 @@ export const saveBeforeEffect = (): void => running?.save();
 /** Ends a part of a workflow: a step, or the code between two. */
 export const finishChanges = (): void => running?.finish();
 
+/** Begins a workflow, which calls `unloadState` after each of its steps. */
+export const rememberInitialValues = (): void => running?.rememberInitialValues();
+
 /** Forgets the values that the running method has loaded. They must have been saved. */
 export const unloadState = (): void => running?.unload();
 
@@ -200,7 +203,7 @@ export class StateModel {
   #checkUpgraded(fields: FieldStore): void {
     const declares = (name: string) => Object.hasOwn(this.schema.properties, name);
     let after = "";
-    for (let first; (first = fields.list("", after, 1).items[0]);) {
+    for (let first; (first = fields.scan("", `${after}\0`, null, false, 1).items[0]);) {
       after = first.key;
       if (declares(after) || after === VERSION_FIELD) continue;
       const prefix = after.slice(0, after.indexOf("/") + 1);
@@ -210,7 +213,7 @@ export class StateModel {
           `the class does not declare the field ${after}; convert or delete it in upgradeState`,
         );
       }
-      for (const { key, value } of fields.list(prefix, "", CHECKED_ENTRIES).items) {
+      for (const { key, value } of fields.scan(prefix, "", null, false, CHECKED_ENTRIES).items) {
         if (name.endsWith("*") || key !== `${prefix}bounds`) {
           valueOf(key, this.typeOf(name), toText(value));
         }
@@ -245,7 +248,13 @@ function counting(fields: FieldStore): CountedFields {
     getText: fields.getText,
     missing: fields.missing,
     initialize: fields.initialize,
-    list: fields.list,
+    scan: fields.scan,
+    collectionSize: fields.collectionSize,
+    clearCollection(name) {
+      const hadEntries = fields.clearCollection(name);
+      if (hadEntries) counted.writes++;
+      return hadEntries;
+    },
     setText(key, value) {
       fields.setText(key, value);
       counted.writes++;
@@ -312,10 +321,10 @@ export class ObjectState {
 
   /**
    * Stores what has changed. Once the method has written anything, it also stores the initial
-   * values, so that queries find them.
+   * values, so that queries find them. `isLast` says that the method or step has ended.
    */
-  save(): void {
-    if (this.#collections.length > 0) this.#saveCollections();
+  save(isLast = false): void {
+    if (this.#collections.length > 0) this.#saveCollections(isLast);
     // Changes come before initial values, because the host names the first write that it refuses.
     let mayLackInitial = false;
     for (let index = 0; index < this.#properties.length; index++) {
@@ -333,7 +342,7 @@ export class ObjectState {
 
   /** Stores the changes of a method or step, or deletes the object if it has asked for that. */
   finish(): void {
-    if (!this.deletion) return this.save();
+    if (!this.deletion) return this.save(true);
     host("fields")[this.deletion]();
     this.deletion = undefined;
 
@@ -342,6 +351,10 @@ export class ObjectState {
     for (const property of this.#properties) property.reset(initial[property.name]);
     for (const { name, attached } of this.#collections) this.instance[name] = attached;
     this.unload();
+  }
+
+  rememberInitialValues(): void {
+    for (const property of this.#properties) property.rememberInitial();
   }
 
   /** Forgets the loaded values after a `save`. The next one has no work until they are used. */
@@ -416,14 +429,14 @@ export class ObjectState {
 
   #addCollection(name: string, type: TextCodec): void {
     const attached = this.instance[name] as Collection;
-    if (!entriesOf(attached).keys().next().done) {
+    if (entriesOf(attached).size > 0) {
       throw new ValueError(`${name} must begin empty; add its entries in a method`);
     }
     FieldMap.attach(entriesOf(attached), this.#fields, `${name}/`, type);
     this.#collections.push({ name, type, attached });
   }
 
-  #saveCollections(): void {
+  #saveCollections(isLast: boolean): void {
     const replaced = this.#collections.filter(
       ({ name, attached }) => this.instance[name] !== attached,
     );
@@ -443,7 +456,12 @@ export class ObjectState {
     }
     // All leave their fields first, because one may move to those of another:
     // `this.archive = this.basket`.
-    for (const { attached } of replaced) FieldMap.detach(entriesOf(attached));
+    for (const { attached } of replaced) {
+      const hasMoved = replaced.some(({ name }) => this.instance[name] === attached);
+      // Code that still runs may have it in a variable.
+      if (hasMoved || !isLast) FieldMap.detach(entriesOf(attached));
+      else FieldMap.discard(entriesOf(attached));
+    }
     for (const slot of replaced) {
       slot.attached = this.instance[slot.name] as Collection;
       FieldMap.attach(entriesOf(slot.attached), this.#fields, `${slot.name}/`, slot.type);

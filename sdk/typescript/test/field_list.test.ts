@@ -58,3 +58,18 @@ test("a loop skips the elements that it has removed", () => {
     ],
   );
 });
+
+test("a slice is that of an array, and reads only its elements", () => {
+  const fields = memoryFields();
+  const list = storedList(fields);
+  const array = [..."abcdefg"];
+  for (const letter of array.toReversed()) list.unshift(letter);
+  for (const start of [undefined, -9, -2, 0, 1.5, 3, 9, NaN]) {
+    for (const end of [undefined, -9, -1, 0, 5, 9]) {
+      assert.deepEqual(list.slice(start, end), array.slice(start, end), `${start}, ${end}`);
+    }
+  }
+  fields.read.length = 0;
+  list.slice(-2);
+  assert.deepEqual(fields.read, ["queue/bounds", "queue/-2", "queue/-1"]);
+});

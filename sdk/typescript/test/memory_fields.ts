@@ -16,6 +16,7 @@ export function memoryFields(): MemoryFields {
   const read: string[] = [];
   const written: string[] = [];
   const sorted = () => [...stored.keys()].sort();
+  const entriesOf = (name: string) => sorted().filter((key) => key.startsWith(`${name}/`));
   return {
     read,
     written,
@@ -27,8 +28,14 @@ export function memoryFields(): MemoryFields {
       if (stored.size > 0) stored.set(key, toText(value));
     },
     delete: (key) => stored.delete(key),
-    list(prefix, after, limit) {
-      const keys = sorted().filter((key) => key.startsWith(prefix) && key > after);
+    collectionSize: (name) => BigInt(entriesOf(name).length),
+    clearCollection: (name) => entriesOf(name).map((key) => stored.delete(key)).length > 0,
+    scan(prefix, start, end, reverse, limit) {
+      const keys = sorted().filter(
+        (key) => key.startsWith(prefix) && key >= start && (end == null || key < end),
+      );
+      if (reverse) keys.reverse();
+      read.push(...keys.slice(0, limit));
       return {
         items: keys.slice(0, limit).map((key) => ({ key, value: toBytes(stored.get(key)!) })),
         more: keys.length > limit,

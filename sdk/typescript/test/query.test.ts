@@ -70,7 +70,7 @@ test("conditions reach the host as values", () => {
     limit: 9,
   });
   assert.deepEqual(page, { items: [], next: undefined });
-  assert.equal(count(Board, { where }), 7);
+  assert.equal(count(Board, { where, scan: true }), 7);
 
   const conditions = [
     { field: "title", operator: "equal", value: '"null"' },
@@ -79,8 +79,8 @@ test("conditions reach the host as values", () => {
     { field: "owner#/name", operator: "equal", value: "null" },
   ];
   assert.deepEqual(calls, [
-    ["DeployedBoard", { conditions, order: "-balance,size", fields: [], after: undefined }, 9],
-    ["DeployedBoard", conditions],
+    ["DeployedBoard", { conditions, order: "-balance,size", fields: [], after: undefined, scan: false }, 9],
+    ["DeployedBoard", conditions, true],
   ]);
 });
 

@@ -50,25 +50,44 @@ import json, sys
 print(len({group.get("leader") for group in json.load(sys.stdin)["groups"]} - {None}))'
 }
 
+busiest_increments() { counters=10000 processes=busiest oprc_increments Counter; }
+
+# Runs the load $2 until each of $1 hosts leads partitions, or for two minutes. $3 names the calls.
+spread() {
+  local begin=$SECONDS
+  while [[ $(leaders) -lt $1 ]] && ((SECONDS - begin < 120)); do
+    seconds=5 $2 >/dev/null
+  done
+  record "Time until $3 are spread over $1 hosts, in s" $((SECONDS - begin))
+  record "Leaders among $1 hosts after $3" "$(leaders)"
+}
+
 # The hosts share this machine, so their rate cannot grow. On separate machines, the time of the
 # busiest host would limit it.
 compare_scale() {
-  local hosts begin heavy="oprc_computations 2000000"
+  local hosts heavy="oprc_computations 2000000"
   "$root/scripts/guests" tests/guests/prober
   for hosts in 3 6; do
+    prefix=single- OPRC_SPLIT_GROUPS=false start_oprc "$hosts"
+    deploy_counter Counter counter
+    name_server single
+    start_oprc "$hosts"
+    deploy_counter Counter counter
+    name_server default
+
+    clients=64 seconds=20 busiest_increments >/dev/null
+    record "Leaders among $hosts hosts after the increments of 64 clients" "$(leaders)"
+    clients=512 spread "$hosts" busiest_increments "the increments of 512 clients"
+    add_load "$build/single" "one group" busiest_increments
+    add_load "$build/default" "default settings" busiest_increments
+    clients=512 compare_loads "Increments of 512 clients, with the time of the busiest of $hosts hosts"
+    stop_servers
+
     start_oprc "$hosts"
     deploy Prober prober
-    compare_loads "Light calls, with the processor time of the busiest host" "oprc, $hosts hosts" \
-      "oprc_computations 0"
-    record "Leaders among $hosts hosts after light calls" "$(leaders)"
-    begin=$SECONDS
-    while [[ $(leaders) -lt $hosts ]] && ((SECONDS - begin < 90)); do
-      seconds=5 $heavy >/dev/null
-    done
-    record "Time until heavy calls are spread over $hosts hosts, in s" $((SECONDS - begin))
+    spread "$hosts" "$heavy" "heavy calls"
     compare_loads "Heavy calls, with the processor time of the busiest host" "oprc, $hosts hosts" \
       "$heavy"
-    record "Leaders among $hosts hosts after heavy calls" "$(leaders)"
     stop_servers
   done
 }

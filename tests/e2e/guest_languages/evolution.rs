@@ -59,8 +59,19 @@ async fn state_is_checked_and_upgraded(_: Language, components: &Components) {
         .canary(components.order_2.clone(), &manifest, 10)
         .await
         .problem(Code::Conflict);
+
+    // The trial of the hook changes no object, and only `force` deploys in spite of its failure.
+    let before = idle.fields().await;
+    let tried = class.redeploy_carefully(components.order_2.clone(), &manifest);
+    let refused = tried.await.problem(Code::Conflict);
+    let detail = refused["detail"].as_str().unwrap();
+    assert!(
+        detail.contains("/broken") && detail.contains("lost"),
+        "{detail}"
+    );
+    assert_eq!((idle.fields().await, idle.version().await), (before, 1));
     class
-        .redeploy_carefully(components.order_2.clone(), &manifest)
+        .redeploy(components.order_2.clone(), &manifest)
         .await
         .ok();
     class.roll_back(None).await.problem(Code::Conflict);
@@ -157,6 +168,55 @@ async fn large_object_is_upgraded_by_a_read(class: &Class) {
     let last = format!("{}/objects/large/fields/notes%2F9-999", class.path());
     let last = class.http.get(last).send().await.expect(200);
     assert_eq!(last.body, r#"["note"]"#);
+}
+
+/// A read-only class upgrades nothing, so a query that needed one upgrade would fail.
+#[test]
+#[ignore = "merge: it builds the components of the SDKs' shared suite"]
+fn query_after_a_new_state_version_upgrades_only_what_it_returns() {
+    let Components {
+        order_1, order_2, ..
+    } = Language::Rust.components();
+    run(async {
+        let server = Server::start(Kind::Embedded).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        for objects in [30, 600] {
+            let class = Class::deploy(&server, "Order", order_1.clone(), READONLY).await;
+            let create = async |number: u32| {
+                let order = class.object(format!("o{number}"));
+                order.invoke("add", json!([number % 3])).await.expect(204);
+            };
+            stream::iter(0..objects)
+                .for_each_concurrent(16, create)
+                .await;
+            let read_only = format!("{}/read-only", class.path());
+            class.http.put(&read_only).send().await.expect(204);
+            class
+                .redeploy_carefully(order_2.clone(), &manifest())
+                .await
+                .ok();
+
+            let query = |route: &str, amount: u32| {
+                let fields =
+                    format!("where=currency%3DEUR&where=count%3D1&where=amount%3D{amount}");
+                class
+                    .http
+                    .get(format!("{}/{route}?{fields}", class.path()))
+                    .send()
+            };
+            let counted = query("object-count", 2).await.expect(200).json();
+            assert_eq!(counted["count"], objects / 3);
+            assert_eq!(
+                query("objects", 7).await.expect(200).json()["items"],
+                json!([])
+            );
+            query("objects", 2).await.problem(Code::Suspended);
+
+            class.http.delete(&read_only).send().await.expect(204);
+            let found = find(&class, &["currency=EUR", "count=1", "amount=2"], "", 1_000).await;
+            assert_eq!(found.len() as u32, objects / 3);
+        }
+    });
 }
 
 const OBJECTS: u32 = 10_000;

@@ -53,6 +53,7 @@ async fn values_arrive_as_they_were(language: Language, components: &Components)
     uncaught_error_of_a_callee_keeps_its_value(&class).await;
     numbers_out_of_range_are_rejected(&class, language).await;
     changes_of_collections_are_stored(&class).await;
+    large_collections_are_paged_and_cleared(&class).await;
     types_beyond_json_come_back(&class).await;
     value_of_another_type_is_named(&class).await;
     unused_field_is_not_read(&class).await;
@@ -350,6 +351,23 @@ async fn changes_of_collections_are_stored(class: &Class) {
     object.invoke("reset", json!([])).await.expect(204);
     assert_eq!(move_right("a").await, 1);
     assert_eq!(object.fields().await.get("points/b"), None);
+}
+
+/// With more elements than a turn may write or delete one by one.
+async fn large_collections_are_paged_and_cleared(class: &Class) {
+    let object = class.object("large");
+    for first in (0..2_000).step_by(250) {
+        object.invoke("fill", json!([first, 250])).await.expect(204);
+    }
+    let pages = async |method, key| object.invoke(method, json!([key])).await.expect(200).json();
+    let expected = [
+        "2000", "2000", "k01000", "k01001", "k00999", "k00998", "k01998", "k01999",
+    ];
+    assert_eq!(pages("pages", "k01000").await, json!(expected));
+
+    let restarted = json!(["1", "1", "new", "new"]);
+    assert_eq!(pages("restart", "new").await, restarted);
+    assert_eq!(pages("pages", "new").await, restarted);
 }
 
 async fn types_beyond_json_come_back(class: &Class) {

@@ -37,7 +37,7 @@ async fn replies_are_as_documented(server: Server) {
             .send()
     };
     let configuration = configuration_timers_and_calls(&class).await;
-    let suspensions = suspensions(&class).await;
+    let suspensions = suspensions_and_pruning(&class).await;
     let keys = keys_and_audit_log(&http).await;
     let mut replies = vec![
         by_web("GET").await.expect(200),
@@ -302,7 +302,7 @@ async fn keys_and_audit_log(http: &Http) -> [Reply; 6] {
     ]
 }
 
-async fn suspensions(class: &Class) -> [Reply; 4] {
+async fn suspensions_and_pruning(class: &Class) -> [Reply; 5] {
     let http = &class.http;
     let read_only = format!("{}/read-only", class.path());
     let quarantine = format!("{}/quarantine/increment", class.path());
@@ -311,6 +311,10 @@ async fn suspensions(class: &Class) -> [Reply; 4] {
         http.delete(&read_only).send().await.expect(204),
         http.put(&quarantine).send().await.expect(204),
         http.delete(&quarantine).send().await.expect(204),
+        http.delete(format!("{}/versions?keep=10", class.path()))
+            .send()
+            .await
+            .expect(204),
     ]
 }
 

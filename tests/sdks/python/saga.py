@@ -350,6 +350,16 @@ class Saga:
         await flow.signal("go")
         return str(total)
 
+    @workflow
+    async def row(self, flow: Flow, tasks: int, rounds: int) -> str:
+        for index in range(tasks):
+            await flow.task(f"task {index}", work, "ok")
+        counts = []
+        for index in range(rounds):
+            await flow.signal("go", step=f"go {index}")
+            counts.append(str(flow.step(f"count {index}", self._count)))
+        return ",".join(counts)
+
     def _count(self) -> int:
         self.count += 1
         return self.count

@@ -250,6 +250,24 @@ class Values:
     def reset(self) -> None:
         self.points = FieldMap()
 
+    def fill(self, first: int, count: int) -> None:
+        for number in range(first, first + count):
+            self.stock[f"k{number:05}"] = 1
+            self.queue.append(f"k{number:05}")
+
+    def pages(self, key: str) -> list[str]:
+        after = self.stock.range(key, limit=2)
+        before = self.stock.range(end=key, reverse=True, limit=2)
+        keys = [found for found, _ in (*after, *before)]
+        return [str(len(self.stock)), str(len(self.queue)), *keys, *self.queue[-2:]]
+
+    def restart(self, key: str) -> list[str]:
+        self.stock = FieldMap()
+        self.stock[key] = 1
+        self.queue.clear()
+        self.queue.append(key)
+        return self.pages(key)
+
     def pay(self) -> None:
         self.receipt = RECEIPT
 

@@ -289,6 +289,34 @@ impl Values {
         self.points = FieldMap::new();
     }
 
+    /// Adds the keys `k{number}` of five digits to `stock` and to `queue`.
+    pub fn fill(&mut self, from: u32, count: u32) {
+        for number in from..from + count {
+            self.stock.insert(&format!("k{number:05}"), 1);
+            self.queue.push_back(format!("k{number:05}"));
+        }
+    }
+
+    /// The sizes of `stock` and `queue`, the two keys of `stock` from `key` on, the two before it
+    /// from the last one, and the last two elements of `queue`.
+    pub fn pages(&self, key: &str) -> Vec<String> {
+        let sizes = [self.stock.len(), self.queue.len()].map(|size| size.to_string());
+        let after = self.stock.range(key..).take(2);
+        let before = self.stock.range(..key).rev().take(2);
+        let keys = after.chain(before).map(|(key, _)| key.to_owned());
+        let last = self.queue.range(self.queue.len().saturating_sub(2)..);
+        sizes.into_iter().chain(keys).chain(last.cloned()).collect()
+    }
+
+    /// Replaces `stock` and clears `queue`, adds `key` to both, and returns `pages` of it.
+    pub fn restart(&mut self, key: &str) -> Vec<String> {
+        self.stock = FieldMap::new();
+        self.stock.insert(key, 1);
+        self.queue.clear();
+        self.queue.push_back(key.to_owned());
+        self.pages(key)
+    }
+
     /// Stores the field `receipt`, whose members have types that JSON lacks.
     pub fn pay(&mut self) {
         self.receipt = receipt();

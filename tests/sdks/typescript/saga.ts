@@ -261,6 +261,16 @@ export default class Saga {
     }
   }
 
+  async row(flow: Flow, tasks: number, rounds: number): Promise<string> {
+    for (let index = 0; index < tasks; index++) await flow.task(`task ${index}`, Saga.work, "ok");
+    const counts = [];
+    for (let round = 0; round < rounds; round++) {
+      await flow.signal("go", { step: `go ${round}` });
+      counts.push(flow.step(`count ${round}`, () => ++this.count));
+    }
+    return counts.join();
+  }
+
   async long(flow: Flow, steps: number, bytes: number): Promise<string> {
     flow.step("fill", () => {
       this.ballast = Array.from({ length: 1000 }, () => "x".repeat(100));

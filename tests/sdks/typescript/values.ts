@@ -243,6 +243,29 @@ export default class Values {
     this.points = new FieldMap();
   }
 
+  fill(from: number, count: number): void {
+    for (let number = from; number < from + count; number++) {
+      const key = `k${String(number).padStart(5, "0")}`;
+      this.stock.set(key, 1);
+      this.queue.push(key);
+    }
+  }
+
+  pages(key: string): string[] {
+    const after = this.stock.entries({ start: key, limit: 2 });
+    const before = this.stock.entries({ end: key, reverse: true, limit: 2 });
+    const keys = [...after, ...before].map(([found]) => found);
+    return [String(this.stock.size), String(this.queue.length), ...keys, ...this.queue.slice(-2)];
+  }
+
+  restart(key: string): string[] {
+    this.stock = new FieldMap();
+    this.stock.set(key, 1);
+    this.queue.clear();
+    this.queue.push(key);
+    return this.pages(key);
+  }
+
   pay(): void {
     const at = new Date("2026-12-24T18:00:00Z");
     this.receipt = {

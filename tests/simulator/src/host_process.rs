@@ -87,6 +87,7 @@ impl HostProcess {
             secret_keys: SecretKeys::default(),
             allow_team_async: false,
             paused_classes: ClassPatterns::default(),
+            always_replays: false,
         };
         Host::start(config, mesh.clone(), odgm.clone())
             .await

@@ -383,10 +383,12 @@ class EveryType:
         error: _ErrorRule = None,
     ) -> Any:
         """Sends a request until it has an outcome or the time is over."""
+        # The server keeps the outcome of such a key only until its time.
+        temporary_key = f"until-{int((time.time() + self._timeout) * 1000)}-{uuid.uuid4()}"
         headers = {
             "Accept": "application/json",
             "Content-Type": "application/json",
-            "Idempotency-Key": self._idempotency_key or str(uuid.uuid4()),
+            "Idempotency-Key": self._idempotency_key or temporary_key,
         }
         is_repeatable = readonly or self._target != "functions"
         end = time.monotonic() + self._timeout
@@ -406,6 +408,12 @@ class EveryType:
                     self._client._pass_over(server)
                 return value
             except CallError as failure:
+                is_temporary = headers["Idempotency-Key"] == temporary_key
+                if failure.code == "idempotency-mismatch" and is_temporary:
+                    failure.may_have_taken_effect = is_uncertain
+                    if not is_uncertain:  # this machine's clock is behind
+                        headers["Idempotency-Key"] = str(uuid.uuid4())
+                        continue
                 if failure._can_retry:
                     self._client._pass_over(server)
                     failure.may_have_taken_effect |= is_uncertain

@@ -20,7 +20,7 @@ use std::collections::hash_map::RandomState;
 use std::fmt;
 use std::hash::{BuildHasher as _, Hasher as _};
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -729,14 +729,18 @@ impl EveryType {
     /// Sends a request until it has an outcome or the time is over: a POST, or a GET if there is no
     /// body.
     async fn send_retrying<T: DeserializeOwned>(&self, path: &str, body: Option<&str>, is_readonly: bool) -> Result<T, CallError> {
-        let key = self.idempotency_key.clone().unwrap_or_else(|| format!("{:016x}{:016x}", random(), random()));
+        // The server keeps the outcome of such a key only until its time.
+        let random_key = format!("{:016x}{:016x}", random(), random());
+        let until = UNIX_EPOCH.elapsed().unwrap_or_default() + self.client.timeout;
+        let temporary_key = format!("until-{}-{random_key}", until.as_millis());
+        let mut key = self.idempotency_key.as_ref().unwrap_or(&temporary_key);
         let end = Instant::now() + self.client.timeout;
         let mut pause = Duration::from_millis(100);
         let mut is_uncertain = false;
         loop {
             let left = end.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
             let server = self.client.current.load(Relaxed);
-            let mut failure = match self.send_once(server, path, &key, body, left).await {
+            let mut failure = match self.send_once(server, path, key, body, left).await {
                 Ok(result) => {
                     let unexpected = |error: serde_json::Error| {
                         CallError::new("unexpected-response", format!("result of {path}: {error}"), true, None)
@@ -745,6 +749,13 @@ impl EveryType {
                 }
                 Err(failure) => failure,
             };
+            if failure.code == "idempotency-mismatch" && *key == temporary_key {
+                failure.may_have_taken_effect = is_uncertain;
+                if !is_uncertain {
+                    key = &random_key; // this machine's clock is behind
+                    continue;
+                }
+            }
             let Some(retry_after) = failure.retry_after else { return Err(failure) };
             self.client.pass_over(server);
             failure.may_have_taken_effect |= is_uncertain;

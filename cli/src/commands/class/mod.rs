@@ -18,7 +18,7 @@ use self::transfer::export::{self, ExportArgs};
 use self::transfer::import::{self, ImportArgs};
 use self::typed_client::ClientCodeArgs;
 use self::upgrade::ClassUpgradeArgs;
-use self::versions::{ClassOrProject, RollbackArgs};
+use self::versions::{ClassOrProject, PruneArgs, RollbackArgs};
 use crate::arguments::address::{OfClass, class_path};
 use crate::client::Client;
 use crate::failure::Result;
@@ -31,6 +31,11 @@ pub(crate) enum ClassCommand {
     Describe(OfClass),
     /// List the versions of a class
     Versions(OfClass),
+    /// Delete the old versions of a class or project
+    ///
+    /// A deployment does that by itself for all but the last 10. Hosts free the disk space within
+    /// about an hour.
+    Prune(PruneArgs),
     /// Promote the canary of a class, or those of a project, to all objects
     Promote(ClassOrProject),
     /// Restore an earlier version of a class or project, or end its canary
@@ -110,6 +115,7 @@ pub(crate) async fn run(client: &Client, command: ClassCommand) -> Result<()> {
         ClassCommand::Ls => versions::list_classes(client).await,
         ClassCommand::Describe(of) => describe::run(client, &of.class).await,
         ClassCommand::Versions(of) => versions::list(client, &of.class).await,
+        ClassCommand::Prune(args) => versions::prune(client, args).await,
         ClassCommand::Promote(of) => versions::promote(client, &of).await,
         ClassCommand::Rollback(args) => versions::roll_back(client, args).await,
         ClassCommand::Config(args) => config::config(client, args).await,

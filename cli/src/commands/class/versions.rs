@@ -1,10 +1,11 @@
-//! `oprc class ls`, `versions`, `promote` and `rollback`: which version of a class runs.
+//! `oprc class ls`, `versions`, `prune`, `promote` and `rollback`: which version of a class runs.
 
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use oprc_gateway::documents::{ClassSummary, DeployResult, ProjectResult};
 use oprc_types::id::ClassName;
+use reqwest::Method;
 use serde_json::{Value, json};
 
 use super::method_table;
@@ -54,6 +55,26 @@ pub(crate) struct RollbackArgs {
     /// is the current version, which ends the canary.
     #[arg(long, value_name = "VERSION", requires = "class", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) to: Option<u64>,
+}
+
+/// `oprc class prune`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  oprc class prune Counter --keep 3")]
+pub(crate) struct PruneArgs {
+    #[command(flatten)]
+    pub(crate) of: ClassOrProject,
+    /// How many of the newest versions remain; a rollback needs 2
+    #[arg(long, value_name = "COUNT", default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) keep: u32,
+}
+
+pub(super) async fn prune(client: &Client, args: PruneArgs) -> Result<()> {
+    for class in args.of.classes()? {
+        let request = client.request(Method::DELETE, &["classes", &class, "versions"]);
+        request.query("keep", Some(args.keep)).send().await?;
+        client.note(&format!("{class} has at most {} versions now", args.keep));
+    }
+    Ok(())
 }
 
 pub(super) async fn list_classes(client: &Client) -> Result<()> {

@@ -75,10 +75,18 @@ fn text(deployment: &DeploymentDocument, subject: &str) -> String {
     let state = match deployment.state.as_str() {
         "waiting" => "waiting for the compiler",
         "indexing" => "building indexes",
+        "trying-upgrade" => &trial_text(deployment),
         state => state,
     };
     let seconds = deployment.elapsed_ms.unwrap_or(0) / 1_000;
     format!("deploying {subject}: {state} ({seconds} s)")
+}
+
+fn trial_text(deployment: &DeploymentDocument) -> String {
+    const WIDTH: usize = 20;
+    let done = "#".repeat(deployment.percent.unwrap_or(0) as usize * WIDTH / 100);
+    let objects = deployment.objects.unwrap_or(0);
+    format!("trying the upgrade hook [{done:WIDTH$}] {objects} objects")
 }
 
 impl PlainLines {
@@ -98,6 +106,15 @@ impl PlainLines {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+
+    #[test]
+    fn trial_has_a_bar() {
+        let document = r#"{"id": "1", "state": "trying-upgrade", "objects": 900, "percent": 25}"#;
+        assert_eq!(
+            text(&serde_json::from_str(document).unwrap(), "Cart"),
+            "deploying Cart: trying the upgrade hook [#####               ] 900 objects (0 s)"
+        );
+    }
 
     #[test]
     fn line_is_printed_for_a_new_state_and_after_a_long_time() {

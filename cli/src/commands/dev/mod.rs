@@ -64,6 +64,7 @@ pub(crate) async fn run(dir: &Path, client: ClientArgs, settings: &ServerSetting
             if args.gateway.mesh_listen.is_empty() && needs_workers(dir) {
                 args.gateway.mesh_listen.push(DEFAULT_ENDPOINT.to_owned());
             }
+            tuning.always_replays = true;
             tuning.gateway.has_local_sites = true;
             tuning.gateway.made_up_users = Some(tuning.jwt);
             run_with_server(args, tuning, dir, client).await

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use crate::arguments::address::{Address, Source};
 use crate::arguments::consistency::Consistency;
 use crate::arguments::{duration, input_file};
+use crate::client::own_key::own_key;
 use crate::client::{Client, JSON, OCTETS};
 use crate::failure::Result;
 use crate::terminal::output;
@@ -58,7 +59,7 @@ pub(crate) async fn run(client: &Client, args: InvokeArgs) -> Result<()> {
     let payload = input_file::read(Source::payload(&args.payload.unwrap_or_default()))?;
     // With a key, the call can be repeated at the next server if one fails.
     let needs_key = object.is_some() && client.has_several_servers();
-    let random_key = needs_key.then(|| format!("{:032x}", rand::random::<u128>()));
+    let random_key = needs_key.then(own_key);
     let timeout_ms = args.timeout.map(|time| time.as_millis().max(1));
     let response = client
         .post(&args.address.path(&[kind, args.method.as_str()]))

@@ -72,6 +72,7 @@ pub(super) enum Reply {
 pub(crate) async fn run(args: TestServerProcessArgs, settings: &ServerSettings) -> Result<()> {
     advance_clock(Duration::from_millis(args.advanced_ms));
     let (flags, mut tuning) = settings.up(args.listen, files::data_dir(&args.dir))?;
+    tuning.always_replays = true;
     tuning.gateway.made_up_users = Some(tuning.jwt);
     let (ready, started) = oneshot::channel();
     let server = up::run_until(flags, tuning, CancellationToken::new(), |started| {

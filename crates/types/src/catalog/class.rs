@@ -1,7 +1,7 @@
 //! A deployed class and its methods.
 
 use super::settings::{ClassSettings, Colocation, Index};
-use super::state_shape::StateShape;
+use super::state_shape::{STATE_VERSION_FIELD, StateShape};
 use crate::id::{ClassId, ClassName, ObjectId, prefix_slot, slot};
 use crate::schema::MethodSchema;
 use crate::wit_types::WitType;
@@ -155,16 +155,39 @@ impl Class {
         methods.filter(|method| !self.settings.is_private(&method.name))
     }
 
+    /// An index of the settings as partitions store it. Each state version has indexes of its own,
+    /// so that those of the next one can be prepared while this one serves.
+    pub fn stored_index(&self, index: Index) -> Index {
+        let version = self.state_version();
+        Index {
+            state_version: if version > 1 { version } else { 0 },
+            ..index
+        }
+    }
+
+    /// The index without fields that lists the objects with another state version, if there can be
+    /// any.
+    pub fn state_version_index(&self) -> Option<Index> {
+        let index = || Index {
+            name: STATE_VERSION_FIELD.to_owned(),
+            ..Index::default()
+        };
+        (self.state_version() > 1).then(|| self.stored_index(index()))
+    }
+
+    /// All indexes that partitions store for this version.
+    pub fn stored_indexes(&self) -> Vec<Index> {
+        let declared = self.settings.indexes.iter().cloned();
+        let declared = declared.map(|index| self.stored_index(index));
+        declared.chain(self.state_version_index()).collect()
+    }
+
     /// The indexes that partitions maintain at a time, in milliseconds since the Unix epoch.
-    pub fn indexes_at(&self, at_ms: u64) -> impl Iterator<Item = &Index> {
-        let standby = self
-            .standby_indexes
-            .iter()
-            .filter(move |it| it.until_ms > at_ms);
-        self.settings
-            .indexes
-            .iter()
-            .chain(standby.map(|it| &it.index))
+    pub fn indexes_at(&self, at_ms: u64) -> Vec<Index> {
+        let standby = self.standby_indexes.iter().filter(|it| it.until_ms > at_ms);
+        let mut indexes = self.stored_indexes();
+        indexes.extend(standby.map(|it| it.index.clone()));
+        indexes
     }
 
     /// The state version. 0 if the class does not declare its state.

@@ -243,6 +243,10 @@ pub struct Index {
     /// [`crate::indexes::IndexField::path`].
     #[prost(string, repeated, tag = "3")]
     pub times: Vec<String>,
+    /// The state version whose values it has, if that is above 1. Always 0 in the settings: see
+    /// `Class::stored_index`.
+    #[prost(uint32, tag = "4")]
+    pub state_version: u32,
 }
 
 /// Calls a method or function of the class at the times of a cron expression.

@@ -12,7 +12,7 @@ use crate::id::{ClassName, GroupId, NodeId, ObjectId, PartitionId, function_call
 /// version.
 ///
 /// Unreleased builds have used the lower numbers.
-pub const CLUSTER_VERSION: u32 = 27;
+pub const CLUSTER_VERSION: u32 = 28;
 
 /// The Raft group of the catalog itself.
 pub const CATALOG_GROUP: GroupId = GroupId(0);

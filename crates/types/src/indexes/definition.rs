@@ -116,6 +116,7 @@ pub(crate) fn check_index_tables(tables: Vec<IndexTable>) -> Result<Vec<Index>, 
             name,
             fields,
             times,
+            state_version: 0,
         });
     }
     for index in &indexes {
@@ -217,6 +218,7 @@ mod tests {
             name: "by-x".into(),
             fields: written,
             times: Vec::new(),
+            state_version: 0,
         };
         assert_eq!(
             fields("\"status\", \"-a/b\", \"doc#/a/b\""),

@@ -17,6 +17,8 @@ use crate::wire::{Condition, QueryMatch, QueryObjects};
 
 /// Length of an order: the fields of an index, each with a sign and a comma.
 const ORDER_BYTES_MAX: usize = INDEX_FIELDS_MAX * (FIELD_KEY_BYTES_MAX + 2);
+/// Length of the name that an error suggests for an index.
+const SUGGESTED_NAME_BYTES_MAX: usize = 40;
 
 /// A query for objects of a class. It is not checked yet.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -131,20 +133,43 @@ impl QueryObjects {
     /// The error of a scan that exceeds its limits in a partition. The hint is the index to
     /// declare.
     pub fn scan_too_large(&self) -> Problem {
-        let Index { fields, times, .. } = &self.index;
-        let keys = match (fields.is_empty(), times.is_empty()) {
-            // A count of all objects can use any index.
-            (true, _) => String::new(),
-            (false, true) => format!(" with fields = {fields:?}"),
-            (false, false) => format!(" with fields = {fields:?} and times = {times:?}"),
-        };
         invalid(format!(
             "the class has no index for this query, and a partition has too much to scan: more \
              than {SCAN_OBJECTS_MAX} objects, or {SCAN_BYTES_MAX} bytes to compare"
         ))
-        .hint(format!(
-            "declare one in its manifest: [[class.index]]{keys}"
+        .hint(self.index_to_declare())
+    }
+
+    /// The error of a guest's query that needs a scan and does not allow one. It would work while
+    /// the class is small, and then fail for all callers at once.
+    pub fn scan_not_allowed(&self) -> Problem {
+        invalid("the class has no index for this query".to_owned()).hint(format!(
+            "{}\nor, if the class stays small, give the query the option `scan`",
+            self.index_to_declare()
         ))
+    }
+
+    /// A hint with the lines of the manifest that declare the index of a scan.
+    fn index_to_declare(&self) -> String {
+        let Index { fields, times, .. } = &self.index;
+        let Self { class, .. } = self;
+        if fields.is_empty() {
+            return format!("give {class} any [[class.index]] in its manifest");
+        }
+
+        let words = fields
+            .iter()
+            .flat_map(|field| field.split(|c: char| !c.is_ascii_alphanumeric()));
+        let words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
+        let mut name = ["by", &words.join("-")].join("-").to_lowercase();
+        name.truncate(SUGGESTED_NAME_BYTES_MAX);
+        let name = name.trim_end_matches('-');
+
+        let mut lines = format!("[[class.index]]\nname = {name:?}\nfields = {fields:?}");
+        if !times.is_empty() {
+            lines = format!("{lines}\ntimes = {times:?}");
+        }
+        format!("add these lines to the class {class} in its manifest:\n{lines}")
     }
 }
 
@@ -163,11 +188,13 @@ mod tests {
             name: "by-due".into(),
             fields: vec!["due".into()],
             times: Vec::new(),
+            state_version: 0,
         };
         let by_time = Index {
             name: "by-time".into(),
             fields: vec!["at".into()],
             times: vec!["at".into()],
+            state_version: 0,
         };
         let settings = ClassSettings {
             indexes: vec![by_due, by_time],
@@ -226,13 +253,11 @@ mod tests {
     #[test]
     fn error_of_a_scan_names_the_index_to_declare() {
         let hint = |order| plan_of("size=1", order).unwrap().scan_too_large().hint;
-        assert!(hint("-due").ends_with(r#"[[class.index]] with fields = ["size", "-due"]"#));
-        assert!(hint("-at").ends_with(r#"with fields = ["size", "-at"] and times = ["at"]"#));
+        let lines = "[[class.index]]\nname = \"by-size-due\"\nfields = [\"size\", \"-due\"]";
+        assert!(hint("-due").ends_with(lines), "{}", hint("-due"));
+        assert!(hint("-at").ends_with("fields = [\"size\", \"-at\"]\ntimes = [\"at\"]"));
         let all = ObjectQuery::default().plan(&Class::default()).unwrap();
-        assert_eq!(
-            all.scan_too_large().hint,
-            "declare one in its manifest: [[class.index]]"
-        );
+        assert!(all.scan_too_large().hint.contains("any [[class.index]]"));
     }
 
     #[test]

@@ -455,6 +455,7 @@ mod tests {
             name: name.into(),
             fields: fields.iter().copied().map(str::to_owned).collect(),
             times: Vec::new(),
+            state_version: 0,
         };
         let indexes = [
             index("status", &["status", "due", "-size"]),

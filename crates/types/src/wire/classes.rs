@@ -264,3 +264,14 @@ pub struct FetchComponent {
     #[prost(string, optional, tag = "3")]
     pub compile_for: Option<String>,
 }
+
+/// Deletes the old versions of a class.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct PruneVersions {
+    /// The name of the class.
+    #[prost(string, tag = "1")]
+    pub class: String,
+    /// The number of the newest versions that remain. The current one always does.
+    #[prost(uint32, tag = "2")]
+    pub keep: u32,
+}

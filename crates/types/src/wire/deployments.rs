@@ -1,8 +1,11 @@
 //! The state of a deployment that runs without a request.
 
+use bytes::Bytes;
+
 use super::classes::DeployedClasses;
+use crate::catalog::{Class, Index};
 use crate::error::{Code, Execution, Problem};
-use crate::id::ClassId;
+use crate::id::{ClassId, PartitionId};
 
 /// When a deployment began. The catalog rejects the deployment if its class has a later change.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -70,6 +73,52 @@ pub struct DeploymentStatus {
     /// The names of its classes; empty if it is lost.
     #[prost(string, repeated, tag = "6")]
     pub classes: Vec<String>,
+    /// How far it is in the state [`DeploymentState::TryingUpgrade`].
+    #[prost(message, optional, tag = "7")]
+    pub trial: Option<TrialProgress>,
+}
+
+/// How far the trial of an upgrade hook is.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct TrialProgress {
+    /// The runs of the hook so far.
+    #[prost(uint64, tag = "1")]
+    pub objects: u64,
+    /// The part of the partitions that are done, 0 to 100.
+    #[prost(uint32, tag = "2")]
+    pub percent: u32,
+}
+
+/// Runs the upgrade hook of a version that is not deployed yet on some objects of a partition. This
+/// changes no object, and only prepares their index rows.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct TryUpgrade {
+    /// The version.
+    #[prost(message, required, tag = "1")]
+    pub class: Class,
+    /// The partition.
+    #[prost(message, required, tag = "2")]
+    pub partition: PartitionId,
+    /// The index whose outdated objects it takes.
+    #[prost(message, required, tag = "3")]
+    pub index: Index,
+    /// [`UpgradeTried::next`] of the request before; empty for the first one.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub after: Bytes,
+    /// An object whose upgrade fails is skipped. Otherwise the request fails.
+    #[prost(bool, tag = "5")]
+    pub skips_failures: bool,
+}
+
+/// The answer to [`TryUpgrade`].
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct UpgradeTried {
+    /// The number of objects on which the hook has run.
+    #[prost(uint64, tag = "1")]
+    pub objects: u64,
+    /// Where the next request continues; absent at the end.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub next: Option<Bytes>,
 }
 
 /// How far a deployment is.
@@ -88,8 +137,10 @@ pub enum DeploymentState {
     Failed = 4,
     /// Its host has restarted or was removed. It may have taken effect.
     Lost = 5,
-    /// The partitions build new indexes. Then the catalog commits the versions.
+    /// The partitions build new indexes.
     Indexing = 6,
+    /// The upgrade hook runs on all objects, without changing them.
+    TryingUpgrade = 7,
 }
 
 impl DeploymentState {
@@ -100,6 +151,7 @@ impl DeploymentState {
             Self::Compiling => "compiling",
             Self::Distributing => "distributing",
             Self::Indexing => "indexing",
+            Self::TryingUpgrade => "trying-upgrade",
             Self::Done => "done",
             Self::Failed => "failed",
             Self::Lost => "lost",

@@ -52,7 +52,7 @@ pub use class_storage::{ClassStorage, Quota, StorageLimit};
 pub use classes::{
     ChangeSuspension, ChunkRead, ChunkStored, ClassDeployment, ClassVersions, Deploy, Deployed,
     DeployedClasses, DeploymentPlan, FetchComponent, ListVersions, PreviewDeployment, Promotion,
-    PutChunk, ReadChunk, RemoveClass, Revision, Rollback,
+    PruneVersions, PutChunk, ReadChunk, RemoveClass, Revision, Rollback,
 };
 pub use connections::{
     CloseConnection, ConnectionCall, ConnectionId, ConnectionStep, Notice, NoticeKind,
@@ -61,6 +61,7 @@ pub use connections::{
 pub use consistency::Consistency;
 pub use deployments::{
     DeployAnswer, DeploymentStart, DeploymentState, DeploymentStatus, ReadDeployment,
+    TrialProgress, TryUpgrade, UpgradeTried,
 };
 pub use empty::Empty;
 pub use envelope::{Reply, Request, UNKNOWN_OPERATION, VERSION};

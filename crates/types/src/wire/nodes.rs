@@ -193,7 +193,7 @@ pub struct NodeStatus {
     /// absent if unknown.
     #[prost(uint32, optional, tag = "26")]
     pub processor_percent: Option<u32>,
-    /// A sentence for each limit that a class has reached on it.
+    /// A sentence for each limit that a class has reached on it, or that a field nears.
     #[prost(string, repeated, tag = "28")]
     pub reached_limits: Vec<String>,
     /// Its release of oprc, such as `0.1.0`.

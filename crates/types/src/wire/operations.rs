@@ -7,11 +7,11 @@ use super::calls::{AwaitObject, CancelCall, CancelledCall, Invoke, Invoked};
 use super::class_config::{ChangeConfig, ConfigRead, ReadConfig};
 use super::classes::{
     ChangeSuspension, ChunkRead, ChunkStored, ClassVersions, Deploy, DeployedClasses,
-    DeploymentPlan, FetchComponent, ListVersions, PreviewDeployment, Promotion, PutChunk,
-    ReadChunk, RemoveClass, Revision, Rollback,
+    DeploymentPlan, FetchComponent, ListVersions, PreviewDeployment, Promotion, PruneVersions,
+    PutChunk, ReadChunk, RemoveClass, Revision, Rollback,
 };
 use super::connections::{CloseConnection, ReportConnections};
-use super::deployments::{DeploymentStatus, ReadDeployment};
+use super::deployments::{DeploymentStatus, ReadDeployment, TryUpgrade, UpgradeTried};
 use super::empty::Empty;
 use super::events::{EventPage, ReadEvents};
 use super::grids::ChangeGrid;
@@ -193,6 +193,12 @@ pub enum Op {
     /// Give the next piece of an upload to its handler.
     #[prost(message, tag = "131")]
     WriteUpload(WriteUpload),
+    /// Try the upgrade hook of the next version of a class.
+    #[prost(message, tag = "172")]
+    TryUpgrade(Box<TryUpgrade>),
+    /// Delete the old versions of a class.
+    #[prost(message, tag = "173")]
+    PruneVersions(PruneVersions),
 }
 
 /// An operation that changes the catalog, and its description for the audit log.
@@ -202,7 +208,7 @@ pub struct AuditedRequest {
     #[prost(message, repeated, tag = "1")]
     pub descriptions: Vec<AuditedOperation>,
     /// The operation; absent if the sender is newer than this build.
-    #[prost(oneof = "Op", tags = "17, 18, 23, 24, 25, 70, 72, 86, 96, 103")]
+    #[prost(oneof = "Op", tags = "17, 18, 23, 24, 25, 70, 72, 86, 96, 103, 173")]
     pub op: Option<Op>,
 }
 
@@ -326,6 +332,12 @@ pub enum Answer {
     /// Of [`Op::AwaitObject`].
     #[prost(message, tag = "85")]
     ObjectFree(Empty),
+    /// Of [`Op::TryUpgrade`].
+    #[prost(message, tag = "172")]
+    UpgradeTried(UpgradeTried),
+    /// Of [`Op::PruneVersions`].
+    #[prost(message, tag = "173")]
+    VersionsPruned(Revision),
     /// Of [`Op::CloseConnection`].
     #[prost(message, tag = "170")]
     ConnectionClosed(Empty),

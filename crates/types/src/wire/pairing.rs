@@ -20,13 +20,13 @@ use super::{
     ListFields, ListObjects, ListVersions, ListWork, LogPage, NodeStatus, Object, ObjectAddress,
     ObjectPage, Op, PauseCommits, PauseForRestorePoint, PeerOperation, PeerRequest, PeerResponse,
     PeerResult, PinEntries, PrepareBranch, PreviewDeployment, Promotion, Propose, Proposed,
-    PutChunk, QueryCount, QueryObjects, QueryPage, ReadAuditLog, ReadCatalog, ReadChecksum,
-    ReadChunk, ReadConfig, ReadDecision, ReadDeployment, ReadEntries, ReadEvents, ReadField,
-    ReadInvocation, ReadLogs, ReadPiece, ReadResponse, ReadResponseHead, ReadStatistics,
+    PruneVersions, PutChunk, QueryCount, QueryObjects, QueryPage, ReadAuditLog, ReadCatalog,
+    ReadChecksum, ReadChunk, ReadConfig, ReadDecision, ReadDeployment, ReadEntries, ReadEvents,
+    ReadField, ReadInvocation, ReadLogs, ReadPiece, ReadResponse, ReadResponseHead, ReadStatistics,
     ReadStatus, RebuildPermits, RemoveClass, ReportConnections, ReportStates, RequestRebuild,
     ResponsePiece, Revision, Rollback, SendState, SetHost, SplitGroup, StatePiece, Submit,
     Transaction, TransactionRequest, TransactionResult, TransactionStep, TransactionStepResult,
-    WorkChanged, WorkPage, WriteObject, WriteUpload, Written,
+    TryUpgrade, UpgradeTried, WorkChanged, WorkPage, WriteObject, WriteUpload, Written,
 };
 use crate::access::ChangeKey;
 use crate::error::{Code, Execution, Problem};
@@ -142,6 +142,8 @@ protocol! {
     Transaction(TransactionRequest) => Transaction(TransactionResult),
     VerifyReplicas(BeginVerification) => VerificationsBegun(BegunVerifications),
     AwaitObject(AwaitObject) => ObjectFree(Empty),
+    TryUpgrade(TryUpgrade) => UpgradeTried(UpgradeTried),
+    PruneVersions(PruneVersions) => VersionsPruned(Revision),
     CloseConnection(CloseConnection) => ConnectionClosed(Empty),
     ReportConnections(ReportConnections) => ConnectionsReported(Empty),
     SplitGroup(SplitGroup) => GroupSplit(Revision),

@@ -1,11 +1,13 @@
-//! `/classes`: lists, describes and removes deployed classes, and lists the versions of a class.
+//! `/classes`: lists, describes and removes deployed classes, and lists and deletes their versions.
+
+use std::num::NonZeroU32;
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::access::Action;
 use oprc_types::id::ClassName;
-use oprc_types::wire::{ListVersions, RemoveClass};
+use oprc_types::wire::{ListVersions, PruneVersions, RemoveClass};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -88,6 +90,32 @@ pub(crate) async fn versions(
     let more = matching.next().is_some();
     let version = |last: &ClassSummary| last.version.to_string();
     Ok(Json(Listing::page(kind, items, more, version)))
+}
+
+/// Which versions to delete.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct PruneParams {
+    /// The number of the newest versions that remain, with the current one.
+    #[param(value_type = u32, minimum = 1)]
+    keep: NonZeroU32,
+}
+
+/// Delete the old versions of a class, which no rollback can then restore
+#[utoipa::path(delete, path = "/api/v1/classes/{class}/versions", operation_id = "pruneVersions", params(PruneParams),
+    responses((status = 204, description = "The versions were deleted.")))]
+pub(crate) async fn prune_versions(
+    context: Context,
+    Path(class): Path<ClassName>,
+    Query(PruneParams { keep }): Query<PruneParams>,
+) -> Result<StatusCode> {
+    let op = PruneVersions {
+        class: class.to_string(),
+        keep: keep.get(),
+    };
+    let pruned = change_catalog(&context, op, Idempotency::Idempotent).await?;
+    await_revision(&context, pruned.revision, None).await;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 /// How to remove a class.

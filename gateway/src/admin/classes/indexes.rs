@@ -58,7 +58,7 @@ pub(super) async fn describe_indexes(
     let mut documents = Vec::new();
     for index in &class.settings.indexes {
         let state = if context.caller.can_inspect(&name) {
-            read_state(&context, &name, grid, index).await
+            read_state(&context, &name, grid, &class.stored_index(index.clone())).await
         } else {
             IndexState::Unknown
         };

@@ -277,6 +277,7 @@ mod tests {
             name: "by-status".to_owned(),
             fields: vec!["status".to_owned(), "-due".to_owned()],
             times: vec!["due".to_owned()],
+            state_version: 0,
         };
         let after = ClassSettings {
             indexes: vec![index],

@@ -57,12 +57,20 @@ pub struct DeploymentDocument {
     pub id: String,
     /// `done`, `failed` and `lost` are final. A lost deployment may have taken effect: its host has
     /// restarted or was removed.
-    #[schema(pattern = "^(waiting|compiling|distributing|indexing|done|failed|lost)$")]
+    #[schema(
+        pattern = "^(waiting|compiling|distributing|indexing|trying-upgrade|done|failed|lost)$"
+    )]
     pub state: String,
     /// The time from the end of the upload until now, or until the end of the deployment. Absent if
     /// it is lost.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub elapsed_ms: Option<u64>,
+    /// In the state `trying-upgrade`, the number of objects on which the upgrade hook has run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub objects: Option<u64>,
+    /// In that state, the part of the partitions that are done, 0 to 100.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub percent: Option<u32>,
     /// What was deployed, in the state `done`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub result: Option<ProjectResult>,
@@ -141,6 +149,8 @@ pub(super) async fn respond(
         id: id.to_string(),
         state: status.state().as_str().to_owned(),
         elapsed_ms: (!is_lost).then_some(status.elapsed_ms),
+        objects: status.trial.map(|trial| trial.objects),
+        percent: status.trial.map(|trial| trial.percent),
         result: deployed.map(|it| ProjectResult::new(it, &context.caller)),
         problem: problem.and_then(|problem| problem_document(&problem.on("deploy", subject))),
     };

@@ -364,6 +364,7 @@ impl FakeHost {
             Op::SetHost(_) => Answer::HostSet(revision()),
             Op::RecordOperation(_) => Answer::OperationRecorded(Empty {}),
             Op::ChangeConfig(_) => Answer::ConfigChanged(revision()),
+            Op::PruneVersions(_) => Answer::VersionsPruned(revision()),
             Op::ChangeSuspension(_) => Answer::SuspensionChanged(revision()),
             Op::ReadConfig(_) => Answer::Config(config()),
             Op::ReadAuditLog(read) => Answer::AuditLog(audit_log::read(&read)),
@@ -373,6 +374,7 @@ impl FakeHost {
             | Op::CancelCall(_)
             | Op::Transaction(_)
             | Op::AwaitObject(_)
+            | Op::TryUpgrade(_)
             | Op::Backup(_) => {
                 return Err(Problem::new(Code::Invalid, "this host has no grid"));
             }

@@ -52,7 +52,7 @@ pub trait WorkflowSteps {
         timeout_ms: Option<u64>,
     ) -> Result<(), Problem>;
     fn shield(&mut self, name: &FieldKey) -> Result<(), Problem>;
-    /// The name and the outcome of the next step that ends. After `None`, the guest must not go on.
+    /// The name and the outcome of the next step that ends. After `None`, the turn is over.
     fn next(&mut self) -> Result<Option<(String, Outcome)>, Problem>;
     fn abandon(&mut self, name: &FieldKey) -> Result<(), Problem>;
     /// `resume` and `set-aside`.

@@ -11,6 +11,6 @@ pub use jobs::{TaskContext, Wait, WorkflowSteps};
 pub use messages::{Callee, GuestMessage, Purpose, ReplyTo};
 pub(crate) use object_access::NoAccess;
 pub use object_access::{
-    BucketWrite, CallOutcome, EffectPermission, InstanceLease, InstanceReuse, KeyBasis, KeyRange,
-    ObjectAccess, ObjectRead, OutgoingContext, OutputGateCheck, RequestEffect,
+    BucketWrite, CallOutcome, EffectPermission, InstanceLease, InstanceReuse, KeyBasis,
+    ObjectAccess, ObjectRead, OutgoingContext, OutputGateCheck, PageRange, RequestEffect,
 };

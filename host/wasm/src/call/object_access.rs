@@ -11,6 +11,7 @@ use oprc_types::clock;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
 use oprc_types::indexes::ObjectQuery;
+use oprc_types::key_range::KeyRange;
 use oprc_types::wire;
 use tokio::time::Instant;
 
@@ -70,15 +71,22 @@ pub trait ObjectAccess: Any + Send {
     fn delete(&mut self, _key: &FieldKey) -> Result<bool, Problem> {
         Err(no_object())
     }
-    /// Fields in key order whose keys are greater than `after`, and whether more follow. A page may
-    /// have fewer than `limit` fields, but has at least one if more follow.
-    fn list<'a>(
-        &'a mut self,
-        _prefix: &'a str,
-        _after: &'a str,
+    /// The first fields among `keys`, and whether more follow. A page may have fewer than `limit`
+    /// fields, but has at least one if more follow.
+    fn scan(
+        &mut self,
+        _keys: KeyRange,
         _limit: usize,
-    ) -> BoxFuture<'a, Result<(Vec<wire::Field>, bool), Problem>> {
+    ) -> BoxFuture<'_, Result<(Vec<wire::Field>, bool), Problem>> {
         Box::pin(std::future::ready(Err(no_object())))
+    }
+    /// The number of entries of a collection.
+    fn collection_size<'a>(&'a mut self, _name: &'a str) -> BoxFuture<'a, Result<u64, Problem>> {
+        Box::pin(std::future::ready(Err(no_object())))
+    }
+    /// Deletes all entries of a collection. Returns `false` if that has changed nothing.
+    fn clear_collection(&mut self, _name: &str) -> Result<bool, Problem> {
+        Err(no_object())
     }
     /// Deletes the object.
     fn clear(&mut self) -> Result<(), Problem> {
@@ -133,7 +141,7 @@ pub trait ObjectAccess: Any + Send {
         &self,
         _call: &CallContext,
         _object: ObjectId,
-        _range: KeyRange,
+        _range: PageRange,
         _deadline: Instant,
     ) -> BoxFuture<'static, Result<Option<wire::FieldPage>, Problem>> {
         Box::pin(std::future::ready(Err(no_object())))
@@ -324,7 +332,7 @@ pub struct OutgoingContext {
 /// Up to `limit` fields or objects, whose keys or ids begin with `prefix` and are greater than
 /// `after`.
 #[derive(Clone)]
-pub struct KeyRange {
+pub struct PageRange {
     pub prefix: String,
     pub after: String,
     pub limit: usize,
@@ -352,10 +360,22 @@ pub enum ObjectRead {
     /// One field of an object. The answer is [`Answer::Field`].
     Field(ObjectId, FieldKey),
     /// The objects whose ids are in a range, in id order. The answer is [`Answer::Objects`].
-    List(KeyRange),
+    List(PageRange),
     /// The objects whose fields match a query. The answer is [`Answer::Matches`]. It may have fewer
     /// than `limit` objects, but has at least one if more follow.
-    Find { query: ObjectQuery, limit: usize },
+    Find {
+        /// The query.
+        query: ObjectQuery,
+        /// The maximum number of objects.
+        limit: usize,
+        /// Whether the query may run without an index.
+        may_scan: bool,
+    },
     /// The number of objects that meet all conditions. The answer is [`Answer::Count`].
-    Count(Vec<wire::Condition>),
+    Count {
+        /// The conditions.
+        conditions: Vec<wire::Condition>,
+        /// Whether the query may run without an index.
+        may_scan: bool,
+    },
 }

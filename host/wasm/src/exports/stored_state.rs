@@ -71,16 +71,10 @@ impl StateExport {
         always: bool,
     ) -> wasmtime::Result<()> {
         let data = store.data_mut();
-        if !data.access.exists() {
+        let Some(stored) = check_stored(data)? else {
             return Ok(());
-        }
-        check_whole(data)?;
-        let stored = stored_version(data)?;
-        let current = data.call.state_version;
-        if stored > current {
-            return Err(too_new(stored, current).into());
-        }
-        if stored == current && !always {
+        };
+        if stored == data.call.state_version && !always {
             return Ok(());
         }
         data.access.set_upgrading(true);
@@ -92,6 +86,24 @@ impl StateExport {
         data.access.set_upgrading(false);
         Ok(())
     }
+}
+
+/// Checks that the class can run on the object of a turn, and returns the state version of that.
+/// `None` if it does not exist, or the class does not declare its state.
+///
+/// # Errors
+/// `conflict` if the object has a higher version, `suspended` if its import has not ended.
+pub(crate) fn check_stored(data: &mut StoreData) -> Result<Option<u32>, Problem> {
+    let current = data.call.state_version;
+    if current == 0 || !data.access.exists() {
+        return Ok(None);
+    }
+    check_whole(data)?;
+    let stored = stored_version(data)?;
+    if stored > current {
+        return Err(too_new(stored, current));
+    }
+    Ok(Some(stored))
 }
 
 /// Stores the state version of the class in the object of a turn, unless the object has it or does

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::FieldKey;
+use oprc_types::key_range::{COLLECTION_SEPARATOR, KeyRange};
 use oprc_types::limits::{FIELD_KEY_BYTES_MAX, FIELD_VALUE_BYTES_MAX};
 use wasmtime::Result;
 
@@ -68,13 +69,44 @@ impl Host for StoreData {
         let object = self.bound_object(operation)?;
         let limit = page_limit(limit, operation)?;
         check_range(&prefix, &after, FIELD_KEY_BYTES_MAX, operation)?;
-        let (items, more) = object.list(&prefix, &after, limit).await?;
-        let items = items.into_iter().map(|field| Field {
-            key: field.key,
-            value: field.value.into(),
-        });
-        let items = items.collect();
-        Ok(Page { items, more })
+        scan(object, KeyRange::with_prefix(&prefix).after(&after), limit).await
+    }
+
+    async fn scan(
+        &mut self,
+        prefix: String,
+        start: String,
+        end: Option<String>,
+        reverse: bool,
+        limit: u32,
+    ) -> Result<Page> {
+        let operation = "fields.scan";
+        let object = self.bound_object(operation)?;
+        let limit = page_limit(limit, operation)?;
+        for bound in [&start, end.as_ref().unwrap_or(&start)] {
+            let bound = bound.strip_suffix('\0').unwrap_or(bound);
+            check_range(&prefix, bound, FIELD_KEY_BYTES_MAX, operation)?;
+        }
+
+        let mut keys = KeyRange::with_prefix(&prefix).starting_at(&start);
+        if let Some(end) = &end {
+            keys = keys.before(end);
+        }
+        scan(object, keys.reversed(reverse), limit).await
+    }
+
+    async fn collection_size(&mut self, name: String) -> Result<u64> {
+        let operation = "fields.collection-size";
+        let object = self.bound_object(operation)?;
+        check_collection(&name, operation)?;
+        Ok(object.collection_size(&name).await?)
+    }
+
+    fn clear_collection(&mut self, name: String) -> Result<bool> {
+        let operation = "fields.clear-collection";
+        let object = self.bound_object(operation)?;
+        check_collection(&name, operation)?;
+        Ok(object.clear_collection(&name)?)
     }
 
     fn increment(&mut self, key: String, delta: i64) -> Result<i64> {
@@ -99,6 +131,26 @@ impl Host for StoreData {
     fn erase(&mut self) -> Result<()> {
         Ok(self.bound_object("fields.erase")?.erase()?)
     }
+}
+
+async fn scan(object: &mut dyn ObjectAccess, keys: KeyRange, limit: usize) -> Result<Page> {
+    let (items, more) = object.scan(keys, limit).await?;
+    let items = items.into_iter().map(|field| Field {
+        key: field.key,
+        value: field.value.into(),
+    });
+    let items = items.collect();
+    Ok(Page { items, more })
+}
+
+fn check_collection(name: &str, operation: &str) -> Result<(), Problem> {
+    field_key(name, operation)?;
+    if name.contains(COLLECTION_SEPARATOR) {
+        let what =
+            format!("{name:?} is no collection: its name ends before the first `/` of a key");
+        return Err(misuse(operation, what));
+    }
+    Ok(())
 }
 
 /// Sets a field, if the value is within its limit.

@@ -11,7 +11,7 @@ use wasmtime::Result;
 
 use super::arguments::{callee, check_range, field_key, page_limit};
 use super::bindings::oprc::odgm::objects::{self, FoundPage, ObjectRef, Operator, Query};
-use crate::call::{CallOutcome, Callee, KeyRange, ObjectRead, call_deadline};
+use crate::call::{CallOutcome, Callee, ObjectRead, PageRange, call_deadline};
 use crate::error::misuse;
 use crate::instance::StoreData;
 use crate::journal::Answer;
@@ -41,7 +41,7 @@ impl objects::Host for StoreData {
         let class = class(&class_name, operation)?;
         let limit = page_limit(limit, operation)?;
         check_range(&prefix, &after, OBJECT_ID_BYTES_MAX, operation)?;
-        let read = ObjectRead::List(KeyRange {
+        let read = ObjectRead::List(PageRange {
             prefix,
             after,
             limit,
@@ -63,13 +63,18 @@ impl objects::Host for StoreData {
         let operation = "objects.find";
         let class = class(&class_name, operation)?;
         let limit = page_limit(limit, operation)?;
+        let may_scan = query.scan;
         let query = ObjectQuery {
             conditions: conditions(query.conditions, operation)?,
             order: query.order,
             fields: query.fields,
             after: query.after.unwrap_or_default().into(),
         };
-        let read = ObjectRead::Find { query, limit };
+        let read = ObjectRead::Find {
+            query,
+            limit,
+            may_scan,
+        };
         let Answer::Matches(page) = self.read(&class, read).await? else {
             return Err(Answer::unexpected().into());
         };
@@ -81,10 +86,19 @@ impl objects::Host for StoreData {
         })
     }
 
-    async fn count(&mut self, class_name: String, wanted: Vec<objects::Condition>) -> Result<u64> {
+    async fn count(
+        &mut self,
+        class_name: String,
+        wanted: Vec<objects::Condition>,
+        may_scan: bool,
+    ) -> Result<u64> {
         let operation = "objects.count";
         let class = class(&class_name, operation)?;
-        let read = ObjectRead::Count(conditions(wanted, operation)?);
+        let conditions = conditions(wanted, operation)?;
+        let read = ObjectRead::Count {
+            conditions,
+            may_scan,
+        };
         match self.read(&class, read).await? {
             Answer::Count(count) => Ok(count),
             _ => Err(Answer::unexpected().into()),

@@ -10,6 +10,7 @@ use super::bindings::oprc::odgm::workflows::{Completion, Due, Failure, Host, Obj
 use super::messages::{due_ms, send_to_jobs};
 use crate::call::{Purpose, TurnOver, Wait, WorkflowSteps};
 use crate::error::misuse;
+use crate::exports::{check_stored, record_version};
 use crate::instance::{StoreData, payload_bytes_max};
 
 /// The length of a guest's text in an error. The rest is dropped.
@@ -91,8 +92,15 @@ impl Host for StoreData {
         Ok(steps(self, operation)?.shield(&field_key(&name, operation)?)?)
     }
 
-    fn next(&mut self) -> Result<Completion> {
-        let (step, outcome) = steps(self, "workflows.next")?.next()?.ok_or(TurnOver)?;
+    async fn next(&mut self) -> Result<Completion> {
+        let (step, outcome) = loop {
+            if let Some(end) = steps(self, "workflows.next")?.next()? {
+                break end;
+            }
+            record_version(self)?;
+            self.wait_for_next_turn().await?;
+            check_stored(self)?;
+        };
         let outcome = match outcome.failure() {
             None => Ok(outcome.value.to_vec()),
             Some(failure) => Err(Failure {

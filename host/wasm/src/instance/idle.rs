@@ -1,10 +1,12 @@
-//! The instances that wait for another turn of a class with `instances = "reused"`.
+//! The instances that wait for another turn: of a class with `instances = "reused"`, or of their
+//! workflow.
 //!
 //! An idle instance keeps the permit of its last turn. Idle instances are evicted beyond half of
 //! the slots or bytes, so that running calls have the other half, and for a call that waits for
 //! memory. Instances are always dropped outside the lock, because that takes time and locks the
 //! pools.
 
+use std::any::Any;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -28,17 +30,31 @@ const FRESH_METHODS_MAX: usize = 1_024;
 
 /// An instance between two turns.
 pub struct IdleInstance {
-    pub(crate) store: Store<StoreData>,
-    pub(crate) instance: Instance,
+    state: IdleState,
     lease: InstanceLease,
     since: Instant,
 }
 
+enum IdleState {
+    /// Its call has returned, and it can take any other.
+    Returned(Store<StoreData>, Instance),
+    /// It waits inside the workflow with this id. The value owns it.
+    InWorkflow(String, Box<dyn Any + Send>),
+}
+
 impl IdleInstance {
     pub(crate) fn new(store: Store<StoreData>, instance: Instance) -> Self {
+        Self::of(IdleState::Returned(store, instance))
+    }
+
+    /// The instance of a workflow, which `owner` has.
+    pub(crate) fn in_workflow(id: String, owner: Box<dyn Any + Send>) -> Self {
+        Self::of(IdleState::InWorkflow(id, owner))
+    }
+
+    fn of(state: IdleState) -> Self {
         Self {
-            store,
-            instance,
+            state,
             lease: InstanceLease::default(),
             since: Instant::now(),
         }
@@ -77,11 +93,35 @@ impl IdleInstances {
     }
 
     /// Takes the instance that was used last. So those that only a burst has needed expire.
-    pub(crate) fn take(&self, key: &InstanceKey) -> Option<IdleInstance> {
+    pub(crate) fn take(&self, key: &InstanceKey) -> Option<(Store<StoreData>, Instance)> {
+        let is_free = |idle: &IdleInstance| {
+            matches!(idle.state, IdleState::Returned(..)) && idle.lease.is_released()
+        };
+        match self.take_last(key, is_free)? {
+            IdleState::Returned(store, instance) => Some((store, instance)),
+            IdleState::InWorkflow(..) => None,
+        }
+    }
+
+    /// Takes the owner of the instance of a workflow.
+    pub(crate) fn take_workflow(&self, key: &InstanceKey, id: &str) -> Option<Box<dyn Any + Send>> {
+        let is_own =
+            |idle: &IdleInstance| matches!(&idle.state, IdleState::InWorkflow(own, _) if own == id);
+        match self.take_last(key, is_own)? {
+            IdleState::InWorkflow(_, owner) => Some(owner),
+            IdleState::Returned(..) => None,
+        }
+    }
+
+    fn take_last(
+        &self,
+        key: &InstanceKey,
+        is_wanted: impl Fn(&IdleInstance) -> bool,
+    ) -> Option<IdleState> {
         let mut classes = self.classes.lock();
         let idle = &mut classes.get_mut(key)?.idle;
-        let index = idle.iter().rposition(|idle| idle.lease.is_released())?;
-        Some(idle.remove(index))
+        let index = idle.iter().rposition(is_wanted)?;
+        Some(idle.remove(index).state)
     }
 
     /// Adds an instance if there is capacity. No turn gets it until the returned lease is released.

@@ -15,9 +15,13 @@ pub(crate) use event_loop::EventLoop;
 pub(crate) use idle::{IDLE_INSTANCES_MAX, IDLE_TIME_MAX};
 pub(crate) use idle::{IdleInstance, IdleInstances, InstanceKey};
 pub(crate) use refusal::refusal;
-pub(crate) use run::{InstanceRun, RunResources, RunResult, check_request, payload_bytes_max};
+pub(crate) use run::{
+    InstanceRun, RunResources, RunResult, check_request, end_run, payload_bytes_max,
+};
 pub use run::{check_result_size, is_queue_timeout, is_slow_request};
 pub use stdio::{GuestOutput, log_failure};
 #[cfg(test)]
 pub(crate) use store_data::HANDLES_MAX;
-pub(crate) use store_data::{FreshInstanceNeeded, StoreData, arguments_bytes_max};
+pub(crate) use store_data::{
+    EndedTurn, FreshInstanceNeeded, NextTurn, StoreData, arguments_bytes_max, begin_call, new_store,
+};

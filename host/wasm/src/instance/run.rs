@@ -41,6 +41,24 @@ pub(crate) struct RunResources {
     pub(crate) http_client: HttpClient,
 }
 
+impl RunResources {
+    /// The data of a turn that begins now.
+    pub(crate) fn turn_data(
+        &self,
+        call: &Arc<CallContext>,
+        access: Box<dyn ObjectAccess>,
+    ) -> StoreData {
+        StoreData::new(
+            &self.http_client,
+            &self.scheduler,
+            Arc::clone(call),
+            access,
+            Instant::now() + call.wall_time(),
+            Arc::new(ExecutionTime::new()),
+        )
+    }
+}
+
 /// One run. The caller polls its work with [`crate::limits::run_metered`] until `deadline`, and
 /// then calls [`Self::end`].
 pub(crate) struct InstanceRun<'p> {
@@ -65,19 +83,9 @@ impl<'p> InstanceRun<'p> {
         access: Box<dyn ObjectAccess>,
     ) -> Self {
         let ticker_guard = limits.ticker.begin_turn();
-        let wall_deadline = Instant::now() + call.wall_time();
-        let deadline = wall_deadline.min(call.deadline);
-        let execution_time = Arc::new(ExecutionTime::new());
-        let call = Arc::clone(call);
-        let time = Arc::clone(&execution_time);
-        let data = StoreData::new(
-            &limits.http_client,
-            &limits.scheduler,
-            call,
-            access,
-            wall_deadline,
-            time,
-        );
+        let data = limits.turn_data(call, access);
+        let deadline = data.deadline.min(call.deadline);
+        let execution_time = Arc::clone(&data.execution_time);
         let mut store = match idle {
             Some(mut store) => {
                 store.data_mut().replace_turn(data);
@@ -94,47 +102,9 @@ impl<'p> InstanceRun<'p> {
         }
     }
 
-    /// Ends the run. `output` is what the guest returned, or `None` if the deadline passed first.
-    pub(crate) fn end<T>(mut self, output: Option<wasmtime::Result<T>>) -> RunResult<T> {
-        let data = self.store.data_mut();
-        let result = match (data.take_http_misuse(), output) {
-            (Some(misuse), _) => Err(misuse),
-            (None, Some(Ok(value))) => Ok(value),
-            (None, Some(Err(error))) => Err(limit_error_size(to_problem(&error, data), &data.call)),
-            (None, None) => {
-                let callee = data.pending_callee.as_ref().map(ToString::to_string);
-                let problem = timeout_problem(
-                    &data.call,
-                    data.deadline,
-                    callee.as_deref(),
-                    data.has_waited(),
-                    queued_time() + data.primitives.queued_time(),
-                );
-                Err(match data.open_request() {
-                    Some(request) => name_request(problem, &request, &data.call),
-                    None => problem,
-                })
-            }
-        };
-        let result = result.map_err(|problem| name_refusal(problem, data.socket_refusal()));
-        let memory_bytes = data.memory.bytes();
-        let is_deciding = data.is_authorizing && !data.call.is_replay;
-        let StoreData {
-            mut access, call, ..
-        } = self.store.into_data();
-        let result = result.map_err(|problem| {
-            if is_deciding {
-                return report_failure(problem, &call, &*access);
-            }
-            stdio::log_failure(&problem, &call, &*access);
-            problem
-        });
-        // a call with wrong arguments has no instance
-        if memory_bytes > 0 {
-            access.record_memory(&call.class, memory_bytes);
-            access.record_processor_time(self.execution_time.used());
-        }
-        (result, access)
+    /// See [`end_run`].
+    pub(crate) fn end<T>(self, output: Option<wasmtime::Result<T>>) -> RunResult<T> {
+        end_run(self.store, output)
     }
 
     /// Ends a successful run, and keeps its instance. [`StoreData::is_reusable`] must be true.
@@ -148,6 +118,55 @@ impl<'p> InstanceRun<'p> {
         access.record_processor_time(self.execution_time.used());
         (IdleInstance::new(self.store, instance), access)
     }
+}
+
+/// Ends a run. `output` is what the guest returned, or `None` if the deadline passed first.
+pub(crate) fn end_run<T>(
+    mut store: Store<StoreData>,
+    output: Option<wasmtime::Result<T>>,
+) -> RunResult<T> {
+    let data = store.data_mut();
+    let result = match (data.take_http_misuse(), output) {
+        (Some(misuse), _) => Err(misuse),
+        (None, Some(Ok(value))) => Ok(value),
+        (None, Some(Err(error))) => Err(limit_error_size(to_problem(&error, data), &data.call)),
+        (None, None) => {
+            let callee = data.pending_callee.as_ref().map(ToString::to_string);
+            let problem = timeout_problem(
+                &data.call,
+                data.deadline,
+                callee.as_deref(),
+                data.has_waited(),
+                queued_time() + data.primitives.queued_time(),
+            );
+            Err(match data.open_request() {
+                Some(request) => name_request(problem, &request, &data.call),
+                None => problem,
+            })
+        }
+    };
+    let result = result.map_err(|problem| name_refusal(problem, data.socket_refusal()));
+    let memory_bytes = data.memory.bytes();
+    let is_deciding = data.is_authorizing && !data.call.is_replay;
+    let StoreData {
+        mut access,
+        call,
+        execution_time,
+        ..
+    } = store.into_data();
+    let result = result.map_err(|problem| {
+        if is_deciding {
+            return report_failure(problem, &call, &*access);
+        }
+        stdio::log_failure(&problem, &call, &*access);
+        problem
+    });
+    // a call with wrong arguments has no instance
+    if memory_bytes > 0 {
+        access.record_memory(&call.class, memory_bytes);
+        access.record_processor_time(execution_time.used());
+    }
+    (result, access)
 }
 
 /// Returns the limit on the request and, separately, on the result.

@@ -6,6 +6,7 @@ use std::sync::{Arc, LazyLock};
 
 use chacha20::ChaCha20Rng;
 use chacha20::rand_core::SeedableRng as _;
+use futures::channel::oneshot;
 use hyper::Method;
 use oprc_types::catalog::ClassLimits;
 use oprc_types::error::Problem;
@@ -21,7 +22,7 @@ use wasmtime_wasi_http::{WasiHttpCtx, WasiHttpCtxView, WasiHttpView};
 use super::primitives_state::PrimitivesState;
 use super::refusal::network_misuse;
 use super::stdio::{GuestOutput, guest_logger};
-use crate::call::{CallContext, Callee, NoAccess, ObjectAccess};
+use crate::call::{CallContext, Callee, NoAccess, ObjectAccess, TurnOver};
 use crate::http::{
     AsyncRequests, GeneratedUuids, HttpClient, HttpState, OpenRequest, OutgoingRequests,
 };
@@ -58,6 +59,17 @@ static IDLE_CALL: LazyLock<Arc<CallContext>> =
 #[error("the turn needs a fresh instance")]
 pub(crate) struct FreshInstanceNeeded;
 
+/// What the guest of a workflow hands over when it begins to wait for its next turn.
+pub(crate) struct EndedTurn {
+    pub(crate) data: Box<StoreData>,
+    /// The memory of the instance.
+    pub(crate) memory_bytes: usize,
+    pub(crate) resume: NextTurn,
+}
+
+/// Gives a waiting guest the data and the permit of its next turn.
+pub(crate) type NextTurn = oneshot::Sender<(Box<StoreData>, CallPermit)>;
+
 /// The data of one turn's store.
 #[allow(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct StoreData {
@@ -86,6 +98,8 @@ pub(crate) struct StoreData {
     pub(crate) event_order: Option<Arc<EventOrder>>,
     /// A nested call or the use of HTTP ends the run with [`FreshInstanceNeeded`].
     pub(crate) ends_before_effect: bool,
+    /// Set if the instance of a workflow may stay for its next turn.
+    pub(crate) on_wait: Option<oneshot::Sender<EndedTurn>>,
     /// The guest runs `authorize`.
     pub(crate) is_authorizing: bool,
     /// Standard output and error. Created with `wasi`.
@@ -203,6 +217,7 @@ impl StoreData {
             http_method: None,
             event_order: None,
             ends_before_effect: false,
+            on_wait: None,
             is_authorizing: false,
             output: None,
             wasi: None,
@@ -241,6 +256,30 @@ impl StoreData {
             stderr.begin_turn(logger);
         }
         mem::replace(self, next)
+    }
+
+    /// Ends the turn of a workflow, and returns with the data of its next one.
+    ///
+    /// # Errors
+    /// [`TurnOver`] if the instance cannot stay. `overloaded` if its memory does not fit any more.
+    pub(crate) async fn wait_for_next_turn(&mut self) -> wasmtime::Result<()> {
+        let on_wait = self.on_wait.take().filter(|_| self.is_reusable());
+        let on_wait = on_wait.ok_or(TurnOver)?;
+        let (resume, resumed) = oneshot::channel();
+        let ended = EndedTurn {
+            data: Box::new(self.replace_turn(self.without_turn())),
+            memory_bytes: self.memory.bytes(),
+            resume,
+        };
+        self.memory.end_call();
+        // The receiver polls this guest, so it exists.
+        let _ = on_wait.send(ended);
+
+        let (next, permit) = resumed.await.map_err(|_| TurnOver)?;
+        self.replace_turn(*next);
+        let bytes_max = memory_bytes_max(&self.call.limits);
+        self.memory.begin_call(permit, bytes_max);
+        Ok(self.memory.count_input(self.call.payload.len())?)
     }
 
     /// Returns whether the instance may run another turn after this successful one.

@@ -43,6 +43,15 @@ struct Sources {
     random: ChaCha20Rng,
 }
 
+impl Sources {
+    fn of_turn(turn_seed: &[u8], now_ms: u64) -> Self {
+        Self {
+            time_ms: now_ms,
+            random: ChaCha20Rng::from_seed(derive(turn_seed, "steps", 0)),
+        }
+    }
+}
+
 impl WorkflowEnvironment {
     /// `seed` and `started_ms` belong to the workflow, and the other two to this turn.
     pub fn new(seed: Bytes, started_ms: u64, turn_seed: &[u8], now_ms: u64) -> Self {
@@ -51,16 +60,18 @@ impl WorkflowEnvironment {
                 time_ms: started_ms,
                 random: ChaCha20Rng::from_seed(derive(&seed, "entry", 0)),
             },
-            live: Sources {
-                time_ms: now_ms,
-                random: ChaCha20Rng::from_seed(derive(turn_seed, "steps", 0)),
-            },
+            live: Sources::of_turn(turn_seed, now_ms),
             seed,
             started_ms,
             entries: 0,
             is_in_step: false,
             is_replaying: false,
         })))
+    }
+
+    /// Goes on in a later turn of the same instance. The arguments are those of [`Self::new`].
+    pub fn begin_turn(&self, turn_seed: &[u8], now_ms: u64) {
+        self.0.lock().live = Sources::of_turn(turn_seed, now_ms);
     }
 
     /// Makes the next random numbers independent of those that a runtime has used so far.

@@ -110,6 +110,12 @@ impl ExecutionTime {
         self.is_interrupted.load(Ordering::Relaxed)
     }
 
+    /// Starts the measurement anew, for the first poll of another turn.
+    pub(crate) fn restart(&self) {
+        self.completed.store(0, Ordering::Relaxed);
+        self.resume();
+    }
+
     /// Starts a poll other than the first one.
     fn resume(&self) {
         self.is_interrupted.store(false, Ordering::Relaxed);

@@ -325,7 +325,7 @@ impl LoadedComponent {
         run_metered(work, &run.execution_time, run.deadline).await
     }
 
-    async fn execute(
+    pub(super) async fn execute(
         &self,
         store: &mut Store<StoreData>,
         instance: &mut Option<Instance>,

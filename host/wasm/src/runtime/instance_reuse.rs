@@ -19,10 +19,7 @@ impl LoadedComponent {
         access: Box<dyn ObjectAccess>,
     ) -> ControlFlow<RunResult<CallOutput>, Box<dyn ObjectAccess>> {
         let limits = &self.limits;
-        let key = InstanceKey {
-            component: self.address(),
-            class: Arc::clone(class),
-        };
+        let key = self.instance_key(class);
         let reuse = access.instance_reuse();
         let needs_fresh = match reuse {
             InstanceReuse::Never => true,
@@ -37,8 +34,7 @@ impl LoadedComponent {
             Ok(admitted) => admitted,
             Err(problem) => return ControlFlow::Break((Err(problem), access)),
         };
-        let idle = limits.idle.take(&key);
-        let (store, mut instance) = idle.map(|idle| (idle.store, idle.instance)).unzip();
+        let (store, mut instance) = limits.idle.take(&key).unzip();
         let mut run = InstanceRun::begin(limits, permit, &self.engine, store, call, access);
         run.store.data_mut().ends_before_effect =
             instance.is_some() && reuse == InstanceReuse::UntilEffect;
@@ -65,6 +61,13 @@ impl LoadedComponent {
                 ControlFlow::Break((Ok(output), access))
             }
             (output, _) => ControlFlow::Break(run.end(output)),
+        }
+    }
+
+    pub(super) fn instance_key(&self, class: &Arc<ClassRevision>) -> InstanceKey {
+        InstanceKey {
+            component: self.address(),
+            class: Arc::clone(class),
         }
     }
 

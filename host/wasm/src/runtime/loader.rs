@@ -46,6 +46,13 @@ struct Shared {
     allow_team_async: bool,
 }
 
+/// The idle instance of a workflow refers to its component, and that to all idle instances.
+impl Drop for Shared {
+    fn drop(&mut self) {
+        self.limits.idle.remove(|_| true);
+    }
+}
+
 /// The number of loads, by source.
 #[derive(Default)]
 struct LoadCounts {

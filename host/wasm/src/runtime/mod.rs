@@ -7,9 +7,11 @@ mod instance_reuse;
 mod loaded_components;
 mod loader;
 mod manifest_calls;
+mod workflow_instances;
 
 pub(crate) use call_start::{admit, compute};
 pub use component::LoadedComponent;
 pub(crate) use component::finish_call;
 pub use config::RuntimeConfig;
 pub use loader::{Runtime, RuntimeUsage};
+pub use workflow_instances::{SuspendedGuest, WorkflowOutput};

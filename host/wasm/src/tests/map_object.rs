@@ -81,16 +81,12 @@ impl ObjectAccess for MapObject {
         Ok(self.map.remove(key.as_str()).is_some())
     }
 
-    fn list<'a>(
-        &'a mut self,
-        prefix: &'a str,
-        after: &'a str,
+    fn scan(
+        &mut self,
+        keys: oprc_types::key_range::KeyRange,
         limit: usize,
-    ) -> BoxFuture<'a, Result<(Vec<Field>, bool), Problem>> {
-        let mut matching = self
-            .map
-            .iter()
-            .filter(|(key, _)| key.starts_with(prefix) && key.as_str() > after);
+    ) -> BoxFuture<'_, Result<(Vec<Field>, bool), Problem>> {
+        let mut matching = keys.in_order(self.map.range::<str, _>(keys.bounds()));
         let page = matching.by_ref().take(limit);
         let items = page
             .map(|(key, value)| Field {

@@ -7,6 +7,7 @@ use oprc_types::catalog::{ClassSettings, Founding, Index, Method, Node, NodeStat
 use oprc_types::id::{ClassId, GroupId, PartitionId};
 use oprc_types::wire::{
     AuditedOperation, ChangeConfig, ChangeGrid, ChangeSuspension, DeploymentStart, Empty,
+    PruneVersions,
 };
 
 use super::audit::AuditEntry;
@@ -16,7 +17,7 @@ use super::audit::AuditEntry;
 pub(crate) struct CatalogChange {
     #[prost(
         oneof = "CatalogCommand",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 20, 21"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 20, 21, 22"
     )]
     pub(crate) command: Option<CatalogCommand>,
     /// For the audit log, if an administrator or deployer has requested the command.
@@ -128,6 +129,9 @@ pub(crate) enum CatalogCommand {
     /// Make a class read-only or quarantine a method, or end that.
     #[prost(message, tag = "21")]
     ChangeSuspension(ChangeSuspension),
+    /// Delete the old versions of a class.
+    #[prost(message, tag = "22")]
+    PruneVersions(PruneVersions),
 }
 
 /// Changes of classes that take effect at the same revision.

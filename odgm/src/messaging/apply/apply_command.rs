@@ -1,4 +1,4 @@
-//! Applies the log entries that change messages without a turn.
+//! Applies the commands that change messages without a turn.
 
 use super::transaction::MessageTransaction;
 use super::{

@@ -125,7 +125,7 @@ proptest! {
     ) {
         let mut partition = partition();
         for (now_ms, operation) in commands {
-            let command = MessageCommand { term: 1, now_ms, operation: Some(operation) };
+            let command = MessageCommand { term: 1, operation: Some(operation) };
             let applied = partition.entry(now_ms, |messages| apply_command(messages, &command, 1));
             prop_assert!(applied.is_ok(), "{:?}", applied);
         }

@@ -119,7 +119,6 @@ impl TestPartition {
     pub(super) fn command(&mut self, now_ms: u64, operation: MessageOperation) -> MessageReply {
         let command = MessageCommand {
             term: 1,
-            now_ms,
             operation: Some(operation),
         };
         self.entry(now_ms, |messages| {

@@ -81,7 +81,6 @@ fn command_of_another_term_has_no_effect() {
     });
     let command = MessageCommand {
         term: 1,
-        now_ms: 99,
         operation: Some(trim),
     };
     let reply = partition.entry(1, |messages| apply_command(messages, &command, 2).unwrap());

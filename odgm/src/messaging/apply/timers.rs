@@ -144,7 +144,7 @@ pub(super) fn fire(
     let mut bytes = 0;
     // One at a time, because they can be large.
     while fired < fire.limit
-        && let Some((key, record)) = messages.store.first(&from[..]..&end[..])?
+        && let Some((key, record)) = messages.first(&from[..]..&end[..])?
     {
         bytes += record.len();
         if bytes > FIRED_BYTES_MAX && fired > 0 {

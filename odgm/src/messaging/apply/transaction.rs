@@ -133,6 +133,22 @@ impl<'s> MessageTransaction<'s> {
         }
     }
 
+    /// Reads the first record of a range, with the entry's changes.
+    pub(super) fn first(&self, keys: Range<&[u8]>) -> Result<Option<Record>, OdgmError> {
+        let mut stored = self.store.first(keys.clone())?;
+        while let Some((key, _)) = stored.take_if(|(key, _)| self.changes.contains_key(key)) {
+            let next = [&key[..], &[0]].concat();
+            stored = self.store.first(&next[..]..keys.end)?;
+        }
+
+        let end = stored.as_ref().map_or(keys.end, |(key, _)| &key[..]);
+        let changed = self.changes.range(keys.start.to_vec()..);
+        let written = changed
+            .take_while(|(key, _)| &key[..] < end)
+            .find_map(|(key, value)| Some((key.clone(), value.clone()?)));
+        Ok(written.or(stored))
+    }
+
     pub(super) fn put(&mut self, key: Vec<u8>, record: &impl prost::Message) {
         self.changes.insert(key, Some(record.encode_to_vec()));
     }

@@ -49,6 +49,7 @@ fn entry(batches: [Vec<Commit>; 3], together: &[&[(u32, u32)]]) -> SharedCommits
         .map(|(partition, commits)| PartitionCommits {
             partition,
             batch: CommitBatch { commits, now_ms: 0 },
+            commands: Vec::new(),
         });
     let cross_partition = together.iter().map(|parts| CrossPartitionCommit {
         parts: parts
@@ -77,7 +78,7 @@ fn apply(
         payload: EntryPayload::Normal(Command::from(operation)),
     };
     match log.apply_or_halt(&entry)? {
-        Reply::Commits(replies) => Ok(replies),
+        Reply::Commits(replies) => Ok(replies.commits),
         other => panic!("{other:?}"),
     }
 }

@@ -6,16 +6,13 @@ use rocksdb::WriteBatch;
 use tokio::sync::Notify;
 
 use crate::error::OdgmError;
-use crate::events::{EventWriter, StoredEvent};
+use crate::events::EventWriter;
 use crate::locks::ObjectLocks as _;
 use crate::messaging::{
-    MessageTransaction, Messages, apply_command, purge_schedules, purge_timers, send_parked_timers,
-    settle_purged,
+    MessageTransaction, Messages, purge_schedules, purge_timers, send_parked_timers, settle_purged,
 };
 use crate::raft::types::LogId;
-use crate::records::{
-    CommitBatch, CommitReply, IndexChange, MessageCommand, MessageReply, PurgeClass,
-};
+use crate::records::{CommitBatch, CommitReply, IndexChange, PurgeClass};
 use crate::state_machine::{AppliedBatch, BatchApplier, EntryNumbers, StateWrite, put_writes};
 use crate::storage::{ReplicaState, Wakeups};
 
@@ -84,25 +81,6 @@ impl PartitionApplier {
             self.garbage.notify_one();
         }
         Ok(replies)
-    }
-
-    pub(super) fn apply_messages(
-        &mut self,
-        batch: &mut WriteBatch,
-        command: &MessageCommand,
-        at: &LogId,
-    ) -> Result<MessageReply, OdgmError> {
-        self.is_changed = true;
-        let state = &self.state;
-        let mut messages = begin_messages(state, at, command.now_ms);
-        let reply = apply_command(&mut messages, command, at.leader_id.term)?;
-
-        let ends = messages.events.drain(..).map(StoredEvent::of_group_end);
-        let ends: Vec<_> = ends.collect();
-        self.events
-            .append(state, batch, messages.sequences_after, ends.iter());
-        self.wakeups = Messages(state).put(batch, messages);
-        Ok(reply)
     }
 
     pub(super) fn apply_purge(

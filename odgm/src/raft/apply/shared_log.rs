@@ -16,7 +16,7 @@ use super::partition_applier::{PartitionApplier, begin_commits};
 use super::snapshot::SnapshotTarget;
 use crate::error::OdgmError;
 use crate::raft::log::log_codec;
-use crate::raft::types::{LogId, Reply, StoredMembership};
+use crate::raft::types::{LogId, Replies, Reply, StoredMembership};
 use crate::records::{
     AppliedRecord, CommitReply, GroupPartitions, MessageReply, NO_REPLICA, NumberRecord, Rejection,
     SharedCommits, SharedEntry, SharedOperation, SplitGroup,
@@ -92,13 +92,6 @@ impl SharedLog {
         let unknown = || OdgmError::corrupt(format!("entry {at}"), "unknown operation");
         match entry.operation.as_ref().ok_or_else(unknown)? {
             SharedOperation::Commits(commits) => return self.apply_commits(batch, commits, at),
-            SharedOperation::Messages(messages) => {
-                let reply = match self.partitions.get_mut(&messages.partition) {
-                    Some(partition) => partition.apply_messages(batch, &messages.command, at)?,
-                    None => MessageReply::StaleTerm,
-                };
-                return Ok(Reply::Messages(reply));
-            }
             SharedOperation::Purge(purge) => {
                 if let Some(partition) = self.partitions.get_mut(&purge.partition) {
                     partition.apply_purge(batch, &purge.purge, at)?;
@@ -126,12 +119,20 @@ impl SharedLog {
             .iter()
             .map(|commits| Some(self.partitions.get(&commits.partition)?.state().clone()))
             .collect();
+        let mut replies = Replies::default();
         let mut batches = Vec::with_capacity(states.len());
         for (state, commits) in states.iter().zip(&commits.partitions) {
-            let begun = state
+            let mut begun = state
                 .as_deref()
-                .map(|state| begin_commits(state, &commits.batch, at));
-            batches.push(begun.transpose()?);
+                .map(|state| begin_commits(state, &commits.batch, at))
+                .transpose()?;
+            for command in &commits.commands {
+                replies.commands.push(match &mut begun {
+                    Some(begun) => begun.apply_command(command)?,
+                    None => MessageReply::StaleTerm,
+                });
+            }
+            batches.push(begun);
         }
 
         for commit in &commits.cross_partition {
@@ -141,13 +142,14 @@ impl SharedLog {
             }
         }
 
-        let mut replies = Vec::with_capacity(2 * batches.len());
+        let decided = &mut replies.commits;
+        decided.reserve(2 * batches.len());
         for (begun, commits) in batches.into_iter().zip(&commits.partitions) {
             match (self.partitions.get_mut(&commits.partition), begun) {
                 (Some(partition), Some(begun)) => {
-                    replies.extend(partition.put_commits(batch, begun.finish()?, at)?);
+                    decided.extend(partition.put_commits(batch, begun.finish()?, at)?);
                 }
-                _ => replies.extend(commits.batch.commits.iter().map(|_| moved_reply(at))),
+                _ => decided.extend(commits.batch.commits.iter().map(|_| moved_reply(at))),
             }
         }
         Ok(Reply::Commits(replies))

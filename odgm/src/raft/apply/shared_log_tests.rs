@@ -71,6 +71,7 @@ pub(crate) fn create(
         PartitionCommits {
             partition: *partition,
             batch: CommitBatch { commits, now_ms: 0 },
+            commands: Vec::new(),
         }
     };
     let partitions = partitions.iter().map(commits).collect();
@@ -82,7 +83,7 @@ pub(crate) fn create(
             cross_partition: Vec::new(),
         }),
     ) {
-        Reply::Commits(replies) => replies,
+        Reply::Commits(replies) => replies.commits,
         other => panic!("{other:?}"),
     }
 }

@@ -150,7 +150,7 @@ async fn reply(
     outcome: oneshot::Receiver<Result<Reply, ProposalError>>,
 ) -> Result<CommitReply, ProposalError> {
     match outcome.await.map_err(|_| ProposalError::Stopped)?? {
-        Reply::Commits(replies) => Ok(replies[0].clone()),
+        Reply::Commits(replies) => Ok(replies.commits[0].clone()),
         other => panic!("{other:?}"),
     }
 }

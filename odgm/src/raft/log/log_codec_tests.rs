@@ -28,6 +28,7 @@ fn cross_partition_commit() -> Command {
             commits: vec![commit("a", Tag::default(), Change::Merge, &[])],
             now_ms: 7,
         },
+        commands: Vec::new(),
     };
     let parts = [1, 0]
         .map(|batch| CommitPart {

@@ -1,4 +1,4 @@
-//! The log entries that change messages without a turn: deliveries between partitions, due timers,
+//! The commands that change messages without a turn: deliveries between partitions, due timers,
 //! asynchronous calls and actions on dead letters. [`crate::messaging::apply_command`] applies
 //! them. Tags never change.
 
@@ -7,15 +7,12 @@ use oprc_types::id::{ClassId, PartitionId};
 use super::message::{Message, ReadyKey};
 use super::state::DeadLetterKey;
 
-/// One log entry.
+/// One step. It shares its log entry with other steps and with commits.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct MessageCommand {
     /// The term in which the leader decided the operation. In another term it has no effect.
     #[prost(uint64, tag = "1")]
     pub(crate) term: u64,
-    /// The proposing leader's clock, in milliseconds since the Unix epoch.
-    #[prost(uint64, tag = "2")]
-    pub(crate) now_ms: u64,
     /// `None` if this build does not know the operation.
     #[prost(
         oneof = "MessageOperation",

@@ -93,11 +93,37 @@ pub(crate) mod fields {
         with(|world| world.object_to_change("a write").fields.remove(key)).is_some()
     }
 
-    pub(crate) fn list(prefix: &str, after: &str, limit: u32) -> Page {
+    pub(crate) fn collection_size(name: &str) -> u64 {
+        scan(&format!("{name}/"), "", None, false, u32::MAX).items.len() as u64
+    }
+
+    pub(crate) fn clear_collection(name: &str) -> bool {
+        let entries = scan(&format!("{name}/"), "", None, false, u32::MAX).items;
+        for entry in &entries {
+            delete(&entry.key);
+        }
+        !entries.is_empty()
+    }
+
+    pub(crate) fn scan(
+        prefix: &str,
+        start: &str,
+        end: Option<&str>,
+        reverse: bool,
+        limit: u32,
+    ) -> Page {
         with(|world| {
             let fields = &world.object().fields;
-            let following = fields.range::<str, _>((Bound::Excluded(after), Bound::Unbounded));
-            let mut matching = following.filter(|(key, _)| key.starts_with(prefix));
+            let following = fields.range::<str, _>((Bound::Included(start), Bound::Unbounded));
+            let mut matching: Vec<_> = following
+                .filter(|(key, _)| key.starts_with(prefix))
+                .filter(|(key, _)| end.is_none_or(|end| key.as_str() < end))
+                .collect();
+            if reverse {
+                matching.reverse();
+            }
+
+            let mut matching = matching.into_iter();
             let field = |(key, value): (&String, &Vec<u8>)| Field {
                 key: key.clone(),
                 value: value.clone(),
@@ -207,7 +233,7 @@ pub(crate) mod objects {
         refuse(&format!("query the objects of {class}"))
     }
 
-    pub(crate) fn count(class: &str, _: &[Condition]) -> u64 {
+    pub(crate) fn count(class: &str, _: &[Condition], _scan: bool) -> u64 {
         refuse(&format!("query the objects of {class}"))
     }
 }

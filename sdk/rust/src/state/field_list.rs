@@ -1,6 +1,6 @@
 //! Lists with one field for each element.
 
-use std::ops::Range;
+use std::ops::{Bound, Range, RangeBounds};
 use std::{fmt, iter, mem};
 
 use schemars::{Schema, SchemaGenerator};
@@ -93,7 +93,7 @@ impl<T: Value> FieldList<T> {
         self.pop(Range::next)
     }
 
-    /// Removes all elements.
+    /// Removes all elements, at a cost that does not grow with their number.
     pub fn clear(&mut self) {
         *self = Self::default();
     }
@@ -104,6 +104,26 @@ impl<T: Value> FieldList<T> {
         Iter {
             list: self,
             positions: self.positions(),
+        }
+    }
+
+    /// Like [`Self::iter`], for a range of indexes. Those beyond the list are left out.
+    pub fn range(&self, indexes: impl RangeBounds<usize>) -> Iter<'_, T> {
+        let all = self.positions();
+        let position = |index: usize| all.clone().nth(index).unwrap_or(all.end);
+        let start = match indexes.start_bound() {
+            Bound::Included(index) => position(*index),
+            Bound::Excluded(index) => position(index.saturating_add(1)),
+            Bound::Unbounded => all.start,
+        };
+        let end = match indexes.end_bound() {
+            Bound::Included(index) => position(index.saturating_add(1)),
+            Bound::Excluded(index) => position(*index),
+            Bound::Unbounded => all.end,
+        };
+        Iter {
+            list: self,
+            positions: start..end,
         }
     }
 

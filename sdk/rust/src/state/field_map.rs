@@ -1,17 +1,21 @@
 //! Maps with one field for each entry.
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
+use std::ops::{Bound, RangeBounds};
 use std::time::Duration;
-use std::{fmt, iter, mem};
+use std::{fmt, mem};
 
 use elsa::FrozenBTreeMap;
 use schemars::{Schema, SchemaGenerator};
 
-use super::storage::{self, Baseline};
+use self::iter::Iter;
+use super::storage::{self, Baseline, successor};
 use super::stored::{SecondDefault, Stored};
 use crate::calls::milliseconds;
+use crate::host::fields;
 use crate::value::Value;
+
+mod iter;
 
 /// The entries of a map or list that are read after an upgrade. With all of them, even the renaming
 /// of one field would take longer the more entries an object has.
@@ -86,9 +90,18 @@ impl<T: Value> FieldMap<T> {
         self.get(key).is_some()
     }
 
+    /// Returns the number of entries, without reading them.
+    pub fn len(&self) -> usize {
+        let stored = self.source.map_or(0, fields::collection_size);
+        let changed = self.changed.values();
+        let present = changed.clone().filter(|entry| entry.value.is_some());
+        let counted = changed.filter(|entry| entry.baseline.is_some());
+        usize::try_from(stored).unwrap_or(usize::MAX) + present.count() - counted.count()
+    }
+
     /// Returns whether the map has no entries.
     pub fn is_empty(&self) -> bool {
-        self.iter().next().is_none()
+        self.len() == 0
     }
 
     /// Sets the value of an entry, and returns the one that it had.
@@ -114,7 +127,7 @@ impl<T: Value> FieldMap<T> {
         Entry(&mut self.changed.get_mut(&key).expect("it was added").value)
     }
 
-    /// Removes all entries.
+    /// Removes all entries, at a cost that does not grow with their number.
     pub fn clear(&mut self) {
         *self = Self {
             expirations: mem::take(&mut self.expirations),
@@ -128,53 +141,55 @@ impl<T: Value> FieldMap<T> {
         self.expirations.push((key.into(), after.map(milliseconds)));
     }
 
-    /// Returns the entries, ordered by key.
-    pub fn iter(&self) -> impl Iterator<Item = (&str, &T)> {
+    /// Returns the entries, ordered by key. They are read in pages from the end that is used, so
+    /// `iter().rev().take(50)` costs the same in a map of any size.
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&str, &T)> {
         self.starting_with("")
     }
 
     /// Returns the keys in order.
-    pub fn keys(&self) -> impl Iterator<Item = &str> {
+    pub fn keys(&self) -> impl DoubleEndedIterator<Item = &str> {
         self.iter().map(|(key, _)| key)
     }
 
     /// Returns the values, ordered by key.
-    pub fn values(&self) -> impl Iterator<Item = &T> {
+    pub fn values(&self) -> impl DoubleEndedIterator<Item = &T> {
         self.iter().map(|(_, value)| value)
     }
 
-    /// Returns the entries whose keys begin with `prefix`, in order.
-    pub fn starting_with(&self, prefix: &str) -> impl Iterator<Item = (&str, &T)> + use<'_, T> {
-        let mut stored = self.stored_entries(prefix).peekable();
-
-        let from = (Bound::Included(prefix), Bound::Unbounded);
-        let changed = self.changed.range::<str, _>(from);
-        let prefix = prefix.to_owned();
-        let mut changed = changed
-            .take_while(move |(key, _)| key.starts_with(&prefix))
-            .filter_map(|(key, entry)| Some((key.as_str(), entry.value.as_ref()?)))
-            .peekable();
-
-        iter::from_fn(move || match (stored.peek(), changed.peek()) {
-            (Some((stored_key, _)), Some((key, _))) if stored_key < key => stored.next(),
-            (_, Some(_)) => changed.next(),
-            (_, None) => stored.next(),
-        })
+    /// Like [`Self::iter`], for the keys that begin with `prefix`.
+    pub fn starting_with(
+        &self,
+        prefix: &str,
+    ) -> impl DoubleEndedIterator<Item = (&str, &T)> + use<'_, T> {
+        let mut end = prefix.trim_end_matches(char::MAX).to_owned();
+        let last = end.pop().and_then(|last| (last..=char::MAX).nth(1));
+        let end = last.map(|last| format!("{end}{last}"));
+        Iter::new(self, prefix.to_owned(), end)
     }
 
-    /// The stored entries with this prefix, without those in `changed`.
-    fn stored_entries(&self, prefix: &str) -> impl Iterator<Item = (&str, &T)> + use<'_, T> {
-        let fields = self.source.map(|name| format!("{name}/{prefix}"));
-        let fields = fields.into_iter().flat_map(storage::starting_with);
-        fields.filter_map(|field| {
-            let (_, key) = field.key.split_once('/')?;
-            if self.changed.contains_key(key) {
-                return None;
-            }
-            let parse = || self.remember(key, storage::from_json(&field.key, &field.value));
-            let (key, value) = self.read.get(key).unwrap_or_else(parse);
-            Some((key.as_str(), value))
-        })
+    /// Like [`Self::iter`], for a range of keys.
+    ///
+    /// ```
+    /// let days = oprc::FieldMap::from_iter([("01-30", 3), ("01-31", 5), ("02-01", 8)]);
+    /// assert_eq!(days.range("01-31"..).count(), 2);
+    /// assert_eq!(days.range(.."02-01").next_back(), Some(("01-31", &5)));
+    /// ```
+    pub fn range<'k, R: RangeBounds<&'k str>>(
+        &self,
+        keys: R,
+    ) -> impl DoubleEndedIterator<Item = (&str, &T)> + use<'_, 'k, T, R> {
+        let start = match keys.start_bound() {
+            Bound::Included(key) => (*key).to_owned(),
+            Bound::Excluded(key) => successor(key),
+            Bound::Unbounded => String::new(),
+        };
+        let end = match keys.end_bound() {
+            Bound::Included(key) => Some(successor(key)),
+            Bound::Excluded(key) => Some((*key).to_owned()),
+            Bound::Unbounded => None,
+        };
+        Iter::new(self, start, end)
     }
 
     fn load_entry(&self, key: &str) -> Option<T> {
@@ -245,7 +260,7 @@ impl<K: Into<String>, T: Value> FromIterator<(K, T)> for FieldMap<T> {
 
 impl<'m, T: Value> IntoIterator for &'m FieldMap<T> {
     type Item = (&'m str, &'m T);
-    type IntoIter = Box<dyn Iterator<Item = Self::Item> + 'm>;
+    type IntoIter = Box<dyn DoubleEndedIterator<Item = Self::Item> + 'm>;
 
     fn into_iter(self) -> Self::IntoIter {
         Box::new(self.iter())
@@ -290,9 +305,7 @@ impl<T: Value + Sync> Stored for FieldMap<T> {
 
     fn save(&mut self, key: &str, _: Option<&Baseline>) {
         if self.source.is_none() {
-            for replaced in storage::starting_with(format!("{key}/")) {
-                storage::delete(&replaced.key);
-            }
+            storage::clear_collection(key);
         }
         self.save_changes(key);
     }

@@ -13,7 +13,7 @@ use crate::{json, turn};
 /// The bytes of a stored value that an error shows.
 const SHOWN_BYTES_MAX: usize = 200;
 /// The fields that one request to the host lists.
-const PAGE: u32 = 100;
+pub(super) const PAGE: u32 = 100;
 
 /// Returns the value of a field; none if it does not exist. One of another type ends the call.
 pub(crate) fn load<T: DeserializeOwned>(key: &str) -> Option<T> {
@@ -78,6 +78,13 @@ pub(crate) fn delete(key: &str) {
     }
 }
 
+/// Deletes all entries of the map or list with this name.
+pub(crate) fn clear_collection(name: &str) {
+    if fields::clear_collection(name) {
+        turn::note_write();
+    }
+}
+
 /// Deletes a field after this number of milliseconds, or never.
 pub(crate) fn expire(key: &str, after_ms: Option<u64>) {
     fields::expire(key, after_ms);
@@ -86,12 +93,17 @@ pub(crate) fn expire(key: &str, after_ms: Option<u64>) {
 
 /// Returns the fields whose keys begin with `prefix`, in order. It reads them in pages.
 pub(crate) fn starting_with(prefix: String) -> impl Iterator<Item = Field> {
-    let mut after = Some(String::new());
+    let mut start = Some(String::new());
     let pages = std::iter::from_fn(move || {
-        let page = fields::list(&prefix, &after.take()?, PAGE);
+        let page = fields::scan(&prefix, &start.take()?, None, false, PAGE);
         let last = page.items.last().filter(|_| page.more);
-        after = last.map(|field| field.key.clone());
+        start = last.map(|field| successor(&field.key));
         Some(page.items)
     });
     pages.flatten()
+}
+
+/// The least text that is greater than `key`.
+pub(super) fn successor(key: &str) -> String {
+    format!("{key}\0")
 }

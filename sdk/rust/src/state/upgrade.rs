@@ -58,8 +58,8 @@ impl StoredState {
     /// Deletes a field, or all entries of the map or list with this name.
     pub fn remove(&mut self, key: &str) {
         storage::delete(key);
-        for entry in storage::starting_with(format!("{key}/")) {
-            storage::delete(&entry.key);
+        if !key.contains('/') {
+            storage::clear_collection(key);
         }
     }
 

@@ -18,7 +18,7 @@ import { MethodError, StepError } from "../errors.js";
 import { host } from "../host.js";
 import { toBytes, toText } from "../json.js";
 import type { Flow, Step, StepOptions, Steps } from "../method_types.js";
-import { finishChanges, unloadState } from "../state.js";
+import { finishChanges, rememberInitialValues, unloadState } from "../state.js";
 import { isThenable } from "../values.js";
 import { observe, trackPromises } from "./promises.js";
 import { withProtection } from "./protection.js";
@@ -40,6 +40,7 @@ const U32_MAX = 2 ** 32 - 1;
  */
 export async function runWorkflow(name: string, method: (flow: Flow) => unknown): Promise<unknown> {
   const waits = new Waits();
+  rememberInitialValues();
   host("workflows").enter();
   // Its first reading sets the origin of this clock, which must not happen in a step.
   performance.now();

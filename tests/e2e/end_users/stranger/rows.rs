@@ -410,6 +410,7 @@ fn class_changes(at: &Attempt<'_>) -> Vec<Row> {
         upload("POST API/deployments?canary=50"),
         at.rest("POST API/deployments/promote").json(&project),
         at.rest("POST API/deployments/rollback").json(&project),
+        at.rest("DELETE CLASS/versions?keep=1"),
         at.rest("DELETE CLASS"),
     ]
 }

@@ -7,6 +7,7 @@ mod cancellation;
 mod external;
 mod failures;
 mod fixture;
+mod long;
 mod pending;
 mod replay;
 mod tasks;

@@ -98,7 +98,7 @@ fn line_of_the_stale_read(language: Language) -> String {
 
 /// With the steps `fill` and `go`, the workflow has the most steps, and 95 % of the most bytes.
 async fn longest_workflow_ends_with_default_limits(class: &Class) {
-    const VALUE_BYTES: usize = 4000;
+    const VALUE_BYTES: usize = 1_450;
     let steps = WORKFLOW_STEPS_MAX - 2;
     let object = class.object("long");
     let workflow = start(&object, "long", json!([steps, VALUE_BYTES])).await;

@@ -40,11 +40,12 @@ pub(crate) fn look(class: &str, what: &str) -> Result<String, String> {
                 order: String::new(),
                 fields: Vec::new(),
                 after: None,
+                scan: true,
             };
             let found = objects::find(class, &query, 10).items.into_iter();
             Ok(found.map(|found| found.id).collect())
         }
-        "count" => Ok(objects::count(class, &conditions).to_string()),
+        "count" => Ok(objects::count(class, &conditions, true).to_string()),
         "list" => Ok(objects::list(class, "", "", 10).items.len().to_string()),
         "post" => Ok(format!(
             "{:?}",

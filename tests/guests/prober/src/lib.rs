@@ -310,6 +310,7 @@ impl Guest for Prober {
             order,
             fields: vec![field],
             after: None,
+            scan: true,
         };
         let mut all = Vec::new();
         loop {
@@ -330,7 +331,7 @@ impl Guest for Prober {
     }
 
     fn census(class: String, conditions: Vec<Condition>) -> u64 {
-        objects::count(&class, &conditions)
+        objects::count(&class, &conditions, true)
     }
 
     fn peek_twice(

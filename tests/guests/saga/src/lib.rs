@@ -382,6 +382,22 @@ impl Saga {
         Ok(sum.to_string())
     }
 
+    /// Runs this number of tasks, one after the other. Then, for each of `rounds`, waits for `go`
+    /// and adds 1 to the count. Returns the counts.
+    pub fn row(flow: &Flow<Self>, tasks: u32, rounds: u32) -> Ended {
+        for task in 0..tasks {
+            flow.task::<Self>(&format!("task {task}")).work("ok").wait()?;
+        }
+        let mut counts = Vec::new();
+        for round in 0..rounds {
+            let go = flow.signal_as::<String>(&format!("go {round}"), "go", None);
+            go.wait()?;
+            let count = flow.step(&format!("count {round}"), Self::increment);
+            counts.push(count.to_string());
+        }
+        Ok(counts.join(","))
+    }
+
     fn append(&mut self, text: &str) {
         self.log.push_back(text.to_owned());
     }

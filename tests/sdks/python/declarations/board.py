@@ -21,4 +21,4 @@ class Board:
 
     @readonly
     def count_with(self, key: str, element: str) -> int:
-        return count(Board, where={key: {"has": element}})
+        return count(Board, where={key: {"has": element}}, scan=True)

@@ -23,6 +23,7 @@ use super::line::{ObjectLines, StoredField};
 use super::reader::{read_object, send_retried};
 use crate::arguments::address::class_path;
 use crate::client::Client;
+use crate::client::own_key::own_key;
 use crate::commands::objects::parts::{Part, PartEffect, concerns_all_objects};
 use crate::failure::{Failure, Result};
 
@@ -244,7 +245,7 @@ impl<'a> Writer<'a> {
         // A repeated creation finds an equal or an unfinished object, so the usual write needs no
         // stored outcome.
         let needs_key = !matches!(effect, PartEffect::Create);
-        let key = needs_key.then(|| format!("{:032x}", rand::random::<u128>()));
+        let key = needs_key.then(own_key);
         let request = part
             .into_request(self.client, self.class, id, effect)
             .header("idempotency-key", key);

@@ -49,6 +49,7 @@ impl Guest for Handler {
                     order: String::new(),
                     fields: Vec::new(),
                     after: None,
+                    scan: true,
                 };
                 objects::find("C", &query, 1);
                 Ok(Vec::new())

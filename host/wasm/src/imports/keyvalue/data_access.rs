@@ -6,6 +6,7 @@
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
 use oprc_types::error::Problem;
+use oprc_types::key_range::KeyRange;
 use oprc_types::limits::PAGE_ITEMS_MAX;
 use oprc_types::wire::Field;
 use tokio::task::coop::unconstrained;
@@ -31,7 +32,7 @@ impl DataAccess for &mut StoreData {
     }
 
     fn own_fields<'a>(&'a mut self, after: &'a str) -> Page<'a> {
-        self.access.list("", after, PAGE_ITEMS_MAX)
+        self.access.scan(KeyRange::ALL.after(after), PAGE_ITEMS_MAX)
     }
 }
 

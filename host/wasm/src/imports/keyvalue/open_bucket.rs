@@ -12,7 +12,7 @@ use oprc_types::wire::{FieldWrite, Precondition};
 use wasmtime::component::Resource;
 
 use super::data_access::DataAccess;
-use crate::call::{BucketWrite, KeyRange, ObjectRead};
+use crate::call::{BucketWrite, ObjectRead, PageRange};
 use crate::error::misuse;
 use crate::imports::arguments::{check_range, check_values_bytes, field_key, field_keys};
 use crate::imports::bindings::keyvalue::Bucket;
@@ -138,7 +138,7 @@ impl<D: DataAccess> OpenBucket<D> {
     pub(super) async fn list_keys(&mut self, after: &str) -> Result<(Vec<String>, bool), Problem> {
         check_range("", after, FIELD_KEY_BYTES_MAX, self.operation)?;
         let (items, more) = if let Some(object) = self.object.clone() {
-            let range = KeyRange {
+            let range = PageRange {
                 prefix: String::new(),
                 after: after.to_owned(),
                 limit: PAGE_ITEMS_MAX,
@@ -220,7 +220,7 @@ impl<D: DataAccess> OpenBucket<D> {
             return Ok((self.data.with_data(|data| data.access.get(&key))?, None));
         };
         // unlike the read of a field, a page has the object's version also if the field is missing
-        let range = KeyRange {
+        let range = PageRange {
             prefix: key.as_str().to_owned(),
             after: String::new(),
             limit: 1,

@@ -23,6 +23,11 @@ export class Board {
 
   /** @readonly */
   countEqual(field: string, value: string) {
-    return count("Board", { where: { [field]: value } });
+    return count("Board", { where: { [field]: value }, scan: true });
+  }
+
+  /** @readonly */
+  countDue(due: string) {
+    return count(Board, { where: { due } });
   }
 }

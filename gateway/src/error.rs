@@ -422,6 +422,7 @@ const fn default_hint(code: Code) -> &'static str {
         Code::ObjectTooLarge => "list the fields instead: GET .../fields?limit=100",
         Code::FunctionError => "see member error for the error that the method returned",
         Code::IdempotencyMismatch => "use a new Idempotency-Key for another call",
+        Code::KeyExpired => "read the state, and repeat the call under a new Idempotency-Key",
         Code::InvalidComponent => {
             "build a WebAssembly component that imports only interfaces of the platform"
         }

@@ -90,6 +90,7 @@ async fn each_code_has_its_documented_status() {
         ("suspended", 503),
         ("no-worker", 503),
         ("worker-lost", 502),
+        ("key-expired", 422),
     ];
     for (text, status) in documented {
         let code = Code::ALL.iter().find(|code| code.as_str() == text).unwrap();

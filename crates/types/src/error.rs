@@ -120,6 +120,8 @@ codes! {
     NoWorker = 34, "no-worker", 503, 14, "no worker serves the function";
     /// The worker of an external function stopped or lost its connection during the run.
     WorkerLost = 35, "worker-lost", 502, 2, "the worker was lost";
+    /// The time of a temporary idempotency key is over.
+    KeyExpired = 36, "key-expired", 422, 9, "the time of the idempotency key is over";
 }
 
 /// Whether a failed operation may have taken effect.

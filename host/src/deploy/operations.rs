@@ -115,7 +115,7 @@ async fn prepare(
         host,
         &planned,
         deploy.force,
-        progress,
+        Some(progress),
         deadline,
     ))
     .await?;
@@ -268,6 +268,8 @@ async fn redeploy(
     }
     distribute(host, &planned, deadline).await?;
     build_indexes(host, &planned, deadline).await?;
+    // Objects that are not upgraded yet have the rows of the present hook.
+    Box::pin(try_upgrades(host, &planned, true, None, deadline)).await?;
 
     // That can take long. After a purge, a version number names other code, whose reach was not
     // checked.

@@ -31,7 +31,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 struct Trial<'a> {
     host: &'a DeployContext,
     planned: &'a [Deployed],
-    progress: &'a Progress,
+    progress: Option<&'a Progress>,
     skips_failures: bool,
     deadline: Instant,
     objects: AtomicU64,
@@ -49,7 +49,7 @@ pub(super) async fn try_upgrades(
     host: &DeployContext,
     planned: &[Deployed],
     skips_failures: bool,
-    progress: &Progress,
+    progress: Option<&Progress>,
     deadline: Instant,
 ) -> Result<(), Problem> {
     let view = host.odgm.catalog().view();
@@ -102,6 +102,9 @@ impl Trial<'_> {
     /// One pass over the outdated objects of a class in a partition. The first index prepares the
     /// rows of all, so the others usually find nothing left.
     async fn pass(&self, class: &Class, partition: PartitionId) -> Result<(), Problem> {
+        let view = self.host.odgm.catalog().view();
+        let serving = view.class(&class.name);
+        let is_serving = serving.is_some_and(|it| it.state_version() == class.state_version());
         for index in class.stored_indexes() {
             let mut next = Some(Bytes::new());
             while let Some(after) = next {
@@ -111,6 +114,7 @@ impl Trial<'_> {
                     index: index.clone(),
                     after,
                     skips_failures: self.skips_failures,
+                    is_serving,
                 };
                 next = self.step(request).await?;
             }
@@ -142,10 +146,11 @@ impl Trial<'_> {
             }
         };
 
-        if tried.objects > 0 {
+        let objects = self.objects.fetch_add(tried.objects, Relaxed) + tried.objects;
+        if let Some(progress) = self.progress.filter(|_| tried.objects > 0) {
             let finished = self.finished.load(Relaxed).min(self.partitions);
-            self.progress.report_trial(TrialProgress {
-                objects: self.objects.fetch_add(tried.objects, Relaxed) + tried.objects,
+            progress.report_trial(TrialProgress {
+                objects,
                 percent: (100 * finished / self.partitions) as u32,
             });
         }

@@ -58,12 +58,16 @@ pub(super) async fn upgrade_state(
     let own_tasks = tasks.clone();
     let task = tasks.spawn(Box::pin(async move {
         let committed = async {
-            let (snapshot, set) = {
+            let HookRun {
+                snapshot,
+                write_set,
+                ..
+            } = {
                 let hook = pin!(run_hook(&guests, &class, snapshot, client.as_ref()));
                 lent.run_for(client.as_ref(), hook).await?
             };
             let alone = Participants::default();
-            commit_together(&own_tasks, &mut lent, &snapshot, set, None, alone).await
+            commit_together(&own_tasks, &mut lent, &snapshot, write_set, None, alone).await
         };
         let committed = committed.await;
         (committed, lent)
@@ -79,14 +83,22 @@ pub(super) async fn upgrade_state(
     }
 }
 
-/// Runs the upgrade hook, and returns what it has changed. The hook may only read other objects,
-/// so a run that is not committed leaves no trace.
+/// What a run of the upgrade hook has done.
+pub(crate) struct HookRun {
+    snapshot: Box<TurnSnapshot>,
+    pub(crate) write_set: WriteSet,
+    /// It has read or called other objects, so another run may have another result.
+    pub(crate) has_read_others: bool,
+}
+
+/// Runs the upgrade hook. It may only read other objects, so a run that is not committed leaves no
+/// trace.
 pub(crate) async fn run_hook(
     guests: &GuestRunner,
     class: &LoadedClass,
     mut snapshot: Box<TurnSnapshot>,
     client: Option<&Arc<ClientCall>>,
-) -> Result<(Box<TurnSnapshot>, WriteSet), Problem> {
+) -> Result<HookRun, Problem> {
     let limits = upgrade_limits(&snapshot.location.limits);
     snapshot.location.limits = limits;
     // An upgrade is no use of the object, so it does not postpone the object's expiry.
@@ -115,7 +127,11 @@ pub(crate) async fn run_hook(
 
     let builder = WriteSetBuilder::new(&class.class, &access.snapshot, TurnSource::Caller);
     let write_set = builder.of_upgrade(access.changes)?;
-    Ok((access.snapshot, write_set))
+    Ok(HookRun {
+        snapshot: access.snapshot,
+        write_set,
+        has_read_others: access.external.has_read_others(),
+    })
 }
 
 /// The limits of an upgrade in a class with these limits.

@@ -4,7 +4,7 @@
 //! Nothing of this is undone if the turn is not committed. So a turn locks its object before its
 //! first effect ([`crate::durable`]), and is finished whatever happens to this run.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use futures::FutureExt as _;
@@ -103,6 +103,7 @@ pub(crate) struct ExternalAccess {
     /// Set if the run is one of a live method.
     pub(super) live: Option<LiveReads>,
     calls: u64,
+    pub(super) has_read: AtomicBool,
     function_calls: FunctionCalls,
     /// Computed once, because the arguments can be large.
     arguments_digest: OnceLock<u128>,
@@ -122,6 +123,7 @@ impl ExternalAccess {
             retried_since_ms: None,
             live: None,
             calls: 0,
+            has_read: AtomicBool::new(false),
             function_calls: FunctionCalls::default(),
             arguments_digest: OnceLock::new(),
             requests: OnceLock::new(),
@@ -134,6 +136,11 @@ impl ExternalAccess {
         self.reads_only |= invoke.is_live();
         self.live = invoke.is_live().then(LiveReads::default);
         self.live.clone()
+    }
+
+    /// Whether the run has read or called other objects, or a function.
+    pub(crate) fn has_read_others(&self) -> bool {
+        self.calls > 0 || self.has_read.load(Ordering::Relaxed)
     }
 
     /// The effects so far. A transaction has none before its commit.

@@ -206,7 +206,7 @@ impl CallingRun<'_> {
             readonly: Some(readonly),
             revision: class.revision,
             class_id: class.id,
-            keyed: self.call.keyed,
+            keyed: self.call.has_lasting_key,
             chain,
             age: self.call.age,
             is_from_outside: !has_same_owner,

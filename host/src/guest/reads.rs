@@ -2,6 +2,7 @@
 //! the turn may run again, its journal answers the reads of an earlier run.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use futures::future::BoxFuture;
 use oprc_types::catalog::{ClassUse, MethodKind};
@@ -32,6 +33,7 @@ impl ExternalAccess {
         read: ObjectRead,
         until: Instant,
     ) -> BoxFuture<'a, Result<Answer, Problem>> {
+        self.has_read.store(true, Ordering::Relaxed);
         let client = self.client.clone();
         let journal = self.mode.durable().map(LazyTurn::journal);
         // A read that can include the turn's own object waits for the commits in flight. It would

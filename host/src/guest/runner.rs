@@ -252,7 +252,8 @@ pub(crate) fn call_context(class: &LoadedClass, call: &MethodCall<'_>) -> CallCo
         limits: class.class.settings.limits,
         deadline: call.deadline,
         client: call.client.cloned(),
-        keyed: attempt.is_some() || has_lasting_key(invoke),
+        keyed: attempt.is_some() || invoke.keyed,
+        has_lasting_key: attempt.is_some() || has_lasting_key(invoke),
         attempts: attempt.unwrap_or_default(),
         is_replay: false,
         task_owner: None,
@@ -315,7 +316,8 @@ pub(crate) async fn run_function(
     // Without a key or a caller that can run again, no other run has this invocation id.
     if repeats_effects && (context.keyed || !context.chain.is_empty()) {
         context.run_id = Some(Uuid::new_v4().to_string());
-        context.keyed = false; // no retry can ask for the outcomes of the calls
+        // No retry can ask for the outcomes of the calls.
+        (context.keyed, context.has_lasting_key) = (false, false);
     }
 
     let has_effects = |access: &FunctionAccess| access.effects().any();

@@ -3,11 +3,12 @@
 //! The hook runs on a snapshot, beside the turns of its object, and nothing of it is committed. The
 //! partition only gets the index rows that the object will have after its upgrade.
 
+use bytes::Bytes;
 use futures::future::try_join_all;
 use oprc_odgm::{PrepareRows, TriedUpgrade};
 use oprc_types::catalog::Index;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::id::{ClassName, Digest, ObjectId};
 use oprc_types::limits::MIB;
 use oprc_types::wire::{Consistency, TryUpgrade, UpgradeTried};
 use prost::Message as _;
@@ -52,20 +53,23 @@ pub(crate) async fn try_upgrade(
         next: Some(last.position.clone()),
     };
 
-    let unprepared = outdated.iter().filter(|it| it.prepared_by != next.digest);
+    // The hook can read the configuration in the settings.
+    let hook = Digest::of(&[&next.digest[..], &next.settings.encode_to_vec()].concat());
+    let hook = Bytes::from(hook.to_string());
+    let unprepared = outdated.iter().filter(|it| it.prepared_by != hook);
     let unprepared: Vec<_> = unprepared.collect();
     let name = ClassName::parse(&next.name)?;
     let class = turns.classes.load_planned(&name, next).await?;
     let mut rows = PrepareRows {
         indexes: next.stored_indexes(),
-        component: next.digest.clone(),
+        hook,
         upgrades: Vec::new(),
+        is_serving: request.is_serving,
     };
     for objects in unprepared.chunks(CONCURRENT_UPGRADES) {
         let run = |id| try_on(turns, &class, id, &rows.indexes, request.skips_failures);
         let upgrades = try_join_all(objects.iter().map(|object| run(&object.id))).await?;
         rows.upgrades.extend(upgrades.into_iter().flatten());
-        tried.objects += objects.len() as u64;
 
         if rows.encoded_len() >= RESULT_BYTES_MAX || Instant::now() >= until {
             tried.next = objects.last().map(|last| last.position.clone());
@@ -74,13 +78,15 @@ pub(crate) async fn try_upgrade(
         tokio::task::yield_now().await; // a short hook waits for nothing
     }
 
+    let known = rows.upgrades.iter().filter(|upgrade| !upgrade.is_unknown);
+    tried.objects = known.count() as u64;
     if !rows.upgrades.is_empty() {
         partition.prepare_rows(next.id, rows).await?;
     }
     Ok(tried)
 }
 
-/// What the hook would do to the indexed fields of an object. `None` if the object is skipped.
+/// What the hook would do to the indexed fields of an object. `None` if it is deleted.
 async fn try_on(
     turns: &TurnExecutor,
     class: &LoadedClass,
@@ -99,26 +105,36 @@ async fn try_on(
         return Ok(None);
     }
 
-    let (snapshot, write_set) = match run_hook(&turns.guests, class, snapshot, None).await {
-        Ok(ended) => ended,
+    let unknown = TriedUpgrade {
+        object: object.to_string(),
+        base: snapshot.base(),
+        is_unknown: true,
+        ..TriedUpgrade::default()
+    };
+    let run = match run_hook(&turns.guests, class, snapshot, None).await {
+        Ok(run) => run,
         // An import of the object has not ended.
-        Err(problem) if problem.kind() == Code::Suspended => return Ok(None),
+        Err(problem) if problem.kind() == Code::Suspended => return Ok(Some(unknown)),
         Err(problem) if is_unfinished(&problem) => return Err(problem),
-        Err(_) if skips_failures => return Ok(None),
+        Err(_) if skips_failures => return Ok(Some(unknown)),
         Err(problem) => return Err(refusal(name, object, explain(problem))),
     };
+    // They can change before the upgrade, and nothing would tell this object's rows.
+    if run.has_read_others {
+        return Ok(Some(unknown));
+    }
 
-    let mut change = write_set.change;
+    let mut change = run.write_set.change;
     let indexed = || indexes.iter().flat_map(Index::parsed_fields);
     change
         .writes
         .retain(|write| indexed().any(|field| field.key() == write.key));
     Ok(Some(TriedUpgrade {
-        object: object.to_string(),
-        base: snapshot.base(),
         change: change.change as i32,
         writes: change.writes,
         cleared: change.cleared,
+        is_unknown: false,
+        ..unknown
     }))
 }
 

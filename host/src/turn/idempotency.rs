@@ -122,7 +122,7 @@ impl<'a> IdempotencyKey<'a> {
     /// Checks that a call without a stored outcome may begin. `now_ms` reads the partition's clock.
     ///
     /// # Errors
-    /// `idempotency-mismatch` if the key has ended, because its outcome may have expired.
+    /// `key-expired` if the key has ended, because its outcome may have expired.
     pub(crate) fn check_not_ended(&self, now_ms: impl FnOnce() -> u64) -> Result<(), Problem> {
         if self.end_ms.is_none_or(|end_ms| now_ms() < end_ms) {
             return Ok(());
@@ -131,7 +131,7 @@ impl<'a> IdempotencyKey<'a> {
         let detail = format!("the time of the key {key:?} is over, so this attempt was not run");
         let hint = "an earlier attempt may have taken effect; if there was none, check the \
                     client's clock, or send a key that does not begin with `until-`";
-        Err(Problem::not_run(Code::IdempotencyMismatch, detail)
+        Err(Problem::not_run(Code::KeyExpired, detail)
             .public()
             .hint(hint))
     }
@@ -689,10 +689,9 @@ mod outcome_tests {
         assert!(!has_lasting_key(&invoke));
 
         let day_ms = 24 * 3_600_000;
-        assert_eq!(
-            retention_ms(key(), Some(oprc_odgm::TaskGroup::default())),
-            day_ms
-        );
+        #[expect(clippy::default_trait_access, reason = "the type is not exported")]
+        let tasks = Some(Default::default());
+        assert_eq!(retention_ms(key(), tasks), day_ms);
         assert_eq!(retention_ms(key().lasting(), None), day_ms);
         assert!(key().lasting().check_not_ended(|| now + day_ms).is_ok());
     }

@@ -151,7 +151,15 @@ pub(crate) fn prune_versions(
 ) -> CommandResult {
     let entry = state.classes.get(&prune.class);
     let versions = &entry.ok_or_else(|| no_class(&prune.class))?.versions;
-    let old = &versions[..versions.len().saturating_sub(prune.keep.max(1) as usize)];
+    let (old, kept) = versions.split_at(versions.len().saturating_sub(prune.keep.max(1) as usize));
+    // The replay of a turn asks the versions of its callee whether its call can have taken effect.
+    let is_dispensable = |(version, next): &(&Arc<Class>, &Arc<Class>)| {
+        let has_same_calls =
+            version.settings == kept[0].settings && version.methods == kept[0].methods;
+        has_same_calls || next.deployed_at_ms + REPLACED_KEPT_MS <= prune.at_ms
+    };
+    let with_next = old.iter().zip(versions.iter().skip(1));
+    let old = &old[..with_next.take_while(is_dispensable).count()];
     if old.is_empty() {
         return unchanged(state);
     }

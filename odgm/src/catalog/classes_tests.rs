@@ -335,7 +335,10 @@ fn versions_beyond_the_last_ten_stay_for_an_hour_or_until_they_are_pruned() {
         catalog.state.components().len()
     };
     for number in 1..=30 {
-        assert_eq!(deploy(&mut catalog, number, number.into()), number.into());
+        assert_eq!(
+            deploy(&mut catalog, number, number.into()),
+            usize::from(number)
+        );
     }
     // The versions up to 14 were replaced an hour ago.
     assert_eq!(deploy(&mut catalog, 31, REPLACED_KEPT_MS + 15), 17);
@@ -346,9 +349,36 @@ fn versions_beyond_the_last_ten_stay_for_an_hour_or_until_they_are_pruned() {
 
     for (keep, left) in [(20, 23..=32), (2, 31..=32), (0, 32..=32)] {
         let class = "A".to_owned();
-        let prune = CatalogCommand::PruneVersions(PruneVersions { class, keep });
+        let prune = CatalogCommand::PruneVersions(PruneVersions {
+            class,
+            keep,
+            at_ms: 0,
+        });
         catalog.run(&prune).unwrap();
         let versions = catalog.state.versions("A").unwrap();
         assert!(versions.iter().map(|class| class.version).eq(left));
+    }
+}
+
+#[test]
+fn pruning_spares_a_version_with_other_calls_for_an_hour() {
+    let mut catalog = TestCatalog::with_nodes(1);
+    for wall_ms in [1_000, 2_000] {
+        let mut record = DeployRecord {
+            class: "A".into(),
+            deployed_at_ms: 5,
+            ..DeployRecord::default()
+        };
+        record.settings.limits.wall_ms = wall_ms;
+        catalog.run(&CatalogCommand::Deploy(record)).unwrap();
+    }
+    for (at_ms, left) in [(REPLACED_KEPT_MS, 2), (REPLACED_KEPT_MS + 5, 1)] {
+        let prune = PruneVersions {
+            class: "A".into(),
+            keep: 1,
+            at_ms,
+        };
+        catalog.run(&CatalogCommand::PruneVersions(prune)).unwrap();
+        assert_eq!(catalog.state.versions("A").unwrap().len(), left);
     }
 }

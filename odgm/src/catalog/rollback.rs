@@ -49,7 +49,7 @@ pub(super) fn roll_back(
 /// change of any of them. Classes that this change has left alone or has created stay as they are.
 ///
 /// # Errors
-/// Those of [`target`], if no class can be rolled back.
+/// Those of [`target`], if no class can be rolled back, or one that has had an earlier version.
 pub(crate) fn targets(
     state: &CatalogState,
     classes: &[String],
@@ -60,13 +60,16 @@ pub(crate) fn targets(
         Some(last.deployment_revision.max(last.other_revision))
     };
     let last = classes.iter().filter_map(changed_at).max();
+    let is_first_version = |class| !state.deployed(class).is_ok_and(|(_, it)| it.version > 1);
 
     let mut changed = Vec::new();
     let mut refusals = Vec::new();
     for class in classes.iter().filter(|class| changed_at(class) == last) {
         match target(state, class, to) {
             Ok(version) => changed.push(version.without_methods()),
-            Err(problem) => refusals.push(problem),
+            Err(problem) if is_first_version(class) => refusals.push(problem),
+            // Its earlier version is deleted, so only a part of the change could be undone.
+            Err(problem) => return Err(problem),
         }
     }
     match Problem::combine(&refusals) {

@@ -146,10 +146,10 @@ fn logs_after(hosts: u64, entries: u64, work: fn(u32, u64) -> (u32, u64)) -> Vec
 
 #[test]
 fn heavy_calls_and_many_light_ones_get_one_log_for_each_host() {
-    let heavy = |_, partition| (100, 150 + partition);
+    let heavy: fn(u32, u64) -> (u32, u64) = |_, partition| (100, 150 + partition);
     let light = |_, _| (1_000, 10);
     let reads = |_, _| (1_000, 0);
-    for (entries, work) in [(1_000, heavy as fn(_, _) -> _), (200, light), (0, reads)] {
+    for (entries, work) in [(1_000, heavy), (200, light), (0, reads)] {
         assert_eq!(logs_after(1, entries, work), [16]);
         assert_eq!(logs_after(3, entries, work), [5, 5, 6]);
         assert_eq!(logs_after(6, entries, work), [2, 2, 3, 3, 3, 3]);

@@ -200,21 +200,27 @@ fn prepare_rows(
             }
             let prefix = space.index_rows_prefix(class, index.number);
             let key = |values: &[u8]| row_key(prefix.clone(), values, object);
-            delete_prepared(state, batch, &prefix, object)?;
-            batch.delete(key(&[STALE_SECTION]));
+            let earlier = delete_prepared(state, batch, &prefix, object)?;
 
             let main = upgraded
                 .row(definition)
                 .filter(|_| write.change != Change::Delete);
             let prepared = PreparedRows {
                 object: object.to_owned(),
-                component: prepare.component.clone(),
+                hook: prepare.hook.clone(),
                 rows: upgraded
                     .element_rows(definition)
                     .into_iter()
                     .chain(main)
                     .collect(),
             };
+            let is_confirmed = earlier.is_some_and(|earlier| earlier.rows == prepared.rows);
+            if upgrade.is_unknown || (prepare.is_serving && !is_confirmed) {
+                batch.put(key(&[STALE_SECTION]), row_value(object, None));
+                continue;
+            }
+
+            batch.delete(key(&[STALE_SECTION]));
             for row in &prepared.rows {
                 batch.put(key(row), row_value(object, None));
             }

@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! stale -> prepared      a deployment has tried its upgrade, and has added the rows of the result
-//! prepared -> stale      it is written without an upgrade
+//! prepared -> stale      it is written without an upgrade, or another trial contradicts its rows
 //! either -> ordinary     it is upgraded
 //! ```
 //!
@@ -56,7 +56,8 @@ pub(super) fn is_outdated(version: u32, index: &Index) -> bool {
     index.state_version != 0 && version != index.state_version
 }
 
-/// Deletes the prepared rows of an object, if it has any. `rows` is the prefix of the index.
+/// Deletes and returns the prepared rows of an object, if it has any.
+/// `rows` is the prefix of the index.
 ///
 /// This reads the state before the entry. Deleting them again is harmless, because only an object
 /// without ordinary rows has them deleted.
@@ -65,16 +66,17 @@ pub(super) fn delete_prepared(
     batch: &mut WriteBatch,
     rows: &[u8],
     object: &str,
-) -> Result<(), OdgmError> {
+) -> Result<Option<PreparedRows>, OdgmError> {
     let key = |values: &[u8]| row_key(rows.to_vec(), values, object);
     let record = key(&[PREPARED_SECTION]);
-    if let Some(prepared) = state.db.newest().get::<PreparedRows>(&record)? {
+    let prepared = state.db.newest().get::<PreparedRows>(&record)?;
+    if let Some(prepared) = &prepared {
         for row in &prepared.rows {
             batch.delete(key(row));
         }
         batch.delete(record);
     }
-    Ok(())
+    Ok(prepared)
 }
 
 impl Reader {

@@ -39,6 +39,21 @@ fn index() -> Index {
     }
 }
 
+fn trial(upgrade: Commit) -> PrepareRows {
+    PrepareRows {
+        indexes: vec![index()],
+        hook: "hook".into(),
+        upgrades: vec![TriedUpgrade {
+            object: upgrade.object,
+            base: upgrade.base,
+            change: upgrade.change,
+            writes: upgrade.writes,
+            ..TriedUpgrade::default()
+        }],
+        is_serving: false,
+    }
+}
+
 impl Class {
     fn of(objects: &[&str]) -> Self {
         let dir = TestDataDir::new();
@@ -97,17 +112,7 @@ impl Class {
     }
 
     fn prepare(&mut self, upgrade: Commit) {
-        self.change(IndexOperation::Prepare(PrepareRows {
-            indexes: vec![index()],
-            component: "hook".into(),
-            upgrades: vec![TriedUpgrade {
-                object: upgrade.object,
-                base: upgrade.base,
-                change: upgrade.change,
-                writes: upgrade.writes,
-                cleared: Vec::new(),
-            }],
-        }));
+        self.change(IndexOperation::Prepare(trial(upgrade)));
     }
 
     /// The count and the page of the objects with an element. The error of each has the objects
@@ -184,4 +189,29 @@ fn prepared_rows_go_with_another_preparation_an_upgrade_or_a_deletion() {
     class.apply(&[write, upgrade, deletion]);
     assert_eq!([2, 3, 4].map(|it| class.find(it).0), [0, 1, 1].map(Ok));
     assert_eq!(class.rows(), 3);
+}
+
+#[test]
+fn trial_beside_a_serving_hook_leaves_only_the_rows_on_which_both_agree() {
+    let mut class = Class::of(&["a", "b", "c"]);
+    for object in ["a", "b"] {
+        class.prepare(class.upgrading(object, "[1]"));
+    }
+    for (object, new) in [("a", "[1]"), ("b", "[2]"), ("c", "[1]")] {
+        class.change(IndexOperation::Prepare(PrepareRows {
+            is_serving: true,
+            ..trial(class.upgrading(object, new))
+        }));
+    }
+    assert_eq!(class.find(1).0, Err("bc".into()));
+}
+
+#[test]
+fn trial_without_a_result_removes_the_rows_of_an_earlier_one() {
+    let mut class = Class::of(&["a"]);
+    class.prepare(class.upgrading("a", "[1]"));
+    let mut failed = trial(class.writing("a", &[]));
+    failed.upgrades[0].is_unknown = true;
+    class.change(IndexOperation::Prepare(failed));
+    assert_eq!((class.find(1).0, class.rows()), (Err("a".into()), 1));
 }

@@ -16,7 +16,7 @@ use crate::storage::scan::decode;
 pub struct OutdatedObject {
     /// The object's id.
     pub id: ObjectId,
-    /// The digest of the component that has prepared its rows; empty if it has none.
+    /// The [hook](crate::PrepareRows::hook) that has prepared its rows; empty if it has none.
     pub prepared_by: Bytes,
     /// Where [`QueryReader::outdated_objects`] continues after this object.
     pub position: Bytes,
@@ -53,7 +53,7 @@ impl QueryReader {
                 (object_id(value)?, Bytes::new())
             } else {
                 let prepared: PreparedRows = decode(value)?;
-                (object_id(prepared.object.as_bytes())?, prepared.component)
+                (object_id(prepared.object.as_bytes())?, prepared.hook)
             };
             found.push(OutdatedObject {
                 id,

@@ -89,12 +89,16 @@ pub struct PrepareRows {
     /// The indexes of the next state version. Those that the partition lacks are ignored.
     #[prost(message, repeated, tag = "1")]
     pub indexes: Vec<Index>,
-    /// The digest of the component whose upgrade hook has run.
+    /// The digest of the code and the settings with which the upgrade hook has run.
     #[prost(bytes = "bytes", tag = "2")]
-    pub component: Bytes,
+    pub hook: Bytes,
     /// What it would do to each object.
     #[prost(message, repeated, tag = "3")]
     pub upgrades: Vec<TriedUpgrade>,
+    /// The indexes answer queries for another hook, which may remain. So an object keeps its rows
+    /// only if both hooks give the same ones, and is stale otherwise.
+    #[prost(bool, tag = "4")]
+    pub is_serving: bool,
 }
 
 /// What the upgrade of an object would change. The members are those of a [`crate::Commit`].
@@ -115,6 +119,9 @@ pub struct TriedUpgrade {
     /// The collections that are cleared before the writes.
     #[prost(string, repeated, tag = "5")]
     pub cleared: Vec<String>,
+    /// The trial does not tell what the upgrade will do, so the object is stale.
+    #[prost(bool, tag = "6")]
+    pub is_unknown: bool,
 }
 
 /// The rows that [`PrepareRows`] has given an object in one index.
@@ -122,9 +129,9 @@ pub struct TriedUpgrade {
 pub(crate) struct PreparedRows {
     #[prost(string, tag = "1")]
     pub(crate) object: String,
-    /// See [`PrepareRows::component`].
+    /// See [`PrepareRows::hook`].
     #[prost(bytes = "bytes", tag = "2")]
-    pub(crate) component: Bytes,
+    pub(crate) hook: Bytes,
     /// The section and the values of each row.
     #[prost(bytes = "vec", repeated, tag = "3")]
     pub(crate) rows: Vec<Vec<u8>>,

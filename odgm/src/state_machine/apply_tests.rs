@@ -421,7 +421,7 @@ fn events_stop_listing_fields_at_the_limit_of_old_values() {
         };
         let create = commit(object, ABSENT, Change::Merge, &[("large", Some(value))]);
         let mut created = EntryObject::new(ClassId(1), object, None);
-        created.change(Some(head), &create.writes);
+        created.change(Some(head), &create, [].into());
         model.store(vec![StateWrite::Object(created)]);
     }
     let change = |object| {

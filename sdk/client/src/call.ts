@@ -79,7 +79,7 @@ export class Call {
 
     // This machine's clock is behind. No attempt has run, so a key without a time will do.
     const isOwnKey = target.options?.idempotencyKey === undefined && this.key.startsWith("until-");
-    if (error.code === "idempotency-mismatch" && isOwnKey && !this.#mayHaveRun) {
+    if (error.code === "key-expired" && isOwnKey && !this.#mayHaveRun) {
       this.key = randomKey();
       return this.#attempt(link, signal);
     }

@@ -28,6 +28,7 @@ export type ErrorCode =
   | "version-mismatch"
   | "wall-limit"
   | "worker-lost"
+  | "key-expired"
   | "write-limit";
 
 /**

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use oprc_tests::seed::rng;
 use oprc_tests::{Bank, Class, Kind, Object, Server, TransferKind, eventually, guests, run};
+use oprc_types::clock::now_ms;
 use oprc_types::error::Code;
+use oprc_types::invocation_id::temporary_key;
 use rand::Rng as _;
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt as _;
@@ -55,15 +57,12 @@ async fn balances(class: &Class, accounts: &[String]) -> Vec<i64> {
 
 /// After a transfer of 40 was lost behind its deposit, one of 30 must not go through: only 10 are
 /// left.
-async fn check_after_lost_transfer(class: &Class) {
+async fn check_after_lost_transfer(class: &Class, key: &str) {
     transfer(class, "a", "c", 30, "second")
         .send()
         .await
         .problem(Code::FunctionError);
-    let first = transfer(class, "a", "b", 40, "first")
-        .send()
-        .await
-        .expect(200);
+    let first = transfer(class, "a", "b", 40, key).send().await.expect(200);
     assert_eq!(
         (first.json(), first.header("idempotency-replayed").is_some()),
         (json!(10), true)
@@ -77,15 +76,33 @@ async fn check_after_lost_transfer(class: &Class) {
 #[test]
 fn transfer_lost_in_a_crash_comes_before_later_ones() {
     run(async {
+        for key in [
+            "first".to_owned(),
+            temporary_key(now_ms() + 120_000, "first"),
+        ] {
+            let server = Server::start(Kind::Embedded).await;
+            let _logs_on_panic = server.show_logs_on_panic();
+            let class = bank(&server).await;
+            let lost = transfer(&class, "a", "b", 40, &key);
+            dies_at(&server, "after-call:1", async || {
+                drop(lost.try_send().await);
+            })
+            .await;
+            check_after_lost_transfer(&class, &key).await;
+        }
+    });
+}
+
+#[test]
+fn transfer_after_the_time_of_its_key_never_runs() {
+    run(async {
         let server = Server::start(Kind::Embedded).await;
-        let _logs_on_panic = server.show_logs_on_panic();
         let class = bank(&server).await;
-        let lost = transfer(&class, "a", "b", 40, "first");
-        dies_at(&server, "after-call:1", async || {
-            drop(lost.try_send().await);
-        })
-        .await;
-        check_after_lost_transfer(&class).await;
+        let key = temporary_key(now_ms() - 120_000, "late");
+        let late = transfer(&class, "a", "b", 40, &key);
+        late.send().await.problem(Code::KeyExpired);
+        let found = balances(&class, &ACCOUNTS.map(str::to_owned)).await;
+        assert_eq!(found, [50, 0, 0]);
     });
 }
 

@@ -124,7 +124,7 @@ fn scan_of_too_many_objects_names_the_index_to_declare() {
                 problem["hint"]
                     .as_str()
                     .unwrap()
-                    .ends_with("with fields = [\"n\"]"),
+                    .ends_with("\nfields = [\"n\"]"),
                 "{problem}"
             );
         }

@@ -54,7 +54,7 @@ async fn methods(server: Server) {
         (
             format!("{}/versions", class.path()),
             "PUT",
-            vec!["GET", "HEAD"],
+            vec!["GET", "HEAD", "DELETE"],
         ),
         (
             format!("{}/functions/touch", class.path()),

@@ -16,7 +16,7 @@ payload_kib = 64
 write_keys = 100";
 
 /// Error codes without a case, each with the reason.
-const REASONS: [(Code, &str); 14] = [
+const REASONS: [(Code, &str); 15] = [
     (
         Code::NoWorker,
         "only external functions have it: see `workers`",
@@ -56,6 +56,10 @@ const REASONS: [(Code, &str); 14] = [
     (
         Code::Suspended,
         "an administrator must suspend the class: see `suspended`",
+    ),
+    (
+        Code::KeyExpired,
+        "the host refuses it like `idempotency-mismatch`: see `durable_turns`",
     ),
     (Code::Yield, "only a calling turn gets it, and restarts"),
 ];

@@ -196,9 +196,9 @@ class MyClass:
                 return value
             except CallError as failure:
                 is_temporary = headers["Idempotency-Key"] == temporary_key
-                if failure.code == "idempotency-mismatch" and is_temporary:
-                    failure.may_have_taken_effect = is_uncertain
-                    if not is_uncertain:  # this machine's clock is behind
+                if failure.code == "key-expired" and is_temporary:
+                    failure.may_have_taken_effect |= is_uncertain
+                    if not failure.may_have_taken_effect:  # this machine's clock is behind
                         headers["Idempotency-Key"] = str(uuid.uuid4())
                         continue
                 if failure._can_retry:

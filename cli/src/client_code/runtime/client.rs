@@ -407,9 +407,9 @@ impl MyClass {
                 }
                 Err(failure) => failure,
             };
-            if failure.code == "idempotency-mismatch" && *key == temporary_key {
-                failure.may_have_taken_effect = is_uncertain;
-                if !is_uncertain {
+            if failure.code == "key-expired" && *key == temporary_key {
+                failure.may_have_taken_effect |= is_uncertain;
+                if !failure.may_have_taken_effect {
                     key = &random_key; // this machine's clock is behind
                     continue;
                 }

@@ -72,7 +72,19 @@ pub(super) async fn prune(client: &Client, args: PruneArgs) -> Result<()> {
     for class in args.of.classes()? {
         let request = client.request(Method::DELETE, &["classes", &class, "versions"]);
         request.query("keep", Some(args.keep)).send().await?;
-        client.note(&format!("{class} has at most {} versions now", args.keep));
+
+        let versions = client.get(&["classes", &class, "versions"]);
+        let left = versions
+            .items::<ClassSummary>(None, usize::MAX)
+            .await?
+            .items
+            .len();
+        let why = if left > args.keep as usize {
+            "; those with other methods or settings stay for an hour after their replacement"
+        } else {
+            ""
+        };
+        client.note(&format!("versions of {class}: {left}{why}"));
     }
     Ok(())
 }

@@ -273,6 +273,7 @@ fn with_execution(problem: Problem, attempt: FailedAttempt) -> Problem {
         | Code::Deadline
         | Code::Overloaded
         | Code::DiskFull
+        | Code::KeyExpired
             if attempt.may_have_run =>
         {
             problem.with_execution(Execution::Unknown)

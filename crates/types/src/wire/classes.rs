@@ -274,4 +274,7 @@ pub struct PruneVersions {
     /// The number of the newest versions that remain. The current one always does.
     #[prost(uint32, tag = "2")]
     pub keep: u32,
+    /// The time of the request, in milliseconds since the Unix epoch.
+    #[prost(uint64, tag = "3")]
+    pub at_ms: u64,
 }

@@ -108,12 +108,15 @@ pub struct TryUpgrade {
     /// An object whose upgrade fails is skipped. Otherwise the request fails.
     #[prost(bool, tag = "5")]
     pub skips_failures: bool,
+    /// The class has this state version already, so the index answers queries.
+    #[prost(bool, tag = "6")]
+    pub is_serving: bool,
 }
 
 /// The answer to [`TryUpgrade`].
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct UpgradeTried {
-    /// The number of objects on which the hook has run.
+    /// The number of objects whose upgrades the hook has told.
     #[prost(uint64, tag = "1")]
     pub objects: u64,
     /// Where the next request continues; absent at the end.

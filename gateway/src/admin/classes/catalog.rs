@@ -112,6 +112,7 @@ pub(crate) async fn prune_versions(
     let op = PruneVersions {
         class: class.to_string(),
         keep: keep.get(),
+        at_ms: oprc_types::clock::now_ms(),
     };
     let pruned = change_catalog(&context, op, Idempotency::Idempotent).await?;
     await_revision(&context, pruned.revision, None).await;

@@ -66,8 +66,10 @@ pub struct CallContext {
     pub deadline: Instant,
     /// `Some` if the run is for a client. It then waits for its permit, and can be shed.
     pub client: Option<Arc<ClientCall>>,
-    /// The call has an idempotency key, so a retry may arrive hours later.
+    /// The call has an idempotency key.
     pub keyed: bool,
+    /// A retry under that key may arrive hours later.
+    pub has_lasting_key: bool,
     /// The attempt number if the call delivers a message. It stays unique if the message was a dead
     /// letter in between.
     pub attempts: u64,
@@ -140,6 +142,7 @@ impl CallContext {
             deadline: Instant::now(),
             client: None,
             keyed: false,
+            has_lasting_key: false,
             attempts: 0,
             is_replay: false,
             task_owner: None,

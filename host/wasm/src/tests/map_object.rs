@@ -170,7 +170,7 @@ impl ObjectAccess for MapObject {
                 value: Some(format!("{id}/{key}").into()),
             }),
             ObjectRead::List(_) => Answer::Objects(ObjectPage::default()),
-            ObjectRead::Count(_) => Answer::Count(0),
+            ObjectRead::Count { .. } => Answer::Count(0),
             ObjectRead::Find { .. } => Answer::Matches(QueryPage::default()),
         };
         std::future::ready(Ok(answer)).boxed()

@@ -101,7 +101,7 @@ impl<T: Value> FieldMap<T> {
 
     /// Returns whether the map has no entries.
     pub fn is_empty(&self) -> bool {
-        self.len() == 0
+        self.iter().next().is_none()
     }
 
     /// Sets the value of an entry, and returns the one that it had.

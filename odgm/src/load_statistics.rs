@@ -74,6 +74,19 @@ pub struct CallWork {
     pub runs: u32,
     /// What their guests have used together.
     pub processor_time: Duration,
+    /// How many of them were turns. The others have only read.
+    pub turns: u32,
+    /// The time of those from their arrival to their commit, together.
+    pub turn_time: Duration,
+}
+
+impl CallWork {
+    pub(crate) fn add(&mut self, other: Self) {
+        self.runs = self.runs.saturating_add(other.runs);
+        self.processor_time += other.processor_time;
+        self.turns = self.turns.saturating_add(other.turns);
+        self.turn_time += other.turn_time;
+    }
 }
 
 /// Measures the processor time of this machine.

@@ -3,6 +3,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -346,9 +347,10 @@ async fn run(
         scope.run(Some(own), guest).await
     };
     locked.snapshot = ended.snapshot;
-    // Like any nested call, this one counts whatever becomes of its caller.
+    // Like any nested call, this one counts whatever becomes of its caller. Its time is a part of
+    // that caller's.
     if result.is_ok() {
-        locked.snapshot.count_as_load();
+        locked.snapshot.count_as_load(Some(Duration::ZERO));
     }
     locked.snapshot.processor_time = None;
 

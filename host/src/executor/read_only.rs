@@ -51,7 +51,7 @@ pub(crate) async fn run_read_only(
         Box::pin(run_as_turn(turns, class, object, call)).await
     } else {
         if result.is_ok() {
-            run.snapshot.count_as_load();
+            run.snapshot.count_as_load(None);
         }
         result.map(|output| Invoked {
             version: Some(tag.version),

@@ -600,7 +600,7 @@ impl TurnExecutor {
         };
 
         let reply = run.reply?;
-        snapshot.count_as_load();
+        snapshot.count_as_load(Some(request.elapsed()));
         if let Some(lease) = run.lease {
             lease.release();
         }

@@ -110,7 +110,7 @@ pub(crate) async fn object_snapshot(
         )
     };
     let head = reader.head(class, &object)?.ok_or_else(absent)?;
-    partition.count_call(Duration::ZERO);
+    partition.count_call(Duration::ZERO, None);
     Ok(ObjectSnapshot {
         reader,
         class,

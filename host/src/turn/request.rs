@@ -4,6 +4,7 @@
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
+use std::time::Duration;
 
 use oprc_odgm::{Message, MessageKind, ReadyKey, ReadyMessage};
 use oprc_types::access::CONNECT_METHOD;
@@ -282,6 +283,12 @@ impl<'a> TurnRequest<'a> {
             TurnBody::Method(call) => call.client,
             _ => None,
         }
+    }
+
+    /// The time since the turn, or its outermost caller, arrived. Beyond a second, it has waited for
+    /// something other than a busy host, so that does not count.
+    pub(crate) fn elapsed(&self) -> Duration {
+        Duration::from_millis(now_ms().saturating_sub(self.age.begun_ms).min(1_000))
     }
 
     /// Whether a method runs for a message or an asynchronous call.

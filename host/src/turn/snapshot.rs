@@ -100,9 +100,10 @@ impl TurnSnapshot {
 
     /// Counts the attempt as load of its partition. To be called once it has succeeded, with its
     /// commit if it has one: load splits groups for good, which a bug in a class must not do.
-    pub(crate) fn count_as_load(&self) {
+    /// `turn_time` is the time since the arrival of a turn; `None` for a run that only reads.
+    pub(crate) fn count_as_load(&self, turn_time: Option<Duration>) {
         if let Some(time) = self.processor_time {
-            self.location.partition.count_call(time);
+            self.location.partition.count_call(time, turn_time);
         }
     }
 

@@ -26,9 +26,9 @@ const CALL_OVERHEAD: Duration = Duration::from_micros(50);
 /// A guest with this mean time costs so much more than its part of an entry that smaller batches do
 /// not matter.
 const HEAVY_RUN_MIN: Duration = Duration::from_micros(500);
-/// Lighter calls are spread only if a single group would have more than this many for each entry.
-/// Otherwise each group would get batches so small that calls cost more than they gain.
-const CALLS_PER_ENTRY_MIN: u64 = 64;
+/// Lighter turns are spread only if a grid has this many at a time, on average. With fewer, each
+/// group would get batches so small that turns cost more than they gain.
+const CONCURRENT_TURNS_MIN: u32 = 128;
 /// A group is split after this number of busy intervals in a row, because a split cannot be undone.
 const BUSY_INTERVALS_MIN: u32 = 4;
 /// Entries that a voter may lack when its group is split. Those of a busy group are always some
@@ -74,21 +74,13 @@ pub(super) type LedGroups = BTreeMap<GroupId, Replication>;
 pub(super) struct Load {
     /// The processor time of each partition in the last interval, in microseconds.
     micros: BTreeMap<PartitionId, u64>,
-    /// The last index of each group that the host has led at the end of that interval.
-    last_indexes: BTreeMap<GroupId, u64>,
     /// For each group, the number of intervals in a row in which it has been busy.
     busy_intervals: BTreeMap<GroupId, u32>,
 }
 
 impl Load {
-    /// Records the work of each partition in one [`WORK_INTERVAL`], and the last index of each
-    /// group that this host leads at its end.
-    pub(crate) fn record(
-        &mut self,
-        view: &CatalogView,
-        work: &BTreeMap<PartitionId, CallWork>,
-        last_indexes: BTreeMap<GroupId, u64>,
-    ) {
+    /// Records the work of each partition in one [`WORK_INTERVAL`].
+    pub(crate) fn record(&mut self, view: &CatalogView, work: &BTreeMap<PartitionId, CallWork>) {
         let before = std::mem::take(self);
         for grid in &view.grids {
             let mut groups = BTreeMap::<GroupId, GroupWork>::new();
@@ -98,21 +90,16 @@ impl Load {
                     .insert(info.id, time_of(work).as_micros() as u64);
                 let sum = groups.entry(info.group).or_default();
                 sum.partitions += 1;
-                sum.calls.runs += work.runs;
-                sum.calls.processor_time += work.processor_time;
+                sum.calls.add(work);
             }
 
             for (group, work) in groups {
-                if let Some(first) = before.last_indexes.get(&group)
-                    && let Some(last) = last_indexes.get(&group)
-                    && work.is_worth_spreading(last.saturating_sub(*first), grid)
-                {
+                if work.is_worth_spreading(grid) {
                     let intervals = before.busy_intervals.get(&group).unwrap_or(&0) + 1;
                     self.busy_intervals.insert(group, intervals);
                 }
             }
         }
-        self.last_indexes = last_indexes;
     }
 }
 
@@ -126,15 +113,15 @@ struct GroupWork {
 impl GroupWork {
     /// Whether the grid would gain from a group on each host, if all its partitions were as busy as
     /// these. So the parts of a split come to the same answer as the whole, and splits go on until
-    /// the groups are even. `entries` is the number of those that the group has appended.
-    fn is_worth_spreading(&self, entries: u64, grid: &Grid) -> bool {
+    /// the groups are even.
+    fn is_worth_spreading(&self, grid: &Grid) -> bool {
         let Self { partitions, calls } = *self;
         let all = grid.partitions.len() as u32;
         let is_busy = time_of(calls) * all >= BUSY_TIME_MIN * partitions;
         let is_heavy = calls.processor_time >= HEAVY_RUN_MIN * calls.runs;
-        let has_large_batches = u64::from(calls.runs) * u64::from(all)
-            > CALLS_PER_ENTRY_MIN * entries * u64::from(partitions);
-        is_busy && (is_heavy || has_large_batches)
+        let mostly_reads = calls.turns <= calls.runs / 4;
+        let is_crowded = calls.turn_time * all >= WORK_INTERVAL * CONCURRENT_TURNS_MIN * partitions;
+        is_busy && (is_heavy || mostly_reads || is_crowded)
     }
 }
 

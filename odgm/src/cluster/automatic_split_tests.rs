@@ -96,9 +96,9 @@ fn split_waits_for_lost_hosts_moves_and_other_splits() {
 }
 
 /// The numbers of partitions in the groups of a grid of 16, after a minute. `work` returns the runs
-/// and their milliseconds for an interval and a partition. Each group appends `entries` in each
-/// interval.
-fn logs_after(hosts: u64, entries: u64, work: fn(u32, u64) -> (u32, u64)) -> Vec<usize> {
+/// and their milliseconds for an interval and a partition. `writers` always have a turn in
+/// flight; without any, the runs only read.
+fn logs_after(hosts: u64, writers: u32, work: fn(u32, u64) -> (u32, u64)) -> Vec<usize> {
     let mut view = view();
     let first = view.grids[0].partitions[0].clone();
     view.grids[0].partitions = (1..=16)
@@ -123,12 +123,12 @@ fn logs_after(hosts: u64, entries: u64, work: fn(u32, u64) -> (u32, u64)) -> Vec
                 CallWork {
                     runs,
                     processor_time,
+                    turns: if writers > 0 { runs } else { 0 },
+                    turn_time: WORK_INTERVAL * writers / 16,
                 },
             )
         };
-        let last_index = |group| (group, entries * u64::from(interval));
-        let last_indexes = view.groups().into_keys().map(last_index).collect();
-        load.record(&view, &(1..=16).map(of_partition).collect(), last_indexes);
+        load.record(&view, &(1..=16).map(of_partition).collect());
         let split = view
             .groups()
             .keys()
@@ -149,22 +149,21 @@ fn heavy_calls_and_many_light_ones_get_one_log_for_each_host() {
     let heavy: fn(u32, u64) -> (u32, u64) = |_, partition| (100, 150 + partition);
     let light = |_, _| (1_000, 10);
     let reads = |_, _| (1_000, 0);
-    for (entries, work) in [(1_000, heavy), (200, light), (0, reads)] {
-        assert_eq!(logs_after(1, entries, work), [16]);
-        assert_eq!(logs_after(3, entries, work), [5, 5, 6]);
-        assert_eq!(logs_after(6, entries, work), [2, 2, 3, 3, 3, 3]);
+    for (writers, work) in [(4, heavy), (512, light), (0, reads)] {
+        assert_eq!(logs_after(1, writers, work), [16]);
+        assert_eq!(logs_after(3, writers, work), [5, 5, 6]);
+        assert_eq!(logs_after(6, writers, work), [2, 2, 3, 3, 3, 3]);
     }
 }
 
 #[test]
 fn other_loads_keep_one_log() {
-    // 64 clients that are all in each entry
     let light = |_, _| (10_000, 1_000);
     let rare = |_, _| (1, 20);
     let bursts = |interval, _| (1, 200 * u64::from(interval % BUSY_INTERVALS_MIN));
     let one_object = |_, partition| (1, if partition == 5 { 2_000 } else { 10 });
     for (nth, work) in [light, rare, bursts, one_object].into_iter().enumerate() {
-        assert_eq!(logs_after(6, 2_500, work), [16], "load {nth}");
+        assert_eq!(logs_after(6, 64, work), [16], "load {nth}");
     }
 }
 

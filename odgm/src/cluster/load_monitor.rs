@@ -52,14 +52,8 @@ impl LoadMonitor {
             }
             let partitions = self.partitions.all().into_iter();
             let work = partitions.map(|partition| (partition.id(), partition.take_call_work()));
-            let led = self.led_groups();
-            let last_indexes = led.iter().map(|(group, led)| (*group, led.last_index));
-            load.record(
-                &self.catalog.view(),
-                &work.collect(),
-                last_indexes.collect(),
-            );
-            if let Some(split) = self.choose_split(&led, &load, &bytes)
+            load.record(&self.catalog.view(), &work.collect());
+            if let Some(split) = self.choose_split(&load, &bytes)
                 && let Err(problem) = self.catalog.run(CatalogCommand::SplitGroup(split)).await
             {
                 tracing::debug!(%problem, "a group is split later");
@@ -98,13 +92,17 @@ impl LoadMonitor {
     /// The split of a busy or large group that is due now. `bytes` has the size of each partition.
     fn choose_split(
         &self,
-        led: &LedGroups,
         load: &Load,
         bytes: &BTreeMap<PartitionId, u64>,
     ) -> Option<SplitGroupCommand> {
         let bytes_max = self.split_group_bytes?;
         let view = self.catalog.view();
-        let groups = splittable_groups(&view, self.me, led, &self.live_hosts.borrow());
+        let groups = splittable_groups(
+            &view,
+            self.me,
+            &self.led_groups(),
+            &self.live_hosts.borrow(),
+        );
         let by_load = |group: &GroupId| choose_split_by_load(&view, *group, load);
         let (cause, split) = match groups.iter().find_map(by_load) {
             Some(split) => ("load", split),

@@ -18,7 +18,7 @@ async fn heavy_calls_are_spread_evenly_over_six_hosts() {
             let mut led = host.partitions();
             led.retain(|partition| partition.leader_term().is_ok());
             for partition in &led {
-                partition.count_call(Duration::from_secs(1));
+                partition.count_call(Duration::from_secs(1), None);
             }
             is_even &= (2..=3).contains(&led.len());
         }

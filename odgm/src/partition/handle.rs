@@ -93,11 +93,14 @@ impl Partition {
     }
 
     /// Counts a successful call or read of an object of this partition, with the time of its guest.
-    /// Groups with many of them are split.
-    pub fn count_call(&self, processor_time: Duration) {
-        let mut work = self.call_work.lock();
-        work.runs = work.runs.saturating_add(1);
-        work.processor_time += processor_time;
+    /// A turn also has the time since its arrival. Groups with many of them are split.
+    pub fn count_call(&self, processor_time: Duration, turn_time: Option<Duration>) {
+        self.call_work.lock().add(CallWork {
+            runs: 1,
+            processor_time,
+            turns: turn_time.is_some().into(),
+            turn_time: turn_time.unwrap_or_default(),
+        });
     }
 
     /// The work that was counted since the last time.

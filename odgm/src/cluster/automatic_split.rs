@@ -120,7 +120,12 @@ impl GroupWork {
         let is_busy = time_of(calls) * all >= BUSY_TIME_MIN * partitions;
         let is_heavy = calls.processor_time >= HEAVY_RUN_MIN * calls.runs;
         let mostly_reads = calls.turns <= calls.runs / 4;
-        let is_crowded = calls.turn_time * all >= WORK_INTERVAL * CONCURRENT_TURNS_MIN * partitions;
+        // Each split shortens the queues. Half as many turns suffice for the later ones, so that
+        // the groups do not remain uneven.
+        let first = grid.partitions[0].group;
+        let is_split = grid.partitions.iter().any(|info| info.group != first);
+        let turns_min = CONCURRENT_TURNS_MIN / if is_split { 2 } else { 1 };
+        let is_crowded = calls.turn_time * all >= WORK_INTERVAL * turns_min * partitions;
         is_busy && (is_heavy || mostly_reads || is_crowded)
     }
 }

@@ -12,6 +12,7 @@ export type ErrorCode =
   | "internal"
   | "invalid"
   | "invalid-component"
+  | "key-expired"
   | "memory-limit"
   | "no-quorum"
   | "no-worker"
@@ -28,7 +29,6 @@ export type ErrorCode =
   | "version-mismatch"
   | "wall-limit"
   | "worker-lost"
-  | "key-expired"
   | "write-limit";
 
 /**

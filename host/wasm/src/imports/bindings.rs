@@ -140,6 +140,7 @@ wasmtime::component::bindgen!({
         "oprc:odgm/events.emit": async | trappable,
         "oprc:odgm/fields.list": async | trappable,
         "oprc:odgm/fields.scan": async | trappable,
+        "oprc:odgm/fields.scan-json": async | trappable,
         "oprc:odgm/fields.collection-size": async | trappable,
         "oprc:odgm/objects.get": async | trappable,
         "oprc:odgm/objects.list": async | trappable,

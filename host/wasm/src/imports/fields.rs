@@ -4,11 +4,14 @@ use bytes::Bytes;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::FieldKey;
 use oprc_types::key_range::{COLLECTION_SEPARATOR, KeyRange};
-use oprc_types::limits::{FIELD_KEY_BYTES_MAX, FIELD_VALUE_BYTES_MAX};
+use oprc_types::limits::{
+    FIELD_KEY_BYTES_MAX, FIELD_VALUE_BYTES_MAX, PAGE_BYTES_MAX, PAGE_ITEMS_MAX,
+};
+use serde_json::value::RawValue;
 use wasmtime::Result;
 
 use super::arguments::{check_range, field_key, field_keys, page_limit};
-use super::bindings::oprc::odgm::fields::{Field, Host, Page};
+use super::bindings::oprc::odgm::fields::{Field, Host, JsonPage, Page};
 use crate::call::ObjectAccess;
 use crate::error::misuse;
 use crate::instance::StoreData;
@@ -28,6 +31,30 @@ impl Host for StoreData {
         let text = String::from_utf8(value.into())
             .map_err(|_| misuse(operation, format!("the field {key} is not UTF-8")))?;
         Ok(Some(text))
+    }
+
+    fn get_json(&mut self, prefix: String, mut keys: Vec<String>) -> Result<Option<String>> {
+        let operation = "fields.get-json";
+        let object = self.bound_object(operation)?;
+        check_range(&prefix, "", FIELD_KEY_BYTES_MAX, operation)?;
+        // One more is enough for the error about their number.
+        for key in keys.iter_mut().take(PAGE_ITEMS_MAX + 1) {
+            key.insert_str(0, &prefix);
+        }
+
+        let mut values = Vec::new();
+        let mut bytes = 0;
+        for key in field_keys(&keys, operation)? {
+            let Some(value) = object.get(&key)? else {
+                return Ok(None);
+            };
+            bytes += value.len();
+            if bytes > PAGE_BYTES_MAX {
+                return Ok(None);
+            }
+            values.push(value);
+        }
+        Ok(json_array(values.iter()))
     }
 
     fn missing(&mut self, keys: Vec<String>) -> Result<Vec<String>> {
@@ -83,16 +110,33 @@ impl Host for StoreData {
         let operation = "fields.scan";
         let object = self.bound_object(operation)?;
         let limit = page_limit(limit, operation)?;
-        for bound in [&start, end.as_ref().unwrap_or(&start)] {
-            let bound = bound.strip_suffix('\0').unwrap_or(bound);
-            check_range(&prefix, bound, FIELD_KEY_BYTES_MAX, operation)?;
-        }
-
-        let mut keys = KeyRange::with_prefix(&prefix).starting_at(&start);
-        if let Some(end) = &end {
-            keys = keys.before(end);
-        }
+        let keys = key_range(&prefix, &start, end.as_deref(), operation)?;
         scan(object, keys.reversed(reverse), limit).await
+    }
+
+    async fn scan_json(
+        &mut self,
+        prefix: String,
+        start: String,
+        end: Option<String>,
+        reverse: bool,
+        limit: u32,
+    ) -> Result<JsonPage> {
+        let operation = "fields.scan-json";
+        let object = self.bound_object(operation)?;
+        let limit = page_limit(limit, operation)?;
+        let keys = key_range(&prefix, &start, end.as_deref(), operation)?;
+        let (fields, more) = object.scan(keys.reversed(reverse), limit).await?;
+
+        let keys: Vec<_> = fields
+            .iter()
+            .map(|field| &field.key[prefix.len()..])
+            .collect();
+        Ok(JsonPage {
+            keys: serde_json::to_string(&keys)?,
+            values: json_array(fields.iter().map(|field| &field.value)),
+            more,
+        })
     }
 
     async fn collection_size(&mut self, name: String) -> Result<u64> {
@@ -141,6 +185,32 @@ async fn scan(object: &mut dyn ObjectAccess, keys: KeyRange, limit: usize) -> Re
     });
     let items = items.collect();
     Ok(Page { items, more })
+}
+
+/// The keys with `prefix` from `start` on and before `end`.
+fn key_range(
+    prefix: &str,
+    start: &str,
+    end: Option<&str>,
+    operation: &str,
+) -> Result<KeyRange, Problem> {
+    for bound in [start, end.unwrap_or(start)] {
+        let bound = bound.strip_suffix('\0').unwrap_or(bound);
+        check_range(prefix, bound, FIELD_KEY_BYTES_MAX, operation)?;
+    }
+
+    let keys = KeyRange::with_prefix(prefix).starting_at(start);
+    Ok(match end {
+        Some(end) => keys.before(end),
+        None => keys,
+    })
+}
+
+/// Joins JSON values as they are spelled. None if one is not JSON: with `1,2` in a field, the next
+/// keys would get the values of others.
+fn json_array<'v>(values: impl Iterator<Item = &'v Bytes>) -> Option<String> {
+    let values = values.map(|value| serde_json::from_slice(value).ok());
+    serde_json::to_string(&values.collect::<Option<Vec<&RawValue>>>()?).ok()
 }
 
 fn check_collection(name: &str, operation: &str) -> Result<(), Problem> {

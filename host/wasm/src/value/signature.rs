@@ -250,7 +250,8 @@ impl Signature {
             return Ok(json);
         };
 
-        let text = String::from_utf8_lossy(&json);
+        // `from_utf8_lossy` is much slower for a valid text.
+        let text = str::from_utf8(&json).map_or_else(|_| String::from_utf8_lossy(&json), Cow::from);
         match declared.conform(&text, schema, &ValuePath::root(root)) {
             Ok(Cow::Borrowed(_)) => Ok(json),
             Ok(Cow::Owned(stripped)) => Ok(stripped.into_bytes()),

@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::replace;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -124,6 +125,14 @@ impl<'a> Validation<'a> {
     }
 
     fn check_union(&mut self, json: &str, schema: &'a Schema, path: &ValuePath<'_>) -> Checked {
+        let definition = schema
+            .referenced_name()
+            .and_then(|name| self.definitions.get(name));
+        if let Some(single) = definition.filter(|it| it.reference.is_none() && it.any_of.is_empty())
+        {
+            return self.check(json, single, path);
+        }
+
         let mut first_error = None;
         for branch in self.candidates(json, schema) {
             match self.check(json, branch, path) {
@@ -132,9 +141,6 @@ impl<'a> Validation<'a> {
             }
         }
         // the name of a type would not say what is allowed
-        let definition = schema
-            .referenced_name()
-            .and_then(|name| self.definitions.get(name));
         Err(first_error.unwrap_or_else(|| mismatch(json, definition.unwrap_or(schema), path, "")))
     }
 
@@ -215,16 +221,23 @@ impl<'a> Validation<'a> {
     }
 
     fn check_object(&mut self, json: &str, schema: &'a Schema, path: &ValuePath<'_>) -> Checked {
-        let mut names = BTreeSet::new();
+        let mut has_declared = vec![false; schema.properties.len()];
+        let mut others = BTreeSet::new();
         self.children(json, path, |this, name, value| {
-            let Some(member) = schema.member(name) else {
+            let (member, is_new) = match schema.properties.get_full(name) {
+                Some((index, _, member)) => {
+                    (Some(member), !replace(&mut has_declared[index], true))
+                }
+                None => (schema.other_members(), others.insert(name.to_owned())),
+            };
+            let Some(member) = member else {
                 let name = excerpt(name);
                 return Err(ValueError(format!(
                     "{path}.{name}: unknown member of {schema}"
                 )));
             };
             let path = path.name(name);
-            if !names.insert(name.to_owned()) {
+            if !is_new {
                 return Err(ValueError(format!("{path}: duplicate member")));
             }
             if let Some(key) = &schema.property_names {
@@ -233,7 +246,11 @@ impl<'a> Validation<'a> {
             this.check(value, member, &path)
         })?;
 
-        let Some(missing) = schema.required.iter().find(|name| !names.contains(*name)) else {
+        let is_missing = |name: &&String| match schema.properties.get_index_of(*name) {
+            Some(index) => !has_declared[index],
+            None => !others.contains(*name),
+        };
+        let Some(missing) = schema.required.iter().find(is_missing) else {
             return Ok(());
         };
         let expected = schema.member(missing).unwrap_or(Schema::any());

@@ -49,7 +49,8 @@ export function watchedFields(fields: FieldStore): FieldStore {
     setText: (key, value) => fields.setText(noted(key), value),
     initialize: (key, value) => fields.initialize(noted(key), value),
     delete: (key) => fields.delete(noted(key)),
-    scan: (prefix, ...range) => fields.scan(noted(prefix), ...range),
+    getJson: (prefix, keys) => fields.getJson(noted(prefix), keys),
+    scanJson: (prefix, ...range) => fields.scanJson(noted(prefix), ...range),
     collectionSize: (name) => fields.collectionSize(noted(name)),
     clearCollection: (name) => fields.clearCollection(noted(name)),
   };

@@ -49,11 +49,11 @@ function admits(model: StateModel, access: Access): boolean {
   return answer === true;
 }
 
-function readOnly({ getText, missing, scan, collectionSize }: FieldStore): FieldStore {
+function readOnly({ getText, getJson, missing, scanJson, collectionSize }: FieldStore): FieldStore {
   const refuse = (key: string) => {
     throw new TypeError(`it can only read, but changes ${key}; do that in a method`);
   };
   const writes = { setText: refuse, delete: refuse, clearCollection: refuse };
   // Computed initial values are stored when a method uses them.
-  return { getText, missing, scan, collectionSize, initialize() {}, ...writes };
+  return { getText, getJson, missing, scanJson, collectionSize, initialize() {}, ...writes };
 }

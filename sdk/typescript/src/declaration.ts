@@ -67,7 +67,7 @@ export class Declaration {
   readonly classes: Declared["classes"];
   readonly callees: Declared["callees"];
   readonly constructors: ValueClasses;
-  /** Each method is compiled once. For the classes of the project, the build does that. */
+  /** Each method is compiled once. In a component, the build does that. */
   #compiled = new Map<MethodTypes, PassedMethod>();
 
   /** `constructors` are the classes of values, by their names in the schemas. */
@@ -83,6 +83,13 @@ export class Declaration {
   /** A method of a class of the project. */
   exported(className: string, name: string): PassedMethod {
     return this.#compile(this.classes[className].methods[name].types, false);
+  }
+
+  /** Compiles the methods of other projects, which each call would otherwise do again. */
+  compileCallees(): void {
+    for (const types of Object.values(this.callees).flatMap((methods) => Object.values(methods))) {
+      if (types !== AMBIGUOUS) types.forEach((it) => this.#compile(it, true));
+    }
   }
 
   /** A method of any class. Throws if the source calls it with contradicting types. */

@@ -95,19 +95,11 @@ export class FieldList<V> implements Iterable<V> {
       const whole = Math.trunc(index) || 0;
       return whole < 0 ? Math.max(last + whole, first) : Math.min(first + whole, last);
     };
-    return [...this.#between(positionOf(start), positionOf(end))];
+    return [...FieldMap.numbered(this.#entries, positionOf(start), positionOf(end))];
   }
 
   [Symbol.iterator](): IterableIterator<V> {
-    return this.#between(...this.#bounds());
-  }
-
-  *#between(start: number, end: number): IterableIterator<V> {
-    for (let position = start; position < end; position++) {
-      const value = this.#entries.get(String(position));
-      // the loop of the caller may have removed it
-      if (value !== undefined || this.#entries.has(String(position))) yield value as V;
-    }
+    return FieldMap.numbered(this.#entries, ...this.#bounds());
   }
 
   #bounds(): Bounds {

@@ -1,8 +1,9 @@
 import { ValueError } from "./errors.js";
-import { isSameValue, textOf, valueOf } from "./field_text.js";
-import type { FieldStore } from "./imports.js";
-import { toText, type Json } from "./json.js";
-import type { TextCodec } from "./text_codec.js";
+import { loadedFrom, textOf } from "./field_text.js";
+import type { FieldStore, Option } from "./imports.js";
+import type { Json } from "./json.js";
+import type { Loaded } from "./snapshots.js";
+import type { FieldCodec } from "./text_codec.js";
 
 /** The fields of an object, with the number of `writes` so far. */
 export interface CountedFields extends FieldStore {
@@ -13,14 +14,23 @@ export interface CountedFields extends FieldStore {
 interface Place {
   fields: CountedFields;
   prefix: string;
-  type: TextCodec;
+  type: FieldCodec;
 }
 
 /**
- * `text` is the JSON that the field has for the value. An entry in memory can have only one of the
- * two.
+ * A value that was read has its snapshot, and one that was written the JSON `text` of its field. An
+ * entry in memory can also have only a value, or only a text.
  */
-type Entry<V> = { value: V; text?: string } | { text: string };
+type Entry<V> = Loaded<V> | { value: V; text?: string } | { text: string };
+
+/** Entries as the host has sent them. `text` is the JSON array of their values, if they have one. */
+interface Page {
+  keys: string[];
+  text: Option<string>;
+}
+
+/** What an iteration yields for an entry. */
+type Part = "key" | "value" | "entry";
 
 /** Selects entries of a {@link FieldMap} by their keys. All given members apply. */
 export interface KeyRange {
@@ -38,7 +48,10 @@ export interface KeyRange {
   limit?: number;
 }
 
-const PAGE = 100;
+/** Pages grow, so that a loop which ends early has read little, and a long one needs few of them. */
+const FIRST_PAGE = 64;
+const PAGE_MAX = 1000;
+const nextPage = (size: number) => Math.min(size * 8, PAGE_MAX);
 
 /**
  * A map with one field for each entry, for state that is too large to read in every call. Keys are
@@ -59,14 +72,19 @@ export class FieldMap<V> implements Iterable<[string, V]> {
    */
   #place: Place | undefined;
   /** Reads the texts of entries in memory, which are from an earlier place. */
-  #earlierType: TextCodec | undefined;
+  #earlierType: FieldCodec | undefined;
 
   /**
    * Moves the entries to the fields whose keys begin with `prefix`, and uses these fields from now
    * on.
    * @internal
    */
-  static attach<V>(map: FieldMap<V>, fields: CountedFields, prefix: string, type: TextCodec): void {
+  static attach<V>(
+    map: FieldMap<V>,
+    fields: CountedFields,
+    prefix: string,
+    type: FieldCodec,
+  ): void {
     const entries = map.#known;
     map.#known = new Map();
     map.#place = { fields, prefix, type };
@@ -81,8 +99,8 @@ export class FieldMap<V> implements Iterable<[string, V]> {
    * @internal
    */
   static detach<V>(map: FieldMap<V>): void {
-    const entries = [...map.#stored({})].map(
-      ([key, text]) => [key, map.#known.get(key) ?? { text: text! }] as const,
+    const entries = [...map.keys()].map(
+      (key) => [key, map.#known.get(key) ?? { text: map.#text(key)! }] as const,
     );
     map.clear();
     map.#known = new Map(entries);
@@ -113,11 +131,14 @@ export class FieldMap<V> implements Iterable<[string, V]> {
    */
   static flush<V>(map: FieldMap<V>): void {
     const { fields, prefix, type } = map.#place!;
-    for (const [key, entry] of map.#known) {
-      const text = textOf(prefix + key, type, (entry as { value: V }).value);
-      if (!isSameValue(type, text, entry.text!)) fields.setText(prefix + key, text);
-      entry.text = text;
-    }
+    map.#known.forEach((entry, key) => {
+      const { value, comparer, snapshot } = entry as Loaded<V>;
+      if (comparer?.isSame(value, snapshot)) return;
+      const text = textOf(prefix + key, type, value);
+      const stored = "text" in entry ? entry.text : fields.getText(prefix + key);
+      if (text !== stored) fields.setText(prefix + key, text);
+      map.#known.set(key, { value, text });
+    });
   }
 
   /**
@@ -125,7 +146,16 @@ export class FieldMap<V> implements Iterable<[string, V]> {
    * @internal
    */
   static unload<V>(map: FieldMap<V>): void {
-    map.#known.clear();
+    // A loop that is still running can tell by the new one.
+    map.#known = new Map();
+  }
+
+  /**
+   * The values of the entries whose keys are the numbers from `start` on and before `end`.
+   * @internal
+   */
+  static numbered<V>(map: FieldMap<V>, start: number, end: number): IterableIterator<V> {
+    return map.#iterate(map.#numberedPages(start, end), "value") as IterableIterator<V>;
   }
 
   /**
@@ -170,7 +200,7 @@ export class FieldMap<V> implements Iterable<[string, V]> {
     }
     const text = textOf(this.#field(key), this.#place.type, value);
     this.#place.fields.setText(this.#field(key), text);
-    this.#keep(key, value, text);
+    this.#keep(key, { value, text });
     return this;
   }
 
@@ -194,28 +224,25 @@ export class FieldMap<V> implements Iterable<[string, V]> {
     if (place?.prefix) place.fields.clearCollection(place.prefix.slice(0, -1));
     // The map of an upgrade has all fields of its object.
     else if (place) for (const key of this.keys()) this.delete(key);
-    this.#known.clear();
+    FieldMap.unload(this);
   }
 
   /**
    * The entries of a range, or those whose keys begin with a text. Only these are read:
    * `entries({ reverse: true, limit: 50 })` costs the same in a map of any size.
    */
-  *entries(range: KeyRange | string = {}): IterableIterator<[string, V]> {
-    for (const [key, text] of this.#stored(range)) {
-      const known = this.#known.get(key);
-      yield [key, known && "value" in known ? known.value : this.#read(key, text!)];
-    }
+  entries(range: KeyRange | string = {}): IterableIterator<[string, V]> {
+    return this.#scan(range, "entry") as IterableIterator<[string, V]>;
   }
 
   /** The keys of {@link entries}. */
-  *keys(range: KeyRange | string = {}): IterableIterator<string> {
-    for (const [key] of this.#stored(range)) yield key;
+  keys(range: KeyRange | string = {}): IterableIterator<string> {
+    return this.#scan(range, "key") as IterableIterator<string>;
   }
 
   /** The values of {@link entries}. */
-  *values(range?: KeyRange | string): IterableIterator<V> {
-    for (const [, value] of this.entries(range)) yield value;
+  values(range: KeyRange | string = {}): IterableIterator<V> {
+    return this.#scan(range, "value") as IterableIterator<V>;
   }
 
   [Symbol.iterator](): IterableIterator<[string, V]> {
@@ -230,52 +257,103 @@ export class FieldMap<V> implements Iterable<[string, V]> {
   }
 
   #text(key: string): string | undefined {
-    if (!this.#place) return this.#known.get(key)?.text;
+    if (!this.#place) return (this.#known.get(key) as { text?: string } | undefined)?.text;
     return this.#place.fields.getText(this.#field(key)) ?? undefined;
   }
 
   #read(key: string, text: string): V {
     const type = this.#place?.type ?? this.#earlierType!;
-    const value = valueOf(this.#field(key), type, text) as V;
-    this.#keep(key, value, text);
-    return value;
+    const entry = loadedFrom(this.#field(key), type, text) as Loaded<V>;
+    this.#keep(key, this.#place ? entry : { value: entry.value, text });
+    return entry.value;
   }
 
   /** Only objects can change without `set`, so the fields are enough for other values. */
-  #keep(key: string, value: V, text: string): void {
-    if (!this.#place || (typeof value === "object" && value !== null)) {
-      this.#known.set(key, { value, text });
+  #keep(key: string, entry: Entry<V> & { value: V }): void {
+    if (!this.#place || (typeof entry.value === "object" && entry.value !== null)) {
+      this.#known.set(key, entry);
     } else this.#known.delete(key);
   }
 
-  /** The keys of a range, each with its text. It sees what the loop of the caller writes. */
-  *#stored(range: KeyRange | string): Generator<[key: string, text: string | undefined]> {
+  #scan(range: KeyRange | string, part: Part): Generator<unknown> {
     const scan = scanOf(typeof range === "string" ? { prefix: range } : range);
+    return this.#iterate(this.#scannedPages(scan), part, scan.limit);
+  }
+
+  /** Yields up to `limit` entries of these pages. It sees what the loop of the caller writes. */
+  *#iterate(pages: Iterable<Page>, part: Part, limit: number = Infinity): Generator<unknown> {
+    if (limit === 0) return;
+    for (const page of pages) {
+      const { keys } = page;
+      const known = this.#known;
+      const read = part === "key" ? undefined : this.#parse(page);
+      const fields = this.#place?.fields;
+      const writes = fields?.writes;
+
+      for (let index = 0; index < keys.length; index++) {
+        const key = keys[index];
+        const isCurrent = fields && fields.writes === writes && this.#known === known;
+        if (part === "key") {
+          if (!isCurrent && !this.has(key)) continue;
+          yield key;
+        } else if (isCurrent && read && !known.has(key)) {
+          const { value } = read[index];
+          if (typeof value === "object" && value !== null) known.set(key, read[index]);
+          yield part === "value" ? value : [key, value];
+        } else {
+          const value = this.get(key);
+          if (value === undefined && !this.has(key)) continue;
+          yield part === "value" ? value : [key, value];
+        }
+        if (--limit === 0) return;
+      }
+    }
+  }
+
+  *#scannedPages(scan: Scan): Generator<Page> {
     if (!this.#place) {
       const keys = [...this.#known.keys()].filter((key) => isIn(scan, key)).sort();
-      for (const key of (scan.reverse ? keys.reverse() : keys).slice(0, scan.limit)) {
-        if (this.#known.has(key)) yield [key, this.#known.get(key)!.text];
-      }
-      return;
+      return yield { keys: scan.reverse ? keys.reverse() : keys, text: undefined };
     }
 
     const { fields, prefix: name } = this.#place;
     const prefix = this.#field(scan.prefix);
     let start = this.#field(scan.start);
     let end = scan.end === undefined ? null : this.#field(scan.end);
-    for (let left = scan.limit; left > 0;) {
-      const page = fields.scan(prefix, start, end, scan.reverse, Math.min(left, PAGE));
-      const writes = fields.writes;
-      for (const { key, value } of page.items) {
-        const text = fields.writes === writes ? toText(value) : fields.getText(key);
-        if (text == null) continue;
-        left--;
-        yield [key.slice(name.length), text];
-      }
+    // A caller that names a limit is likely to use all those entries.
+    let size = scan.limit === Infinity ? FIRST_PAGE : Math.min(scan.limit, PAGE_MAX);
+    for (let left = scan.limit; ; size = nextPage(size)) {
+      // The caller asks for more than its limit if it has deleted some of them.
+      const page = fields.scanJson(
+        prefix,
+        start,
+        end,
+        scan.reverse,
+        Math.min(Math.max(left, 1), size),
+      );
+      let keys: string[] = JSON.parse(page.keys);
+      if (scan.prefix) keys = keys.map((key) => scan.prefix + key);
+      yield { keys, text: page.values };
+
       if (!page.more) return;
-      if (scan.reverse) end = page.items.at(-1)!.key;
-      else start = successor(page.items.at(-1)!.key);
+      left -= keys.length;
+      if (scan.reverse) end = name + keys.at(-1)!;
+      else start = successor(name + keys.at(-1)!);
     }
+  }
+
+  *#numberedPages(start: number, end: number): Generator<Page> {
+    for (let size = FIRST_PAGE; start < end; size = nextPage(size)) {
+      const keys: string[] = [];
+      while (start < end && keys.length < size) keys.push(`${start++}`);
+      yield { keys, text: this.#place?.fields.getJson(this.#place.prefix, keys) };
+    }
+  }
+
+  /** The values of a page; undefined if they must be read one by one, or are all known. */
+  #parse({ keys, text }: Page): Loaded<V>[] | undefined {
+    if (text == null || keys.every((key) => this.#known.has(key))) return undefined;
+    return this.#place!.type.loadAll(text) as Loaded<V>[] | undefined;
   }
 }
 

@@ -1,6 +1,7 @@
 // The JSON texts of fields.
 import { ValueError, within } from "./errors.js";
-import type { TextCodec } from "./text_codec.js";
+import type { Loaded } from "./snapshots.js";
+import type { FieldCodec, TextCodec } from "./text_codec.js";
 
 /** The characters of a stored value that an error shows. */
 const SHOWN_MAX = 200;
@@ -14,27 +15,25 @@ export function textOf(field: string, type: TextCodec, value: unknown): string {
   }
 }
 
-/** The value of a field's JSON text. */
-export function valueOf(
+/** The value of a field's JSON text, with its snapshot. */
+export function loadedFrom(
   field: string,
-  type: TextCodec,
+  type: FieldCodec,
   text: string,
   initial?: () => unknown,
-): unknown {
+): Loaded {
   try {
-    return type.parse(text, initial);
+    return type.load(text, initial);
   } catch (error) {
-    const { message } = error as Error;
-    const path = message.match(/^[.[]/) ? message : `: ${message}`;
-    throw new ValueError(
-      `cannot read the field ${field}${path}; it has ${text.slice(0, SHOWN_MAX)}`,
-    );
+    throw unreadable(field, text, error);
   }
 }
 
-/**
- * Whether `text` is what `type` writes for the value of `stored`. Another writer may have spelled
- * that value differently, and reading alone must write nothing.
- */
-export const isSameValue = (type: TextCodec, text: string, stored: string): boolean =>
-  text === stored || text === type.stringify(type.parse(stored));
+/** The error for a field whose text could not be parsed. */
+export function unreadable(field: string, text: string, error: unknown): ValueError {
+  const { message } = error as Error;
+  const path = message.match(/^[.[]/) ? message : `: ${message}`;
+  return new ValueError(
+    `cannot read the field ${field}${path}; it has ${text.slice(0, SHOWN_MAX)}`,
+  );
+}

@@ -63,25 +63,28 @@ export interface Events {
   emit(topic: string, payload: Uint8Array): void;
 }
 
-export interface FieldPage {
-  items: { key: string; value: Uint8Array }[];
+/** `keys` and `values` are JSON arrays. */
+export interface JsonPage {
+  keys: string;
+  values: Option<string>;
   more: boolean;
 }
 
 /** The part of the interface `fields` that reads and writes values. */
 export interface FieldStore {
   getText(key: string): Option<string>;
+  getJson(prefix: string, keys: string[]): Option<string>;
   missing(keys: string[]): string[];
   setText(key: string, value: string): void;
   initialize(key: string, value: Uint8Array): void;
   delete(key: string): boolean;
-  scan(
+  scanJson(
     prefix: string,
     start: string,
     end: Option<string>,
     reverse: boolean,
     limit: number,
-  ): FieldPage;
+  ): JsonPage;
   collectionSize(name: string): bigint;
   clearCollection(name: string): boolean;
 }
@@ -123,7 +126,13 @@ export interface Objects {
   call(className: string, name: string, payload: Uint8Array): Uint8Array;
   find(
     className: string,
-    query: { conditions: Condition[]; order: string; fields: string[]; after: Option<Uint8Array>; scan: boolean },
+    query: {
+      conditions: Condition[];
+      order: string;
+      fields: string[];
+      after: Option<Uint8Array>;
+      scan: boolean;
+    },
     limit: number,
   ): FoundPage;
   count(className: string, conditions: Condition[], scan: boolean): bigint;

@@ -8,8 +8,10 @@ export type JsonObject = { [name: string]: Json };
 export type Members = Record<string, unknown>;
 
 export const toBytes = (text: string): Uint8Array<ArrayBuffer> => new TextEncoder().encode(text);
+
+let decoder: { decode(bytes: Uint8Array): string } | undefined;
 export const toText = (bytes: Uint8Array): string =>
-  new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes);
+  (decoder ??= new TextDecoder("utf-8", { fatal: true, ignoreBOM: true })).decode(bytes);
 
 // QuickJS has the native functions; Node.js 20, which runs unit tests, has only `Buffer`.
 export const toBase64 = (bytes: Uint8Array): string =>

@@ -100,8 +100,13 @@ const convertedType = ({ encode, decode }: Converter): PassedType =>
     parse: (text) => decode(parse(text)),
   });
 
-function passedType(codec: Codec, schema: Schema, definitions: Definitions): PassedType {
-  const text = textCodec(codec, schema);
+function passedType(
+  codec: Codec,
+  schema: Schema,
+  definitions: Definitions,
+  isValidated = false,
+): PassedType {
+  const text = textCodec(codec, schema, isValidated);
   const carrier = carrierOf(schema, definitions);
   if (carrier === "json") return jsonType(text);
 
@@ -160,15 +165,15 @@ export class PassedMethod {
   ) {
     const replies = Codec.forReplies($defs, classes);
     const codec = isForeign ? replies : Codec.forPassing($defs, classes);
-    const typeOf = (schema: Schema) => passedType(codec, schema, $defs);
 
+    // Only an export parses its arguments, and the host has checked those.
     this.params = params.map((param) => ({
       ...param,
       type: param.outcome
         ? convertedType(outcomeConverter(replies, param.outcome))
-        : typeOf(param.schema),
+        : passedType(codec, param.schema, $defs, true),
     }));
-    this.result = result && typeOf(result);
+    this.result = result && passedType(codec, result, $defs);
     this.error =
       error && !isOpen(error) ? jsonType(textCodec(codec, error)) : convertedType(ANY_ERROR);
   }

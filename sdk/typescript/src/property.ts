@@ -1,15 +1,9 @@
 // A property with one field. It is loaded at its first use, and encoded only after a use.
 import type { CountedFields } from "./field_map.js";
-import { isSameValue, textOf, valueOf } from "./field_text.js";
+import { loadedFrom, textOf } from "./field_text.js";
 import { toBytes } from "./json.js";
-import type { TextCodec } from "./text_codec.js";
-
-/** What is cheap to compare: a scalar itself, or the size of a collection. */
-function summaryOf(value: unknown): unknown {
-  if (typeof value !== "object" || value === null) return value;
-  if (Array.isArray(value)) return value.length;
-  return value instanceof Map || value instanceof Set ? value.size : undefined;
-}
+import type { Loaded } from "./snapshots.js";
+import type { FieldCodec } from "./text_codec.js";
 
 /** A property of the running object. */
 export class Property {
@@ -18,22 +12,21 @@ export class Property {
   value: unknown;
   /**
    * - `unused`: the field has not been read.
-   * - `parsed`: `#text` is the field, which another writer may have spelled in its own way.
+   * - `parsed`: `#loaded` tells a change. Another writer may have spelled `#text` in its own way.
    * - `compared`: any other text than `#text` is a change.
    * - `incomplete`: the same, but the field lacks members, which have got their initial values.
    * - `missing`: the same, but there is no field.
    */
   state: "unused" | "parsed" | "compared" | "incomplete" | "missing" = "unused";
-  #type: TextCodec;
+  #type: FieldCodec;
   #fields: CountedFields;
   /** Undefined for a property that has never had a value. */
   #text: string | undefined;
-  /** That of the value when it was parsed. */
-  #summary: unknown;
+  #loaded: Loaded | undefined;
   /** In a workflow, returns the initial value again. */
   #initial?: () => unknown;
 
-  constructor(name: string, type: TextCodec, fields: CountedFields) {
+  constructor(name: string, type: FieldCodec, fields: CountedFields) {
     this.name = name;
     this.#type = type;
     this.#fields = fields;
@@ -48,19 +41,28 @@ export class Property {
     }
 
     let usesInitial = false;
-    this.value = valueOf(this.name, this.#type, stored, () => {
+    this.#loaded = loadedFrom(this.name, this.#type, stored, () => {
       usesInitial = true;
       return this.value;
     });
+    this.value = this.#loaded.value;
     this.#text = stored;
     if (usesInitial) {
       this.#text = this.#encode();
       // A longer text has the initial values of new members.
       this.state = this.#text!.length > stored.length ? "incomplete" : "compared";
-    } else {
-      this.#summary = summaryOf(this.value);
-      this.state = "parsed";
-    }
+    } else this.state = "parsed";
+  }
+
+  /** Assigns an object without parsing the stored one, if that is possible. */
+  replace(value: unknown): boolean {
+    if (this.state !== "unused" || typeof value !== "object" || value === null) return false;
+    const stored = this.#fields.getText(this.name);
+    if (stored == null) return false;
+    this.value = value;
+    this.#text = stored;
+    this.state = "compared";
+    return true;
   }
 
   /** Prepares for `unload`. A method can change the initial value, so this keeps its text. */
@@ -91,8 +93,12 @@ export class Property {
   /** Writes the field if the value has changed. */
   saveChange(): void {
     if (this.state === "unused") return;
+    if (this.state === "parsed") {
+      if (this.#loaded!.comparer.isSame(this.value, this.#loaded!.snapshot)) return;
+      this.state = "compared";
+    }
     const text = this.#encode();
-    if (text !== this.#text && !this.#isRespelled(text!)) {
+    if (text !== this.#text) {
       this.#fields.setText(this.name, text!);
       this.state = "compared";
     }
@@ -114,14 +120,6 @@ export class Property {
   keepInitial(): void {
     if (!this.hasUnstoredInitial()) return;
     this.#fields.initialize(this.name, toBytes(this.#text!));
-  }
-
-  #isRespelled(text: string): boolean {
-    return (
-      this.state === "parsed" &&
-      summaryOf(this.value) === this.#summary &&
-      isSameValue(this.#type, text, this.#text!)
-    );
   }
 
   #encode(): string | undefined {

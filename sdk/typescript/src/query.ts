@@ -3,7 +3,7 @@
 import { named, shown } from "./errors.js";
 import type { FieldList } from "./field_list.js";
 import type { FieldMap } from "./field_map.js";
-import { valueOf } from "./field_text.js";
+import { unreadable } from "./field_text.js";
 import { host } from "./host.js";
 import type { Condition, Operator } from "./imports.js";
 import { isPlainObject, plain, stringify, toText, type Members } from "./json.js";
@@ -175,11 +175,17 @@ export function find(target: Target, query: object = {}): Page<unknown> {
   // A member that was added after a value was stored comes from the initial value of its field.
   const initial = (key: string) => own(new model.Class() as Members, key);
   const items = page.items.map(({ id, version, fields: stored }) => {
-    const values = stored.map(([key, bytes]) => [
-      key,
-      valueOf(`${key} of ${name}/${id}`, model.typeOf(key), toText(bytes), () => initial(key)),
-    ]);
-    return { id, version: Number(version), fields: Object.fromEntries(values) };
+    const values: Members = {};
+    for (let index = 0; index < stored.length; index++) {
+      const key = stored[index][0];
+      const text = toText(stored[index][1]);
+      try {
+        values[key] = model.typeOf(key).parse(text, () => initial(key));
+      } catch (error) {
+        throw unreadable(`${key} of ${name}/${id}`, text, error);
+      }
+    }
+    return { id, version: Number(version), fields: values };
   });
   return { items, next: page.next ?? undefined };
 }

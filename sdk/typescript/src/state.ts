@@ -4,12 +4,12 @@
 import { ValueError } from "./errors.js";
 import { FieldList } from "./field_list.js";
 import { FieldMap, type CountedFields } from "./field_map.js";
-import { valueOf } from "./field_text.js";
+import { loadedFrom } from "./field_text.js";
 import { host } from "./host.js";
 import type { FieldStore } from "./imports.js";
-import { parse, stringify, toText, type JsonObject, type Members } from "./json.js";
+import { parse, stringify, type JsonObject, type Members } from "./json.js";
 import { Property } from "./property.js";
-import { PLAIN_JSON, textCodec, type TextCodec } from "./text_codec.js";
+import { fieldCodec, PLAIN_JSON, type FieldCodec } from "./text_codec.js";
 import { ANY, Codec, isThenable, type Schema, type ValueClasses } from "./values.js";
 
 /**
@@ -39,7 +39,7 @@ type Collection = FieldMap<unknown> | FieldList<unknown>;
 /** A property with one field for each entry. */
 interface CollectionSlot {
   name: string;
-  type: TextCodec;
+  type: FieldCodec;
   attached: Collection;
 }
 
@@ -98,7 +98,8 @@ export class StateModel {
   readonly codec: Codec;
   /** The properties that have one field each. */
   readonly valueNames: string[];
-  #types: Map<string, TextCodec>;
+  #types: Map<string, FieldCodec>;
+  #anyType: FieldCodec;
   #prepared: { fields: FieldStore; state: ObjectState } | undefined;
 
   constructor(Class: GuestClass, schema: StateSchema, classes?: ValueClasses) {
@@ -108,8 +109,9 @@ export class StateModel {
     this.codec = new Codec(schema.$defs, classes);
     // Computed here, during the build, because a fresh instance would do it for each call.
     this.#types = new Map(
-      Object.entries(schema.properties).map(([name, type]) => [name, textCodec(this.codec, type)]),
+      Object.entries(schema.properties).map(([name, type]) => [name, fieldCodec(this.codec, type)]),
     );
+    this.#anyType = fieldCodec(this.codec, ANY);
     this.valueNames = Object.keys(schema.properties).filter((name) => !name.includes("/"));
     if (!Number.isInteger(this.version) || this.version < 1) {
       throw new TypeError("static stateVersion must be a whole number from 1");
@@ -135,8 +137,8 @@ export class StateModel {
   }
 
   /** Converts the values of the entry of the schema with this name. */
-  typeOf(name: string): TextCodec {
-    return this.#types.get(name) ?? textCodec(this.codec, ANY);
+  typeOf(name: string): FieldCodec {
+    return this.#types.get(name) ?? this.#anyType;
   }
 
   /**
@@ -202,9 +204,10 @@ export class StateModel {
    */
   #checkUpgraded(fields: FieldStore): void {
     const declares = (name: string) => Object.hasOwn(this.schema.properties, name);
+    const keysOf = (prefix: string, start: string, limit: number): string[] =>
+      JSON.parse(fields.scanJson(prefix, start, null, false, limit).keys);
     let after = "";
-    for (let first; (first = fields.scan("", `${after}\0`, null, false, 1).items[0]);) {
-      after = first.key;
+    while ((after = keysOf("", `${after}\0`, 1)[0])) {
       if (declares(after) || after === VERSION_FIELD) continue;
       const prefix = after.slice(0, after.indexOf("/") + 1);
       const name = [`${prefix}*`, `${prefix}#`].find(declares);
@@ -213,9 +216,9 @@ export class StateModel {
           `the class does not declare the field ${after}; convert or delete it in upgradeState`,
         );
       }
-      for (const { key, value } of fields.scan(prefix, "", null, false, CHECKED_ENTRIES).items) {
-        if (name.endsWith("*") || key !== `${prefix}bounds`) {
-          valueOf(key, this.typeOf(name), toText(value));
+      for (const key of keysOf(prefix, "", CHECKED_ENTRIES)) {
+        if (name.endsWith("*") || key !== "bounds") {
+          loadedFrom(prefix + key, this.typeOf(name), fields.getText(prefix + key)!);
         }
       }
       if (!after.startsWith(prefix + LAST_CHARACTER)) after = prefix + LAST_CHARACTER;
@@ -248,7 +251,8 @@ function counting(fields: FieldStore): CountedFields {
     getText: fields.getText,
     missing: fields.missing,
     initialize: fields.initialize,
-    scan: fields.scan,
+    getJson: fields.getJson,
+    scanJson: fields.scanJson,
     collectionSize: fields.collectionSize,
     clearCollection(name) {
       const hadEntries = fields.clearCollection(name);
@@ -391,6 +395,7 @@ export class ObjectState {
     const accessors = {
       get: () => (property.state === "unused" ? this.#use(property) : property).value,
       set: (value: unknown) => {
+        if (property.replace(value)) return;
         this.#use(property).value = value;
         // An assignment to a property without a field is a write, also one of its initial value.
         if (property.state === "missing") this.noteWrite();
@@ -427,7 +432,7 @@ export class ObjectState {
     return missing;
   }
 
-  #addCollection(name: string, type: TextCodec): void {
+  #addCollection(name: string, type: FieldCodec): void {
     const attached = this.instance[name] as Collection;
     if (entriesOf(attached).size > 0) {
       throw new ValueError(`${name} must begin empty; add its entries in a method`);

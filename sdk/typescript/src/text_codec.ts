@@ -7,9 +7,30 @@
 //
 // A pass handles the common cases and throws for all others, valid or not. `Codec` then converts
 // the value or explains the error, so it alone defines the format.
-import { DEPTH_MAX, parse, plain, stringify, type Json, type Members } from "./json.js";
-import { isRecordLike } from "./structural.js";
-import { ANY, isMemberName, type Codec, type Schema } from "./values.js";
+import { isOwnName } from "./generated.js";
+import { parse, plain, stringify, type Json, type Members } from "./json.js";
+import {
+  accepting,
+  acceptingOr,
+  anything,
+  arrayOf,
+  boolean,
+  constant,
+  dateToText,
+  giveUp,
+  jsonPass,
+  number,
+  objectOf,
+  recordOf,
+  selectionOf,
+  string,
+  textToDate,
+  type Condition,
+  type Member,
+  type Pass,
+} from "./passes.js";
+import { ANY_COMPARER, comparerOf, loaded, type Comparer, type Loaded } from "./snapshots.js";
+import { ANY, isMemberName, tagOf, type Codec, type Schema } from "./values.js";
 
 /** Converts the values of one type. Both functions throw for a value of another type. */
 export interface TextCodec {
@@ -18,120 +39,52 @@ export interface TextCodec {
   parse(text: string, initial?: () => unknown): unknown;
 }
 
-/** Returns the value itself, or a copy in which some parts are converted. */
-type Pass = (value: unknown, depth: number) => unknown;
-
-interface Member {
-  pass: Pass;
-  isRequired: boolean;
+/** Also reads values with their snapshots. */
+export interface FieldCodec extends TextCodec {
+  /** Like `parse`. */
+  load(text: string, initial?: () => unknown): Loaded;
+  /** Reads an array of values at once. Undefined if one of them is uncommon or invalid. */
+  loadAll(text: string): Loaded[] | undefined;
 }
 
-const { getPrototypeOf, keys } = Object;
-const OBJECT = Object.prototype;
-const ARRAY = Array.prototype;
-const EXACT_MAX = Number.MAX_SAFE_INTEGER;
-const UNCOMMON = new Error("the value needs the general codec");
+/**
+ * - `write`: before `JSON.stringify`.
+ * - `read`: after `JSON.parse`.
+ * - `convert`: the same, for a text that the host has validated.
+ */
+type Direction = "write" | "read" | "convert";
 
-function giveUp(): never {
-  throw UNCOMMON;
-}
-
-const string: Pass = (value) => (typeof value === "string" ? value : giveUp());
-const boolean: Pass = (value) => (typeof value === "boolean" ? value : giveUp());
-
-/** Accepts the numbers that both native functions keep exactly. */
-const number: Pass = (value) =>
-  typeof value === "number" &&
-  value <= EXACT_MAX &&
-  value >= -EXACT_MAX &&
-  (value !== 0 || 1 / value > 0)
-    ? value
-    : giveUp();
-
-function arrayOf(item: Pass): Pass {
-  return (value, depth) => {
-    if (getPrototypeOf(value) !== ARRAY || ++depth > DEPTH_MAX) giveUp();
-    const items = value as unknown[];
-    let result = items;
-    for (let index = 0; index < items.length; index++) {
-      const given = items[index];
-      const converted = item(given, depth);
-      if (converted === given) continue;
-      if (result === items) result = items.slice();
-      result[index] = converted;
-    }
-    return result;
-  };
-}
-
-/** `rest` is for the members that are not `declared`. */
-function objectOf(declared: [string, Member][], rest: Pass): Pass {
-  const members: Record<string, Member> = Object.setPrototypeOf(Object.fromEntries(declared), null);
-  const other: Member = { pass: rest, isRequired: false };
-  const required = declared.filter(([, member]) => member.isRequired).length;
-
-  return (value, depth) => {
-    if (getPrototypeOf(value) !== OBJECT || ++depth > DEPTH_MAX) giveUp();
-    const object = value as Members;
-    const names = keys(object);
-    let result = object;
-    let missing = required;
-    for (let index = names.length; index-- > 0;) {
-      const name = names[index];
-      const given = object[name];
-      const member = members[name] ?? other;
-      if (member.isRequired) missing--;
-      else if (given === undefined) {
-        // `JSON.stringify` leaves it out, which is right for an optional member.
-        if (member === other) giveUp();
-        continue;
-      }
-      // The most common member is checked without a call.
-      if (member.pass === string && typeof given === "string") continue;
-
-      const converted = member.pass(given, depth);
-      if (converted === given) continue;
-      if (result === object) result = { ...object };
-      result[name] = converted;
-    }
-    return missing === 0 ? result : giveUp();
-  };
-}
-
-/** Copies the `declared` members of an object or instance. No name may be one that all inherit. */
-function selectionOf(declared: [string, Member][]): Pass {
-  const members = declared.map(([name, member]) => ({ name, ...member }));
-  return (value, depth) => {
-    if ((getPrototypeOf(value) !== OBJECT && !isRecordLike(value)) || ++depth > DEPTH_MAX) giveUp();
-    const result: Members = {};
-    for (let index = 0; index < members.length; index++) {
-      const { name, pass, isRequired } = members[index];
-      const given = (value as Members)[name];
-      if (given !== undefined) result[name] = pass(given, depth);
-      else if (isRequired) giveUp();
-    }
-    return result;
-  };
-}
-
-/** A pass for any JSON that the native functions keep exactly. */
-function jsonPass({ allowsTags }: { allowsTags: boolean }): Pass {
-  const pass: Pass = (value, depth) => {
-    if (typeof value === "string" || typeof value === "boolean" || value === null) return value;
-    if (typeof value !== "object") return number(value, depth);
-    if (Array.isArray(value)) return array(value, depth);
-    return allowsTags || !("$type" in value) ? object(value, depth) : giveUp();
-  };
-  const array = arrayOf(pass);
-  const object = objectOf([], pass);
-  return pass;
-}
+const { getPrototypeOf } = Object;
 
 const exactJson = jsonPass({ allowsTags: true });
 const untaggedJson = jsonPass({ allowsTags: false });
 
+/** `general` reads a text for which the pass `read` has thrown. */
+function loading(read: Pass, comparer: Comparer, general: TextCodec["parse"]) {
+  return {
+    load(text: string, initial?: () => unknown) {
+      try {
+        return loaded(read(JSON.parse(text), 0), comparer);
+      } catch {
+        return loaded(general(text, initial), ANY_COMPARER);
+      }
+    },
+    loadAll(text: string) {
+      try {
+        return (JSON.parse(text) as unknown[]).map((json) => {
+          const value = read(json, 0);
+          return { value, comparer, snapshot: comparer.take(value) };
+        });
+      } catch {
+        return undefined;
+      }
+    },
+  };
+}
+
 /** Converts values without a declared type, as {@link plain} does. They are read as JSON. */
-export const PLAIN_JSON: TextCodec = {
+export const PLAIN_JSON: FieldCodec = {
+  ...loading(exactJson, ANY_COMPARER, parse),
   stringify(value) {
     try {
       return JSON.stringify(exactJson(value, 0));
@@ -144,15 +97,17 @@ export const PLAIN_JSON: TextCodec = {
 
 const isScalar = ({ type }: Schema) => type !== "array" && type !== "object";
 
-/** Compiles the passes of one direction: before `JSON.stringify`, or after `JSON.parse`. */
+/** Compiles the passes of one direction. */
 class Compiler {
   #codec: Codec;
   #isWriting: boolean;
+  #isValidated: boolean;
   #passes = new Map<Schema, Pass>();
 
-  constructor(codec: Codec, direction: "write" | "read") {
+  constructor(codec: Codec, direction: Direction) {
     this.#codec = codec;
     this.#isWriting = direction === "write";
+    this.#isValidated = direction === "convert";
   }
 
   passOf(reference: Schema = ANY): Pass {
@@ -167,17 +122,22 @@ class Compiler {
   }
 
   #compile(schema: Schema): Pass {
+    if (this.#isValidated && this.#isPlain(schema, new Set())) return anything;
     if (schema.anyOf) return this.#union(schema);
-    if ("const" in schema) return (value) => (Object.is(value, schema.const) ? value : giveUp());
+    if ("const" in schema) return constant(schema.const!);
     switch (schema.format ?? schema.type) {
       case undefined:
         return untaggedJson;
+      case "null":
+        return constant(null);
       case "string":
         return string;
       case "boolean":
         return boolean;
       case "number":
         return number;
+      case "date-time":
+        return this.#isWriting ? dateToText : textToDate(this.#general(schema));
       case "array":
         return schema.prefixItems || schema.maxItems === 0
           ? this.#general(schema)
@@ -191,6 +151,26 @@ class Compiler {
       default:
         return this.#general(schema);
     }
+  }
+
+  /** Whether `JSON.parse` alone gives the value of a valid text. */
+  #isPlain(reference: Schema | undefined, seen: Set<Schema>): boolean {
+    const schema = this.#codec.resolve(reference ?? ANY);
+    if (seen.has(schema)) return true;
+    seen.add(schema);
+
+    const arePlain = (parts: (Schema | undefined)[]) =>
+      parts.every((part) => this.#isPlain(part, seen));
+    if (schema.anyOf) return arePlain(schema.anyOf);
+    if (!schema.type || schema.format || schema.class) return false;
+    if (schema.type === "array") return arePlain([...(schema.prefixItems ?? []), schema.items]);
+    if (schema.type !== "object") return true;
+    const { properties, additionalProperties } = schema;
+    const isClosed = properties && !additionalProperties;
+    return arePlain([
+      ...Object.values(properties ?? {}),
+      ...(isClosed ? [] : [additionalProperties]),
+    ]);
   }
 
   /** Leaves one part of a value to the codec. */
@@ -212,7 +192,8 @@ class Compiler {
 
   #map(schema: Schema): Pass {
     const general = this.#general(schema);
-    if (this.passOf(schema.propertyNames) !== string) return general;
+    const key = this.#codec.resolve(schema.propertyNames ?? ANY);
+    if (key.type !== "string" || key.format || "const" in key) return general;
     const entries = objectOf([], this.passOf(schema.additionalProperties));
     if (!this.#isWriting) {
       return (json, depth) =>
@@ -229,17 +210,16 @@ class Compiler {
   }
 
   #object({ properties, required, additionalProperties, class: className }: Schema): Pass {
-    const declared = Object.entries(properties ?? {}).map(([name, type]): [string, Member] => [
+    const declared = Object.entries(properties ?? {}).map(([name, type]) => ({
       name,
-      { pass: this.passOf(type), isRequired: required!.includes(name) },
-    ]);
+      pass: this.passOf(type),
+      isRequired: required!.includes(name),
+    }));
     const isClosed = properties && !additionalProperties;
-    const { isPassing, readsRecords } = this.#codec;
-    const dropsOthers = isPassing && (this.#isWriting || !readsRecords);
-    const selects = isClosed && dropsOthers && !declared.some(([name]) => name in OBJECT);
-    const members = selects
-      ? selectionOf(declared)
-      : objectOf(declared, isClosed ? giveUp : this.passOf(additionalProperties));
+    const members =
+      isClosed && declared.every(({ name }) => isOwnName(name))
+        ? this.#record(declared)
+        : objectOf(declared, isClosed ? giveUp : this.passOf(additionalProperties));
     if (!className) return members;
 
     const prototype = () => this.#codec.constructorOf(className).prototype;
@@ -251,20 +231,34 @@ class Compiler {
       getPrototypeOf(value) === prototype() ? members({ ...(value as Members) }, depth) : giveUp();
   }
 
+  #record(members: Member[]): Pass {
+    const { isPassing, readsRecords } = this.#codec;
+    const dropsOthers = isPassing && !this.#isValidated && (this.#isWriting || !readsRecords);
+    return dropsOthers ? selectionOf(members) : recordOf(members, !this.#isWriting);
+  }
+
   /** A scalar whose type JSON has is never tagged. */
   #union(union: Schema): Pass {
-    const general = this.#general(union);
     const branches = union.anyOf!.map((branch) => this.#codec.resolve(branch));
-    const scalars = branches.filter((branch) => isScalar(branch) && !branch.format);
-    const constants = new Set<unknown>(scalars.flatMap((branch) => branch.const ?? []));
-    const types = new Set<unknown>(scalars.flatMap((one) => ("const" in one ? [] : one.type)));
-    const composite = this.#composite(branches.filter((branch) => !isScalar(branch))) ?? general;
+    // In a validated text too, only a check tells which branch a value has.
+    const scalars = this.#isValidated ? new Compiler(this.#codec, "read") : this;
+    const conditionOf = (branch: Schema) =>
+      isScalar(branch) && branch.type ? scalars.passOf(branch).condition : undefined;
+    const conditions = branches.flatMap((branch) => conditionOf(branch) ?? []);
+    const isPlainScalar: Condition = (it) =>
+      `(${conditions.map((condition) => condition(it)).join(" || ") || false})`;
+    const others = branches.filter((branch) => !conditionOf(branch));
+    if (others.length === 0) return accepting(isPlainScalar);
 
-    return (value, depth) => {
-      const type = value === null ? "null" : typeof value;
-      if (type === "object") return composite(value, depth);
-      return (types.has(type) || constants.has(value) ? exactJson : general)(value, depth);
-    };
+    const [first] = others;
+    if (others.length === 1 && first.format === "date-time" && !tagOf(first, branches)) {
+      return acceptingOr(isPlainScalar, this.passOf(first));
+    }
+    const general = this.#general(union);
+    const composite = this.#composite(branches.filter((branch) => !isScalar(branch))) ?? general;
+    return acceptingOr(isPlainScalar, (value, depth) =>
+      (typeof value === "object" && value !== null ? composite : general)(value, depth),
+    );
   }
 
   /**
@@ -294,10 +288,28 @@ class Compiler {
   }
 }
 
-/** Compiles a schema. Call it while the modules load, so that the build does it for all calls. */
-export function textCodec(codec: Codec, schema: Schema): TextCodec {
-  const write = new Compiler(codec, "write").passOf(schema);
+/**
+ * Compiles a schema. Call it while the modules load, so that the build does it for all calls.
+ * `isValidated` says that it only parses texts that the host has checked against the schema.
+ */
+export function textCodec(codec: Codec, schema: Schema, isValidated = false): TextCodec {
+  const read = new Compiler(codec, isValidated ? "convert" : "read").passOf(schema);
+  return converting(codec, schema, read);
+}
+
+/** Like {@link textCodec}, for stored values. */
+export function fieldCodec(codec: Codec, schema: Schema): FieldCodec {
   const read = new Compiler(codec, "read").passOf(schema);
+  return {
+    ...converting(codec, schema, read),
+    ...loading(read, comparerOf(codec, schema), (text, initial) =>
+      codec.decode(schema, parse(text), initial?.()),
+    ),
+  };
+}
+
+function converting(codec: Codec, schema: Schema, read: Pass): TextCodec {
+  const write = new Compiler(codec, "write").passOf(schema);
   return {
     stringify(value) {
       try {

@@ -1,5 +1,5 @@
 import type { FieldStore } from "../src/imports.js";
-import { toBytes, toText } from "../src/json.js";
+import { toText } from "../src/json.js";
 
 export interface MemoryFields extends FieldStore {
   /** The key of each read. */
@@ -17,11 +17,17 @@ export function memoryFields(): MemoryFields {
   const written: string[] = [];
   const sorted = () => [...stored.keys()].sort();
   const entriesOf = (name: string) => sorted().filter((key) => key.startsWith(`${name}/`));
+  const jsonArray = (keys: string[]) => {
+    read.push(...keys);
+    const texts = keys.map((key) => stored.get(key));
+    return texts.every(isJson) ? `[${texts.join(",")}]` : null;
+  };
   return {
     read,
     written,
     texts: () => Object.fromEntries(sorted().map((key) => [key, stored.get(key)!])),
     getText: (key) => (read.push(key), stored.get(key)),
+    getJson: (prefix, keys) => jsonArray(keys.map((key) => prefix + key)),
     missing: (keys) => keys.filter((key) => !stored.has(key)),
     setText: (key, value) => void (written.push(key), stored.set(key, value)),
     initialize(key, value) {
@@ -30,16 +36,26 @@ export function memoryFields(): MemoryFields {
     delete: (key) => stored.delete(key),
     collectionSize: (name) => BigInt(entriesOf(name).length),
     clearCollection: (name) => entriesOf(name).map((key) => stored.delete(key)).length > 0,
-    scan(prefix, start, end, reverse, limit) {
+    scanJson(prefix, start, end, reverse, limit) {
       const keys = sorted().filter(
         (key) => key.startsWith(prefix) && key >= start && (end == null || key < end),
       );
       if (reverse) keys.reverse();
-      read.push(...keys.slice(0, limit));
+      const page = keys.slice(0, limit);
       return {
-        items: keys.slice(0, limit).map((key) => ({ key, value: toBytes(stored.get(key)!) })),
+        keys: JSON.stringify(page.map((key) => key.slice(prefix.length))),
+        values: jsonArray(page),
         more: keys.length > limit,
       };
     },
   };
+}
+
+function isJson(text: string | undefined): boolean {
+  try {
+    JSON.parse(text!);
+    return true;
+  } catch {
+    return false;
+  }
 }

@@ -79,7 +79,11 @@ test("conditions reach the host as values", () => {
     { field: "owner#/name", operator: "equal", value: "null" },
   ];
   assert.deepEqual(calls, [
-    ["DeployedBoard", { conditions, order: "-balance,size", fields: [], after: undefined, scan: false }, 9],
+    [
+      "DeployedBoard",
+      { conditions, order: "-balance,size", fields: [], after: undefined, scan: false },
+      9,
+    ],
     ["DeployedBoard", conditions, true],
   ]);
 });

@@ -115,6 +115,12 @@ test("reading what another writer has spelled differently writes nothing", () =>
   assert.deepEqual(fields.written, []);
 });
 
+test("an assigned object replaces one that cannot be read", () => {
+  fields.setText("options", '{"volume":"loud"}');
+  call((cart) => (cart.options = { volume: 1 }));
+  assert.equal(fields.texts().options, '{"volume":1}');
+});
+
 test("a deleted property is stored as undefined", () => {
   call((cart) => (cart.voucher = "SALE"));
   call((cart) => delete (cart as Partial<Cart>).voucher);

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { parse, stringify } from "../src/json.js";
-import { textCodec } from "../src/text_codec.js";
+import { fieldCodec, textCodec } from "../src/text_codec.js";
 import { Codec, type Schema } from "../src/values.js";
 
 const seed = Number(BigInt(process.env.OPRC_TEST_SEED ?? 1) % (2n ** 31n - 2n));
@@ -186,6 +186,41 @@ test(`a compiled schema treats values of other types as the codec does (OPRC_TES
       outcome(() => codec.decode(schema, parse(stored))),
       context,
     );
+  }
+});
+
+test(`a snapshot is the same only for a value with the same text (OPRC_TEST_SEED=${seed})`, () => {
+  const codec = new Codec({}, { Money });
+  const textOf = (schema: Schema, value: unknown) => {
+    try {
+      return stringify(codec.encode(schema, value));
+    } catch {
+      return undefined;
+    }
+  };
+  /** Changes one of the objects in a value. */
+  const change = (value: unknown): void => {
+    if (typeof value !== "object" || value === null) return;
+    const parts =
+      value instanceof Set || value instanceof Map ? [...value.values()] : Object.values(value);
+    if (parts.length > 0 && below(3) > 0) change(pick(parts));
+    else if (value instanceof Date) value.setTime(7);
+    else if (value instanceof Set || value instanceof Map) value.clear();
+    else Object.assign(value, { [pick(["a", "b", "0", "other"])]: pick(SCALARS)[1]() ?? 0 });
+  };
+
+  for (let round = 0; round < 20_000; round++) {
+    const [schema, make] = type(below(4));
+    const stored = textOf(schema, make());
+    if (stored === undefined) continue;
+    const { value, comparer, snapshot } = fieldCodec(codec, schema).load(stored);
+    const context = `${stored} as ${JSON.stringify(schema)}`;
+    assert.ok(comparer.isSame(value, snapshot), context);
+
+    if (!/bytes/.test(context)) change(value);
+    for (const other of [value, make(), type(below(3))[1]()]) {
+      if (comparer.isSame(other, snapshot)) assert.equal(textOf(schema, other), stored, context);
+    }
   }
 });
 

@@ -34,6 +34,7 @@ export const classes: ValueClasses = {};
  */
 export function connect(constructors: Record<string, GuestClass>, declared: Declared) {
   const declaration = new Declaration(declared, classes);
+  declaration.compileCallees();
   setDeclaration(declaration, constructors);
   const names = Object.keys(constructors);
   const models = new Map(
@@ -47,6 +48,7 @@ export function connect(constructors: Record<string, GuestClass>, declared: Decl
   // the only class of a component can be deployed under any name
   const declaredName = (name: string) => (names.length === 1 ? names[0] : name);
   const modelOf = (name: string) => models.get(declaredName(name))!;
+  postponeCollection();
   // all modules have loaded, so whatever runs from now on is a part of a call
   phase.isBuild = false;
   return {
@@ -71,4 +73,14 @@ export function connect(constructors: Record<string, GuestClass>, declared: Decl
       upgrade: (from: number) => upgrade(modelOf(context.self()!.class), from),
     },
   };
+}
+
+/**
+ * QuickJS looks for cycles whenever its heap has grown by half since the last time, and then writes
+ * to every object of the snapshot. Depending on where the build has ended, each call would do that.
+ * After this, a call can allocate 2 MiB first.
+ */
+function postponeCollection(): void {
+  const room: unknown[] = [new ArrayBuffer(2 << 20)];
+  room.push({}); // the engine looks at its heap when it creates an object
 }

@@ -1,8 +1,8 @@
 // `Date` with the parser of date_parser.ts. That of QuickJS reads some common formats as another
 // time.
+import { NativeDate } from "../native_date.js";
 import { parseDate } from "./date_parser.js";
 
-const NativeDate = globalThis.Date;
 const parseNatively = NativeDate.parse;
 
 /** The usual forms of ISO 8601. With a "T", QuickJS reads them correctly, and much faster. */

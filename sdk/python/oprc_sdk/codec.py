@@ -161,6 +161,11 @@ class Codec:
         return ValueMismatch(f"expected {self.name}, found {shown(found)}")
 
 
+def all_are(classes: Iterable[type], values: list[Any]) -> bool:
+    """Whether each value has exactly one of these classes."""
+    return set(classes).issuperset(map(type, values))
+
+
 def _convert_all(parts: list[Any], convert: Callable[[Any], Any], path: PathOf) -> list[Any]:
     converted: list[Any] = []
     for part in parts:

@@ -227,9 +227,8 @@ def _prepare_snapshot(addresses: BinaryIO | None) -> None:
     """
     gc.collect()
     method = Method(StateModel(_Sample), "add", str)
-    stored = SimpleNamespace(
-        get=lambda _: b"1", list=None, missing=None, initialize=None, set=lambda *_: None
-    )
+    unused = dict.fromkeys(["get_json", "scan_json", "collection_size", "missing", "initialize"])
+    stored = SimpleNamespace(get=lambda _: b"1", set=lambda *_: None, **unused)
     for _ in range(_WARM_UP_CALLS):
         method.run(stored, (1,))
     if event_loop := sys.modules.get(f"{runtime.__name__}.event_loop"):

@@ -8,13 +8,26 @@ import keyword
 import re
 import types
 import typing
+from bisect import bisect_right
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from decimal import Decimal
+from itertools import accumulate, chain
 from operator import itemgetter
 from typing import Any
 
 from . import json_text
-from .codec import DEPTH_MAX, Codec, PathOf, Schema, each, is_passing, is_tolerant, more_general
+from .codec import (
+    DEPTH_MAX,
+    Codec,
+    PathOf,
+    Schema,
+    all_are,
+    each,
+    is_passing,
+    is_tolerant,
+    more_general,
+)
 from .defaults import default_of
 from .errors import ValueMismatch, shown
 from .hints import qualifiers, type_hints
@@ -54,6 +67,40 @@ class ItemsCodec(Codec):
         if not isinstance(tree, list):
             raise self.mismatch(tree)
         return self._make(self.item.decode_all(tree, "[{}]".format))
+
+    def encode_all(self, values: list[Any], depth: int, path: PathOf) -> list[Any]:
+        # With a list that occurs twice, a value that contains itself would grow at each level.
+        are_distinct = len(set(map(id, values))) == len(values)
+        if depth > DEPTH_MAX or not are_distinct or not self._are_lists(values):
+            return super().encode_all(values, depth, path)
+        return _by_items(
+            values, path, lambda items, inner: self.item.encode_all(items, depth + 1, inner)
+        )
+
+    def decode_all(self, trees: list[Any], path: PathOf) -> list[Any]:
+        if not self._are_lists(trees):
+            return super().decode_all(trees, path)
+        return _by_items(trees, path, self.item.decode_all)
+
+    def _are_lists(self, values: list[Any]) -> bool:
+        return self.cls is list and bool(values) and all_are([list], values)
+
+
+def _by_items(
+    lists: list[Any], path: PathOf, convert: Callable[[list[Any], PathOf], list[Any]]
+) -> list[Any]:
+    """Converts the items of many lists together."""
+    starts = [0, *accumulate(map(len, lists))]
+
+    def item_path(index: int) -> str:
+        outer = bisect_right(starts, index) - 1
+        return f"{path(outer)}[{index - starts[outer]}]"
+
+    items = list(chain.from_iterable(lists))
+    converted = convert(items, item_path)
+    if converted is items:
+        return lists
+    return list(map(converted.__getitem__, map(slice, starts, starts[1:])))
 
 
 class TupleCodec(Codec):
@@ -119,7 +166,7 @@ class MapCodec(Codec):
         path = _entry_path(value)
         keys = self.key.encode_all(list(value), depth, path)
         items = self.value.encode_all(list(value.values()), depth, path)
-        if self._has_integer_keys or _all_are(str, keys):
+        if self._has_integer_keys or all_are([str], keys):
             return dict(zip(map(str, keys), items, strict=True))
         return list(map(list, zip(keys, items, strict=True)))
 
@@ -152,10 +199,6 @@ def _member_path(record: PathOf, name: str) -> PathOf:
     return lambda index: f"{record(index)}.{name}"
 
 
-def _all_are(cls: type, values: list[Any]) -> bool:
-    return {cls}.issuperset(map(type, values))
-
-
 class RecordCodec(Codec):
     """A dataclass or a `TypedDict`.
 
@@ -172,6 +215,8 @@ class RecordCodec(Codec):
             if dataclasses.is_dataclass(cls)
             else None
         )
+        #: whether the members of a value are a dictionary with the names that they have in JSON
+        self._has_rows = False
 
     def forms(self) -> set[str]:
         return {"object"}
@@ -184,6 +229,9 @@ class RecordCodec(Codec):
                 self.members[name] = codec_of(hints[name], self._fields and self._fields[name])
             except ValueMismatch as error:
                 raise error.within(f".{name}") from None
+        # An escaped keyword has another name in JSON.
+        is_renamed = any(name.endswith("_") for name in self.members)
+        self._has_rows = not is_renamed and (self._fields is None or self._is_in_dict())
 
     def passed_name(self, name: str) -> str:
         """An attribute cannot be named by a keyword, so `class_` stands for the member `class`."""
@@ -266,7 +314,7 @@ class RecordCodec(Codec):
     def encode_all(self, values: list[Any], depth: int, path: PathOf) -> list[Any]:
         rows = values
         if self._fields is not None:
-            has_rows = self._is_in_dict() and _all_are(self.cls, values)
+            has_rows = self._has_rows and all_are([self.cls], values)
             rows = list(map(vars, values)) if has_rows else []
         if depth > DEPTH_MAX or not self._is_table(rows):
             return super().encode_all(values, depth, path)
@@ -275,7 +323,7 @@ class RecordCodec(Codec):
         )
 
     def decode_all(self, trees: list[Any], path: PathOf) -> list[Any]:
-        if not self._is_table(trees) or not (self._fields is None or self._is_in_dict()):
+        if not self._is_table(trees, has_any_order=is_passing.get()):
             return super().decode_all(trees, path)
         rows = self._by_columns(
             trees, path, lambda member, column, inner: member.decode_all(column, inner)
@@ -283,6 +331,8 @@ class RecordCodec(Codec):
         if self._fields is None:
             return rows
         if is_passing.get():
+            if all(field.init for field in self._fields.values()):
+                return [self.cls(**row) for row in rows]
             return [constructed(self.cls, row) for row in rows]
         instances: list[Any] = list(map(object.__new__, [self.cls] * len(rows)))
         for instance, row in zip(instances, rows, strict=True):
@@ -297,13 +347,13 @@ class RecordCodec(Codec):
             for name in self.members
         )
 
-    def _is_table(self, rows: list[Any]) -> bool:
+    def _is_table(self, rows: list[Any], has_any_order: bool = False) -> bool:
         """Whether there are rows, and each has exactly the declared members, in their order."""
+        names: Any = frozenset if has_any_order else tuple
         return (
-            _all_are(dict, rows)
-            and set(map(tuple, rows)) == {tuple(self.members)}
-            # Such a member can have another name in JSON.
-            and not any(name.endswith("_") for name in self.members)
+            self._has_rows
+            and all_are([dict], rows)
+            and set(map(names, rows)) == {names(self.members)}
         )
 
     def _by_columns(
@@ -388,6 +438,16 @@ def _is_same(one: Any, other: Any) -> bool:
     return one == other and repr(one) == repr(other)
 
 
+def _present(values: list[Any]) -> list[Any]:
+    return [value for value in values if value is not None]
+
+
+def _with_gaps(converted: list[Any], given: list[Any]) -> list[Any]:
+    """Puts what has become of the present values of `given` in their places."""
+    present = iter(converted)
+    return [None if value is None else next(present) for value in given]
+
+
 class UnionCodec(Codec):
     """One of several types.
 
@@ -407,6 +467,11 @@ class UnionCodec(Codec):
                 if other.forms() & branch.forms()
             )
             self.tags[branch] = branch.name if has_rival and not branch.is_plain else None
+
+        others = [branch for branch in branches if branch is not SCALARS[types.NoneType]]
+        is_scalar = len(others) == 1 and others[0].forms() <= {"str", "number", "bool"}
+        #: the other branch of a type such as `datetime | None`
+        self._optional = others[0] if is_scalar and not others[0].verbatim else None
 
     def fits(self, value: Any) -> bool:
         return any(branch.fits(value) for branch in self.tags)
@@ -442,6 +507,18 @@ class UnionCodec(Codec):
 
     def decode(self, tree: Any) -> Any:
         return self._read(tree)[1]
+
+    def encode_all(self, values: list[Any], depth: int, path: PathOf) -> list[Any]:
+        if (scalar := self._optional) and all(map(scalar.fits, _present(values))):
+            with suppress(ValueMismatch):
+                return _with_gaps(scalar.encode_all(_present(values), depth, path), values)
+        return super().encode_all(values, depth, path)
+
+    def decode_all(self, trees: list[Any], path: PathOf) -> list[Any]:
+        if self._optional:
+            with suppress(ValueMismatch):
+                return _with_gaps(self._optional.decode_all(_present(trees), path), trees)
+        return super().decode_all(trees, path)
 
     def _is_tagged(self, tree: Any) -> bool:
         """A passed value has only the tags of its schema. Any other `$type` is a key of a map."""

@@ -36,19 +36,14 @@ class FieldList(Sequence[V], Generic[V]):
 
     def __getitem__(self, index: int | slice) -> V | list[V]:
         if isinstance(index, slice):
-            return [self._entries[str(position)] for position in self._positions()[index]]
+            return list(self._entries._numbered(self._positions()[index]))
         return self._entries[self._key(index)]
 
     def __setitem__(self, index: int, value: V) -> None:
         self._entries[self._key(index)] = value
 
     def __iter__(self) -> Iterator[V]:
-        for position in self._positions():
-            try:
-                value = self._entries[str(position)]
-            except KeyError:
-                continue  # the loop of the caller has removed it
-            yield value
+        return self._entries._numbered(self._positions())
 
     def __copy__(self) -> "FieldList[V]":
         """The copy is in memory, until it is assigned to an attribute."""

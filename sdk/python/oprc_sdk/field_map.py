@@ -3,18 +3,21 @@
 import copy
 import json
 import sys
-from collections.abc import Iterator, MutableMapping
+from collections.abc import ItemsView, Iterable, Iterator, MutableMapping, Sequence, ValuesView
+from operator import itemgetter
 from typing import Any, Generic, NamedTuple, TypeVar, cast
 
 from . import defaults, json_text
-from .codec import Codec
+from .codec import Codec, all_are
 from .errors import ValueMismatch
 from .host import FieldStore
 from .values import ANY
 
 V = TypeVar("V")
 
-_PAGE = 100
+# Pages grow, so that a loop which ends early has read little, and a long one needs few of them.
+_FIRST_PAGE = 64
+_PAGE_MAX = 1000
 # The bytes of a stored value that an error shows.
 _SHOWN_MAX = 200
 # Values of these types cannot change without an assignment.
@@ -66,6 +69,10 @@ def _successor(key: str) -> str:
     return f"{key}\0"
 
 
+def _next_page(size: int) -> int:
+    return min(size * 8, _PAGE_MAX)
+
+
 class _Discarded:
     """Stands for the fields of a map that was replaced."""
 
@@ -87,6 +94,14 @@ class _Entry(NamedTuple):
 
 
 _UNREAD = object()
+
+
+class _Page(NamedTuple):
+    """Entries as the host has sent them."""
+
+    keys: list[str]
+    #: the JSON array of their values; None if they must be read one by one
+    text: str | None
 
 
 class Released(NamedTuple):
@@ -111,6 +126,12 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
 
     def __init__(self) -> None:
         self._known: dict[str, _Entry] = {}
+        # The values that have come in `_pages`, which are parsed and compared at once. They are
+        # not in `_known`.
+        self._paged: dict[str, V] = {}
+        self._pages: list[tuple[_Page, list[V]]] = []
+        # Grows whenever a page that a loop still uses may be out of date.
+        self._changes = 0
         self._fields: FieldStore | None = None
         self._prefix = ""
         self._codec: Codec = ANY
@@ -119,6 +140,8 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
         entry = self._known.get(key)
         if entry and entry.value is not _UNREAD:
             return cast(V, entry.value)
+        if key in self._paged:
+            return self._paged[key]
         text = self._text(key)
         if text is None:
             raise KeyError(key)
@@ -134,8 +157,11 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
             text = text_of(field, self._codec, value)
             self._fields.set(field, text)
         self._keep(key, value, text)
+        self._changes += 1
 
     def __delitem__(self, key: str) -> None:
+        self._changes += 1
+        self._paged.pop(key, None)
         was_known = self._known.pop(key, None) is not None
         if not (self._fields.delete(self._field(key)) if self._fields else was_known):
             raise KeyError(key)
@@ -147,7 +173,7 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
         return self.starting_with("")
 
     def __reversed__(self) -> Iterator[str]:
-        return self._keys("", "", None, True, None)
+        return _keys_of(self._scan(reverse=True))
 
     def __len__(self) -> int:
         if not self._fields:
@@ -159,12 +185,12 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
     def __copy__(self) -> "FieldMap[V]":
         """The copy is in memory, until it is assigned to an attribute."""
         copied: FieldMap[V] = FieldMap()
-        copied.update(self)
+        copied.update(self.items())
         return copied
 
     def __deepcopy__(self, memo: dict[int, Any]) -> "FieldMap[V]":
         copied: FieldMap[V] = FieldMap()
-        copied.update(copy.deepcopy(dict(self), memo))
+        copied.update(copy.deepcopy(dict(self.items()), memo))
         return copied
 
     def clear(self) -> None:
@@ -175,11 +201,17 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
             # The map of an upgrade has all fields of its object.
             for key in self:
                 del self[key]
-        self._known.clear()
+        self._unload()
+
+    def items(self) -> ItemsView[str, V]:
+        return _Items(self)
+
+    def values(self) -> ValuesView[V]:
+        return _Values(self)
 
     def starting_with(self, prefix: str) -> Iterator[str]:
         """Returns the keys that begin with `prefix`."""
-        return self._keys(prefix, "", None, False, None)
+        return _keys_of(self._scan(prefix))
 
     def range(
         self,
@@ -202,47 +234,121 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
         if limit is not None and limit < 0:
             raise ValueError(f"the limit of a range is a whole number from 0, not {limit}")
         first = (start or "") if start_after is None else _successor(start_after)
-        return self._items(self._keys(prefix, first, end, reverse, limit))
+        return self._items(self._scan(prefix, first, end, reverse, limit))
 
-    def _items(self, keys: Iterator[str]) -> Iterator[tuple[str, V]]:
-        for key in keys:
-            try:
-                value = self[key]
-            except KeyError:
-                continue  # the loop of the caller has removed it
-            yield key, value
+    def _numbered(self, numbers: Sequence[int]) -> Iterator[V]:
+        """Returns the values of the entries that have these numbers as their keys."""
 
-    def _keys(
-        self, prefix: str, start: str, end: str | None, reverse: bool, limit: int | None
-    ) -> Iterator[str]:
+        def pages() -> Iterator[_Page]:
+            start, size = 0, _FIRST_PAGE
+            while keys := list(map(str, numbers[start : start + size])):
+                yield _Page(
+                    keys, self._fields.get_json(self._prefix, keys) if self._fields else None
+                )
+                start, size = start + size, _next_page(size)
+
+        return map(itemgetter(1), self._items(pages()))
+
+    def _items(self, pages: Iterable[_Page]) -> Iterator[tuple[str, V]]:
+        """Returns the entries of pages. It sees what the loop of the caller writes."""
+        for page in pages:
+            values = self._parse(page)
+            changes = self._changes
+            for index, key in enumerate(page.keys):
+                if values and self._changes == changes:
+                    yield key, values[index]
+                    continue
+                try:
+                    value = self[key]
+                except KeyError:
+                    continue
+                yield key, value
+
+    def _scan(
+        self,
+        prefix: str = "",
+        start: str = "",
+        end: str | None = None,
+        reverse: bool = False,
+        limit: int | None = None,
+    ) -> Iterator[_Page]:
         if not self._fields:
-            keys = (key for key in self._known if key.startswith(prefix) and key >= start)
-            keys = (key for key in keys if end is None or key < end)
-            yield from sorted(keys, reverse=reverse)[:limit]
+            found = (key for key in self._known if key.startswith(prefix) and key >= start)
+            found = (key for key in found if end is None or key < end)
+            yield _Page(sorted(found, reverse=reverse)[:limit], None)
             return
 
-        prefix = self._field(prefix)
         start = self._field(start)
         end = None if end is None else self._field(end)
         left = sys.maxsize if limit is None else limit
+        # A caller that names a limit is likely to use all those entries.
+        size = _FIRST_PAGE if limit is None else _PAGE_MAX
         while left > 0:
-            page = self._fields.scan(prefix, start, end, reverse, min(left, _PAGE))
-            for item in page.items:
-                yield item.key[len(self._prefix) :]
+            page = self._fields.scan_json(self._field(prefix), start, end, reverse, min(left, size))
+            keys: list[str] = json.loads(page.keys)
+            if prefix:
+                keys = [prefix + key for key in keys]
+            yield _Page(keys, page.values)
+
             if not page.more:
                 return
-            left -= len(page.items)
+            left, size = left - len(keys), _next_page(size)
             if reverse:
-                end = page.items[-1].key
+                end = self._field(keys[-1])
             else:
-                start = _successor(page.items[-1].key)
+                start = _successor(self._field(keys[-1]))
+
+    def _parse(self, page: _Page) -> list[V] | None:
+        """Returns the values of a page; None if they must be read one by one."""
+        keys = page.keys
+        shared = {*filter(self._paged.__contains__, keys), *filter(self._known.__contains__, keys)}
+        if page.text is None or len(shared) == len(keys):
+            return None
+
+        computed_before = defaults.computed_count
+        try:
+            values = self._codec.decode_all(json_text.parse(page.text.encode()), str)
+        except (ValueMismatch, ValueError):
+            return None
+        if defaults.computed_count != computed_before:
+            return None  # `read_field` stores them
+
+        new = dict(zip(keys, values, strict=True))
+        if shared:
+            values = [self[key] if key in shared else value for key, value in new.items()]
+            new = {key: value for key, value in new.items() if key not in shared}
+        if not all_are(_IMMUTABLE, values):
+            self._paged |= new
+            self._pages.append((page, values))
+        return values
+
+    def _is_unchanged(self, page: _Page, values: list[V]) -> bool:
+        try:
+            return json_text.write(self._codec.encode_all(values, 0, str)).decode() == page.text
+        except ValueMismatch:
+            return False
+
+    def _split_changed_pages(self) -> None:
+        """Moves the values of each page that may have a change to `_known`."""
+        pages, self._pages = self._pages, []
+        for page, values in pages:
+            if self._is_unchanged(page, values):
+                self._pages.append((page, values))
+                continue
+            for key, value in zip(page.keys, values, strict=True):
+                if self._paged.get(key, _UNREAD) is value:
+                    self._keep(key, value, self._text(key) or b"")
+
+    def _unload(self) -> None:
+        self._known, self._paged, self._pages = {}, {}, []
+        self._changes += 1
 
     def _attach(self, fields: FieldStore, prefix: str, codec: Codec) -> None:
         """Moves the entries to the fields whose keys begin with `prefix`, and uses these fields
         from now on.
         """
         entries = self._known
-        self._known = {}
+        self._unload()
         self._fields = fields
         self._prefix = prefix
         self._codec = codec
@@ -255,7 +361,9 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
     def _detach(self) -> None:
         """Moves the entries from their fields into memory."""
         entries = {
-            key: self._known.get(key) or _Entry(_UNREAD, self._text(key) or b"") for key in self
+            key: self._known.get(key)
+            or _Entry(self._paged.get(key, _UNREAD), self._text(key) or b"")
+            for key in self
         }
         self.clear()
         self._known = entries
@@ -270,6 +378,8 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
 
     def _flush(self) -> None:
         """Stores the changes inside the values that were handed out."""
+        if self._pages:
+            self._split_changed_pages()
         for key, entry in list(self._known.items()):
             field = self._field(key)
             text = text_of(field, self._codec, entry.value)
@@ -279,9 +389,13 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
 
     def _release(self) -> dict[str, Released]:
         """Forgets the values that were handed out, and returns them by field. Follows `_flush`."""
-        known = self._known
-        self._known = {}
-        return {self._field(key): Released(self._codec, *entry) for key, entry in known.items()}
+        codec = self._codec
+        released = {self._field(key): Released(codec, *entry) for key, entry in self._known.items()}
+        for key, value in self._paged.items():
+            field = self._field(key)
+            released[field] = Released(codec, value, text_of(field, codec, value))
+        self._unload()
+        return released
 
     def _read_json(self, key: str) -> Any:
         """Reads an entry that does not have the type of the others."""
@@ -306,7 +420,27 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
         return self._known[key].text if key in self._known else None
 
     def _keep(self, key: str, value: V, text: bytes) -> None:
+        self._paged.pop(key, None)
         if self._fields and isinstance(value, _IMMUTABLE):
             self._known.pop(key, None)
         else:
             self._known[key] = _Entry(value, text)
+
+
+def _keys_of(pages: Iterator[_Page]) -> Iterator[str]:
+    for page in pages:
+        yield from page.keys
+
+
+class _Items(ItemsView[str, V]):
+    _mapping: FieldMap[V]
+
+    def __iter__(self) -> Iterator[tuple[str, V]]:
+        return self._mapping.range()
+
+
+class _Values(ValuesView[V]):
+    _mapping: FieldMap[V]
+
+    def __iter__(self) -> Iterator[V]:
+        return map(itemgetter(1), self._mapping.range())

@@ -13,17 +13,14 @@ from types import SimpleNamespace
 from typing import Any, NoReturn, Protocol
 
 
-class Field(Protocol):
-    """A field of the running object, with the JSON text of its value."""
+class JsonPage(Protocol):
+    """The keys and the values of fields as JSON arrays, and whether more follow.
 
-    key: str
-    value: bytes
+    `values` is None if one of them is not JSON.
+    """
 
-
-class FieldPage(Protocol):
-    """Fields in the order of their keys, and whether more follow."""
-
-    items: list[Field]
+    keys: str
+    values: str | None
     more: bool
 
 
@@ -34,9 +31,10 @@ class FieldStore(Protocol):
     def set(self, key: str, value: bytes, /) -> None: ...
     def initialize(self, key: str, value: bytes, /) -> None: ...
     def delete(self, key: str, /) -> bool: ...
-    def scan(
+    def get_json(self, prefix: str, keys: list[str], /) -> str | None: ...
+    def scan_json(
         self, prefix: str, start: str, end: str | None, reverse: bool, limit: int, /
-    ) -> FieldPage: ...
+    ) -> JsonPage: ...
     def collection_size(self, name: str, /) -> int: ...
     def clear_collection(self, name: str, /) -> bool: ...
 

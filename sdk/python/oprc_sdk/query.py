@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Literal
 
+from .codec import Codec
 from .field_map import value_of
 from .hints import hints_of
 from .host import imports
@@ -76,7 +77,11 @@ def find(
     objects = imports().objects
     query = objects.Query(_conditions(where or {}), _order(order or {}), list(fields), after, scan)
     page = objects.find(cls.__name__, query, limit)
-    return Page([_found(cls, item) for item in page.items], page.next)
+
+    hints = hints_of(cls)
+    declared = getattr(cls, "__dataclass_fields__", {})
+    codecs = {key: codec_of(hints[key], declared.get(key)) for key in fields if key in hints}
+    return Page([_found(cls, item, codecs) for item in page.items], page.next)
 
 
 def count(cls: type, *, where: Mapping[str, object] | None = None, scan: bool = False) -> int:
@@ -113,15 +118,10 @@ def _order(order: Mapping[str, str]) -> str:
     return ",".join(_SIGNS[direction] + field for field, direction in order.items())
 
 
-def _found(cls: type, item: Any) -> FoundObject:
-    hints = hints_of(cls)
-    declared = getattr(cls, "__dataclass_fields__", {})
-
+def _found(cls: type, item: Any, codecs: dict[str, Codec]) -> FoundObject:
     def value(key: str, text: bytes) -> Any:
-        if key not in hints:
+        if key not in codecs:
             return from_json(text)
-        return value_of(
-            f"{key} of {cls.__name__}/{item.id}", codec_of(hints[key], declared.get(key)), text
-        )
+        return value_of(f"{key} of {cls.__name__}/{item.id}", codecs[key], text)
 
     return FoundObject(item.id, item.version, {key: value(key, text) for key, text in item.fields})

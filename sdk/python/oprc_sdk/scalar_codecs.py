@@ -9,12 +9,13 @@ import re
 import sys
 import types
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from typing import Any
 from uuid import UUID
 
-from .codec import Codec, Schema, is_passing
+from .codec import DEPTH_MAX, Codec, PathOf, Schema, all_are, is_passing
 from .errors import ValueMismatch
 
 
@@ -68,6 +69,21 @@ class _Scalar(Codec):
         except (ValueError, ArithmeticError):
             pass
         raise self.mismatch(tree)
+
+    def encode_all(self, values: list[Any], depth: int, path: PathOf) -> list[Any]:
+        if not self.verbatim and depth <= DEPTH_MAX and all_are(self.classes, values):
+            with suppress(ValueError):
+                return list(map(self.write, values))
+        return super().encode_all(values, depth, path)
+
+    def decode_all(self, trees: list[Any], path: PathOf) -> list[Any]:
+        if not self.verbatim and all_are(self.json_classes, trees):
+            with suppress(ValueError, ArithmeticError):
+                values = map(self.read, trees)
+                return list(
+                    map(float, values) if self.name == "number" and is_passing.get() else values
+                )
+        return super().decode_all(trees, path)
 
 
 def _is_whole(tree: Any) -> bool:
@@ -222,6 +238,21 @@ class ChoiceCodec(Codec):
         if isinstance(tree, list | dict) or (type(tree), tree) not in self._values:
             raise self.mismatch(tree)
         return self._values[type(tree), tree]
+
+    def encode_all(self, values: list[Any], depth: int, path: PathOf) -> list[Any]:
+        trees = _looked_up(self._trees, values) if depth <= DEPTH_MAX else None
+        return trees or super().encode_all(values, depth, path)
+
+    def decode_all(self, trees: list[Any], path: PathOf) -> list[Any]:
+        return _looked_up(self._values, trees) or super().decode_all(trees, path)
+
+
+def _looked_up(table: dict[Any, Any], keys: list[Any]) -> list[Any] | None:
+    """Finds each key with its type; None if one is missing."""
+    try:
+        return list(map(table.__getitem__, zip(map(type, keys), keys, strict=True)))
+    except (KeyError, TypeError):
+        return None
 
 
 class FlagsCodec(Codec):

@@ -28,6 +28,7 @@ _CHECKED_ENTRIES = 100
 
 # What an instance holds for an attribute until it is loaded.
 _UNLOADED = object()
+_SCALARS = (int, float, str)
 # Reads an attribute without loading it.
 _raw = object.__getattribute__
 
@@ -165,14 +166,16 @@ class StateModel:
 
         def assigning(instance: Any, name: str, value: Any) -> None:
             state = self.current
-            if state and instance is state.instance:
-                if state.on_access:
-                    state.on_access(f"self.{name}")
-                if name in state.unused:
-                    state.load(name)
-                # An assignment to an attribute without a field is a write, also one of the default.
-                state.is_written |= name in state.unstored
+            if not state or instance is not state.instance:
+                assign(instance, name, value)
+                return
+            if state.on_access:
+                state.on_access(f"self.{name}")
             assign(instance, name, value)
+            if name in state.unused:
+                state.load(name)
+            # An assignment to an attribute without a field is a write, also one of the default.
+            state.is_written |= name in state.unstored
 
         self.cls.__getattribute__ = reading
         self.cls.__setattr__ = assigning
@@ -232,9 +235,13 @@ class StateModel:
         """The hook runs only once, so what it has forgotten must fail now: a field that nothing
         reads, or entries of the old type.
         """
+
+        def keys_of(prefix: str, start: str, limit: int) -> Any:
+            return json.loads(fields.scan_json(prefix, start, None, False, limit).keys)
+
         after = ""
-        while items := fields.list("", after, 1).items:
-            after = items[0].key
+        while keys := keys_of("", f"{after}\0", 1):
+            after = keys[0]
             if after in self.values or after == _VERSION_FIELD:
                 continue
             name, slash, _ = after.partition("/")
@@ -244,9 +251,9 @@ class StateModel:
                     "convert or delete it in upgrade_state"
                 )
             kind, codec = self.collections[name]
-            for item in fields.list(f"{name}/", "", _CHECKED_ENTRIES).items:
-                if kind is FieldMap or item.key != f"{name}/bounds":
-                    value_of(item.key, codec, item.value)
+            for key in keys_of(f"{name}/", "", _CHECKED_ENTRIES):
+                if kind is FieldMap or key != "bounds":
+                    value_of(f"{name}/{key}", codec, fields.get(f"{name}/{key}") or b"")
             after = max(after, f"{name}/\U0010ffff")
 
 
@@ -270,7 +277,8 @@ class _NotingFields:
         self._fields = fields
         self._state = state
         self.get = fields.get
-        self.scan = fields.scan
+        self.get_json = fields.get_json
+        self.scan_json = fields.scan_json
         self.collection_size = fields.collection_size
         self.missing = fields.missing
         self.initialize = fields.initialize
@@ -296,7 +304,7 @@ def _entries_of(collection: FieldMap[Any] | FieldList[Any]) -> FieldMap[Any]:
 
 def _summary(value: object) -> object:
     """Returns what is cheap to compare: a scalar itself, or the size of a collection."""
-    if isinstance(value, (int, float, str)):
+    if isinstance(value, _SCALARS):
         return value
     return len(value) if isinstance(value, (list, dict, set)) else None
 
@@ -338,7 +346,12 @@ class ObjectState:
     def load(self, name: str) -> None:
         """Gives an unused attribute the value of its field."""
         text = self._fields.get(name)
-        if text is not None:
+        assigned = _raw(self.instance, name)
+        if text is not None and assigned is not _UNLOADED and not isinstance(assigned, _SCALARS):
+            # The stored value is not needed. Any other text is a change.
+            del self.unused[name]
+            self._loaded[name] = text, _UNLOADED
+        elif text is not None:
             value, text = read_field(self._fields, name, self._model.values[name], text)
             self._begin_use(name, value, text)
         elif name in self._model.computed:
@@ -422,7 +435,7 @@ class ObjectState:
         for name in self.unused:
             object.__setattr__(self.instance, name, _UNLOADED)
         for name, collection in self._attached.items():
-            _entries_of(collection)._release()
+            _entries_of(collection)._unload()
             object.__setattr__(self.instance, name, collection)
 
         self._loaded.clear()

@@ -1,3 +1,4 @@
+import json
 from types import SimpleNamespace
 from typing import Any
 
@@ -36,10 +37,18 @@ class MemoryFields:
     def _entries(self, name: str) -> list[str]:
         return [key for key in self._stored if key.startswith(f"{name}/")]
 
-    def scan(self, prefix: str, start: str, end: str | None, reverse: bool, limit: int) -> Any:
+    def get_json(self, prefix: str, keys: list[str]) -> str | None:
+        texts = [self._stored.get(prefix + key, b"") for key in keys]
+        try:
+            for text in texts:
+                json.loads(text)
+        except ValueError:
+            return None
+        return f"[{b','.join(texts).decode()}]"
+
+    def scan_json(self, prefix: str, start: str, end: str | None, reverse: bool, limit: int) -> Any:
         keys = [key for key in self._stored if key.startswith(prefix) and key >= start]
         keys = sorted((key for key in keys if end is None or key < end), reverse=reverse)
-        return SimpleNamespace(
-            items=[SimpleNamespace(key=key, value=self.get(key)) for key in keys[:limit]],
-            more=len(keys) > limit,
-        )
+        page = [key.removeprefix(prefix) for key in keys[:limit]]
+        values = self.get_json(prefix, page)
+        return SimpleNamespace(keys=json.dumps(page), values=values, more=len(keys) > limit)

@@ -1,5 +1,7 @@
 # The classes that tests/bench/compare measures, their servers, and their loads.
 
+declare -A extensions=([rust]=rs [ts]=ts [python]=py)
+
 # Deploys class $1. $2 is the name of a guest in Rust, or the path of a component. $3 has more
 # settings of its manifest.
 deploy() {
@@ -28,37 +30,60 @@ deploy_counter() {
   create "$1" "$counters" '{"count": 0}' value
 }
 
-# Builds the files of tests/bench/counters in the language $1, with the SDK that `oprc` contains.
-# Sets `components` to their folder, which is kept until the binary or a source changes.
-build_counters() {
-  local sources=$root/tests/bench/counters project=$place/$prefix$1 checksum name
-  components=$cache/bench/$prefix$1
-  checksum=$(cat "$oprc" "$sources"/*.{ts,py} | cksum)
+# Builds classes in a new project $1 in language $2, with the SDK that `oprc` contains. Each further
+# argument is a source file, and gives a component with its name. Sets `components` to their folder,
+# which is kept until the binary or a source changes.
+build_classes() {
+  local name=$1 language=$2 sources=("${@:3}") checksum source
+  local project=$place/$prefix$name-$language
+  components=$cache/bench/$prefix$name-$language
+  checksum=$(cat "$oprc" "${sources[@]}" | cksum)
   [[ $(cat "$components/.checksum" 2>/dev/null) != "$checksum" ]] || return 0
 
-  say "building the counters of $build in $1"
+  say "building the $name of $build in $language"
   rm -rf "$components"
   mkdir -p "$components" "$project"
   (
     cd "$project"
-    "$oprc" new counter --lang "$1"
-    cd counter
-    if [[ $1 == ts ]]; then
-      npm install --silent --no-fund --no-audit --prefer-offline --omit=dev
-      for name in sync async; do
-        cp "$sources/$name.ts" src/index.ts
-        node_modules/.bin/oprc-sdk build
-        mv target/counter.wasm "$components/$name.wasm"
-      done
-    else
-      python_tools "$cache/bench/venv" "$(grep '^componentize-py' requirements.txt)" tzdata
-      cp "$sources/app.py" .
-      "$cache/bench/venv/bin/python" -m oprc_sdk.build
-      mv target/counter.wasm "$components/sync.wasm"
-    fi
+    "$oprc" new "$name" --lang "$language"
+    cd "$name"
+    for source in "${sources[@]}"; do
+      "build_$language" "$source"
+      source=${source##*/}
+      mv "target/$name.wasm" "$components/${source%.*}.wasm"
+    done
   ) >/dev/null
   echo "$checksum" >"$components/.checksum"
 }
+
+# These three build the source $1 in the current project, as target/$name.wasm.
+build_ts() {
+  [[ -d node_modules ]] || npm install --silent --no-fund --no-audit --prefer-offline --omit=dev
+  cp "$1" src/index.ts
+  node_modules/.bin/oprc-sdk build
+}
+
+build_python() {
+  python_tools "$cache/bench/venv" "$(grep '^componentize-py' requirements.txt)" tzdata
+  cp "$1" app.py
+  "$cache/bench/venv/bin/python" -m oprc_sdk.build
+}
+
+build_rust() {
+  local built=$cache/bench/rust
+  cp "$1" src/lib.rs
+  mkdir -p target
+  cargo build --quiet --release --target wasm32-wasip2 --target-dir "$built"
+  cp "$built/wasm32-wasip2/release/$name.wasm" target
+}
+
+# Builds tests/bench/counters in the language $1: sync.wasm, and in TypeScript async.wasm.
+build_counters() {
+  build_classes counter "$1" "$root/tests/bench/counters"/*."${extensions[$1]}"
+}
+
+# Builds tests/bench/board in the language $1, as board.wasm.
+build_board() { build_classes board "$1" "$root/tests/bench/board/board.${extensions[$1]}"; }
 
 # Starts the server of kind `host`, one process with the class Counter.
 start_counter_host() {

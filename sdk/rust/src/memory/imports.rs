@@ -94,7 +94,9 @@ pub(crate) mod fields {
     }
 
     pub(crate) fn collection_size(name: &str) -> u64 {
-        scan(&format!("{name}/"), "", None, false, u32::MAX).items.len() as u64
+        scan(&format!("{name}/"), "", None, false, u32::MAX)
+            .items
+            .len() as u64
     }
 
     pub(crate) fn clear_collection(name: &str) -> bool {

@@ -386,7 +386,9 @@ impl Saga {
     /// and adds 1 to the count. Returns the counts.
     pub fn row(flow: &Flow<Self>, tasks: u32, rounds: u32) -> Ended {
         for task in 0..tasks {
-            flow.task::<Self>(&format!("task {task}")).work("ok").wait()?;
+            flow.task::<Self>(&format!("task {task}"))
+                .work("ok")
+                .wait()?;
         }
         let mut counts = Vec::new();
         for round in 0..rounds {

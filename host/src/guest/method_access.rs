@@ -102,7 +102,7 @@ impl MethodAccess {
 
     /// A workflow must not depend on what it reads outside its steps.
     fn note_read(&mut self, operation: &str, subject: &str) {
-        if let Some(workflow) = &mut self.workflow {
+        if let Some(workflow) = self.workflow.as_mut().filter(|_| !self.is_upgrading) {
             workflow.note_access(&|| format!("{operation}({subject})"));
         }
     }

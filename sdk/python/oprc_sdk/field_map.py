@@ -126,8 +126,8 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
 
     def __init__(self) -> None:
         self._known: dict[str, _Entry] = {}
-        # The values that have come in `_pages`, which are parsed and compared at once. They are
-        # not in `_known`.
+        # The same for values of `_pages`, which are parsed and compared at once. They are not in
+        # `_known`.
         self._paged: dict[str, V] = {}
         self._pages: list[tuple[_Page, list[V]]] = []
         # Grows whenever a page that a loop still uses may be out of date.
@@ -253,10 +253,17 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
         """Returns the entries of pages. It sees what the loop of the caller writes."""
         for page in pages:
             values = self._parse(page)
+            are_mutable = values is not None and not all_are(_IMMUTABLE, values)
+            if values and are_mutable:
+                self._pages.append((page, values))
             changes = self._changes
             for index, key in enumerate(page.keys):
-                if values and self._changes == changes:
-                    yield key, values[index]
+                is_new = key not in self._paged and key not in self._known
+                if values and is_new and self._changes == changes:
+                    value = values[index]
+                    if are_mutable:
+                        self._paged[key] = value
+                    yield key, value
                     continue
                 try:
                     value = self[key]
@@ -272,19 +279,15 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
         reverse: bool = False,
         limit: int | None = None,
     ) -> Iterator[_Page]:
-        if not self._fields:
-            found = (key for key in self._known if key.startswith(prefix) and key >= start)
-            found = (key for key in found if end is None or key < end)
-            yield _Page(sorted(found, reverse=reverse)[:limit], None)
-            return
-
-        start = self._field(start)
-        end = None if end is None else self._field(end)
+        """A call in the loop of the caller can move the map, so each page asks for its place."""
         left = sys.maxsize if limit is None else limit
         # A caller that names a limit is likely to use all those entries.
         size = _FIRST_PAGE if limit is None else _PAGE_MAX
-        while left > 0:
-            page = self._fields.scan_json(self._field(prefix), start, end, reverse, min(left, size))
+        while self._fields and left > 0:
+            last = None if end is None else self._field(end)
+            page = self._fields.scan_json(
+                self._field(prefix), self._field(start), last, reverse, min(left, size)
+            )
             keys: list[str] = json.loads(page.keys)
             if prefix:
                 keys = [prefix + key for key in keys]
@@ -294,33 +297,27 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
                 return
             left, size = left - len(keys), _next_page(size)
             if reverse:
-                end = self._field(keys[-1])
+                end = keys[-1]
             else:
-                start = _successor(self._field(keys[-1]))
+                start = _successor(keys[-1])
+
+        if left > 0:
+            found = (key for key in self._known if key.startswith(prefix) and key >= start)
+            found = (key for key in found if end is None or key < end)
+            yield _Page(sorted(found, reverse=reverse)[:left], None)
 
     def _parse(self, page: _Page) -> list[V] | None:
-        """Returns the values of a page; None if they must be read one by one."""
-        keys = page.keys
-        shared = {*filter(self._paged.__contains__, keys), *filter(self._known.__contains__, keys)}
-        if page.text is None or len(shared) == len(keys):
+        """Returns the values of a page; None if they must be read one by one, or are all known."""
+        if page.text is None or all(key in self._paged or key in self._known for key in page.keys):
             return None
 
         computed_before = defaults.computed_count
         try:
             values = self._codec.decode_all(json_text.parse(page.text.encode()), str)
-        except (ValueMismatch, ValueError):
-            return None
-        if defaults.computed_count != computed_before:
-            return None  # `read_field` stores them
-
-        new = dict(zip(keys, values, strict=True))
-        if shared:
-            values = [self[key] if key in shared else value for key, value in new.items()]
-            new = {key: value for key, value in new.items() if key not in shared}
-        if not all_are(_IMMUTABLE, values):
-            self._paged |= new
-            self._pages.append((page, values))
-        return values
+        except Exception:
+            return None  # only a loop that reaches the entry fails
+        # `read_field` stores computed defaults.
+        return values if defaults.computed_count == computed_before else None
 
     def _is_unchanged(self, page: _Page, values: list[V]) -> bool:
         try:
@@ -335,6 +332,7 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
             if self._is_unchanged(page, values):
                 self._pages.append((page, values))
                 continue
+            self._changes += 1
             for key, value in zip(page.keys, values, strict=True):
                 if self._paged.get(key, _UNREAD) is value:
                     self._keep(key, value, self._text(key) or b"")

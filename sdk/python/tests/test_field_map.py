@@ -83,6 +83,21 @@ class PagesTest(unittest.TestCase):
             with self.assertRaisesRegex(ValueMismatch, "field cards/0005"):
                 call(fields, lambda board: list(board.cards.items()))
 
+    def test_loop_goes_on_over_a_map_that_is_replaced_meanwhile(self) -> None:
+        state = ObjectState(MODEL, filled(200))
+        old, state.instance.cards = state.instance.cards, FieldMap()
+        seen = []
+        for _, value in old.range(end="0150"):
+            state.save(is_last=False)
+            seen.append(value)
+        self.assertEqual(seen, list(map(card, range(150))))
+
+    def test_step_releases_only_the_entries_that_it_has_reached(self) -> None:
+        state = ObjectState(MODEL, filled(10))
+        next(iter(state.instance.cards.values()))
+        state.save()
+        self.assertEqual(list(state.release()), ["cards/0000"])
+
     def test_loops_lookups_and_changes_in_any_order_agree_with_a_dictionary(self) -> None:
         below = random.Random(1).randrange
         fields = filled(100)

@@ -310,36 +310,34 @@ export class FieldMap<V> implements Iterable<[string, V]> {
     }
   }
 
+  /** A call in the loop of the caller can move the map, so each page asks for its place. */
   *#scannedPages(scan: Scan): Generator<Page> {
-    if (!this.#place) {
-      const keys = [...this.#known.keys()].filter((key) => isIn(scan, key)).sort();
-      return yield { keys: scan.reverse ? keys.reverse() : keys, text: undefined };
-    }
-
-    const { fields, prefix: name } = this.#place;
-    const prefix = this.#field(scan.prefix);
-    let start = this.#field(scan.start);
-    let end = scan.end === undefined ? null : this.#field(scan.end);
+    const { prefix, reverse, limit } = scan;
+    let { start, end } = scan;
     // A caller that names a limit is likely to use all those entries.
-    let size = scan.limit === Infinity ? FIRST_PAGE : Math.min(scan.limit, PAGE_MAX);
-    for (let left = scan.limit; ; size = nextPage(size)) {
-      // The caller asks for more than its limit if it has deleted some of them.
-      const page = fields.scanJson(
-        prefix,
-        start,
-        end,
-        scan.reverse,
+    let size = limit === Infinity ? FIRST_PAGE : Math.min(limit, PAGE_MAX);
+    for (let left = limit; this.#place; size = nextPage(size)) {
+      const page = this.#place.fields.scanJson(
+        this.#field(prefix),
+        this.#field(start),
+        end === undefined ? null : this.#field(end),
+        reverse,
+        // The caller asks for more than its limit if it has deleted some of them.
         Math.min(Math.max(left, 1), size),
       );
       let keys: string[] = JSON.parse(page.keys);
-      if (scan.prefix) keys = keys.map((key) => scan.prefix + key);
+      if (prefix) keys = keys.map((key) => prefix + key);
       yield { keys, text: page.values };
 
       if (!page.more) return;
       left -= keys.length;
-      if (scan.reverse) end = name + keys.at(-1)!;
-      else start = successor(name + keys.at(-1)!);
+      if (reverse) end = keys.at(-1)!;
+      else start = successor(keys.at(-1)!);
     }
+
+    const rest = { ...scan, start, end };
+    const keys = [...this.#known.keys()].filter((key) => isIn(rest, key)).sort();
+    yield { keys: reverse ? keys.reverse() : keys, text: undefined };
   }
 
   *#numberedPages(start: number, end: number): Generator<Page> {

@@ -106,7 +106,7 @@ function recordOf(
     return {
       comparer: comparerOf(schema),
       taken: isScalar ? member : `take${index}(${member})`,
-      counted: required!.includes(name) ? "1" : `(${member} !== undefined)`,
+      counted: required!.includes(name) ? "1" : `(${JSON.stringify(name)} in value)`,
       isSame: isText ? `${member} === taken[${index}]` : `${isSame}(${member}, taken[${index}])`,
     };
   });

@@ -99,6 +99,29 @@ test("an entry of another writer is not rewritten, and fails only the loop that 
   }
 });
 
+test("an optional member that another writer has stored as null is no change", () => {
+  const fields = memoryFields();
+  const note: Schema = { anyOf: [{ type: "string" }, { type: "null", format: "undefined" }] };
+  const schema: Schema = { type: "object", properties: { note }, required: [] };
+  const state = new StateModel(Board, { properties: { "cards/*": schema } }).begin(fields);
+  fields.setText("cards/a", '{"note":null}');
+  assert.equal([...(state.instance as unknown as Board).cards].length, 1);
+  state.finish();
+  assert.deepEqual(fields.written, ["cards/a"]);
+});
+
+test("a loop goes on over a map that is replaced meanwhile", () => {
+  const seen = call(filled(200), (board, save) => {
+    const old = board.cards;
+    board.cards = new FieldMap<Card>().set("new", card(0));
+    return Array.from(old.keys({ end: keyOf(150) }), (key) => (save(), key));
+  });
+  assert.deepEqual(
+    seen,
+    Array.from({ length: 150 }, (_, n) => keyOf(n)),
+  );
+});
+
 test("loops, lookups and changes in any order agree with a map in memory", () => {
   let seed = 1;
   const below = (limit: number) => (seed = (seed * 48_271) % 2_147_483_647) % limit;

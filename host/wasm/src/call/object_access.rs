@@ -44,7 +44,7 @@ pub trait ObjectAccess: Any + Send {
     }
 
     /// Begins or ends the upgrade of the object's state. Meanwhile a read-only method can write
-    /// too; it commits nothing.
+    /// too; it commits nothing. And a workflow is not taken to use its state outside a step.
     fn set_upgrading(&mut self, _is_upgrading: bool) {}
 
     /// Begins the run of `authorize`, which may do only what a read-only method may.

@@ -98,8 +98,10 @@ pub(crate) fn check_stored(data: &mut StoreData) -> Result<Option<u32>, Problem>
     if current == 0 || !data.access.exists() {
         return Ok(None);
     }
-    check_whole(data)?;
-    let stored = stored_version(data)?;
+    data.access.set_upgrading(true);
+    let stored = check_whole(data).and_then(|()| stored_version(data));
+    data.access.set_upgrading(false);
+    let stored = stored?;
     if stored > current {
         return Err(too_new(stored, current));
     }

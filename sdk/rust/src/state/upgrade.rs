@@ -1,6 +1,6 @@
 //! The fields of an object while it gets a new state version.
 
-use super::storage;
+use super::storage::{self, successor};
 use super::stored::Stored;
 use crate::failure::abort;
 use crate::host::fields;
@@ -112,7 +112,10 @@ fn convert_entries<T: Value, U: Value>(
 /// what it has forgotten must fail now.
 pub(super) fn check_declared(declared: &[(&str, &mut dyn Stored)]) {
     let mut after = String::new();
-    while let Some(field) = fields::list("", &after, 1).items.pop() {
+    while let Some(field) = fields::scan("", &successor(&after), None, false, 1)
+        .items
+        .pop()
+    {
         let key = field.key;
         let collection = key.split_once('/').map(|(name, _)| name);
         let has_it = |(name, field): &(&str, &mut dyn Stored)| match field.suffix() {

@@ -117,7 +117,8 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
     """A map with one field for each entry, for state that is too large to read in every call.
 
     Keys are strings, and entries are ordered by key. A change inside a value is stored, as in
-    `lines[key].count += 1`. In a unit test, the entries are in memory.
+    `lines[key].count += 1`. A loop sees changes, but not the entries that are added during it. In a
+    unit test, the entries are in memory.
     """
 
     # A map begins in memory, and is attached to the fields of an object when it is the value of an
@@ -130,6 +131,10 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
         # `_known`.
         self._paged: dict[str, V] = {}
         self._pages: list[tuple[_Page, list[V]]] = []
+        # The keys of the values that were handed out since the last flush.
+        self._recent: dict[str, None] = {}
+        # The keys that were added since the first loop began. Loops leave them out.
+        self._added: list[str] | None = None
         # Grows whenever a page that a loop still uses may be out of date.
         self._changes = 0
         self._fields: FieldStore | None = None
@@ -139,8 +144,10 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
     def __getitem__(self, key: str) -> V:
         entry = self._known.get(key)
         if entry and entry.value is not _UNREAD:
+            self._recent[key] = None
             return cast(V, entry.value)
         if key in self._paged:
+            self._recent[key] = None
             return self._paged[key]
         text = self._text(key)
         if text is None:
@@ -151,6 +158,11 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
         return value
 
     def __setitem__(self, key: str, value: V) -> None:
+        if self._added is not None and key not in self._known and key not in self:
+            self._added.append(key)
+        self._store(key, value)
+
+    def _store(self, key: str, value: V) -> None:
         field = self._field(key)
         text = b""
         if self._fields:
@@ -263,6 +275,7 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
                     value = values[index]
                     if are_mutable:
                         self._paged[key] = value
+                        self._recent[key] = None
                     yield key, value
                     continue
                 try:
@@ -280,6 +293,15 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
         limit: int | None = None,
     ) -> Iterator[_Page]:
         """A call in the loop of the caller can move the map, so each page asks for its place."""
+        added = self._added = self._added if self._added is not None else []
+        added_before = len(added)
+
+        def without_added(keys: list[str], text: str | None) -> _Page:
+            skipped = set(added[added_before:])
+            if skipped.isdisjoint(keys):
+                return _Page(keys, text)
+            return _Page([key for key in keys if key not in skipped], None)
+
         left = sys.maxsize if limit is None else limit
         # A caller that names a limit is likely to use all those entries.
         size = _FIRST_PAGE if limit is None else _PAGE_MAX
@@ -291,11 +313,12 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
             keys: list[str] = json.loads(page.keys)
             if prefix:
                 keys = [prefix + key for key in keys]
-            yield _Page(keys, page.values)
+            visited = without_added(keys, page.values)
+            yield visited
 
             if not page.more:
                 return
-            left, size = left - len(keys), _next_page(size)
+            left, size = left - len(visited.keys), _next_page(size)
             if reverse:
                 end = keys[-1]
             else:
@@ -304,7 +327,7 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
         if left > 0:
             found = (key for key in self._known if key.startswith(prefix) and key >= start)
             found = (key for key in found if end is None or key < end)
-            yield _Page(sorted(found, reverse=reverse)[:left], None)
+            yield _Page(without_added(sorted(found, reverse=reverse), None).keys[:left], None)
 
     def _parse(self, page: _Page) -> list[V] | None:
         """Returns the values of a page; None if they must be read one by one, or are all known."""
@@ -354,7 +377,7 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
             if entry.value is _UNREAD:
                 fields.set(prefix + key, entry.text)
             else:
-                self[key] = entry.value
+                self._store(key, entry.value)
 
     def _detach(self) -> None:
         """Moves the entries from their fields into memory."""
@@ -378,12 +401,28 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
         """Stores the changes inside the values that were handed out."""
         if self._pages:
             self._split_changed_pages()
-        for key, entry in list(self._known.items()):
-            field = self._field(key)
-            text = text_of(field, self._codec, entry.value)
-            if self._fields and not is_same_value(field, self._codec, text, entry.text):
-                self._fields.set(field, text)
-            self._keep(key, entry.value, text)
+        for key in list(self._known):
+            self._store_change(key)
+        self._recent.clear()
+
+    def _flush_recent(self) -> None:
+        """The same for those that were handed out since the last time. With all of them, a loop
+        that makes a call for each entry would take quadratic time.
+        """
+        for key in list(self._recent):
+            if key in self._paged:
+                self._keep(key, self._paged[key], self._text(key) or b"")
+            if key in self._known:
+                self._store_change(key)
+        self._recent.clear()
+
+    def _store_change(self, key: str) -> None:
+        value, stored = self._known[key]
+        field = self._field(key)
+        text = text_of(field, self._codec, value)
+        if self._fields and not is_same_value(field, self._codec, text, stored):
+            self._fields.set(field, text)
+        self._keep(key, value, text)
 
     def _release(self) -> dict[str, Released]:
         """Forgets the values that were handed out, and returns them by field. Follows `_flush`."""
@@ -423,6 +462,7 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
             self._known.pop(key, None)
         else:
             self._known[key] = _Entry(value, text)
+            self._recent[key] = None
 
 
 def _keys_of(pages: Iterator[_Page]) -> Iterator[str]:

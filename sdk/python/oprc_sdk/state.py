@@ -518,5 +518,8 @@ class ObjectState:
                 self._fields, f"{name}/", self._model.collections[name][1]
             )
         self._attached = current
-        for collection in current.values():
-            _entries_of(collection)._flush()
+        for entries in map(_entries_of, current.values()):
+            if is_last:
+                entries._flush()
+            else:
+                entries._flush_recent()

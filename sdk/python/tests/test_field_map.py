@@ -4,10 +4,11 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 from oprc_sdk import FieldList, FieldMap
 from oprc_sdk.errors import ValueMismatch
+from oprc_sdk.field_map import text_of
 from oprc_sdk.state import ObjectState, StateModel
 
 from .memory_fields import MemoryFields
@@ -92,6 +93,25 @@ class PagesTest(unittest.TestCase):
             seen.append(value)
         self.assertEqual(seen, list(map(card, range(150))))
 
+    def test_loop_never_reaches_the_entries_that_it_adds(self) -> None:
+        def copy_each(board: Board) -> int:
+            seen = 0
+            for key, value in board.cards.items():
+                board.cards[f"{key}+"] = board.cards[f"z{key}"] = value
+                seen += 1
+            return seen
+
+        self.assertEqual([call(filled(size), copy_each) for size in (10, 300)], [10, 300])
+
+    def test_loop_with_a_call_for_each_entry_encodes_each_of_them_twice(self) -> None:
+        for size in (100, 1000):
+            state = ObjectState(MODEL, filled(size))
+            with patch("oprc_sdk.field_map.text_of", wraps=text_of) as encode:
+                for _ in state.instance.cards.values():
+                    state.save(is_last=False)
+                state.save()
+            self.assertEqual(encode.call_count, 2 * size)
+
     def test_step_releases_only_the_entries_that_it_has_reached(self) -> None:
         state = ObjectState(MODEL, filled(10))
         next(iter(state.instance.cards.values()))
@@ -116,7 +136,7 @@ class PagesTest(unittest.TestCase):
             elif kind < 7 and key in held:
                 held[key].moves = expected[key].moves = number
             elif kind == 7:
-                cards._flush()
+                (cards._flush_recent if number % 2 else cards._flush)()
             elif kind == 8:
                 self.assertEqual(cards.pop(key, None), expected.pop(key, None))
             elif kind > 8:

@@ -56,7 +56,8 @@ const nextPage = (size: number) => Math.min(size * 8, PAGE_MAX);
 /**
  * A map with one field for each entry, for state that is too large to read in every call. Keys are
  * strings, values are anything that a property can be. Entries are ordered by key. A change inside
- * a value is stored, as in `map.get(key).count++`.
+ * a value is stored, as in `map.get(key).count++`. A loop sees changes and deletions, but not
+ * the entries that are added during it.
  *
  * In a unit test, the entries are in memory.
  */
@@ -66,6 +67,10 @@ export class FieldMap<V> implements Iterable<[string, V]> {
    * `flush` stores a change inside it.
    */
   #known = new Map<string, Entry<V>>();
+  /** The keys of the objects that were handed out since the last flush. */
+  #recent = new Set<string>();
+  /** The keys that were added since the first loop began. Loops leave them out. */
+  #added: string[] | undefined;
   /**
    * A map begins in memory, and is attached to the fields of an object when it is the value of a
    * property.
@@ -89,7 +94,7 @@ export class FieldMap<V> implements Iterable<[string, V]> {
     map.#known = new Map();
     map.#place = { fields, prefix, type };
     for (const [key, entry] of entries) {
-      if ("value" in entry) map.set(key, entry.value);
+      if ("value" in entry) map.#store(key, entry.value);
       else fields.setText(prefix + key, entry.text);
     }
   }
@@ -130,15 +135,21 @@ export class FieldMap<V> implements Iterable<[string, V]> {
    * @internal
    */
   static flush<V>(map: FieldMap<V>): void {
-    const { fields, prefix, type } = map.#place!;
-    map.#known.forEach((entry, key) => {
-      const { value, comparer, snapshot } = entry as Loaded<V>;
-      if (comparer?.isSame(value, snapshot)) return;
-      const text = textOf(prefix + key, type, value);
-      const stored = "text" in entry ? entry.text : fields.getText(prefix + key);
-      if (text !== stored) fields.setText(prefix + key, text);
-      map.#known.set(key, { value, text });
-    });
+    map.#known.forEach((entry, key) => map.#storeChange(key, entry));
+    map.#recent.clear();
+  }
+
+  /**
+   * The same for those that were handed out since the last time. With all of them, a loop that
+   * makes a call for each entry would take quadratic time.
+   * @internal
+   */
+  static flushRecent<V>(map: FieldMap<V>): void {
+    for (const key of map.#recent) {
+      const entry = map.#known.get(key);
+      if (entry) map.#storeChange(key, entry);
+    }
+    map.#recent.clear();
   }
 
   /**
@@ -187,20 +198,18 @@ export class FieldMap<V> implements Iterable<[string, V]> {
   get(key: string): V | undefined {
     key = String(key);
     const known = this.#known.get(key);
-    if (known && "value" in known) return known.value;
+    if (known && "value" in known) {
+      this.#recent.add(key);
+      return known.value;
+    }
     const text = this.#text(key);
     return text === undefined ? undefined : this.#read(key, text);
   }
 
   set(key: string, value: V): this {
     key = String(key);
-    if (!this.#place) {
-      this.#known.set(key, { value });
-      return this;
-    }
-    const text = textOf(this.#field(key), this.#place.type, value);
-    this.#place.fields.setText(this.#field(key), text);
-    this.#keep(key, { value, text });
+    if (this.#added && !this.#known.has(key) && !this.has(key)) this.#added.push(key);
+    this.#store(key, value);
     return this;
   }
 
@@ -261,6 +270,24 @@ export class FieldMap<V> implements Iterable<[string, V]> {
     return this.#place.fields.getText(this.#field(key)) ?? undefined;
   }
 
+  #store(key: string, value: V): void {
+    if (!this.#place) return this.#keep(key, { value });
+    const text = textOf(this.#field(key), this.#place.type, value);
+    this.#place.fields.setText(this.#field(key), text);
+    this.#keep(key, { value, text });
+  }
+
+  #storeChange(key: string, entry: Entry<V>): void {
+    const { value, comparer, snapshot } = entry as Loaded<V>;
+    if (comparer?.isSame(value, snapshot)) return;
+
+    const { fields, prefix, type } = this.#place!;
+    const text = textOf(prefix + key, type, value);
+    const stored = "text" in entry ? entry.text : fields.getText(prefix + key);
+    if (text !== stored) fields.setText(prefix + key, text);
+    this.#known.set(key, { value, text });
+  }
+
   #read(key: string, text: string): V {
     const type = this.#place?.type ?? this.#earlierType!;
     const entry = loadedFrom(this.#field(key), type, text) as Loaded<V>;
@@ -272,6 +299,7 @@ export class FieldMap<V> implements Iterable<[string, V]> {
   #keep(key: string, entry: Entry<V> & { value: V }): void {
     if (!this.#place || (typeof entry.value === "object" && entry.value !== null)) {
       this.#known.set(key, entry);
+      this.#recent.add(key);
     } else this.#known.delete(key);
   }
 
@@ -298,7 +326,10 @@ export class FieldMap<V> implements Iterable<[string, V]> {
           yield key;
         } else if (isCurrent && read && !known.has(key)) {
           const { value } = read[index];
-          if (typeof value === "object" && value !== null) known.set(key, read[index]);
+          if (typeof value === "object" && value !== null) {
+            known.set(key, read[index]);
+            this.#recent.add(key);
+          }
           yield part === "value" ? value : [key, value];
         } else {
           const value = this.get(key);
@@ -314,6 +345,15 @@ export class FieldMap<V> implements Iterable<[string, V]> {
   *#scannedPages(scan: Scan): Generator<Page> {
     const { prefix, reverse, limit } = scan;
     let { start, end } = scan;
+    const added = (this.#added ??= []);
+    const addedBefore = added.length;
+    const withoutAdded = (keys: string[], text: Page["text"]): Page => {
+      if (added.length === addedBefore) return { keys, text };
+      const skipped = new Set(added.slice(addedBefore));
+      const kept = keys.filter((key) => !skipped.has(key));
+      return { keys: kept, text: kept.length === keys.length ? text : undefined };
+    };
+
     // A caller that names a limit is likely to use all those entries.
     let size = limit === Infinity ? FIRST_PAGE : Math.min(limit, PAGE_MAX);
     for (let left = limit; this.#place; size = nextPage(size)) {
@@ -327,17 +367,18 @@ export class FieldMap<V> implements Iterable<[string, V]> {
       );
       let keys: string[] = JSON.parse(page.keys);
       if (prefix) keys = keys.map((key) => prefix + key);
-      yield { keys, text: page.values };
+      const visited = withoutAdded(keys, page.values);
+      yield visited;
 
       if (!page.more) return;
-      left -= keys.length;
+      left -= visited.keys.length;
       if (reverse) end = keys.at(-1)!;
       else start = successor(keys.at(-1)!);
     }
 
     const rest = { ...scan, start, end };
     const keys = [...this.#known.keys()].filter((key) => isIn(rest, key)).sort();
-    yield { keys: reverse ? keys.reverse() : keys, text: undefined };
+    yield withoutAdded(reverse ? keys.reverse() : keys, undefined);
   }
 
   *#numberedPages(start: number, end: number): Generator<Page> {

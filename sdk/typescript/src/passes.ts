@@ -76,7 +76,8 @@ export const textToDate =
   (text, depth) => {
     if (typeof text !== "string" || !ISO_TEXT.test(text)) return other(text, depth);
     const date = new NativeDate(text);
-    return Number.isNaN(date.getTime()) ? giveUp() : date;
+    // The parser takes February 30 for a day in March.
+    return date.getUTCDate() === +text.slice(8, 10) ? date : giveUp();
   };
 
 export function arrayOf(item: Pass): Pass {

@@ -102,11 +102,12 @@ function recordOf(
     const member = `value[${JSON.stringify(name)}]`;
     const isText = schema.type === "string" && !schema.format;
     const isScalar = isText || (!schema.format && ["number", "boolean"].includes(schema.type!));
+    const isDefined = required!.includes(name) && schema.type && schema.format !== "undefined";
     const isSame = isScalar ? "is" : `isSame${index}`;
     return {
       comparer: comparerOf(schema),
       taken: isScalar ? member : `take${index}(${member})`,
-      counted: required!.includes(name) ? "1" : `(${JSON.stringify(name)} in value)`,
+      counted: isDefined ? "1" : `(${JSON.stringify(name)} in value)`,
       isSame: isText ? `${member} === taken[${index}]` : `${isSame}(${member}, taken[${index}])`,
     };
   });
@@ -114,6 +115,8 @@ function recordOf(
   const conditions = [
     "getPrototypeOf(value) === OBJECT",
     ...members.map(({ isSame }) => isSame),
+    // Together, they leave no room for an undeclared member.
+    `${count} === taken[${members.length}]`,
     `keys(value).length === taken[${members.length}]`,
   ];
 

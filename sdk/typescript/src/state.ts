@@ -72,7 +72,7 @@ export const runningState = (): ObjectState | undefined => running;
  * A write that exceeds a limit must fail before a call or request, because their effects stand if
  * the method fails.
  */
-export const saveBeforeEffect = (): void => running?.save();
+export const saveBeforeEffect = (): void => running?.save(false);
 
 /** Ends a part of a workflow: a step, or the code between two. */
 export const finishChanges = (): void => running?.finish();
@@ -327,7 +327,7 @@ export class ObjectState {
    * Stores what has changed. Once the method has written anything, it also stores the initial
    * values, so that queries find them. `isLast` says that the method or step has ended.
    */
-  save(isLast = false): void {
+  save(isLast = true): void {
     if (this.#collections.length > 0) this.#saveCollections(isLast);
     // Changes come before initial values, because the host names the first write that it refuses.
     let mayLackInitial = false;
@@ -346,7 +346,7 @@ export class ObjectState {
 
   /** Stores the changes of a method or step, or deletes the object if it has asked for that. */
   finish(): void {
-    if (!this.deletion) return this.save(true);
+    if (!this.deletion) return this.save();
     host("fields")[this.deletion]();
     this.deletion = undefined;
 
@@ -471,6 +471,7 @@ export class ObjectState {
       slot.attached = this.instance[slot.name] as Collection;
       FieldMap.attach(entriesOf(slot.attached), this.#fields, `${slot.name}/`, slot.type);
     }
-    for (const { attached } of this.#collections) FieldMap.flush(entriesOf(attached));
+    const flush = isLast ? FieldMap.flush : FieldMap.flushRecent;
+    for (const { attached } of this.#collections) flush(entriesOf(attached));
   }
 }

@@ -527,7 +527,8 @@ export class Codec {
         return (
           typeof json === "string" &&
           TIME.test(json) &&
-          !Number.isNaN(Date.parse(json.toUpperCase()))
+          !Number.isNaN(Date.parse(json.toUpperCase())) &&
+          isInItsMonth(json.slice(0, json.search(/t/i)))
         );
       case "bytes":
         return typeof json === "string" && json.length % 4 === 0 && BASE64.test(json);
@@ -586,6 +587,9 @@ export function tagOf(branch: Schema, branches: Schema[]): string | undefined {
     nameOf(other) !== name && formsOf(other).some((form) => formsOf(branch).includes(form));
   return branches.some(isRival) ? name : undefined;
 }
+
+/** `Date` takes February 30 for a day in March. */
+const isInItsMonth = (day: string) => new Date(`${day}T00:00:00Z`).getUTCDate() === +day.slice(-2);
 
 const hasLength = ({ minItems = 0, maxItems = Infinity }: Schema, { length }: unknown[]) =>
   length >= minItems && length <= maxItems;

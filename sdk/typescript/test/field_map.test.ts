@@ -30,7 +30,7 @@ const keyOf = (n: number) => String(n).padStart(4, "0");
 /** Runs `method` as a call on these fields. */
 function call<T>(fields: FieldStore, method: (board: Board, save: () => void) => T): T {
   const state = MODEL.begin(fields);
-  const result = method(state.instance as unknown as Board, () => state.save());
+  const result = method(state.instance as unknown as Board, () => state.save(false));
   state.finish();
   return result;
 }
@@ -120,6 +120,37 @@ test("a loop goes on over a map that is replaced meanwhile", () => {
     seen,
     Array.from({ length: 150 }, (_, n) => keyOf(n)),
   );
+});
+
+test("a loop never reaches the entries that it adds", () => {
+  for (const size of [10, 300]) {
+    const seen = call(filled(size), ({ cards }) =>
+      Array.from(cards, ([key, value]) => cards.set(`${key}+`, value).set(`z${key}`, value)),
+    );
+    assert.equal(seen.length, size);
+  }
+});
+
+test("a loop with a call for each entry compares each of them twice", () => {
+  for (const size of [100, 1000]) {
+    let compared = 0;
+    call(filled(size), ({ cards }, save) => {
+      for (const card of cards.values()) {
+        const { moves } = card;
+        Object.defineProperty(card, "moves", { get: () => (compared++, moves) });
+        save();
+      }
+    });
+    assert.equal(compared, 2 * size);
+  }
+});
+
+test("a day that its month lacks is not read as another one", () => {
+  const fields = memoryFields();
+  for (const at of ["2026-02-30T00:00:00.000Z", "2026-02-30T00:00:00+01:00"]) {
+    fields.setText("cards/a", JSON.stringify({ moves: 1, at }));
+    assert.throws(() => call(fields, ({ cards }) => [...cards]), /field cards\/a\.at/);
+  }
 });
 
 test("loops, lookups and changes in any order agree with a map in memory", () => {

@@ -299,6 +299,10 @@ impl Scenario {
         self.finish_calls("although only one host is sick");
         // A host whose disk was full is no part of a healthy majority before it has restarted.
         self.wait_for_health(Some(self.unlucky), Severity::Degraded);
+        if fault.fills_disk() {
+            // It refuses writes until it has handed over its groups.
+            self.cluster.run_for(FAILOVER_MAX);
+        }
         self.workload.may_refuse.store(false, Ordering::Relaxed);
         self.check_results();
         self.require_nested_calls("although only one host is sick");

@@ -63,7 +63,8 @@ pub(crate) struct RollbackArgs {
 pub(crate) struct PruneArgs {
     #[command(flatten)]
     pub(crate) of: ClassOrProject,
-    /// How many of the newest versions remain; a rollback needs 2
+    /// How many of the newest versions remain; a rollback needs 2. A version with other methods or
+    /// settings also remains for an hour after its replacement
     #[arg(long, value_name = "COUNT", default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) keep: u32,
 }
@@ -84,7 +85,7 @@ pub(super) async fn prune(client: &Client, args: PruneArgs) -> Result<()> {
         } else {
             ""
         };
-        client.note(&format!("versions of {class}: {left}{why}"));
+        client.note(&format!("{class} has {left} of its versions left{why}"));
     }
     Ok(())
 }

@@ -139,8 +139,8 @@ async fn forward(client: TcpStream, state: watch::Receiver<State>) {
         // A cut drops the bytes that were held back, also if the proxy heals at once.
         biased;
         _ = cut.wait_for(|state| state.generation > generation) => {}
-        () = pump(from_client, to_server, Flow::There, state.clone()) => {}
-        () = pump(from_server, to_client, Flow::Back, state) => {}
+        () = pump(from_client, to_server, Flow::There, generation, state.clone()) => {}
+        () = pump(from_server, to_client, Flow::Back, generation, state) => {}
     }
 }
 
@@ -148,6 +148,7 @@ async fn pump(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
     flow: Flow,
+    generation: u64,
     mut state: watch::Receiver<State>,
 ) {
     let (sender, mut in_transit) = mpsc::channel(CHUNKS_IN_TRANSIT_MAX);
@@ -167,8 +168,9 @@ async fn pump(
             if due > Instant::now() {
                 sleep_until(due).await;
             }
+            // What was held must not pass if the connection is cut and the proxy healed at once.
             if state
-                .wait_for(|state| !state.stalled[flow as usize])
+                .wait_for(|state| !state.stalled[flow as usize] && state.generation == generation)
                 .await
                 .is_err()
                 || to.write_all(&chunk).await.is_err()

@@ -117,7 +117,7 @@ async fn try_on(
         Err(problem) if problem.kind() == Code::Suspended => return Ok(Some(unknown)),
         Err(problem) if is_unfinished(&problem) => return Err(problem),
         Err(_) if skips_failures => return Ok(Some(unknown)),
-        Err(problem) => return Err(refusal(name, object, explain(problem))),
+        Err(problem) => return Err(refusal(name, object, &explain(problem))),
     };
     // They can change before the upgrade, and nothing would tell this object's rows.
     if run.has_read_others {
@@ -125,10 +125,10 @@ async fn try_on(
     }
 
     let mut change = run.write_set.change;
-    let indexed = || indexes.iter().flat_map(Index::parsed_fields);
+    let fields = || indexes.iter().flat_map(Index::parsed_fields);
     change
         .writes
-        .retain(|write| indexed().any(|field| field.key() == write.key));
+        .retain(|write| fields().any(|field| field.key() == write.key));
     Ok(Some(TriedUpgrade {
         change: change.change as i32,
         writes: change.writes,
@@ -139,7 +139,7 @@ async fn try_on(
 }
 
 /// The failure of a deployment whose hook has failed on an object.
-fn refusal(class: &ClassName, object: &ObjectId, failure: Problem) -> Problem {
+fn refusal(class: &ClassName, object: &ObjectId, failure: &Problem) -> Problem {
     let detail = format!("in a trial on {class}/{object}, {}", failure.detail);
     let remedy = "nothing was changed: correct the upgrade hook, or replace or delete the object; \
                   with --force, the calls of such objects and the queries of their class fail";

@@ -285,8 +285,8 @@ impl<'a> TurnRequest<'a> {
         }
     }
 
-    /// The time since the turn, or its outermost caller, arrived. Beyond a second, it has waited for
-    /// something other than a busy host, so that does not count.
+    /// The time since the turn, or its outermost caller, arrived. Beyond a second, it has waited
+    /// for something other than a busy host, so that does not count.
     pub(crate) fn elapsed(&self) -> Duration {
         Duration::from_millis(now_ms().saturating_sub(self.age.begun_ms).min(1_000))
     }

@@ -18,7 +18,7 @@ impl Partition {
     pub(super) fn note_large_fields(&self, commit: &Commit) -> Result<(), OdgmError> {
         let Commit { class, object, .. } = commit;
         for write in &commit.writes {
-            let bytes = write.value.as_ref().map_or(0, |value| value.len());
+            let bytes = write.value.as_deref().map_or(0, <[u8]>::len);
             if bytes <= LARGE_BYTES {
                 continue;
             }

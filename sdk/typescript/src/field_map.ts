@@ -23,7 +23,7 @@ interface Place {
  */
 type Entry<V> = Loaded<V> | { value: V; text?: string } | { text: string };
 
-/** Entries as the host has sent them. `text` is the JSON array of their values, if they have one. */
+/** Entries as the host has sent them. `text` is the JSON array of their values, if any. */
 interface Page {
   keys: string[];
   text: Option<string>;
@@ -48,7 +48,7 @@ export interface KeyRange {
   limit?: number;
 }
 
-/** Pages grow, so that a loop which ends early has read little, and a long one needs few of them. */
+/** Pages grow, so that a loop which ends early has read little, and a long one needs few. */
 const FIRST_PAGE = 64;
 const PAGE_MAX = 1000;
 const nextPage = (size: number) => Math.min(size * 8, PAGE_MAX);

@@ -96,7 +96,7 @@ const arrayOf = (item: Comparer): Comparer => ({
 /** The snapshot has the members, and then their number. */
 function recordOf(
   { properties, required }: Schema,
-  comparerOf: (member: Schema) => Comparer,
+  compile: (member: Schema) => Comparer,
 ): Comparer {
   const members = Object.entries(properties!).map(([name, schema], index) => {
     const member = `value[${JSON.stringify(name)}]`;
@@ -105,7 +105,7 @@ function recordOf(
     const isDefined = required!.includes(name) && schema.type && schema.format !== "undefined";
     const isSame = isScalar ? "is" : `isSame${index}`;
     return {
-      comparer: comparerOf(schema),
+      comparer: compile(schema),
       taken: isScalar ? member : `take${index}(${member})`,
       counted: isDefined ? "1" : `(${JSON.stringify(name)} in value)`,
       isSame: isText ? `${member} === taken[${index}]` : `${isSame}(${member}, taken[${index}])`,

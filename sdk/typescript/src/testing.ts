@@ -69,6 +69,7 @@ type Send = (path: string, options?: RequestOptions) => Promise<string>;
 type Problem = {
   code: ErrorCode;
   detail: string;
+  hint?: string;
   error?: Json;
   backtrace?: string;
   invocation_id?: string;
@@ -117,7 +118,7 @@ function declarationOf(projects: string[]): Declaration {
 function failure(
   callee: string,
   call: Call,
-  { code, detail, error, backtrace }: Problem,
+  { code, detail, hint, error, backtrace }: Problem,
 ): CallError {
   if (code === "function-error" && error !== undefined) {
     return new CallError(
@@ -127,7 +128,13 @@ function failure(
       call.error(error),
     );
   }
-  return new CallError(callee, code, detail, undefined, backtrace);
+  return new CallError(
+    callee,
+    code,
+    detail,
+    undefined,
+    [hint, backtrace].filter(Boolean).join("\n"),
+  );
 }
 
 /** An unsecured JWT (RFC 7519, section 6), which only `oprc dev` and test servers accept. */

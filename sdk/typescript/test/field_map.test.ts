@@ -24,7 +24,7 @@ const CARD: Schema = {
 };
 const MODEL = new StateModel(Board, { properties: { "cards/*": CARD, "history/#": CARD } });
 
-const card = (n: number): Card => ({ moves: n, at: new Date(n * 1000) });
+const cardOf = (n: number): Card => ({ moves: n, at: new Date(n * 1000) });
 const keyOf = (n: number) => String(n).padStart(4, "0");
 
 /** Runs `method` as a call on these fields. */
@@ -39,8 +39,8 @@ function filled(size: number) {
   const fields = memoryFields();
   call(fields, ({ cards, history }) => {
     for (let n = 0; n < size; n++) {
-      cards.set(keyOf(n), card(n));
-      history.push(card(n));
+      cards.set(keyOf(n), cardOf(n));
+      history.push(cardOf(n));
     }
   });
   fields.written.length = fields.read.length = 0;
@@ -56,7 +56,7 @@ test("reading a collection asks the host for each page, not for each entry", () 
       (...args: unknown[]) => (count++, (use as Function)(...args)),
     ]);
     const all = call(Object.fromEntries(counted), (it) => [...it.cards.values(), ...it.history]);
-    assert.deepEqual([all.length, all.at(-1), fields.written], [2 * size, card(size - 1), []]);
+    assert.deepEqual([all.length, all.at(-1), fields.written], [2 * size, cardOf(size - 1), []]);
     return count;
   });
   assert.deepEqual(requests, [5, 11]);
@@ -86,14 +86,14 @@ test("an entry of another writer is not rewritten, and fails only the loop that 
   const fields = filled(10);
   fields.setText("cards/0001", '{ "at": "1970-01-01T01:00:01+01:00", "moves": 1.0 }');
   fields.written.length = 0;
-  assert.deepEqual(call(fields, ({ cards }) => [...cards.values()])[1], card(1));
+  assert.deepEqual(call(fields, ({ cards }) => [...cards.values()])[1], cardOf(1));
   assert.deepEqual(fields.written, []);
 
   for (const text of ['{"moves":"many"}', "1,2"]) {
     fields.setText("cards/0005", text);
     assert.deepEqual(
       call(fields, ({ cards }) => cards.values().next().value),
-      card(0),
+      cardOf(0),
     );
     assert.throws(() => call(fields, ({ cards }) => [...cards]), /field cards\/0005/);
   }
@@ -113,7 +113,7 @@ test("an optional member that another writer has stored as null is no change", (
 test("a loop goes on over a map that is replaced meanwhile", () => {
   const seen = call(filled(200), (board, save) => {
     const old = board.cards;
-    board.cards = new FieldMap<Card>().set("new", card(0));
+    board.cards = new FieldMap<Card>().set("new", cardOf(0));
     return Array.from(old.keys({ end: keyOf(150) }), (key) => (save(), key));
   });
   assert.deepEqual(
@@ -157,7 +157,7 @@ test("loops, lookups and changes in any order agree with a map in memory", () =>
   let seed = 1;
   const below = (limit: number) => (seed = (seed * 48_271) % 2_147_483_647) % limit;
   const fields = filled(100);
-  const expected = new Map(Array.from({ length: 100 }, (_, n) => [keyOf(n), card(n)]));
+  const expected = new Map(Array.from({ length: 100 }, (_, n) => [keyOf(n), cardOf(n)]));
 
   for (let round = 0; round < 300; round++) {
     call(fields, ({ cards }, save) => {
@@ -176,8 +176,8 @@ test("loops, lookups and changes in any order agree with a map in memory", () =>
         else if (kind === 7) save();
         else if (kind === 8) assert.equal(cards.delete(key), expected.delete(key));
         else if (kind > 8) {
-          cards.set(key, card(round));
-          expected.set(key, card(round));
+          cards.set(key, cardOf(round));
+          expected.set(key, cardOf(round));
         }
         if (kind >= 8) held.delete(key);
       };

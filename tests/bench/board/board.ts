@@ -43,8 +43,8 @@ export class Board {
 
   /** @readonly */
   boardsOf(team: string) {
-    const fields = ["title", "team", "visits"] as const;
-    return find(Board, { where: { team }, fields, limit: 50 }).items.map(({ id, fields }) => ({
+    const page = find(Board, { where: { team }, fields: ["title", "team", "visits"], limit: 50 });
+    return page.items.map(({ id, fields }) => ({
       id,
       title: fields.title!,
       team: fields.team!,

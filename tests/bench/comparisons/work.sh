@@ -23,8 +23,8 @@ start_board() {
     "$oprc" invoke "Board/$board" addCards '[300]' --server "$server" >/dev/null
   done
   "$load_generator" --server "$server" --objects 1000 --requests 1 --rounds 1 --clients 64 \
-    --create '{"title": "Board $1", "team": "red", "visits": 7}' \
-    --call 'Board/listed$1 view' >/dev/null
+    --create "{\"title\": \"Board \$1\", \"team\": \"red\", \"visits\": 7}" \
+    --call "Board/listed\$1 view" >/dev/null
 }
 
 start_workerd_boards() {
@@ -38,7 +38,7 @@ oprc_work() { load --objects "$boards" --call "Board/\$1 $1 $($2)"; }
 workerd_work() { load --objects "$boards" --post "/board/\$1/$1 $($2)"; }
 
 nothing() { echo '[]'; }
-card() { echo '["c$2"]'; }
+card() { echo "[\"c\$2\"]"; }
 team() { echo '["red"]'; }
 
 # Compares method $2 with the arguments $3 under the title $1.

@@ -60,16 +60,7 @@ async fn state_is_checked_and_upgraded(_: Language, components: &Components) {
         .await
         .problem(Code::Conflict);
 
-    // The trial of the hook changes no object, and only `force` deploys in spite of its failure.
-    let before = idle.fields().await;
-    let tried = class.redeploy_carefully(components.order_2.clone(), &manifest);
-    let refused = tried.await.problem(Code::Conflict);
-    let detail = refused["detail"].as_str().unwrap();
-    assert!(
-        detail.contains("/broken") && detail.contains("lost"),
-        "{detail}"
-    );
-    assert_eq!((idle.fields().await, idle.version().await), (before, 1));
+    failing_hook_is_refused(&class, components).await;
     class
         .redeploy(components.order_2.clone(), &manifest)
         .await
@@ -145,6 +136,20 @@ async fn state_is_checked_and_upgraded(_: Language, components: &Components) {
     assert_eq!(idle.version().await, version);
 
     large_object_is_upgraded_by_a_read(&class).await;
+}
+
+/// The trial of the hook changes no object, and only `force` deploys in spite of its failure.
+async fn failing_hook_is_refused(class: &Class, components: &Components) {
+    let (manifest, idle) = (manifest(), class.object("idle"));
+    let before = idle.fields().await;
+    let tried = class.redeploy_carefully(components.order_2.clone(), &manifest);
+    let refused = tried.await.problem(Code::Conflict);
+    let detail = refused["detail"].as_str().unwrap();
+    assert!(
+        detail.contains("/broken") && detail.contains("lost"),
+        "{detail}"
+    );
+    assert_eq!((idle.fields().await, idle.version().await), (before, 1));
 }
 
 /// The object has more entries than a turn may write.

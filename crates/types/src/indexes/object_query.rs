@@ -161,8 +161,8 @@ impl QueryObjects {
             .iter()
             .flat_map(|field| field.split(|c: char| !c.is_ascii_alphanumeric()));
         let words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
-        let mut name = ["by", &words.join("-")].join("-").to_lowercase();
-        name.truncate(SUGGESTED_NAME_BYTES_MAX);
+        let name = ["by", &words.join("-")].join("-").to_lowercase();
+        let name = crate::text::truncated(&name, SUGGESTED_NAME_BYTES_MAX);
         let name = name.trim_end_matches('-');
 
         let mut lines = format!("[[class.index]]\nname = {name:?}\nfields = {fields:?}");

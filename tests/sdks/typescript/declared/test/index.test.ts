@@ -96,10 +96,9 @@ test("queries take values, and are checked against the state", async () => {
   const boards = ["c", "b"].map((id) => ({ id, isDated: true }));
   expect(await board().boardsOf("ann", large + 1n)).toEqual({ total: 2, boards });
   expect(await board().countEqual("due", at.toISOString())).toBe(4);
-  await expect(board().countDue("never")).rejects.toMatchObject({
-    code: "invalid",
-    hint: expect.stringContaining('[[class.index]]\nname = "by-due"\nfields = ["due"]'),
-  });
+  await expect(board().countDue("never")).rejects.toThrow(
+    '[[class.index]]\nname = "by-due"\nfields = ["due"]',
+  );
   await expect(board().countEqual("member", "ann")).rejects.toThrow('no field "member"');
   await expect(board().countEqual("members", "ann")).rejects.toThrow("members is a list");
 });

@@ -56,7 +56,8 @@ busiest_increments() { counters=10000 processes=busiest oprc_increments Counter;
 spread() {
   local begin=$SECONDS
   while [[ $(leaders) -lt $1 ]] && ((SECONDS - begin < 120)); do
-    seconds=5 $2 >/dev/null
+    # Each pause of the load begins the wait for a split anew.
+    seconds=20 $2 >/dev/null
   done
   record "Time until $3 are spread over $1 hosts, in s" $((SECONDS - begin))
   record "Leaders among $1 hosts after $3" "$(leaders)"

@@ -14,4 +14,4 @@ pub(crate) use interface::{
     ComponentExports, ComponentInterface, HttpHandler, check_imports, names,
 };
 pub(crate) use invoke::{Guest, unknown_method};
-pub(crate) use stored_state::{StateExport, check_stored, record_version};
+pub(crate) use stored_state::StateExport;

@@ -10,8 +10,7 @@ use super::bindings::oprc::odgm::workflows::{Completion, Due, Failure, Host, Obj
 use super::messages::{due_ms, send_to_jobs};
 use crate::call::{Purpose, TurnOver, Wait, WorkflowSteps};
 use crate::error::misuse;
-use crate::exports::{check_stored, record_version};
-use crate::instance::{StoreData, payload_bytes_max};
+use crate::instance::{StoreData, check_stored, payload_bytes_max, record_version};
 
 /// The length of a guest's text in an error. The rest is dropped.
 const TEXT_CHARS_MAX: usize = 1_000;

@@ -6,6 +6,7 @@ mod panic_report;
 mod primitives_state;
 mod refusal;
 mod run;
+mod state_version;
 mod stdio;
 mod store_data;
 mod trap;
@@ -19,6 +20,7 @@ pub(crate) use run::{
     InstanceRun, RunResources, RunResult, check_request, end_run, payload_bytes_max,
 };
 pub use run::{check_result_size, is_queue_timeout, is_slow_request};
+pub(crate) use state_version::{check_stored, record_version};
 pub use stdio::{GuestOutput, log_failure};
 #[cfg(test)]
 pub(crate) use store_data::HANDLES_MAX;

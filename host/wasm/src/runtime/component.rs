@@ -25,12 +25,12 @@ use crate::engine_config::{initial_bytes_of, slots_of};
 use crate::error::{busy, error_chain, invalid};
 use crate::exports::{
     ClassesExport, ComponentExports, ComponentInterface, ExportedFunction, Guest, StateExport,
-    check_imports, names, record_version, unknown_method,
+    check_imports, names, unknown_method,
 };
 use crate::imports::{missing_spin_imports, with_spin_imports};
 use crate::instance::{
     InstanceRun, RunResources, RunResult, StoreData, arguments_bytes_max, check_request,
-    check_result_size,
+    check_result_size, record_version,
 };
 use crate::limits::run_metered;
 use crate::value::{ArgumentMemory, CallOutput, bytes_output, list_bytes};

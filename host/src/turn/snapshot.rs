@@ -305,7 +305,7 @@ impl TurnSnapshot {
     /// The database cannot be read.
     pub(crate) fn collection_entries(&self, name: &str) -> Result<Option<u64>, Problem> {
         let keys = KeyRange::of_collection(name);
-        // Whether an entry exists, for those of which the committed state may say otherwise.
+        // Whether an entry exists, where a pending write or an expiry overrides the stored state.
         let mut exists = BTreeMap::new();
         if let Some(state) = &self.speculative {
             let writes = state.pipeline.writes(); // before the committed state, as in `field`

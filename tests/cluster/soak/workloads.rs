@@ -1,6 +1,7 @@
 //! All workloads together. Their clients pause between calls, so that latency shows the state of
 //! the cluster and not the length of a queue.
 
+use std::env;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -98,7 +99,9 @@ impl Workloads {
         for saga in &self.sagas {
             sagas.push(saga.start_clients(&gateways, &mut load).await);
         }
-        load.spawn(|over| self.clone().deploy_until(over));
+        if env::var_os("OPRC_SOAK_NO_DEPLOYMENTS").is_none() {
+            load.spawn(|over| self.clone().deploy_until(over));
+        }
         loads.push(load);
 
         Round {

@@ -22,8 +22,8 @@ use crate::error::OdgmError;
 use crate::raft::apply::{EntryApplier, GroupKind, ReplicaVerifier, StatesByPartition};
 use crate::raft::config::{config, lease, quorum_timeout};
 use crate::raft::leadership::{
-    AwakeGuard, Elections, Hibernation, LeaderWatch, QuorumContact, RunningTasks, Staleness,
-    VoterRole, is_sole_voter, leader_lease, role_changes,
+    AwakeGuard, Campaign, Elections, Hibernation, LeaderWatch, QuorumContact, RunningTasks,
+    Staleness, VoterRole, is_sole_voter, leader_lease, role_changes,
 };
 use crate::raft::log::{GroupLog, LogStore, split_log_start};
 use crate::raft::network::{Network, RaftRpc, RequestHandler};
@@ -126,6 +126,7 @@ impl Group {
         // the network needs the running group's metrics, and the group needs the network to start
         let quorum_contact = Arc::<OnceLock<QuorumContact>>::default();
         let peers = PeerStates::default();
+        let campaign = Arc::<Campaign>::default();
         let tasks = CancellationToken::new();
         let network = Network {
             rpc: context.rpc.clone(),
@@ -133,6 +134,7 @@ impl Group {
             quorum_contact: quorum_contact.clone(),
             peers: peers.clone(),
             candidacy: Arc::default(),
+            campaign: campaign.clone(),
             dropped: tasks.clone(),
         };
         let started = Raft::new(node, config(id)?, network, LogStore(log.clone()), applier).await;
@@ -153,7 +155,7 @@ impl Group {
             .get_or_init(|| QuorumContact::new(node, &raft, peers.clone()))
             .clone();
         let staleness = Arc::<Staleness>::default();
-        let elections = Arc::new(Elections::new(node, &raft));
+        let elections = Arc::new(Elections::new(node, &raft, campaign));
         let hibernation = Arc::new(Hibernation::new(id, node, &raft));
         let handler = RequestHandler {
             raft: raft.clone(),

@@ -7,6 +7,9 @@
 //!
 //! A wrong suspicion does not depose a leader that a majority still follows, because an election
 //! begins with a pre-vote.
+//!
+//! Two replicas whose pre-votes cross would grant them to each other, and then split the vote. Over
+//! a slow link that can happen several times in a row, so [`Campaign`] breaks the tie.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,6 +29,7 @@ use crate::raft::config::{heartbeat_interval, lease};
 use crate::raft::log::GroupLog;
 use crate::raft::rpc::HostHeartbeats;
 use crate::raft::types::TypeConfig;
+use crate::records::LogIdRecord;
 
 /// If there is no new leader after this silence, a majority is probably missing. Then only openraft
 /// tries again, less often.
@@ -36,17 +40,23 @@ pub(crate) struct Elections {
     node: u64,
     raft: Raft<TypeConfig, EntryApplier>,
     server: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
+    campaign: Arc<Campaign>,
     is_enabled: AtomicBool,
     /// Hibernation has stopped openraft's timer. Locked while the timer is switched.
     is_paused: Mutex<bool>,
 }
 
 impl Elections {
-    pub(crate) fn new(node: u64, raft: &Raft<TypeConfig, EntryApplier>) -> Self {
+    pub(crate) fn new(
+        node: u64,
+        raft: &Raft<TypeConfig, EntryApplier>,
+        campaign: Arc<Campaign>,
+    ) -> Self {
         Self {
             node,
             raft: raft.clone(),
             server: raft.server_metrics(),
+            campaign,
             is_enabled: AtomicBool::new(false),
             is_paused: Mutex::new(false),
         }
@@ -130,6 +140,11 @@ impl Elections {
         let _ = self.raft.trigger().elect(true).await;
     }
 
+    /// Whether this replica refuses a pre-vote, because it wins the tie by its lower id.
+    pub(crate) fn outranks(&self, candidate: u64, last: Option<LogIdRecord>) -> bool {
+        self.node < candidate && self.campaign.ties_with(last)
+    }
+
     pub(crate) fn leader(&self) -> Option<u64> {
         self.server.borrow_watched().current_leader
     }
@@ -143,6 +158,23 @@ impl Elections {
     }
 }
 
+/// When a replica last asked for pre-votes, and where its log ended.
+#[derive(Default)]
+pub(crate) struct Campaign(Mutex<Option<(Instant, Option<LogIdRecord>)>>);
+
+impl Campaign {
+    pub(crate) fn begin(&self, last: Option<LogIdRecord>) {
+        *self.0.lock() = Some((Instant::now(), last));
+    }
+
+    /// Whether the pre-vote of a candidate whose log ends at `last` has crossed this replica's own,
+    /// and either of the two could win.
+    fn ties_with(&self, last: Option<LogIdRecord>) -> bool {
+        let own = *self.0.lock();
+        own.is_some_and(|(at, own)| own == last && at.elapsed() < lease() / 4)
+    }
+}
+
 /// Whether the group has no other voter. This asks the running core, because its metrics may not be
 /// published yet.
 pub(crate) async fn is_sole_voter(
@@ -151,4 +183,28 @@ pub(crate) async fn is_sole_voter(
 ) -> Result<bool, Fatal<TypeConfig>> {
     raft.with_raft_state(move |state| state.membership_state.effective().voter_ids().eq([node]))
         .await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_crossing_pre_vote_with_an_equal_log_is_a_tie() {
+        let end = |index| {
+            Some(LogIdRecord {
+                index,
+                ..LogIdRecord::default()
+            })
+        };
+        let campaign = Campaign::default();
+        assert!(!campaign.ties_with(end(7)));
+
+        campaign.begin(end(7));
+        assert!(campaign.ties_with(end(7)));
+        assert!(!campaign.ties_with(end(8)), "the longer log must win");
+
+        tokio::time::advance(lease() / 4).await;
+        assert!(!campaign.ties_with(end(7)), "the own attempt has failed");
+    }
 }

@@ -10,7 +10,7 @@ mod quorum_contact;
 mod running_tasks;
 
 pub(crate) use self::bounded_staleness::Staleness;
-pub(crate) use self::elections::{Elections, is_sole_voter};
+pub(crate) use self::elections::{Campaign, Elections, is_sole_voter};
 pub use self::hibernation::AwakeGuard;
 pub(crate) use self::hibernation::Hibernation;
 pub(crate) use self::leader_watch::{LeaderStatus, LeaderWatch, role_changes};

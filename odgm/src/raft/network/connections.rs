@@ -28,7 +28,7 @@ use tokio_util::sync::CancellationToken;
 use super::dispatcher::RaftRpc;
 use crate::raft::apply::{Snapshot, SnapshotData};
 use crate::raft::config::{heartbeat_timeout, lease};
-use crate::raft::leadership::QuorumContact;
+use crate::raft::leadership::{Campaign, QuorumContact};
 use crate::raft::log::log_codec;
 use crate::raft::rpc::{
     Append, Body, Candidacy, Destination, HostWindow, PeerStates, entry_parts, rpc_conversion,
@@ -64,6 +64,7 @@ pub(crate) struct Network {
     pub(crate) quorum_contact: Arc<OnceLock<QuorumContact>>,
     pub(crate) peers: PeerStates,
     pub(crate) candidacy: Arc<Candidacy>,
+    pub(crate) campaign: Arc<Campaign>,
     /// Cancelled when the group is dropped. openraft waits for the replies of a closed stream, and
     /// keeps the log open meanwhile.
     pub(crate) dropped: CancellationToken,
@@ -380,6 +381,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         if self.network.candidacy.must_wait(self.network.rpc.health()) {
             return Err(self.unreachable("a healthier host should lead").into());
         }
+        self.network.campaign.begin(ballot.last);
         self.request_vote(Body::PreVote(ballot), option).await
     }
 

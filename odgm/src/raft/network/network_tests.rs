@@ -52,6 +52,7 @@ impl Replication {
             rpc: rpc.clone(),
             group: GroupId(7),
             candidacy: Arc::default(),
+            campaign: Arc::default(),
             quorum_contact: Arc::default(),
             peers: PeerStates::default(),
             dropped: CancellationToken::new(),

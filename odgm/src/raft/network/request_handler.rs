@@ -65,6 +65,9 @@ impl RequestHandler {
                 .map(Body::Received),
             Body::AppendParts(parts) => self.append(self.parts.take(from, parts)?).await,
             Body::Vote(ballot) => self.vote(false, &ballot).await,
+            Body::PreVote(ballot) if self.elections.outranks(from, ballot.last) => {
+                Err("the replica is a candidate too, and has the lower id".to_owned())
+            }
             Body::PreVote(ballot) => self.vote(true, &ballot).await,
             Body::Transfer(transfer) => {
                 let request = rpc_conversion::transfer_request(&transfer);

@@ -14,7 +14,7 @@ use crate::value::Value;
 /// A large value that only the methods pay for that use it. A plain field is loaded for each call.
 ///
 /// It dereferences to the value, and is stored in the same way. So you can wrap the type of a field
-/// at any time.
+/// at any time. To replace the value without loading the old one, assign `value.into()`.
 ///
 /// ```
 /// #[oprc::class]

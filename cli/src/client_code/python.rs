@@ -29,6 +29,7 @@ const GLOBAL_NAMES: &[&str] = &[
     "Exception",
     "False",
     "Generic",
+    "Iterator",
     "Literal",
     "None",
     "NotRequired",

@@ -12,7 +12,11 @@ use super::text::joined;
 use super::types::{Definition, Member, Presence, Shape, Signature, Type};
 
 const TEMPLATE: Template = Template {
-    text: include_str!("runtime/client.rs"),
+    text: concat!(
+        include_str!("runtime/client.rs"),
+        "\n",
+        include_str!("runtime/throttle.rs")
+    ),
     types: "// types\n\n",
     methods: "    // methods\n\n",
     escape: str::to_owned,
@@ -60,6 +64,7 @@ const GLOBAL_NAMES: &[&str] = &[
     "Serializer",
     "Some",
     "String",
+    "Throttle",
     "UnionReader",
     "Vec",
     "WorkflowCall",

@@ -7,6 +7,7 @@ import type { Message, Returned } from "./protocol.js";
 import type { Link, Session } from "./session.js";
 import { decodeResult, describe, prepare, withPayload, type Prepared } from "./signature.js";
 import { fitsSocket } from "./socket.js";
+import type { Throttle } from "./throttle.js";
 import type { Workflow } from "./types.js";
 import { snapshot } from "./values.js";
 import { onAbort, startTimer, until } from "./waits.js";
@@ -53,22 +54,24 @@ export class Call {
   }
 
   async #complete(session: Session, signal: AbortSignal): Promise<unknown> {
+    const throttle = session.throttle(this.target.address.class);
     const reply = await session.calls.run(signal, () =>
-      session.retry(signal, (link) => this.#attempt(link, signal)),
+      session.retry(signal, (link) => this.#attempt(link, throttle, signal)),
     );
     this.#mayHaveRun = true;
     if (reply.invocation) return this.#workflow(session, reply.invocation.id);
     return this.#result(session, reply, signal);
   }
 
-  async #attempt(link: Link, signal: AbortSignal): Promise<Message> {
+  async #attempt(link: Link, throttle: Throttle, signal: AbortSignal): Promise<Message> {
     const { target } = this;
     const prepared = (this.#prepared ??= await prepare(link, target, this.#args, signal));
     const request = { call: prepared.call, idempotency_key: this.key };
     let error: CallError;
     try {
-      if (fitsSocket(request)) return await link.socket.request(request, signal);
-      return await post(link, request, signal);
+      return await throttle.run(this.#lastFailure !== undefined, () =>
+        fitsSocket(request) ? link.socket.request(request, signal) : post(link, request, signal),
+      );
     } catch (thrown) {
       error = this.#lastFailure = toCallError(thrown);
     }
@@ -81,14 +84,14 @@ export class Call {
     const isOwnKey = target.options?.idempotencyKey === undefined && this.key.startsWith("until-");
     if (error.code === "key-expired" && isOwnKey && !this.#mayHaveRun) {
       this.key = randomKey();
-      return this.#attempt(link, signal);
+      return this.#attempt(link, throttle, signal);
     }
 
     // A deployment may have changed how the same arguments are written.
     if (error.code === "invalid" && !this.#mayHaveRun) {
       this.#prepared = await prepare(link, target, this.#args, signal, "fresh");
       const hasChanged = stringify(this.#prepared.call) !== stringify(prepared.call);
-      if (hasChanged) return this.#attempt(link, signal);
+      if (hasChanged) return this.#attempt(link, throttle, signal);
     }
 
     // The server stores no outcomes of functions, so the key does not keep one from running twice.

@@ -12,6 +12,7 @@ import { amended, CallError, toCallError, unreachable } from "./errors.js";
 import { findRefusal, type Endpoint } from "./http.js";
 import type { ClassDescription } from "./protocol.js";
 import { handshake, Socket, type Ending } from "./socket.js";
+import { Throttle } from "./throttle.js";
 import { renewalInMs } from "./token.js";
 import {
   backOffMs,
@@ -55,6 +56,7 @@ export class Session {
   readonly calls: Semaphore = new Semaphore(CALLS_MAX);
   readonly #owner: Owner;
   readonly #operations = new Set<AbortController>();
+  readonly #throttles = new Map<string, Throttle>();
   #token: string;
   #link?: Link;
   #dialing?: { link: Promise<Link>; controller: AbortController };
@@ -109,6 +111,12 @@ export class Session {
         await sleep(retryAfterMs + backOffMs(failures), signal);
       }
     }
+  }
+
+  /** Each class has its own, so that one which is overloaded delays no calls of another. */
+  throttle(className: string): Throttle {
+    if (!this.#throttles.has(className)) this.#throttles.set(className, new Throttle());
+    return this.#throttles.get(className)!;
   }
 
   /** Takes a token of the same user. Later requests wait until the gateway has it. */

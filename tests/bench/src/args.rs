@@ -104,6 +104,9 @@ pub(crate) struct OverloadArgs {
     /// Attempts of each call
     #[arg(long, value_name = "N", default_value_t = 3, requires = "factor", value_parser = clap::value_parser!(u8).range(1..))]
     pub(crate) attempts: u8,
+    /// Send every attempt, instead of throttling them as the generated clients do
+    #[arg(long, requires = "factor")]
+    pub(crate) eager: bool,
     /// Pause after a failed attempt
     #[arg(long, value_name = "SECONDS", default_value = "1", requires = "factor", value_parser = seconds)]
     pub(crate) retry_pause: f64,

@@ -1,11 +1,13 @@
 //! Open-loop load: calls begin at a fixed rate, however slowly the server responds.
 //!
 //! A client that gets no response in time closes its connection, without having told the server its
-//! timeout. After any failure it pauses, and tries again.
+//! timeout. After any failure it pauses, and tries again. An attempt that the throttle holds
+//! back counts as a failed one.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -13,6 +15,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use crate::args::OverloadArgs;
 use crate::connection::Connections;
 use crate::load::{Target, is_success};
+use crate::throttle::Throttle;
 
 /// Attempts in progress, each with a connection. One more fails without being sent.
 const CONNECTIONS_MAX: usize = 8_192;
@@ -38,6 +41,7 @@ pub(super) struct Call {
     pub(super) failed: u8,
     /// Its attempts beyond [`CONNECTIONS_MAX`].
     pub(super) unsent: u8,
+    pub(super) held_back: u8,
 }
 
 struct Clients {
@@ -45,6 +49,7 @@ struct Clients {
     args: OverloadArgs,
     start: Instant,
     in_progress: Semaphore,
+    throttle: Mutex<Throttle>,
     idle: Mutex<Vec<Connections>>,
 }
 
@@ -55,6 +60,7 @@ pub(super) async fn run(target: &Target, args: OverloadArgs, phases: &[Phase]) -
         args,
         start: Instant::now(),
         in_progress: Semaphore::new(CONNECTIONS_MAX),
+        throttle: Mutex::default(),
         idle: Mutex::default(),
     });
     let mut running = JoinSet::new();
@@ -84,14 +90,23 @@ impl Clients {
             ..Call::default()
         };
         for attempt in 0..self.args.attempts {
-            if attempt > 0 {
+            let is_retry = attempt > 0;
+            if is_retry {
                 sleep(Duration::from_secs_f64(self.args.retry_pause)).await;
+            }
+            if !self.args.eager && !self.throttle.lock().admits(is_retry, rand::random()) {
+                call.held_back += 1;
+                continue;
             }
             let Ok(_permit) = self.in_progress.try_acquire() else {
                 call.unsent += 1;
                 continue;
             };
-            match timeout(patience, self.send(request)).await {
+
+            let response = timeout(patience, self.send(request)).await;
+            let is_rejected = matches!(response, Ok(Some(429)) | Err(_));
+            self.throttle.lock().record(is_retry, is_rejected);
+            match response {
                 Ok(Some(status)) if is_success(status) => {
                     call.latency = Some((self.start + due).elapsed());
                     break;
@@ -106,13 +121,13 @@ impl Clients {
 
     /// Returns the status of the response, or `None` if the connection fails.
     async fn send(&self, request: usize) -> Option<u16> {
-        let idle = self.idle.lock().ok()?.pop();
+        let idle = self.idle.lock().pop();
         let mut connection = match idle {
             Some(connection) => connection,
             None => Connections::open(self.target.route.clone()).await.ok()?,
         };
         let (status, _) = connection.call(&self.target.requests[request]).await.ok()?;
-        self.idle.lock().ok()?.push(connection);
+        self.idle.lock().push(connection);
         Some(status)
     }
 }

@@ -30,7 +30,7 @@ pub(super) struct Overload {
     /// `None` if the last phase has ended before.
     recovery: Option<Duration>,
     /// The attempts of all phases that did not succeed, by their cause.
-    failures: [(&'static str, u64); 4],
+    failures: [(&'static str, u64); 5],
 }
 
 /// Offers `factor` times the `capacity`, which is in calls per second.
@@ -74,6 +74,7 @@ pub(super) async fn measure(
             ("timed_out", sum(|call| call.timed_out)),
             ("failed", sum(|call| call.failed)),
             ("unsent", sum(|call| call.unsent)),
+            ("held_back", sum(|call| call.held_back)),
         ],
     })
 }

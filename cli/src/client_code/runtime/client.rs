@@ -288,6 +288,7 @@ pub struct MyClassClient {
     urls: std::sync::Arc<[String]>,
     /// The index of the server that gets the next request.
     current: std::sync::Arc<std::sync::atomic::AtomicUsize>,
+    throttle: std::sync::Arc<std::sync::Mutex<Throttle>>,
     api_key: Option<String>,
     timeout: Duration,
 }
@@ -304,13 +305,17 @@ impl MyClassClient {
     /// that fails or says that another host leads, and then takes the next one.
     pub fn new(url: &str) -> Self {
         let urls = url.split(',').map(|one| one.trim().trim_end_matches('/').to_owned()).collect();
-        let current = std::sync::Arc::default();
-        Self { http: reqwest::Client::new(), urls, current, api_key: None, timeout: Duration::from_secs(10) }
+        let (current, throttle) = Default::default();
+        Self { http: reqwest::Client::new(), urls, current, throttle, api_key: None, timeout: Duration::from_secs(10) }
     }
 
     /// Takes the next server, unless another call has done that already.
     fn pass_over(&self, server: usize) {
         let _ = self.current.compare_exchange(server, (server + 1) % self.urls.len(), Relaxed, Relaxed);
+    }
+
+    fn throttle(&self) -> std::sync::MutexGuard<'_, Throttle> {
+        self.throttle.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
     pub fn with_api_key(self, api_key: &str) -> Self {
@@ -395,10 +400,11 @@ impl MyClass {
         let end = Instant::now() + self.client.timeout;
         let mut pause = Duration::from_millis(100);
         let mut is_uncertain = false;
+        let mut is_retry = false;
         loop {
             let left = end.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
             let server = self.client.current.load(Relaxed);
-            let mut failure = match self.send_once(server, path, key, body, left).await {
+            let mut failure = match self.throttled(is_retry, self.send_once(server, path, key, body, left)).await {
                 Ok(result) => {
                     let unexpected = |error: serde_json::Error| {
                         CallError::new("unexpected-response", format!("result of {path}: {error}"), true, None)
@@ -424,8 +430,21 @@ impl MyClass {
                 return Err(failure);
             }
             tokio::time::sleep(wait).await;
+            is_retry = true;
             pause = (2 * pause).min(Duration::from_secs(2));
         }
+    }
+
+    /// Makes an attempt, unless the server has rejected too many.
+    async fn throttled<T>(&self, is_retry: bool, attempt: impl std::future::Future<Output = Result<T, CallError>>) -> Result<T, CallError> {
+        if !self.client.throttle().admits(is_retry, (random() % 10_000) as f64 / 10_000.0) {
+            let detail = "the client has held the call back, because the server is overloaded".to_owned();
+            return Err(CallError::new("overloaded", detail, false, Some(Duration::ZERO)));
+        }
+        let result = attempt.await;
+        let is_rejected = result.as_ref().is_err_and(|failure| ["overloaded", "deadline"].contains(&failure.code.as_str()));
+        self.client.throttle().record(is_retry, is_rejected);
+        result
     }
 
     /// Sends a request once. Returns the JSON text of the result.

@@ -56,7 +56,7 @@ pub(crate) fn cluster_document(given: Value) -> ClusterDocument {
     let defaults = json!({
         "revision": 1, "grids": [], "groups": [], "spare_hosts": 0, "warnings": [], "suspended": [], "exceeded_quotas": [],
         "join_faults": [], "placement_warnings": [],
-        "workers": [], "worker_warnings": [],
+        "workers": [], "worker_warnings": [], "largest_consumers": [],
         "hosts": [{ "zone": "", "cluster_version": 0 }],
         "catalog": { "leader": "a1", "replicas": [], "verification?": verification },
         "partitions": [{ "grid": "default", "partition": 0, "replicas": [], "verification?": verification }],

@@ -83,7 +83,8 @@ export function parse(text) {
  * or `NoResponse`.
  */
 export async function send(method, url, { body, headers = {}, signal } = {}) {
-  const all = { ...headers };
+  // Under `oprc dev`, other pages without a token are visitors.
+  const all = { ...headers, "oprc-console": "1" };
   if (key.get()) all.authorization = `Bearer ${key.get()}`;
   const isJson = body !== undefined && !(body instanceof FormData);
   if (isJson) all["content-type"] = "application/json";

@@ -5,6 +5,7 @@ import { h, table } from "./dom.js";
 const AUDIENCES = {
   anyone: "Anyone, without a token",
   users: "All signed-in users",
+  "authorized-visitors": "Anyone, if authorize agrees",
   "authorized-users": "Users, if authorize agrees",
   "scope-call": "Only the scope call",
 };

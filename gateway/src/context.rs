@@ -15,12 +15,12 @@ use oprc_types::error::Code;
 use oprc_types::id::ClassName;
 use oprc_types::wire::Operation;
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use crate::auth::{Caller, Permission};
 use crate::deadline::Deadline;
 use crate::error::{ApiError, Result};
-use crate::limits::Permit;
+use crate::limits::Share;
 use crate::redaction::redact;
 use crate::state::GatewayState;
 
@@ -45,8 +45,6 @@ pub(crate) struct Context {
     pub(crate) addresses: Option<Addresses>,
     /// The newest credentials of a WebSocket, which all its requests and streams share.
     pub(crate) renewed: Option<watch::Sender<Caller>>,
-    /// The request is from a page that has no token, although it could make up a user.
-    pub(crate) is_unchecked_page: bool,
 }
 
 impl<S: Sync> FromRequestParts<S> for Context {
@@ -185,14 +183,40 @@ impl Context {
     ///
     /// # Errors
     /// `overloaded`.
-    pub(crate) fn admit_call(&self, class: &ClassName) -> Result<Permit> {
-        let catalog = self.state.catalog();
-        let known = catalog.class(class.as_str());
-        let name = known.map_or("", |_| class.as_str());
-        let rates = known.map(|class| class.settings.limits.rates());
-        self.state
+    pub(crate) async fn admit_call(&self, class: &ClassName) -> Result<Share> {
+        let rates =
+            (self.state.catalog().class(class.as_str())).map(|it| it.settings.limits.rates());
+        let name = rates.map_or("", |_| class.as_str());
+        let consumer = self
+            .caller
+            .consumer()
+            .filter(|_| self.caller.is_user(class));
+        let admitted = self
+            .state
             .limits
-            .admit_call(name, rates.unwrap_or_default())
+            .admit_call(name, rates.unwrap_or_default(), consumer);
+        if consumer.is_none() {
+            return admitted.await;
+        }
+        self.within_deadline(admitted).await
+    }
+
+    /// Waits for the share of a user or visitor, behind its other requests.
+    ///
+    /// # Errors
+    /// `overloaded`.
+    pub(crate) async fn within_deadline(
+        &self,
+        share: impl Future<Output = Result<Share>>,
+    ) -> Result<Share> {
+        // boxed, so that the futures of other calls stay small
+        Box::pin(timeout_at(self.deadline.at, share))
+            .await
+            .unwrap_or_else(|_| {
+                Err(ApiError::overloaded(
+                    "the request has waited too long for other requests of its caller",
+                ))
+            })
     }
 
     /// As [`GatewayState::call`], within the deadline of this request and the limits of the
@@ -206,10 +230,10 @@ impl Context {
         idempotency: Idempotency,
         op: impl Fn(u64) -> O,
     ) -> Result<O::Answer> {
-        let _permit = target
-            .class()
-            .map(|class| self.admit_call(class))
-            .transpose()?;
+        let _permit = match target.class() {
+            Some(class) => Some(self.admit_call(class).await?),
+            None => None,
+        };
         self.state
             .call(target, self.deadline.at, idempotency, op)
             .await

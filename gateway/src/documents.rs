@@ -34,6 +34,7 @@ pub use crate::admin::work::documents::{
     TurnEffectsDocument, WorkCount, WorkDocument, WorkProblemDocument,
 };
 pub use crate::http::page::Listing;
+pub use crate::limits::ConsumerDocument;
 pub use crate::logs::line::LogLineDocument;
 pub use crate::logs::recent::LogLineList;
 pub use crate::operations::async_calls::{InvocationDocument, ResultDocument};

@@ -44,6 +44,8 @@ struct ErrorParts {
     output: Vec<String>,
     /// The texts are already those for an end user.
     is_redacted: bool,
+    /// What only the log gets.
+    cause: Option<String>,
 }
 
 impl From<Problem> for ApiError {
@@ -55,6 +57,7 @@ impl From<Problem> for ApiError {
             invocation: None,
             output: Vec::new(),
             is_redacted: false,
+            cause: None,
         }))
     }
 }
@@ -140,6 +143,17 @@ impl ApiError {
         self
     }
 
+    /// Adds a reason that the client must not learn.
+    pub(crate) fn cause(mut self, cause: String) -> Self {
+        self.0.cause = Some(cause);
+        self
+    }
+
+    /// The reason for the log.
+    pub(crate) fn logged_reason(&self) -> &str {
+        self.0.cause.as_ref().unwrap_or(&self.0.problem.detail)
+    }
+
     /// Sets the advice for the client.
     pub(crate) fn hint(mut self, hint: impl Into<String>) -> Self {
         self.0.problem.hint = hint.into();
@@ -161,6 +175,12 @@ impl ApiError {
     /// Sets the operation and its subject, unless they are set already.
     pub(crate) fn on(mut self, operation: &str, subject: impl std::fmt::Display) -> Self {
         self.0.problem = std::mem::take(&mut self.0.problem).on(operation, subject);
+        self
+    }
+
+    /// Replaces the description of the error.
+    pub(crate) fn map_problem(mut self, change: impl FnOnce(Problem) -> Problem) -> Self {
+        self.0.problem = change(std::mem::take(&mut self.0.problem));
         self
     }
 

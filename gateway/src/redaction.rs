@@ -2,7 +2,7 @@
 //!
 //! | error | the end user gets |
 //! | --- | --- |
-//! | the method's own | its value |
+//! | the method's own, or a callee's that the method declares | its value |
 //! | a [public](oprc_types::error::Problem::public) one, which is about her request | all of it |
 //! | any other | the code, whether and when to retry, and an id under which the log has the rest |
 //!
@@ -32,6 +32,11 @@ pub(crate) fn redact(error: ApiError, caller: &str, class: Option<&ClassName>) -
         return error;
     }
 
+    let error = if error.problem().is_passed_on {
+        undeclared(error)
+    } else {
+        error
+    };
     let title = public(error.problem().kind()).title();
     if !error.problem().error.is_empty() {
         // The detail can name the steps and the effects of the method.
@@ -48,6 +53,22 @@ pub(crate) fn redact(error: ApiError, caller: &str, class: Option<&ClassName>) -
     error
         .invocation(&id)
         .redacted(format!("{title} (id {id})"), HINT)
+}
+
+/// Turns a passed-on error into the failure that it is for the method's callers: an exception that
+/// it has not caught. The log then has the value.
+fn undeclared(error: ApiError) -> ApiError {
+    error.map_problem(|problem| {
+        let detail = format!(
+            "the method has passed on an error that it does not declare: {:.1000}",
+            problem.error
+        );
+        Problem {
+            execution: problem.execution,
+            replayed: problem.replayed,
+            ..Problem::new(Code::Trap, detail).on(&problem.operation, &problem.subject)
+        }
+    })
 }
 
 fn log(problem: &Problem, invocation: &str, caller: &str, class: Option<&ClassName>) {

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::auth::{Authenticator, Caller, RejectionLog, UncheckedPages};
+use crate::auth::{Authenticator, Caller, RejectionLog, Visitor};
 use crate::config::GatewayConfig;
 use crate::error::{ApiError, Result};
 use crate::held_connections::HeldConnections;
@@ -31,7 +31,6 @@ pub(crate) struct GatewayState {
     pub(crate) limits: Arc<Limits>,
     pub(crate) authenticator: Authenticator,
     pub(crate) rejections: RejectionLog,
-    pub(crate) unchecked_pages: UncheckedPages,
     pub(crate) metrics: Arc<Metrics>,
     /// Metrics page of the whole process.
     pub(crate) metrics_page: MetricsPage,
@@ -59,7 +58,6 @@ impl GatewayState {
             limits,
             metrics,
             rejections: RejectionLog::default(),
-            unchecked_pages: UncheckedPages::default(),
             shutdown: CancellationToken::new(),
             tasks: TaskTracker::new(),
             abort: CancellationToken::new(),
@@ -141,6 +139,11 @@ impl GatewayState {
         requested.unwrap_or(self.config.default_consistency)
     }
 
+    /// The caller of a request without a token from `address`.
+    pub(crate) fn visitor(&self, address: Option<std::net::IpAddr>) -> Caller {
+        Caller::of_visitor(Visitor::new(address, self.config.visitor_limits))
+    }
+
     /// Identifies the sender of a request from `address`, and logs invalid credentials.
     ///
     /// # Errors
@@ -165,8 +168,7 @@ impl GatewayState {
             .authenticate_at(path, headers, &self.catalog())
             .await;
         caller.inspect_err(|error| {
-            self.rejections
-                .unauthenticated(headers, address, error.problem());
+            self.rejections.unauthenticated(headers, address, error);
         })
     }
 

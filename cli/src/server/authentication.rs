@@ -103,7 +103,7 @@ pub(super) fn access(
         .transpose()?;
     Ok(Access::Keys {
         root: root.as_ref().map(Token::hash),
-        jwt: args.jwt.config(jwt_limits)?.map(Box::new),
+        jwt: args.jwt.config(jwt_limits)?,
     })
 }
 
@@ -234,7 +234,7 @@ mod tests {
         let listen = "127.0.0.1:1".parse().unwrap();
         let check_with_issuer = |auth| {
             let mut args = args(auth, None, false);
-            args.jwt.jwt_issuer = Some("x".into());
+            args.jwt.jwt_issuer = vec!["x".into()];
             check(&args, listen).unwrap_err()
         };
         let error = check_with_issuer(false);

@@ -10,26 +10,31 @@ use crate::failure::{Failure, Result};
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "JWT")]
 pub(crate) struct JwtArgs {
-    /// Required value of the claim `iss`, such as `https://login.example`; enables JWTs
-    #[arg(long, value_name = "ISSUER")]
-    pub(crate) jwt_issuer: Option<String>,
+    /// Required value of the claim `iss`, such as `https://login.example`; enables JWTs; can be
+    /// repeated
+    ///
+    /// The users of the first issuer have their subject as their id, and the others ISSUER#SUBJECT.
+    /// So add an issuer at the end.
+    #[arg(long, value_name = "ISSUER", value_delimiter = ',')]
+    pub(crate) jwt_issuer: Vec<String>,
     /// Accepted value of the claim `aud`; rejects JWTs that the issuer made for other services; can
     /// be repeated
     #[arg(long, value_name = "AUDIENCE", value_delimiter = ',')]
     pub(crate) jwt_audience: Vec<String>,
     /// JSON Web Key Set of the issuer: a file or an https URL [default: found by OIDC discovery]
     ///
-    /// A file is checked for changes every second.
-    #[arg(long, value_name = "FILE|URL")]
-    pub(crate) jwt_jwks: Option<KeySource>,
+    /// A file is checked for changes every second. Give one for all issuers, or one for each.
+    #[arg(long, value_name = "FILE|URL", value_delimiter = ',')]
+    pub(crate) jwt_jwks: Vec<KeySource>,
     /// URL at which MCP clients reach this server, such as `https://app.example`
     ///
     /// The MCP server of a class then also accepts JWTs whose audience is its own URL.
     #[arg(long, value_name = "URL")]
     pub(crate) public_url: Option<PublicUrl>,
-    /// Claim with the scopes, as an array or a text with spaces [default: scope]
+    /// Claim with the scopes, as an array or a text with spaces; without it, no token has scopes
     ///
-    /// Dots select a nested claim, such as `realm_access.roles`.
+    /// Dots select a nested claim, such as `realm_access.roles`. Users must not be able to choose
+    /// its value. It counts only in tokens of the first issuer.
     #[arg(long, value_name = "CLAIM")]
     pub(crate) jwt_scopes_claim: Option<String>,
     /// Prefix of the scopes for this service, as in oprc:read:Counter; other scopes are ignored
@@ -42,28 +47,36 @@ pub(crate) struct JwtArgs {
 }
 
 impl JwtArgs {
-    /// The gateway's settings, or `None` if it accepts no JWTs. Checked here because the parser of
-    /// flags does not see values from the settings file.
+    /// The gateway's settings for each issuer. Checked here because the parser of flags does not
+    /// see values from the settings file.
     ///
     /// # Errors
     /// A flag is given without the ones that it needs.
-    pub(crate) fn config(&self, rate_limits: RateLimits) -> Result<Option<JwtConfig>> {
-        let Some(issuer) = self.jwt_issuer.clone().filter(|issuer| !issuer.is_empty()) else {
+    pub(crate) fn config(&self, rate_limits: RateLimits) -> Result<Vec<JwtConfig>> {
+        let issuers: Vec<_> = self.jwt_issuer.iter().filter(|it| !it.is_empty()).collect();
+        if issuers.is_empty() {
             return match self.first_flag() {
-                None => Ok(None),
+                None => Ok(Vec::new()),
                 Some(flag) => Err(Failure::Usage(format!(
                     "{flag} needs an issuer in --jwt-issuer"
                 ))),
             };
-        };
+        }
 
-        let keys = self
-            .jwt_jwks
-            .clone()
-            .or_else(|| KeySource::of_issuer(&issuer));
-        let keys = keys.ok_or_else(|| {
-            Failure::usage("--jwt-issuer is no https URL, so name its keys with --jwt-jwks")
-        })?;
+        if self.jwt_jwks.len() > 1 && self.jwt_jwks.len() != issuers.len() {
+            return Err(Failure::usage(
+                "give --jwt-jwks once for all issuers, or once for each",
+            ));
+        }
+        let keys = |index: usize| {
+            let named = self.jwt_jwks.get(index).or(self.jwt_jwks.first()).cloned();
+            named
+                .or_else(|| KeySource::of_issuer(issuers[index]))
+                .ok_or_else(|| {
+                    Failure::usage("--jwt-issuer is no https URL, so name its keys with --jwt-jwks")
+                })
+        };
+        let keys = (0..issuers.len()).map(keys).collect::<Result<Vec<_>>>()?;
         if self.jwt_audience.is_empty() || self.jwt_audience.iter().any(String::is_empty) {
             return Err(Failure::usage(
                 "--jwt-issuer needs --jwt-audience: without it, this server would accept a JWT \
@@ -72,23 +85,35 @@ impl JwtArgs {
         }
 
         let or_default = |value: Option<&str>, default: &str| value.unwrap_or(default).to_owned();
-        Ok(Some(JwtConfig {
+        if self.jwt_scope_prefix.is_some() && self.jwt_scopes_claim.is_none() {
+            return Err(Failure::usage(
+                "--jwt-scope-prefix needs --jwt-scopes-claim",
+            ));
+        }
+        let prefix = |index: usize| (index > 0).then(|| format!("{}#", issuers[index]));
+        let config = |(index, keys)| JwtConfig {
             keys,
-            issuer,
+            issuer: String::clone(issuers[index]),
             audiences: self.jwt_audience.clone(),
             public_url: self.public_url.clone(),
             subject_claim: or_default(self.jwt_subject_claim.as_deref(), JwtConfig::SUBJECT_CLAIM),
-            scopes_claim: or_default(self.jwt_scopes_claim.as_deref(), JwtConfig::SCOPES_CLAIM),
+            user_prefix: prefix(index).unwrap_or_default(),
+            other_prefixes: (0..issuers.len())
+                .filter(|it| *it != index)
+                .filter_map(prefix)
+                .collect(),
+            scopes_claim: self.jwt_scopes_claim.clone().filter(|_| index == 0),
             scope_prefix: or_default(self.jwt_scope_prefix.as_deref(), JwtConfig::SCOPE_PREFIX),
             rate_limits,
-        }))
+        };
+        Ok(keys.into_iter().enumerate().map(config).collect())
     }
 
     /// The name of the first flag that is set.
     pub(crate) fn first_flag(&self) -> Option<&'static str> {
         let flags = [
-            (self.jwt_jwks.is_some(), "--jwt-jwks"),
-            (self.jwt_issuer.is_some(), "--jwt-issuer"),
+            (!self.jwt_jwks.is_empty(), "--jwt-jwks"),
+            (!self.jwt_issuer.is_empty(), "--jwt-issuer"),
             (!self.jwt_audience.is_empty(), "--jwt-audience"),
             (self.public_url.is_some(), "--public-url"),
             (self.jwt_scopes_claim.is_some(), "--jwt-scopes-claim"),
@@ -112,18 +137,21 @@ mod tests {
             JwtArgs::default()
                 .config(RateLimits::default())
                 .unwrap()
-                .is_none()
+                .is_empty()
         );
         let args = JwtArgs {
-            jwt_jwks: Some("keys.json".parse().unwrap()),
-            jwt_issuer: Some("https://issuer.example".into()),
+            jwt_jwks: vec!["keys.json".parse().unwrap()],
+            jwt_issuer: vec!["https://issuer.example".into()],
             jwt_audience: vec!["oprc".into()],
             ..JwtArgs::default()
         };
-        let config = args.config(RateLimits::default()).unwrap().unwrap();
+        let config = args.config(RateLimits::default()).unwrap().remove(0);
         assert_eq!(
-            (config.subject_claim.as_str(), config.scopes_claim.as_str()),
-            ("sub", "scope")
+            (
+                config.subject_claim.as_str(),
+                config.scopes_claim.as_deref()
+            ),
+            ("sub", None)
         );
         assert_eq!(
             (config.scope_prefix.as_str(), config.audiences[0].as_str()),
@@ -132,7 +160,7 @@ mod tests {
         let error = |args: JwtArgs| args.config(RateLimits::default()).unwrap_err().to_string();
         assert!(
             error(JwtArgs {
-                jwt_issuer: None,
+                jwt_issuer: Vec::new(),
                 ..args.clone()
             })
             .contains("--jwt-issuer")
@@ -153,8 +181,8 @@ mod tests {
         );
         assert!(
             error(JwtArgs {
-                jwt_jwks: None,
-                jwt_issuer: Some("http://issuer.example".into()),
+                jwt_jwks: Vec::new(),
+                jwt_issuer: vec!["http://issuer.example".into()],
                 ..args
             })
             .contains("--jwt-jwks")

@@ -22,6 +22,9 @@ const BLOCK_CACHE_DIVISOR: usize = 32;
 /// The largest default. It has capacity for the index rows of a few million objects.
 const BLOCK_CACHE_MIB_MAX: usize = 128;
 
+/// An address may send the requests of this many seconds at once, as for the files of a page.
+const VISITOR_BURST_SECONDS: u64 = 10;
+
 /// The configurations of a server's parts, before its flags are applied.
 pub(crate) struct Tuning {
     pub(crate) store: OdgmConfig,
@@ -128,6 +131,7 @@ impl Reader {
         let rate = within(1, RATE.cap);
         let concurrency = within(1, CONCURRENCY.cap);
         self.set("public-rate", &mut visitors.rate, rate);
+        visitors.burst = visitors.rate * VISITOR_BURST_SECONDS;
         self.set("public-concurrency", &mut visitors.concurrency, concurrency);
         config
     }

@@ -138,6 +138,10 @@ pub enum Execution {
 
 /// One failed operation.
 #[derive(Clone, PartialEq, prost::Message)]
+#[allow(
+    clippy::struct_excessive_bools,
+    reason = "independent flags on the wire"
+)]
 pub struct Problem {
     /// The stable code.
     #[prost(enumeration = "Code", tag = "1")]
@@ -187,6 +191,13 @@ pub struct Problem {
     /// End users may read the texts; see [`Self::public`].
     #[prost(bool, tag = "15")]
     pub is_public: bool,
+    /// `error` is that of a callee, and the method does not declare it. End users do not get it.
+    #[prost(bool, tag = "16")]
+    pub is_passed_on: bool,
+    /// For `overloaded`: the host has more calls of the class than it can run in time, so the
+    /// gateway sends fewer.
+    #[prost(bool, tag = "17")]
+    pub is_shed: bool,
 }
 
 /// An object that a nested call must not wait for.

@@ -13,7 +13,7 @@ use toml::de::{DeTable, DeValue};
 use crate::access::{ClassPattern, ClassPatterns};
 use crate::catalog::{
     ClassAccess, ClassLimits, ClassSettings, Colocation, ConfigEntry, ConfigValue, InstancePolicy,
-    McpTools, OwnGrid, StuckTurnPolicy, check_new_values, check_total,
+    McpTools, OwnGrid, PublicOptions, StuckTurnPolicy, check_new_values, check_total,
 };
 use crate::egress::EgressPolicy;
 use crate::error::{Code, Problem};
@@ -163,7 +163,11 @@ struct AllowTable {
     #[serde(default)]
     functions: Vec<String>,
     #[serde(default)]
-    user_functions: Vec<String>,
+    visitors: Vec<String>,
+    #[serde(default)]
+    asynchronous: Vec<String>,
+    #[serde(default)]
+    cancellable: Vec<String>,
     #[serde(default)]
     http: Vec<String>,
     #[serde(default)]
@@ -335,7 +339,11 @@ impl Manifest {
                 workflows: check_methods("workflows", class.workflows)?,
                 public_methods: check_methods("allow.methods", class.allow.methods)?,
                 public_functions: check_methods("allow.functions", class.allow.functions)?,
-                user_functions: check_methods("allow.user_functions", class.allow.user_functions)?,
+                public_options: PublicOptions {
+                    visitors: check_methods("allow.visitors", class.allow.visitors)?,
+                    asynchronous: check_methods("allow.asynchronous", class.allow.asynchronous)?,
+                    cancellable: check_methods("allow.cancellable", class.allow.cancellable)?,
+                },
                 // only the component can declare these two
                 private_methods: Vec::new(),
                 has_authorize: false,

@@ -97,7 +97,9 @@ fn each_method_list_is_limited() {
         "deterministic",
         "allow.methods",
         "allow.functions",
-        "allow.user_functions",
+        "allow.visitors",
+        "allow.asynchronous",
+        "allow.cancellable",
     ] {
         let text = |count: usize| {
             let names: Vec<_> = (0..count).map(|n| format!("\"m{n}\"")).collect();

@@ -19,13 +19,13 @@ use tokio::time::sleep;
 
 use super::caller::{Caller, Principal};
 use super::errors::{
-    closed_to_users, invalid_made_up_user, jwt_rejected, keys_not_loaded, malformed,
-    no_made_up_users, not_public, unauthenticated, unconfirmed,
+    invalid_made_up_user, jwt_rejected, keys_not_loaded, malformed, needs_token, no_made_up_users,
+    unauthenticated, unconfirmed,
 };
-use super::jwt::{IssuerKeysError, JwtRejection, JwtVerifier, is_made_up, made_up_user};
+use super::jwt::{IssuerKeysError, JwtConfig, JwtRejection, JwtVerifier, is_made_up, made_up_user};
 use super::permission::Permission;
 use super::required_credentials::Access;
-use super::visitor::{Visitor, has_api_key};
+use super::visitor::has_api_key;
 use crate::error::{ApiError, Result};
 
 /// Interval at which open streams check whether their credentials have expired.
@@ -38,7 +38,8 @@ pub(crate) struct Authenticator {
     /// Name of a caller with the root key.
     root_name: Arc<str>,
     key_index: RwLock<Arc<KeyIndex>>,
-    jwt: Option<Arc<JwtVerifier>>,
+    /// One for each issuer.
+    jwt: Vec<Arc<JwtVerifier>>,
     /// The limits of made-up users; `None` if there are no such users.
     made_up_users: Option<RateLimits>,
 }
@@ -65,12 +66,12 @@ impl Authenticator {
     /// # Errors
     /// [`IssuerKeysError`].
     pub(crate) fn new(access: Access) -> Result<Self, IssuerKeysError> {
-        let jwt = match &access {
-            Access::Keys {
-                jwt: Some(config), ..
-            } => Some(Arc::new(JwtVerifier::new((**config).clone())?)),
-            Access::Keys { jwt: None, .. } | Access::Open => None,
-        };
+        let verifier = |config: &JwtConfig| JwtVerifier::new(config.clone()).map(Arc::new);
+        let jwt = access
+            .issuers()
+            .iter()
+            .map(verifier)
+            .collect::<Result<_, _>>()?;
         Ok(Self {
             access,
             all_scopes: Arc::new(Scopes::all()),
@@ -87,10 +88,23 @@ impl Authenticator {
         self
     }
 
-    /// Returns the task that keeps the keys of the JWT issuer up to date; `None` if JWTs are not
-    /// accepted.
-    pub(crate) fn refresh_keys(&self) -> Option<impl Future<Output = ()> + Send + use<>> {
-        self.jwt.clone().map(JwtVerifier::refresh_keys)
+    /// Returns the tasks that keep the keys of the JWT issuers up to date.
+    pub(crate) fn refresh_keys(
+        &self,
+    ) -> impl Iterator<Item = impl Future<Output = ()> + Send + use<>> {
+        self.jwt.iter().cloned().map(JwtVerifier::refresh_keys)
+    }
+
+    /// The verifier of the issuer that a token names, or else the first, which then says what is
+    /// wrong with it.
+    fn verifier_for(&self, text: &str) -> Option<&JwtVerifier> {
+        let (first, others) = self.jwt.split_first()?;
+        Some(
+            others
+                .iter()
+                .find(|it| it.is_named_by(text))
+                .unwrap_or(first),
+        )
     }
 
     /// Identifies the owner of a token that is not a JWT.
@@ -104,13 +118,9 @@ impl Authenticator {
         view: &CatalogView,
     ) -> Result<Caller> {
         if matches!(self.access, Access::Open) {
-            return Ok(Caller {
-                principal: None,
-                scopes: self.all_scopes.clone(),
-                user_path: None,
-            });
+            return Ok(self.operator());
         }
-        let text = text.ok_or_else(|| unauthenticated("the request has no credentials"))?;
+        let text = text.ok_or_else(needs_token)?;
         let token = Token::parse(text).ok_or_else(malformed)?;
         self.find_key(&token, view, now_ms())
             .ok_or_else(|| self.key_rejection(&token, view))
@@ -148,7 +158,10 @@ impl Authenticator {
             _ => {}
         }
 
-        let (Some(jwt), Some(text)) = (&self.jwt, text.filter(|text| text.contains('.'))) else {
+        let jwt = text
+            .filter(|text| text.contains('.'))
+            .and_then(|text| self.verifier_for(text));
+        let (Some(jwt), Some(text)) = (jwt, text) else {
             return self.authenticate_token(text, view);
         };
         // boxed, because it would enlarge the future of every request
@@ -161,8 +174,9 @@ impl Authenticator {
         Ok(Caller::of_token(token))
     }
 
-    /// Identifies the sender of a request to the HTTP handler of a class. `visitor` is `Some` for a
-    /// public path, where credentials that are not meant for the gateway are left to the handler.
+    /// Identifies the sender of a request to the HTTP handler of a class. On a public path,
+    /// credentials that are not meant for the gateway are left to the handler. Returns `None` for a
+    /// request without any for the gateway.
     ///
     /// # Errors
     /// As [`Self::authenticate`]; `unavailable` until the gateway knows which paths are public.
@@ -170,29 +184,33 @@ impl Authenticator {
         &self,
         headers: &HeaderMap,
         view: &CatalogView,
-        visitor: Option<Arc<Visitor>>,
-    ) -> Result<Caller> {
-        if matches!(self.access, Access::Open) {
+        is_public: bool,
+    ) -> Result<Option<Caller>> {
+        let is_for_gateway = if matches!(self.access, Access::Open) {
             // Any other token may be one of the handler's own.
-            let is_user =
-                self.made_up_users.is_some() && self.bearer_token(headers)?.is_some_and(is_made_up);
-            return if is_user {
-                self.authenticate(headers, view).await
-            } else {
-                self.authenticate_token(None, view)
-            };
+            self.made_up_users.is_some() && self.bearer_token(headers)?.is_some_and(is_made_up)
+        } else if headers
+            .get_all(AUTHORIZATION)
+            .iter()
+            .any(|value| self.is_own(value))
+        {
+            true
+        } else if !is_public && view.revision == 0 {
+            return Err(keys_not_loaded("the public paths of its classes"));
+        } else {
+            !is_public && headers.contains_key(AUTHORIZATION)
+        };
+        if !is_for_gateway {
+            return Ok(None);
         }
+        self.authenticate(headers, view).await.map(Some)
+    }
 
-        let mut credentials = headers.get_all(AUTHORIZATION).iter();
-        if credentials.any(|value| self.is_own(value)) {
-            return self.authenticate(headers, view).await;
-        }
-
-        match visitor {
-            Some(visitor) => Ok(Caller::of_visitor(visitor)),
-            None if view.revision == 0 => Err(keys_not_loaded("the public paths of its classes")),
-            None if headers.contains_key(AUTHORIZATION) => self.authenticate(headers, view).await,
-            None => Err(not_public()),
+    /// The caller of a request without credentials, if the gateway requires none.
+    pub(crate) fn operator(&self) -> Caller {
+        Caller {
+            scopes: self.all_scopes.clone(),
+            ..Caller::default()
         }
     }
 
@@ -200,11 +218,7 @@ impl Authenticator {
     /// a rejected one, which can be valid later or under another scheme.
     fn is_own(&self, value: &HeaderValue) -> bool {
         let text = String::from_utf8_lossy(value.as_bytes());
-        let is_own_jwt = |word: &str| {
-            self.jwt
-                .as_ref()
-                .is_some_and(|jwt| jwt.is_addressed_here(word))
-        };
+        let is_own_jwt = |word: &str| self.jwt.iter().any(|jwt| jwt.is_addressed_here(word));
         has_api_key(value) || text.split_whitespace().any(is_own_jwt)
     }
 
@@ -295,10 +309,14 @@ impl Authenticator {
         if let Some(path) = &caller.user_path
             && !path.is_valid(view)
         {
-            return Err(closed_to_users(&path.class));
+            return Err(caller.closed_path(&path.class));
         }
-        match (&caller.principal, &self.jwt) {
-            (None, _) => Ok(caller.clone()),
+        let jwt = match &caller.principal {
+            Some(Principal::Jwt(token)) => self.jwt.iter().find(|jwt| jwt.has_verified(token)),
+            _ => None,
+        };
+        match (&caller.principal, jwt) {
+            (None | Some(Principal::Visitor(_)), _) => Ok(caller.clone()),
             (Some(Principal::Key { token, .. }), _) => self
                 .find_key(token, view, now_ms())
                 .ok_or_else(|| unauthenticated("the API key has expired or was revoked")),
@@ -314,10 +332,6 @@ impl Authenticator {
                 .made_up_users
                 .map(|_| caller.clone())
                 .ok_or_else(malformed),
-            (Some(Principal::Visitor(visitor)), _) => visitor
-                .is_valid(view)
-                .then(|| caller.clone())
-                .ok_or_else(|| unauthenticated("the path is no longer public")),
         }
     }
 

@@ -33,7 +33,7 @@ fn key(name: &str, scopes: &[&str], tokens: Vec<TokenHash>, expires_at_ms: u64) 
 fn with_root_key() -> Authenticator {
     Authenticator::new(Access::Keys {
         root: Some(token(1).hash()),
-        jwt: None,
+        jwt: Vec::new(),
     })
     .unwrap()
 }
@@ -75,7 +75,7 @@ fn key_is_valid_until_it_expires_or_is_revoked() {
     assert!(!is_valid(3, &view(2, Vec::new()), 0), "revoked");
     let without_root_key = Authenticator::new(Access::Keys {
         root: None,
-        jwt: None,
+        jwt: Vec::new(),
     })
     .unwrap();
     assert!(without_root_key.find_key(&token(1), &with_key, 0).is_none());

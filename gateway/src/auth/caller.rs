@@ -10,10 +10,10 @@ use oprc_types::id::{ClassName, MethodName};
 use oprc_types::rate_limits::RateLimits;
 use oprc_types::wire::Admission;
 
-use super::errors::closed_to_users;
+use super::errors::{closed_to_users, needs_token, not_public};
 use super::jwt::VerifiedToken;
 use super::permission::Permission;
-use super::visitor::Visitor;
+use super::visitor::{PublicPath, Visitor};
 use crate::error::{ApiError, Result};
 
 /// The caller of a request. By default it is anonymous and has no permissions.
@@ -22,8 +22,38 @@ pub(crate) struct Caller {
     /// `None` if the gateway requires no credentials.
     pub(super) principal: Option<Principal>,
     pub(super) scopes: Arc<Scopes>,
-    /// The path of an HTTP handler that an end user has requested. It must stay public.
-    pub(super) user_path: Option<Arc<Visitor>>,
+    /// The path of an HTTP handler that an end user or a visitor has requested. It must stay public.
+    pub(super) user_path: Option<Arc<PublicPath>>,
+}
+
+/// A caller that anyone may be able to become, so that it gets only a share of each limit.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Consumer<'a> {
+    /// That of a JWT's subject, or the address of a visitor.
+    pub(crate) name: &'a str,
+    pub(crate) is_visitor: bool,
+}
+
+impl Consumer<'_> {
+    /// How errors name it.
+    pub(crate) fn kind(self) -> &'static str {
+        if self.is_visitor {
+            "this address"
+        } else {
+            "the subject of this JWT"
+        }
+    }
+
+    /// The advice if it exceeds a limit.
+    pub(crate) fn hint(self) -> &'static str {
+        if self.is_visitor {
+            "send fewer requests at once, or a token; an operator can raise public-rate and \
+             public-concurrency, and must name a reverse proxy with --trusted-proxy"
+        } else {
+            "send fewer requests at once, or end some streams; an operator can raise jwt-rate, \
+             jwt-concurrency and max-streams"
+        }
+    }
 }
 
 /// The credentials that identify a caller.
@@ -35,7 +65,7 @@ pub(super) enum Principal {
         rate_limits: RateLimits,
     },
     Jwt(Arc<VerifiedToken>),
-    /// None, on a public path.
+    /// None.
     Visitor(Arc<Visitor>),
 }
 
@@ -49,19 +79,16 @@ impl Caller {
         }
     }
 
-    /// A caller without a name, who may send one request to the HTTP handler of a class.
-    pub(super) fn of_visitor(visitor: Arc<Visitor>) -> Self {
-        let scope = format!("{}:{}", Action::Call, visitor.class);
+    /// A caller without a name and without scopes.
+    pub(crate) fn of_visitor(visitor: Visitor) -> Self {
         Self {
-            principal: Some(Principal::Visitor(visitor)),
-            scopes: Arc::new(Scopes::from_words([scope.as_str()])),
-            user_path: None,
+            principal: Some(Principal::Visitor(Arc::new(visitor))),
+            ..Self::default()
         }
     }
 
-    /// Lets an end user send a request for `path` to the HTTP handler of a class. A handler has no
-    /// object whose `authorize` could decide, so users reach only what visitors reach, and only
-    /// for as long.
+    /// Lets an end user or a visitor send a request for `path` to the HTTP handler of a class. A
+    /// handler has no object whose `authorize` could decide, so both reach only its public paths.
     ///
     /// # Errors
     /// `denied`, also if the class is not deployed.
@@ -71,11 +98,29 @@ impl Caller {
         class: &ClassName,
         path: &str,
     ) -> Result<()> {
-        let Some(right) = Visitor::admit(view, class.clone(), path, self.rate_limits()) else {
-            return Err(closed_to_users(class));
+        let Some(right) = PublicPath::find(view, class.clone(), path) else {
+            return Err(self.closed_path(class));
         };
         self.user_path = Some(Arc::new(right));
         Ok(())
+    }
+
+    /// The refusal of a path of `class` that is not public.
+    pub(super) fn closed_path(&self, class: &ClassName) -> ApiError {
+        match self.visitor() {
+            Some(_) => not_public(),
+            None => closed_to_users(class),
+        }
+    }
+
+    /// Returns `None` for a key, and without authentication.
+    pub(crate) fn consumer(&self) -> Option<Consumer<'_>> {
+        let (name, is_visitor) = match self.principal.as_ref()? {
+            Principal::Key { .. } => return None,
+            Principal::Jwt(token) => (token.caller(), false),
+            Principal::Visitor(visitor) => (visitor.name.as_str(), true),
+        };
+        Some(Consumer { name, is_visitor })
     }
 
     /// Returns `None` if the caller has sent a token, or the gateway requires none.
@@ -174,15 +219,17 @@ impl Caller {
         !allows(Action::Write) && (!allows(Action::Deploy) || self.is_user(class))
     }
 
-    /// Returns whether the caller is an end user of `class`: it has a JWT without the scope `call`.
+    /// Returns whether the caller is an end user of `class`: it is a visitor, or has a JWT without
+    /// the scope `call`.
     pub(crate) fn is_user(&self, class: &ClassName) -> bool {
-        matches!(self.principal, Some(Principal::Jwt(_)))
-            && !self.scopes.allow(Action::Call, Some(class))
+        self.consumer().is_some() && !self.scopes.allow(Action::Call, Some(class))
     }
 
     /// Returns what tells a host whether to ask the `authorize` of `class` for this caller.
     pub(crate) fn admission(&self, class: &ClassName) -> Admission {
-        if self.is_user(class) {
+        if self.visitor().is_some() {
+            Admission::Visitor
+        } else if self.is_user(class) {
             Admission::User
         } else if self.is_outside_caller(class) {
             Admission::Client
@@ -209,6 +256,7 @@ impl Caller {
             Admission::Trusted => !settings.is_for_sockets(method) && !settings.is_private(method),
             Admission::Client => settings.is_public(method, is_function),
             Admission::User => settings.is_open_to_users(method, is_function),
+            Admission::Visitor => settings.is_open_to_visitors(method, is_function),
         };
         is_open && self.check(Permission::InClass(Action::Call, &name)).is_ok()
     }
@@ -251,6 +299,7 @@ impl Caller {
 
     pub(super) fn missing_scope(&self, scope: &str) -> ApiError {
         let (credentials, hint) = match &self.principal {
+            Some(Principal::Visitor(_)) => return needs_token(),
             Some(Principal::Jwt(_)) => ("token", "use a token with this scope from its issuer"),
             _ => (
                 "key",

@@ -14,8 +14,20 @@ pub(super) fn unauthenticated(detail: &str) -> ApiError {
         .execution(Execution::NotRun)
 }
 
+/// A visitor has asked for something that no mark can open.
+pub(crate) fn needs_token() -> ApiError {
+    unauthenticated("the request has no credentials")
+}
+
+/// A page under `oprc dev` has no token, and so only the rights that it would have in production.
+pub(crate) fn page_needs_token() -> ApiError {
+    unauthenticated("the page has sent no token, so it is a visitor").hint(
+        "give its client a token such as dev.ann, or add `visitors` to the public mark of a method",
+    )
+}
+
 /// A request to the HTTP handler of a class has no credentials, and needs some.
-pub(super) fn not_public() -> ApiError {
+pub(crate) fn not_public() -> ApiError {
     unauthenticated("the request has no credentials").hint(
         "send an API key as `Authorization: Bearer oprc_...`, or list the path in `public` of \
          [class.http] in the manifest",
@@ -54,9 +66,9 @@ pub(super) fn jwt_rejected(rejection: &JwtRejection) -> ApiError {
     if *rejection == JwtRejection::NoKeys {
         return keys_not_loaded("the keys of the JWT issuer");
     }
-    tracing::debug!(reason = %rejection, "JWT rejected");
     ApiError::new(Code::Unauthenticated, "the token is invalid or has expired")
-        .hint("get another token from its issuer; the gateway logs the reason at level debug")
+        .hint("get another token from its issuer; the gateway's log has the reason")
+        .cause(format!("the JWT is rejected: {rejection}"))
         .execution(Execution::NotRun)
 }
 
@@ -74,7 +86,7 @@ pub(super) fn invalid_made_up_user(rejection: &JwtRejection) -> ApiError {
 }
 
 /// The gateway has just started and cannot decide yet.
-pub(super) fn keys_not_loaded(keys: &str) -> ApiError {
+pub(crate) fn keys_not_loaded(keys: &str) -> ApiError {
     ApiError::new(
         Code::Unavailable,
         format!("the gateway has not loaded {keys} yet"),

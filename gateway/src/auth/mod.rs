@@ -14,12 +14,12 @@ mod rejection_log;
 mod required_credentials;
 #[cfg(test)]
 mod tests;
-mod unchecked_pages;
 mod unconfirmed_keys;
 mod visitor;
 
 pub(crate) use authenticator::Authenticator;
-pub(crate) use caller::Caller;
+pub(crate) use caller::{Caller, Consumer};
+pub(crate) use errors::{keys_not_loaded, needs_token, not_public, page_needs_token};
 pub use jwt::{
     IssuerKeysError, JwtConfig, KeySource, KeySourceError, MADE_UP_USER_PREFIX, PublicUrl,
     PublicUrlError,
@@ -28,6 +28,5 @@ pub use new_token::new_token;
 pub(crate) use permission::Permission;
 pub(crate) use rejection_log::RejectionLog;
 pub use required_credentials::Access;
-pub(crate) use unchecked_pages::UncheckedPages;
 pub(crate) use unconfirmed_keys::report_unconfirmed_keys;
-pub(crate) use visitor::{Visitor, has_api_key};
+pub(crate) use visitor::{PublicPath, Visitor, admits_visitors, has_api_key};

@@ -8,9 +8,10 @@ use std::time::Instant;
 
 use axum::http::header::{AUTHORIZATION, HeaderMap};
 use oprc_types::access::{Token, bearer_token};
-use oprc_types::error::{Code, Problem};
+use oprc_types::error::Code;
 use parking_lot::Mutex;
 
+use crate::error::ApiError;
 use crate::log_budget::LineBudget;
 
 /// A line has this much of the reason, which can contain text of the client.
@@ -30,9 +31,9 @@ impl RejectionLog {
         &self,
         headers: &HeaderMap,
         address: Option<IpAddr>,
-        problem: &Problem,
+        error: &ApiError,
     ) {
-        let is_rejection = matches!(problem.kind(), Code::Unauthenticated | Code::Denied);
+        let is_rejection = matches!(error.problem().kind(), Code::Unauthenticated | Code::Denied);
         if !is_rejection || !headers.contains_key(AUTHORIZATION) {
             return;
         }
@@ -47,7 +48,11 @@ impl RejectionLog {
         tracing::info!(
             token = token.map(|token| token.hash().public_part()),
             address = address.map(tracing::field::display),
-            reason = problem.detail,
+            reason = error
+                .logged_reason()
+                .chars()
+                .take(REASON_CHARS_MAX)
+                .collect::<String>(),
             omitted = (omitted > 0).then_some(omitted),
             "rejected credentials"
         );

@@ -15,17 +15,17 @@ pub enum Access {
         /// The operator's root key, which has every permission. It is not part of the catalog, so
         /// it can create the first keys.
         root: Option<TokenHash>,
-        /// The issuer whose JWTs are accepted; `None` rejects all JWTs.
-        jwt: Option<Box<JwtConfig>>,
+        /// The issuers whose JWTs are accepted.
+        jwt: Vec<JwtConfig>,
     },
 }
 
 impl Access {
-    /// The issuer whose JWTs are accepted.
-    pub(crate) fn jwt(&self) -> Option<&JwtConfig> {
+    /// The issuers whose JWTs are accepted.
+    pub(crate) fn issuers(&self) -> &[JwtConfig] {
         match self {
-            Self::Open => None,
-            Self::Keys { jwt, .. } => jwt.as_deref(),
+            Self::Open => &[],
+            Self::Keys { jwt, .. } => jwt,
         }
     }
 }

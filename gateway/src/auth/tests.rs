@@ -36,7 +36,7 @@ fn with_issuer(issuer: &TestIssuer) -> (Authenticator, tempfile::TempDir) {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("keys.json");
     std::fs::write(&path, key_set(&[issuer]).to_string()).unwrap();
-    let jwt = Some(Box::new(config(KeySource::File(path))));
+    let jwt = vec![config(KeySource::File(path))];
     (
         Authenticator::new(Access::Keys {
             root: Some(root().hash()),
@@ -91,12 +91,12 @@ fn public_view() -> CatalogView {
 /// The caller of that path.
 async fn visit(authenticator: &Authenticator, credentials: &str) -> Result<Caller, ApiError> {
     let open = public_view();
-    let class = ClassName::parse("Web").unwrap();
-    let visitor = Visitor::admit(&open, class, "/", RateLimits::default()).map(Arc::new);
     let headers = headers(&[("authorization", credentials)]);
-    authenticator
-        .authenticate_for_handler(&headers, &open, visitor)
-        .await
+    let caller = authenticator.authenticate_for_handler(&headers, &open, true);
+    let visitor = || Caller::of_visitor(Visitor::new(None, RateLimits::default()));
+    let mut caller = caller.await?.unwrap_or_else(visitor);
+    caller.admit_to_path(&open, &ClassName::parse("Web").unwrap(), "/")?;
+    Ok(caller)
 }
 
 #[tokio::test]
@@ -153,13 +153,11 @@ async fn jwt_for_the_gateway_never_makes_a_visitor() {
 async fn handler_is_unavailable_to_visitors_until_the_catalog_is_loaded() {
     let (authenticator, _folder) = with_issuer(&TestIssuer::new("a", Algorithm::EdDSA));
     let headers = headers(&[]);
-    for (view, code) in [
-        (CatalogView::default(), Code::Unavailable),
-        (view(), Code::Unauthenticated),
-    ] {
-        let caller = authenticator.authenticate_for_handler(&headers, &view, None);
-        assert_eq!(caller.await.unwrap_err().problem().kind(), code);
-    }
+    let (unloaded, loaded) = (CatalogView::default(), view());
+    let caller = |view| authenticator.authenticate_for_handler(&headers, view, false);
+    let error = caller(&unloaded).await.unwrap_err();
+    assert_eq!(error.problem().kind(), Code::Unavailable);
+    assert!(caller(&loaded).await.unwrap().is_none());
 }
 
 #[tokio::test]
@@ -217,7 +215,7 @@ async fn every_invalid_jwt_gets_the_same_response() {
     }
     let keys_only = Authenticator::new(Access::Keys {
         root: None,
-        jwt: None,
+        jwt: Vec::new(),
     })
     .unwrap();
     assert!(
@@ -227,7 +225,7 @@ async fn every_invalid_jwt_gets_the_same_response() {
     let url = config("http://localhost:1".parse().unwrap());
     let without_keys = Authenticator::new(Access::Keys {
         root: None,
-        jwt: Some(Box::new(url)),
+        jwt: vec![url],
     })
     .unwrap();
     assert_eq!(error(&without_keys, &valid).await.0, Code::Unavailable);

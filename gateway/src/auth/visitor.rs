@@ -1,40 +1,69 @@
-//! Visitors: those who request a public path of a class without a token.
+//! Visitors: callers without a token. They reach the public paths of classes, and the methods and
+//! functions with the mark for visitors.
+
+use std::net::IpAddr;
 
 use axum::http::HeaderValue;
-use oprc_types::access::Token;
+use oprc_types::access::{Token, visitor_name};
 use oprc_types::catalog::{CatalogView, Class};
 use oprc_types::id::ClassName;
 use oprc_types::rate_limits::RateLimits;
 
-/// The right to request one public path.
+/// A caller without a token.
 #[derive(Debug)]
 pub(crate) struct Visitor {
-    pub(crate) class: ClassName,
-    path: String,
-    /// The limits of all visitors of the class together.
+    /// `None` for a Zenoh query.
+    pub(crate) address: Option<IpAddr>,
+    /// Under which it has its limits and shares.
+    pub(super) name: String,
     pub(super) rate_limits: RateLimits,
 }
 
 impl Visitor {
-    /// Returns `None` unless `path` is public. `limits` are those of the gateway for visitors.
-    pub(crate) fn admit(
-        view: &CatalogView,
-        class: ClassName,
-        path: &str,
-        limits: RateLimits,
-    ) -> Option<Self> {
-        let deployed = view.class(class.as_str())?;
-        is_public(deployed, path).then(|| Self {
-            class,
-            path: path.to_owned(),
-            rate_limits: within_half(limits, deployed.settings.limits.rates()),
-        })
+    pub(crate) fn new(address: Option<IpAddr>, rate_limits: RateLimits) -> Self {
+        Self {
+            address,
+            name: address.map_or_else(|| "mesh".to_owned(), visitor_name),
+            rate_limits,
+        }
+    }
+}
+
+/// The right to request one public path.
+#[derive(Debug)]
+pub(crate) struct PublicPath {
+    pub(super) class: ClassName,
+    path: String,
+}
+
+impl PublicPath {
+    /// Returns `None` unless `path` is public.
+    pub(crate) fn find(view: &CatalogView, class: ClassName, path: &str) -> Option<Self> {
+        let path = path.to_owned();
+        Some(Self { class, path }).filter(|right| right.is_valid(view))
     }
 
-    /// Whether the path is still public. A deployment can close it while a body is on its way.
+    /// Whether the path is still public. A deployment can close it while a body is on its way. The
+    /// class or its canary may serve a request, so both must have opened it.
     pub(super) fn is_valid(&self, view: &CatalogView) -> bool {
+        let is_public = |version: &Class| {
+            let http = version.settings.http.as_ref();
+            http.is_some_and(|http| http.is_public(&self.path))
+        };
         let class = view.class(self.class.as_str());
-        class.is_some_and(|class| is_public(class, &self.path))
+        class.is_some_and(|class| class.variants().all(is_public))
+    }
+}
+
+/// Whether `class` has a method or function for visitors; without one, whether any class has.
+pub(crate) fn admits_visitors(view: &CatalogView, class: Option<&str>) -> bool {
+    let has_mark = |class: &Class| {
+        let mut versions = class.variants();
+        versions.any(|version| !version.settings.public_options.visitors.is_empty())
+    };
+    match class {
+        Some(class) => view.class(class).is_some_and(has_mark),
+        None => view.classes.iter().any(|class| has_mark(class)),
     }
 }
 
@@ -42,28 +71,4 @@ impl Visitor {
 pub(crate) fn has_api_key(value: &HeaderValue) -> bool {
     let text = String::from_utf8_lossy(value.as_bytes());
     text.split_whitespace().any(Token::has_prefix)
-}
-
-/// The class or its canary may serve a request, so both must have opened its path.
-fn is_public(class: &Class, path: &str) -> bool {
-    class.variants().all(|version| {
-        let http = version.settings.http.as_ref();
-        http.is_some_and(|http| http.is_public(path))
-    })
-}
-
-/// Lowers the limits of visitors to half of those of their class, which leaves the other half to
-/// callers with a token. In both, 0 stands for no limit.
-fn within_half(visitors: RateLimits, class: RateLimits) -> RateLimits {
-    let lowered = |own: u64, of_class: u64| match (own, of_class) {
-        (_, 0) => own,
-        (0, _) => (of_class / 2).max(1),
-        _ => (of_class / 2).clamp(1, own),
-    };
-    RateLimits {
-        rate: lowered(visitors.rate, class.rate),
-        burst: lowered(visitors.burst, class.burst),
-        concurrency: lowered(visitors.concurrency, class.concurrency),
-        ..visitors
-    }
 }

@@ -42,10 +42,9 @@ pub struct GatewayConfig {
     /// With `Some`, clients can act as made-up users, who have these limits. For development; it
     /// has an effect only with [`Access::Open`].
     pub made_up_users: Option<RateLimits>,
-    /// Limits of all requests without a token to the public paths of one class; beyond them,
-    /// `overloaded` (429).
+    /// Limits of the requests without a token from one address; beyond them, `overloaded` (429).
     pub visitor_limits: RateLimits,
-    /// Reverse proxies that may name the client in `X-Forwarded-For`, for the audit log.
+    /// Reverse proxies that may name the client in `X-Forwarded-For`.
     pub trusted_proxies: TrustedProxies,
     /// The consistency of requests that name none.
     pub default_consistency: Consistency,
@@ -107,7 +106,8 @@ impl Default for GatewayConfig {
             has_local_sites: false,
             made_up_users: None,
             visitor_limits: RateLimits {
-                rate: 1_000,
+                rate: 200,
+                burst: 2_000,
                 concurrency: 256,
                 ..RateLimits::default()
             },

@@ -1,4 +1,4 @@
-//! The address of a client, for the logs. A reverse proxy names it in `X-Forwarded-For`. Clients
+//! The address of a client, for its limits, the logs and handlers. A reverse proxy names it in `X-Forwarded-For`. Clients
 //! can send this header too, so it counts only if it comes from a configured proxy.
 
 use std::net::{IpAddr, SocketAddr};
@@ -50,11 +50,16 @@ impl TrustedProxies {
         texts.iter().map(parse).collect::<Result<_, _>>().map(Self)
     }
 
+    /// Whether `address` is that of a proxy.
+    pub(crate) fn contains(&self, address: IpAddr) -> bool {
+        self.0.iter().any(|network| network.contains(address))
+    }
+
     /// Whether `peer` is a proxy, and says that its client has used TLS.
     pub(crate) fn reports_tls(&self, peer: SocketAddr, headers: &HeaderMap) -> bool {
         let scheme = headers.get(FORWARDED_PROTO);
         scheme.is_some_and(|scheme| scheme.as_bytes().starts_with(b"https"))
-            && self.0.iter().any(|network| network.contains(peer.ip()))
+            && self.contains(peer.ip())
     }
 
     /// The address of the client that has sent a request over a connection from `peer`.
@@ -68,7 +73,7 @@ impl TrustedProxies {
         let mut named = lists.flat_map(|list| list.as_bytes().rsplit(|&byte| byte == b','));
         let mut address = peer.ip();
         // Each proxy appends the address that it has received the request from.
-        while self.0.iter().any(|network| network.contains(address)) {
+        while self.contains(address) {
             let Some(before) = named.next().and_then(parse_address) else {
                 break;
             };

@@ -104,6 +104,7 @@ pub(crate) fn operations() -> impl Iterator<Item = Operation> {
             body_bytes_max,
             query: None,
             is_web_socket: false,
+            admits_visitors: service == INVOCATIONS,
         })
 }
 

@@ -3,9 +3,16 @@
 
 use oprc_types::id::ClassName;
 
+/// The header in which a page sends its token to the API of its site.
+pub(crate) const PAGE_TOKEN_HEADER: &str = "oprc-authorization";
+
 /// An extension of a request: it was sent to a site, where its class has the whole origin.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct OnSite;
+
+/// An extension of a request: it was sent to a path of the API that a site has for its pages.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct FromSite;
 
 /// The path that the handler of `class` sees as `/`.
 pub(crate) fn own_path(class: &ClassName) -> String {

@@ -69,6 +69,8 @@ pub(crate) struct Operation {
     /// decides.
     pub(crate) query: Option<Vec<QueryParameter>>,
     pub(crate) is_web_socket: bool,
+    /// It needs no token for the methods and functions with the mark for visitors.
+    pub(crate) admits_visitors: bool,
 }
 
 impl Operation {
@@ -96,8 +98,13 @@ impl Operation {
     /// # Errors
     /// `invalid` if there is none, or its name is malformed.
     pub(crate) fn class(&self, path: &str) -> Result<ClassName> {
+        super::path::parse(self.class_segment(path).unwrap_or_default())
+    }
+
+    /// The same as it is written, if the route has a class.
+    pub(crate) fn class_segment<'p>(&'p self, path: &'p str) -> Option<&'p str> {
         let class = parameters(&self.route, path).find(|(name, _)| *name == "class");
-        super::path::parse(class.map_or("", |(_, segment)| segment))
+        class.map(|(_, segment)| segment)
     }
 
     /// Checks that the caller may use this operation at `path`.

@@ -10,30 +10,31 @@ use axum::http::{HeaderMap, HeaderValue};
 use axum::response::Response;
 use oprc_types::error::Code;
 
-use crate::auth::{Caller, Visitor};
+use crate::auth::{
+    Access, Caller, PublicPath, admits_visitors, keys_not_loaded, needs_token, not_public,
+    page_needs_token,
+};
 use crate::context::{Addresses, Context};
 use crate::deadline::Deadline;
 use crate::error::{ApiError, Result};
 use crate::grpc;
-use crate::http::class_path::handler_path;
+use crate::http::class_path::{FromSite, OnSite, handler_path};
 use crate::http::operation::{Operation, Scope};
 use crate::state::GatewayState;
 
 /// A subprotocol of a WebSocket with this prefix contains the token of an API key, or a JWT.
 const BEARER_PREFIX: &str = "oprc.bearer.";
 
-/// Returns the right of a visitor if the request is for a public path of a class.
-pub(super) fn visitor(
-    state: &GatewayState,
-    operation: &Operation,
-    path: &str,
-) -> Option<Arc<Visitor>> {
-    if !operation.is_class_http() {
-        return None;
-    }
-    let class = operation.class(path).ok()?;
-    let limits = state.config.visitor_limits;
-    Visitor::admit(&state.catalog(), class, handler_path(path), limits).map(Arc::new)
+/// The console sends this header. It is no page of the application, so it is an operator under
+/// `oprc dev`.
+const CONSOLE_HEADER: &str = "oprc-console";
+/// The token with which a test acts as a visitor: that of a made-up user without a name.
+const MADE_UP_VISITOR: &str = "Bearer dev.";
+
+/// Returns whether the request is for a public path of a class.
+pub(super) fn is_public_path(state: &GatewayState, operation: &Operation, path: &str) -> bool {
+    let find = |class| PublicPath::find(&state.catalog(), class, handler_path(path));
+    operation.is_class_http() && operation.class(path).ok().and_then(find).is_some()
 }
 
 pub(super) async fn identify(
@@ -41,7 +42,7 @@ pub(super) async fn identify(
     operation: &Operation,
     parts: &Parts,
     addresses: Option<Addresses>,
-    visitor: Option<Arc<Visitor>>,
+    is_public_path: bool,
 ) -> Result<Context> {
     let headers = &parts.headers;
     let addresses = addresses.map(|ends| Addresses {
@@ -49,21 +50,24 @@ pub(super) async fn identify(
         ..ends
     });
     let client = addresses.map(|addresses| addresses.client);
+    let credentials = if operation.is_web_socket {
+        with_credentials(headers)
+    } else {
+        Cow::Borrowed(headers)
+    };
     let caller = match operation.scope {
         Scope::Public => Caller::default(),
-        _ if operation.is_web_socket => {
-            state
-                .authenticate(&with_credentials(headers), client)
-                .await?
-        }
         // boxed, because it would enlarge the future of every request
         _ if operation.is_class_http() => {
-            Box::pin(caller_of_handler(state, headers, client, visitor)).await?
+            Box::pin(caller_of_handler(state, parts, client, is_public_path)).await?
+        }
+        _ if is_visitor(state, parts, credentials.get(AUTHORIZATION)) => {
+            check_open_to_visitors(state, operation, parts.uri.path())?;
+            state.visitor(client)
         }
         _ => {
-            state
-                .authenticate_at(Some(parts.uri.path()), headers, client)
-                .await?
+            let path = Some(parts.uri.path()).filter(|_| !operation.is_web_socket);
+            state.authenticate_at(path, &credentials, client).await?
         }
     };
     let deadline = if operation.is_grpc() {
@@ -71,35 +75,74 @@ pub(super) async fn identify(
     } else {
         Deadline::from_headers(headers)?
     };
-    let is_unchecked_page = state.config.made_up_users.is_some()
-        && !caller.is_authenticated()
-        && (operation.is_web_socket || headers.contains_key(ORIGIN));
     Ok(Context {
         state: state.clone(),
         caller,
         deadline,
         addresses,
         renewed: None,
-        is_unchecked_page,
+    })
+}
+
+/// Returns whether a request with these `credentials` has only the rights of a visitor. Under
+/// `oprc dev` that is a page of the application, as it would be in production.
+fn is_visitor(state: &GatewayState, parts: &Parts, credentials: Option<&HeaderValue>) -> bool {
+    if !matches!(state.config.access, Access::Open) {
+        return credentials.is_none();
+    }
+    let is_page = || {
+        let is_on_site = parts.extensions.get::<OnSite>().is_some()
+            || parts.extensions.get::<FromSite>().is_some();
+        is_on_site
+            || (parts.headers.contains_key(ORIGIN) && !parts.headers.contains_key(CONSOLE_HEADER))
+    };
+    state.config.made_up_users.is_some()
+        && credentials.map_or_else(is_page, |token| token == MADE_UP_VISITOR)
+}
+
+/// Refuses a visitor before its body is read, unless a mark could admit it.
+fn check_open_to_visitors(state: &GatewayState, operation: &Operation, path: &str) -> Result<()> {
+    let view = state.catalog();
+    if operation.admits_visitors && admits_visitors(&view, operation.class_segment(path)) {
+        return Ok(());
+    }
+    Err(match state.config.access {
+        Access::Open => page_needs_token(),
+        Access::Keys { .. } if operation.admits_visitors && view.revision == 0 => {
+            keys_not_loaded("the marks of its classes")
+        }
+        Access::Keys { .. } => needs_token(),
     })
 }
 
 /// Identifies the sender of a request to the HTTP handler of a class.
 async fn caller_of_handler(
     state: &GatewayState,
-    headers: &HeaderMap,
+    parts: &Parts,
     client: Option<IpAddr>,
-    visitor: Option<Arc<Visitor>>,
+    is_public_path: bool,
 ) -> Result<Caller> {
+    let headers = &parts.headers;
     let authenticator = &state.authenticator;
-    let caller = authenticator
-        .authenticate_for_handler(headers, &state.catalog(), visitor)
-        .await;
-    caller.inspect_err(|error| {
-        state
-            .rejections
-            .unauthenticated(headers, client, error.problem());
-    })
+    let made_up_visitor = headers
+        .get(AUTHORIZATION)
+        .filter(|it| *it == MADE_UP_VISITOR);
+    if made_up_visitor.is_none() {
+        let view = state.catalog();
+        let caller = authenticator.authenticate_for_handler(headers, &view, is_public_path);
+        let log = |error: &ApiError| state.rejections.unauthenticated(headers, client, error);
+        if let Some(caller) = caller.await.inspect_err(log)? {
+            return Ok(caller);
+        }
+    }
+
+    let is_open = matches!(state.config.access, Access::Open);
+    if is_open && !is_visitor(state, parts, made_up_visitor) {
+        return Ok(authenticator.operator());
+    }
+    is_public_path
+        .then(|| state.visitor(client))
+        .ok_or_else(not_public)
 }
 
 /// Logs the response if it denies the request of an authenticated caller.

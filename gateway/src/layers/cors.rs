@@ -11,12 +11,12 @@ use axum::http::header::{
 use axum::http::{HeaderName, Method};
 use axum::response::{IntoResponse, Response};
 use futures::FutureExt as _;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, ready};
 use tower::{Layer, Service, service_fn};
 use tower_http::cors::{AllowHeaders, AllowOrigin, CorsLayer};
 
 use crate::config::cors_origins::CorsOrigins;
-use crate::error::Result;
+use crate::error::{ApiError, Result};
 
 /// Time for which browsers may cache the response to a preflight request.
 const PREFLIGHT_MAX_AGE: Duration = Duration::from_mins(10);
@@ -68,6 +68,28 @@ pub(super) fn apply<'a>(
     let inner = service_fn(|request| inner(request).map(respond));
     let response = rules.layer(inner).call(request);
     response.map(IntoResponse::into_response).boxed()
+}
+
+/// Applies the `rules` only if the gateway answers in place of a site, whose own responses have its
+/// own headers. Otherwise a page could not tell an expired token from a failure of the network.
+pub(super) async fn apply_to_refusal<'a>(
+    rules: &CorsLayer,
+    request: Request,
+    inner: impl FnOnce(Request) -> BoxFuture<'a, Result<Response>>,
+) -> Response {
+    let mut plain = Request::default();
+    plain
+        .headers_mut()
+        .extend(request.headers().get(ORIGIN).map(|it| (ORIGIN, it.clone())));
+
+    let mut response = inner(request).await.into_response();
+    if response.extensions().get::<ApiError>().is_some() {
+        let allowed = apply(rules, plain, |_| ready(Ok(Response::default())).boxed()).await;
+        response
+            .headers_mut()
+            .extend(allowed.into_parts().0.headers);
+    }
+    response
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "a service returns a result")]

@@ -29,7 +29,6 @@ use tower_http::cors::CorsLayer;
 
 use self::observe::Observation;
 use self::request::{check_form, check_path, check_target, no_operation};
-use crate::auth::Visitor;
 use crate::context::{Addresses, Context};
 use crate::error::{ApiError, Result};
 use crate::grpc;
@@ -37,6 +36,7 @@ use crate::http::authority::authority;
 use crate::http::class_path::OnSite;
 use crate::http::operation::{Operation, Operations};
 use crate::http::read_to_end;
+use crate::limits::Load;
 use crate::mcp::sign_in;
 use crate::rest::calls::invoke;
 use crate::state::GatewayState;
@@ -53,8 +53,8 @@ pub(crate) struct Destination<'a> {
     /// The error says why the request has no operation. Such a request reaches no handler.
     operation: Result<&'a Operation>,
     addresses: Option<Addresses>,
-    /// `Some` for a public path of a class.
-    visitor: Option<Arc<Visitor>>,
+    /// It is a public path of a class.
+    is_public_path: bool,
     /// It is a public path of a site. The class decides which pages may use it, not the gateway.
     is_open_to_pages: bool,
     /// The handler that the router has chosen. `None` for a plain call.
@@ -80,10 +80,10 @@ impl Layers {
         let found = layers.operations.find(&request);
         let found = found.filter(|operation| operation.is_grpc() == grpc::is_grpc(&request));
         let path = request.uri().path();
-        let visitor = found.and_then(|operation| auth::visitor(&layers.state, operation, path));
+        let is_public_path = found.is_some_and(|it| auth::is_public_path(&layers.state, it, path));
         let to = Destination {
-            is_open_to_pages: visitor.is_some() && request.extensions().get::<OnSite>().is_some(),
-            visitor,
+            is_open_to_pages: is_public_path && request.extensions().get::<OnSite>().is_some(),
+            is_public_path,
             operation: found.ok_or_else(|| no_operation(&layers.operations, &request)),
             addresses: request.extensions().get().copied(),
             next: Some(next),
@@ -103,7 +103,7 @@ impl Layers {
         Some(Destination {
             operation: Ok(self.operations.post(route)?),
             addresses: Some(ends),
-            visitor: None,
+            is_public_path: false,
             is_open_to_pages: false,
             next: None,
         })
@@ -119,6 +119,10 @@ impl Layers {
                 Some(rules) if !to.is_open_to_pages && !cors::is_plain_options(&request) => {
                     let inner = move |request| self.authorize(to.clone(), request).boxed();
                     cors::apply(rules, request, inner).await
+                }
+                Some(rules) if to.is_open_to_pages => {
+                    let inner = move |request| self.authorize(to, request).boxed();
+                    cors::apply_to_refusal(rules, request, inner).boxed().await
                 }
                 _ => self.authorize(to, request).await.into_response(),
             }
@@ -146,7 +150,13 @@ impl Layers {
             origin::check_web_socket(&self.state.config, &parts)?;
         }
         check_path(operation, uri.path())?;
-        let identified = auth::identify(&self.state, operation, &parts, to.addresses, to.visitor);
+        let identified = auth::identify(
+            &self.state,
+            operation,
+            &parts,
+            to.addresses,
+            to.is_public_path,
+        );
         let context = match identified.await {
             Ok(context) => context,
             Err(error) => {
@@ -187,13 +197,16 @@ async fn admit(
     check_form(operation, &parts)?;
     let limits = &context.state.limits;
     let slot = limits.admit_caller(&context.caller, operation.load)?;
+    if operation.load == Load::Call {
+        limits.check_class(|| operation.class_segment(parts.uri.path()))?;
+    }
     let (mut bytes, mut _memory, mut _permit) = Default::default();
     if let Some(bytes_max) = operation.body_bytes_max {
         if !body.is_end_stream() {
             (bytes, _memory) = read_to_end(context, std::mem::take(&mut body), bytes_max).await?;
             operation.authorize_again(context, parts.uri.path())?;
         }
-        _permit = limits.admit_load(operation.load)?;
+        _permit = limits.admit_load(&context.caller, operation.load)?;
     } else {
         // The handler reads the body, and applies the limits of the gateway when it has it.
         parts.extensions.insert(slot.clone());

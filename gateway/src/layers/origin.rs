@@ -205,7 +205,7 @@ mod tests {
         let closed = GatewayConfig {
             access: Access::Keys {
                 root: None,
-                jwt: None,
+                jwt: Vec::new(),
             },
             ..config(&[])
         };
@@ -316,7 +316,7 @@ mod tests {
         let closed = GatewayConfig {
             access: Access::Keys {
                 root: None,
-                jwt: None,
+                jwt: Vec::new(),
             },
             ..config(&[PAGE])
         };
@@ -353,7 +353,7 @@ mod tests {
         let with_auth = |origins: &[&str]| GatewayConfig {
             access: Access::Keys {
                 root: None,
-                jwt: None,
+                jwt: Vec::new(),
             },
             ..config(origins)
         };

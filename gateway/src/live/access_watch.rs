@@ -1,4 +1,5 @@
-//! Keeps asking an object's `authorize` whether a connection may stay open.
+//! Keeps asking an object's `authorize` whether a connection, or the stream of a call's output, may
+//! stay open.
 //!
 //! A refusal arrives some time after the commit that causes it. So the messages of a commit wait
 //! until a run that has seen this commit agrees.
@@ -6,7 +7,6 @@
 use std::future::pending;
 use std::sync::Arc;
 
-use oprc_types::access::CONNECT_METHOD;
 use oprc_types::error::Code;
 use oprc_types::id::{ClassName, MethodName, ObjectId};
 use oprc_types::wire::{Admission, Event, ObjectAction, Tag};
@@ -82,7 +82,7 @@ impl Agreement {
 }
 
 impl AccessWatch {
-    /// Asks for the first time.
+    /// Asks about `method` for the first time.
     ///
     /// # Errors
     /// `denied`, and why the object cannot answer.
@@ -91,6 +91,7 @@ impl AccessWatch {
         hubs: &Arc<Hubs>,
         class: &ClassName,
         object: &ObjectId,
+        method: &str,
     ) -> Result<Self> {
         if context.caller.admission(class) == Admission::Trusted {
             return Ok(Self(None));
@@ -99,7 +100,7 @@ impl AccessWatch {
         let call = LiveCall {
             class: class.clone(),
             object: Some(object.clone()),
-            method: MethodName::parse(CONNECT_METHOD)?,
+            method: MethodName::parse(method)?,
             payload: None,
             headers: Vec::new(),
         };

@@ -39,7 +39,7 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_secs(2);
 /// Transient failures are reported if they last longer than this, which a failover does not.
 const OUTAGE_MIN: Duration = Duration::from_secs(10);
 /// A run leaves the queue of its class after this time, so that a partition without a leader does
-/// not delay the subscribers of others.
+/// not delay the subscribers of others. It still counts for its own user.
 const QUEUE_PERMIT_TIME_MAX: Duration = Duration::from_millis(250);
 
 /// What a subscription calls.
@@ -195,12 +195,12 @@ impl Runs {
         self.renew_watch().await?;
 
         let queue = self.context.state.limits.live_runs(&self.call.class);
-        let permit = queue.acquire().await;
+        let permit = queue.take_turn(self.context.caller.consumer()).await;
         let mut call = Box::pin(self.call());
         if let Ok(result) = timeout(QUEUE_PERMIT_TIME_MAX, &mut call).await {
             return result;
         }
-        drop(permit);
+        let _own = permit.into_own();
         call.await
     }
 
@@ -217,13 +217,18 @@ impl Runs {
         self.watch.reset(context, &self.hubs, &view, wanted).await
     }
 
-    /// Calls the method within the limits of its caller and its class.
+    /// Calls the method within the limits of the gateway and its class. The rate of a user does not
+    /// apply: the writes of others cause the runs, and would use it up.
     async fn call(&self) -> Result<Invoked> {
         let context = self.present_context()?;
-        let _permit = context
-            .state
-            .limits
-            .admit_request(&context.caller, Load::Call)?;
+        let Context { state, caller, .. } = &context;
+        let _permit = match caller.consumer() {
+            Some(_) => (None, state.limits.admit_load(caller, Load::Call)?),
+            None => state
+                .limits
+                .admit_request(caller, Load::Call)
+                .map(|(slot, load)| (Some(slot), load))?,
+        };
         let request = InvocationRequest {
             address: self.call.address(),
             payload: self.call.payload.clone().unwrap_or_default(),

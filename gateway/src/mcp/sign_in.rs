@@ -31,17 +31,25 @@ pub(crate) async fn metadata(
     parts: Parts,
 ) -> Result<Response> {
     let config = &context.state.config;
-    let jwt = config.access.jwt().ok_or_else(|| {
-        ApiError::new(Code::NotFound, "this gateway has no issuer to sign in at")
-            .hint("send an API key, or start the gateway with --auth and --jwt-issuer")
-    })?;
+    let issuers: Vec<_> = config
+        .access
+        .issuers()
+        .iter()
+        .map(|it| &it.issuer)
+        .collect();
+    if issuers.is_empty() {
+        return Err(
+            ApiError::new(Code::NotFound, "this gateway has no issuer to sign in at")
+                .hint("send an API key, or start the gateway with --auth and --jwt-issuer"),
+        );
+    }
     let resource = url(config, &parts, SERVER_ROUTE, &class)
         .ok_or_else(|| ApiError::invalid("the header Host is not a host with an optional port"))?;
 
     let document = json!({
         "resource": resource,
         "resource_name": class.as_str(),
-        "authorization_servers": [jwt.issuer],
+        "authorization_servers": issuers,
         "bearer_methods_supported": ["header"],
     });
     // It can depend on headers of the request.
@@ -77,7 +85,7 @@ pub(crate) fn refusal(
 /// check of a token uses it.
 fn url(config: &GatewayConfig, parts: &Parts, route: &str, class: &ClassName) -> Option<String> {
     let path = route.replace("{class}", class.as_str());
-    if let Some(base) = &config.access.jwt()?.public_url {
+    if let Some(base) = &config.access.issuers().first()?.public_url {
         return Some(format!("{base}{path}"));
     }
 

@@ -9,7 +9,9 @@ use oprc_types::access::Action;
 use oprc_types::error::{Code, Execution};
 use oprc_types::id::ClassName;
 use oprc_types::limits::DEADLINE_MS_DEFAULT;
-use oprc_types::wire::{Consistency, Invocation, Invoked, PayloadForm, ReadInvocation, Submit};
+use oprc_types::wire::{
+    Consistency, EndUser, Invocation, Invoked, PayloadForm, ReadInvocation, Submit,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use serde_json::value::{RawValue, to_raw_value};
@@ -32,6 +34,7 @@ pub(crate) async fn submit(
 ) -> Result<(AsyncInvocationId, Invocation)> {
     let context = request.context;
     let method = request.address.resolve(context).await?;
+    request.check_key()?;
     request.id.add_caller(context.caller.name());
     let MethodAddress { class, object, .. } = request.address;
     let id = &request.id.invocation;
@@ -45,10 +48,19 @@ pub(crate) async fn submit(
     Ok((id.ok_or_else(ApiError::malformed_answer)?, invocation))
 }
 
-/// Cancels a call, and returns its state afterwards.
+/// Cancels a call, and returns its state afterwards. The host refuses an end user unless the method
+/// has the mark for that and `authorize` agrees.
 pub(crate) async fn cancel_call(context: &Context, id: &AsyncInvocationId) -> Result<Invocation> {
+    let caller = &context.caller;
+    let admission = caller.admission(&id.class);
+    let end_user = admission.is_end_user().then(|| EndUser {
+        caller: caller.name().to_owned(),
+        claims: caller.claims(),
+        admission: admission as i32,
+    });
     let operation = |revision| ReadInvocation {
         cancel: true,
+        end_user: end_user.clone(),
         ..read_request(id, revision)
     };
     if id.belongs_to(context.caller.name()) {
@@ -77,7 +89,7 @@ pub(crate) async fn wait_until_finished(
         return Err(of_another_caller());
     }
     if wait.is_zero() {
-        let _permit = context.admit_call(&id.class)?;
+        let _permit = context.admit_call(&id.class).await?;
         return read_state(context, id, context.deadline.at, Instant::now()).await;
     }
     let _permit = context.state.limits.admit_stream(&context.caller)?;

@@ -15,10 +15,13 @@ use oprc_types::wire::{
 };
 use tokio::time::Instant;
 
+use super::guest_headers::address_of_visitor;
 use crate::context::Context;
 use crate::error::{ApiError, Result};
 use crate::http::IdempotencyKey;
 use crate::metrics::Protocol;
+
+const VISITOR_KEY_CHARS_MIN: usize = 20;
 
 /// The method or function that a call names.
 #[derive(Clone, Copy)]
@@ -58,11 +61,12 @@ impl MethodAddress<'_> {
         let name = catalog.exported_name(self.class, self.object, self.method);
         let method = &name;
         MethodAddress { method, ..*self }.check_not_closed(&catalog)?;
-        match context.caller.admission(self.class) {
-            Admission::Trusted => {}
-            Admission::Client => catalog.check_public(self.class, self.object, method)?,
-            Admission::User => catalog.check_open_to_users(self.class, self.object, method)?,
-        }
+        catalog.check_open(
+            context.caller.admission(self.class),
+            self.class,
+            self.object,
+            method,
+        )?;
         Ok(name)
     }
 
@@ -160,13 +164,8 @@ impl InvocationRequest<'_> {
         consistency: Consistency,
         revision: u64,
     ) -> Invoke {
-        if self.context.is_unchecked_page {
-            let state = &self.context.state;
-            state
-                .unchecked_pages
-                .note_call(&state.catalog(), self.address.class);
-        }
-
+        let mut headers = self.headers.clone();
+        headers.extend(address_of_visitor(&self.context.caller));
         let admission = self.context.caller.admission(self.address.class);
         Invoke {
             class: self.address.class.shared(),
@@ -178,7 +177,7 @@ impl InvocationRequest<'_> {
             invocation: self.id.invocation.as_str().into(),
             keyed: self.id.from_client,
             caller: self.context.caller.name().to_owned(),
-            headers: self.headers.clone(),
+            headers,
             readonly,
             consistency: consistency as i32,
             revision,
@@ -191,6 +190,7 @@ impl InvocationRequest<'_> {
             is_from_outside: admission != Admission::Trusted,
             claims: self.context.caller.claims(),
             admission: admission as i32,
+            client_admission: None,
         }
     }
 
@@ -303,9 +303,15 @@ impl InvocationRequest<'_> {
         };
         let start = Instant::now();
         let call = async {
-            let _permit = self.context.admit_call(class)?;
+            self.check_key()?;
+            let _permit = self.context.admit_call(class).await?;
             let deadline = self.context.call_deadline(class);
-            let answer = state.cluster.call(target, deadline, request).await?;
+            let answer = state.cluster.call(target, deadline, request).await;
+            let answer = answer.inspect_err(|problem| {
+                if problem.is_shed {
+                    state.limits.note_shed(class);
+                }
+            })?;
             Invoke::parse_answer(answer).map_err(ApiError::from)
         };
         let result = call.await;
@@ -314,6 +320,22 @@ impl InvocationRequest<'_> {
             let error = error.invocation(&self.id.invocation);
             self.context.disclose(Some(self.address.class), error)
         })
+    }
+
+    /// Checks that another visitor cannot guess the idempotency key. Visitors have no name that would
+    /// keep their keys apart.
+    ///
+    /// # Errors
+    /// `invalid`.
+    pub(super) fn check_key(&self) -> Result<()> {
+        let is_short = self.id.from_client && self.id.invocation.len() < VISITOR_KEY_CHARS_MIN;
+        if is_short && self.context.caller.visitor().is_some() {
+            let detail = format!(
+                "the Idempotency-Key of a request without a token needs at least {VISITOR_KEY_CHARS_MIN} characters"
+            );
+            return Err(ApiError::invalid(detail).hint("send a random one, such as a UUID"));
+        }
+        Ok(())
     }
 
     fn count(&self, method: &MethodName, error: Option<&ApiError>, duration: Duration) {

@@ -2,8 +2,10 @@
 //! a login proxy adds.
 
 use axum::http::{HeaderMap, StatusCode};
+use oprc_types::access::ADDRESS_HEADER;
 use oprc_types::wire::Header;
 
+use crate::auth::Caller;
 use crate::deadline::TIMEOUT_HEADER;
 use crate::error::{ApiError, Result};
 
@@ -38,14 +40,35 @@ pub(crate) const PROXY_TOKEN_PREFIXES: [&str; 18] = [
 ];
 /// The beginnings of further `x-` headers that are not in the context of a call: credentials,
 /// headers of proxies, and options for the gateway. An HTTP handler needs some of them in its
-/// request, such as `X-Forwarded-For`.
-const WITHHELD_PREFIXES: [&str; 5] = [
-    "x-api-key",
-    "x-auth",
-    "x-forwarded-",
+/// request, such as `X-Api-Key`.
+const WITHHELD_PREFIXES: [&str; 4] = ["x-api-key", "x-auth", "x-forwarded-", TIMEOUT_HEADER];
+
+/// Headers in which proxies name the client. Libraries read them without asking who has sent them.
+const ADDRESS_HEADERS: [&str; 10] = [
+    ADDRESS_HEADER,
+    "cf-connecting-ip",
+    "fastly-client-ip",
+    "fly-client-ip",
+    "forwarded",
+    "forwarded-for",
+    "true-client-ip",
+    "x-client-ip",
+    "x-cluster-client-ip",
     "x-real-ip",
-    TIMEOUT_HEADER,
 ];
+
+/// Whether the header with this name, in lower case, claims the address of the client.
+pub(crate) fn claims_address(name: &str) -> bool {
+    ADDRESS_HEADERS.contains(&name)
+}
+
+/// The header with the address of a visitor, who has no other identity.
+pub(crate) fn address_of_visitor(caller: &Caller) -> Option<Header> {
+    Some(Header {
+        value: caller.visitor()?.address?.to_string(),
+        name: ADDRESS_HEADER.to_owned(),
+    })
+}
 
 /// Whether the header with this name, in lower case, has the credentials of a login proxy.
 pub(crate) fn is_proxy_token(name: &str) -> bool {
@@ -54,7 +77,7 @@ pub(crate) fn is_proxy_token(name: &str) -> bool {
 
 /// Whether the context of a call omits the `x-` header with this name, in lower case.
 fn is_withheld_from_methods(name: &str) -> bool {
-    is_proxy_token(name) || has_prefix(name, &WITHHELD_PREFIXES)
+    is_proxy_token(name) || claims_address(name) || has_prefix(name, &WITHHELD_PREFIXES)
 }
 
 fn has_prefix(name: &str, prefixes: &[&str]) -> bool {

@@ -67,10 +67,14 @@ fn calls(table: Table) -> Table {
     table
         .group("calls", Load::Call)
         .route("invoke", CALL, routes!(invoke::method))
+        .with_visitors()
         .route("invoke", CALL, routes!(readonly::call))
+        .with_visitors()
         .with_any_query()
         .route("invoke", CALL, routes!(invoke::function))
+        .with_visitors()
         .route("invoke", Authenticated, routes!(invoke::from_body))
+        .with_visitors()
         .route("serve tools of", CALL, routes!(mcp::server::serve))
         .with_body(Some(mcp::server::BODY_BYTES_MAX))
         .class_http("serve", CALL, routes!(serve::serve), &any(serve::serve))
@@ -80,12 +84,14 @@ fn calls(table: Table) -> Table {
             Authenticated,
             routes!(asynchronous::read),
         )
+        .with_visitors()
         .group("calls", Load::Admin)
         .route(
             "cancel invocation",
             Authenticated,
             routes!(asynchronous::cancel),
         )
+        .with_visitors()
 }
 
 fn objects(table: Table) -> Table {
@@ -115,6 +121,7 @@ fn streams(table: Table) -> Table {
             Authenticated,
             routes!(web_socket::handshake::open),
         )
+        .with_visitors()
         .with_upgrade()
         // without `authorize` it also needs `read`, which the handler checks
         .route(

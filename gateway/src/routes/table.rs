@@ -127,6 +127,11 @@ impl Table {
         self.change_last(|operation| operation.is_web_socket = true)
     }
 
+    /// Sets [`Operation::admits_visitors`] of the last route.
+    pub(super) fn with_visitors(self) -> Self {
+        self.change_last(|operation| operation.admits_visitors = true)
+    }
+
     fn change_last(mut self, change: impl FnOnce(&mut Operation)) -> Self {
         if let Some((last, _)) = self.operations.last_mut() {
             change(last);
@@ -156,6 +161,7 @@ impl Table {
             body_bytes_max: Some(bytes_max),
             query: None,
             is_web_socket: false,
+            admits_visitors: false,
         };
         &mut self.operations.push_mut((operation, tag)).0
     }

@@ -40,7 +40,7 @@ use crate::{routes, zenoh_api};
 /// (`net.core.somaxconn` on Linux).
 const BACKLOG_MAX: u32 = 4_096;
 /// Largest request head (request line and headers). A larger one gets 431.
-const HEAD_BYTES_MAX: usize = 64 * KIB;
+const HEAD_BYTES_MAX: usize = 96 * KIB;
 /// Concurrent requests of an HTTP/2 connection.
 const STREAMS_MAX: u32 = 256;
 /// Bytes that an HTTP/2 client may send ahead, for one request and for all together.

@@ -14,7 +14,7 @@ use crate::auth::Access;
 use crate::config::GatewayConfig;
 use crate::error::{ApiError, Result};
 use crate::http::authority::split_port;
-use crate::http::class_path::{OnSite, own_path};
+use crate::http::class_path::{FromSite, OnSite, PAGE_TOKEN_HEADER, own_path};
 use crate::state::GatewayState;
 
 /// What the client in a site's page uses of the API: the WebSocket, and the route for calls that
@@ -63,6 +63,7 @@ pub(super) fn direct_to(
 ) -> Result<()> {
     if CLIENT_PATHS.contains(&request.uri().path()) {
         use_token_of_page(request.headers_mut());
+        request.extensions_mut().insert(FromSite);
         return check_client_access(config);
     }
 
@@ -89,13 +90,13 @@ pub(super) fn direct_to(
 /// the class would then act with the rights of its visitor.
 fn use_token_of_page(headers: &mut HeaderMap) {
     headers.remove(AUTHORIZATION);
-    if let Some(credentials) = headers.remove("oprc-authorization") {
+    if let Some(credentials) = headers.remove(PAGE_TOKEN_HEADER) {
         headers.insert(AUTHORIZATION, credentials);
     }
 }
 
 /// Without `--auth` each caller of the API has all rights, which the visitors of a site must not
-/// get. The visitor of a site of `oprc dev` is its developer.
+/// get. Under `oprc dev`, a page without a token is a visitor.
 fn check_client_access(config: &GatewayConfig) -> Result<()> {
     if !matches!(config.access, Access::Open) || config.has_local_sites {
         return Ok(());

@@ -3,13 +3,14 @@
 //! The stored outcome of the call names its group of tasks. The id of a call contains its caller,
 //! so a client finds only its own groups. The stream subscribes to the events of that group, from
 //! before the call up to the event that ends the group. It stores nothing, so it can be resumed at
-//! any gateway.
+//! any gateway. It ends when `authorize` no longer agrees to the method of the call.
 
 use std::sync::Arc;
 
 use futures::{StreamExt as _, stream};
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::access::Action;
+use oprc_types::error::Code;
 use oprc_types::events::EventCursor;
 use oprc_types::json::write_value;
 use oprc_types::wire::{Event, FindOutput, FoundOutput, GroupEnd};
@@ -27,6 +28,7 @@ use crate::error::{ApiError, Result};
 use crate::events::{GapReason, Hubs, Item, Subscription, SubscriptionRequest, subscribe};
 use crate::http::IdempotencyKey;
 use crate::limits::Load;
+use crate::live::AccessWatch;
 
 /// The data of the last message.
 #[derive(Serialize)]
@@ -54,25 +56,62 @@ pub(super) async fn open(
         request,
         invocation: key.invocation,
     };
-    let items = match reader.start(&hubs).await {
-        Ok(Start::Events(items)) => items,
+    let output = match reader.start(&hubs).await {
+        Ok(Start::Events(output)) => output,
         Ok(Start::Ended(end)) => return Ok(stream::iter([reader.end(&end)]).boxed()),
         Err(error) => return Err(reader.failed(error)),
     };
 
-    let batches = stream::unfold((reader, items), |(reader, mut items)| async move {
-        let item = items.next().await?;
-        let messages = reader.messages(&item).await;
-        Some((stream::iter(messages), (reader, items)))
+    let batches = stream::unfold(Some((reader, output)), |open| async move {
+        let (reader, mut output) = open?;
+        let messages = match output.next().await? {
+            Ok(item) => reader.messages(&item).await,
+            Err(refusal) => vec![reader.last_error(refusal)],
+        };
+        let is_over = matches!(messages.last(), Some(StreamMessage::Last(_)));
+        Some((
+            stream::iter(messages),
+            (!is_over).then_some((reader, output)),
+        ))
     });
     Ok(batches.flatten().boxed())
 }
 
 /// How a stream begins.
 enum Start {
-    Events(Subscription),
+    Events(Output),
     /// The call has no output.
     Ended(GroupEnd),
+}
+
+/// The events of a group of tasks, and the right of their reader.
+struct Output {
+    items: Subscription,
+    access: AccessWatch,
+}
+
+impl Output {
+    /// Waits for the next item that the reader may get.
+    async fn next(&mut self) -> Option<Result<Item>> {
+        loop {
+            let item = tokio::select! {
+                item = self.items.next() => item?,
+                refusal = self.access.refused() => return Some(Err(refusal)),
+            };
+            let Item::Commit(commit) = &item else {
+                return Some(Ok(item));
+            };
+            let end = commit.event.group_end.as_ref();
+            if end.is_some_and(|end| end.problem.is_none()) {
+                return Some(Ok(item));
+            }
+            match self.access.confirm(&commit.event).await {
+                // The end of the group follows the deletion of its object.
+                Err(error) if error.problem().kind() == Code::NotFound && end.is_none() => {}
+                confirmed => return Some(confirmed.map(|()| item)),
+            }
+        }
+    }
 }
 
 struct Reader {
@@ -85,7 +124,7 @@ struct Reader {
 }
 
 impl Reader {
-    async fn start(&self, hubs: &Hubs) -> Result<Start> {
+    async fn start(&self, hubs: &Arc<Hubs>) -> Result<Start> {
         let class = &self.request.class;
         let deadline = Deadline::default_from(Instant::now());
         let (context, _permit) = self
@@ -97,12 +136,15 @@ impl Reader {
             return Ok(Start::Ended(found.end));
         };
 
+        let object = &self.request.object;
+        let access = AccessWatch::open(&context, hubs, class, object, &group.method).await?;
+
         // The client may have only a part of its last event.
         let after = group.after.max(self.request.since.seq.saturating_sub(1));
         let after = EventCursor::single(found.class, found.partition, after);
         let request = SubscriptionRequest::for_group(group.id, after);
-        let items = subscribe(&context, hubs, class, Some(&self.request.object), request);
-        items.await.map(Start::Events)
+        let items = subscribe(&context, hubs, class, Some(object), request).await?;
+        Ok(Start::Events(Output { items, access }))
     }
 
     async fn find(&self) -> Result<FoundOutput> {
@@ -170,10 +212,12 @@ impl Reader {
                 let data = json!({ "reason": reason.as_str() }).to_string();
                 StreamMessage::Next(server_message::event(&self.id, "gap", None, Some(&data)))
             }
-            Err(error) => {
-                StreamMessage::Last(server_message::error(Some(&self.id), &self.failed(error)))
-            }
+            Err(error) => self.last_error(error),
         }
+    }
+
+    fn last_error(&self, error: ApiError) -> StreamMessage {
+        StreamMessage::Last(server_message::error(Some(&self.id), &self.failed(error)))
     }
 
     fn end(&self, end: &GroupEnd) -> StreamMessage {

@@ -5,12 +5,14 @@ use std::convert::Infallible;
 use std::iter::{from_fn, once};
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::ws::{Message, close_code};
 use futures::StreamExt as _;
 use oprc_types::error::Code;
 use oprc_types::future::yield_to_ready_tasks;
 use tokio::task::{JoinError, JoinSet};
+use tokio::time::sleep;
 
 use super::client_message::{ClientMessage, ClientRequest};
 use super::client_socket::{ClientSocket, Ending};
@@ -26,6 +28,9 @@ use crate::events::{Hubs, heartbeat_interval};
 /// Requests in progress, or whose replies are not sent yet. Beyond it, the gateway reads no further
 /// messages.
 const REQUESTS_MAX: usize = 64;
+/// A rejected request counts among those for this long. So a client that sends too much is no longer
+/// read, which costs less than rejecting all of it.
+const REJECTION_PAUSE: Duration = Duration::from_millis(100);
 
 /// The state of one WebSocket.
 pub(super) struct Session {
@@ -191,8 +196,14 @@ impl Session {
         // boxed, because the task would contain the future twice, and be copied several times
         let reply = Box::pin(reply);
         self.requests.spawn(async move {
-            let failed = |error| server_message::error(Some(&id), &error);
-            reply.await.unwrap_or_else(failed)
+            let error = match reply.await {
+                Ok(reply) => return reply,
+                Err(error) => error,
+            };
+            if error.problem().kind() == Code::Overloaded {
+                Box::pin(sleep(REJECTION_PAUSE)).await;
+            }
+            server_message::error(Some(&id), &error)
         });
     }
 }

@@ -4,6 +4,7 @@
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use axum::http::header::AUTHORIZATION;
 use futures::future::BoxFuture;
 use oprc_mesh::{ClientQuery, ClientReply, MeshError, QueryHandler, QueryServer};
 use oprc_telemetry::metrics::OVERFLOW;
@@ -16,7 +17,7 @@ use tokio::time::Instant;
 use super::key_expressions::{self, Request};
 use super::operations::AdmittedQuery;
 use super::query_attachment::QueryAttachment;
-use crate::auth::Permission;
+use crate::auth::{Access, Permission, admits_visitors};
 use crate::context::Context;
 use crate::deadline::Deadline;
 use crate::error::{ApiError, Result};
@@ -136,13 +137,20 @@ async fn identify(
     request: &Request,
     options: &QueryAttachment,
 ) -> Result<ClientReply> {
+    let is_visitor = !matches!(state.config.access, Access::Open)
+        && !options.headers.contains_key(AUTHORIZATION)
+        && admits_visitors(&state.catalog(), Some(request.class.as_str()));
+    let caller = if is_visitor {
+        state.visitor(None)
+    } else {
+        state.authenticate(&options.headers, None).await?
+    };
     let context = Context {
         state: state.clone(),
-        caller: state.authenticate(&options.headers, None).await?,
+        caller,
         deadline: Deadline::from_headers(&options.headers)?,
         addresses: None,
         renewed: None,
-        is_unchecked_page: false,
     };
 
     let result = admit(&context, query, request, options).await;

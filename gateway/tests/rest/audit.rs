@@ -15,7 +15,7 @@ async fn record_names_the_client_and_where_it_is() {
     let token = Token::new(1, [1; 32]);
     let access = Access::Keys {
         root: Some(token.hash()),
-        jwt: None,
+        jwt: Vec::new(),
     };
     for (trusted, is_named_by_proxy) in [(vec![], false), (vec!["127.0.0.0/8".to_owned()], true)] {
         let trusted_proxies = TrustedProxies::parse(&trusted).unwrap();

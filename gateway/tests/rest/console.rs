@@ -9,7 +9,7 @@ use crate::test_gateway::{check_problem, problem, start_with};
 async fn console_needs_no_key_but_its_requests_do() {
     let access = Access::Keys {
         root: None,
-        jwt: None,
+        jwt: Vec::new(),
     };
     let server = start_with(GatewayConfig {
         access,

@@ -120,7 +120,7 @@ async fn pages_of_a_listing_wait_for_the_rate_of_their_key() {
     let server = start_with(GatewayConfig {
         access: Access::Keys {
             root: None,
-            jwt: None,
+            jwt: Vec::new(),
         },
         ..GatewayConfig::default()
     })

@@ -44,7 +44,7 @@ async fn lines_are_read_from_hosts() {
 async fn error_of_a_trap_has_the_output_for_callers_who_may_read_logs() {
     let access = Access::Keys {
         root: None,
-        jwt: None,
+        jwt: Vec::new(),
     };
     let server = start_with(GatewayConfig {
         access,

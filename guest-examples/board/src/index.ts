@@ -38,7 +38,7 @@ export class Board {
 
   /**
    * Returns the first 100 boards of the user.
-   * @public users
+   * @public
    * @readonly
    */
   static mine() {

@@ -13,6 +13,8 @@ use crate::error::{Error, Result, check_limit, invalid_data};
 const MIB: usize = 1024 * 1024;
 /// The most input and output of one step. The limits are checked between steps.
 const STEP_BYTES: usize = 32 * 1024;
+/// Deflate needs 2 bits for a repetition of 258 bytes.
+const DEFLATE_EXPANSION_MAX: usize = 1032;
 const DEFAULT_LEVEL: u8 = 6;
 /// A window of 1 MiB, which keeps the memory and the steps of the compressor small.
 const BROTLI_WINDOW_BITS: i32 = 20;
@@ -47,6 +49,8 @@ pub struct Codec {
     /// A decompressor has seen the end of the data.
     has_ended: bool,
     memory_bytes: usize,
+    /// The most bytes of output for one of input.
+    expansion: usize,
 }
 
 impl Codec {
@@ -79,7 +83,7 @@ impl Codec {
 
     /// Begins to read data in this format.
     pub fn decompressor(format: Format) -> Self {
-        match format {
+        let codec = match format {
             Format::Deflate => Self::new(Decompress::new(false), MIB / 8),
             Format::Zlib => Self::new(Decompress::new(true), MIB / 8),
             Format::Gzip => Self::new(MultiGzDecoder::new(Vec::new()), MIB / 8),
@@ -88,7 +92,12 @@ impl Codec {
                 let heap = StandardAlloc::default();
                 Self::new(BrotliState::new_strict(heap, heap, heap), 17 * MIB)
             }
-        }
+        };
+        let expansion = match format {
+            Format::Brotli => usize::MAX,
+            _ => DEFLATE_EXPANSION_MAX,
+        };
+        Self { expansion, ..codec }
     }
 
     fn new(engine: impl Engine + 'static, memory_bytes: usize) -> Self {
@@ -96,12 +105,18 @@ impl Codec {
             engine: Some(Box::new(engine)),
             has_ended: false,
             memory_bytes,
+            expansion: 1,
         }
     }
 
     /// An estimate of the most memory that the codec needs, besides its input and output.
     pub fn memory_bytes(&self) -> usize {
         self.memory_bytes
+    }
+
+    /// An estimate of the most output for an input of this size.
+    pub fn output_bytes_max(&self, input_bytes: usize) -> usize {
+        input_bytes.saturating_mul(self.expansion)
     }
 
     /// Returns the output for the next input.

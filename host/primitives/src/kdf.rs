@@ -1,5 +1,7 @@
 //! Derives keys from other keys and from passwords. All lengths are in bytes.
 
+use std::hint::black_box;
+
 use hkdf::SimpleHkdf;
 use hmac::digest::Digest as _;
 use hmac::{Hmac, SimpleHmac};
@@ -11,6 +13,10 @@ use crate::hash::with_hash;
 const OUTPUT_BYTES_MAX: usize = 64 * 1024;
 /// A salt is hashed again for each block of the output.
 const SALT_BYTES_MAX: usize = 16 * 1024;
+/// The iterations of PBKDF2, and the `n` of scrypt, in a sample of a few milliseconds at most.
+const SAMPLE_ROUNDS: u32 = 1024;
+/// The `r` of scrypt in a sample.
+const SAMPLE_BLOCK_SIZE: u32 = 8;
 /// A few seconds, and several times what OWASP recommends.
 const PBKDF2_ROUNDS_MAX: usize = 5_000_000;
 /// The same for `n * r * p`.
@@ -40,9 +46,7 @@ pub fn pbkdf2(
         return Err(invalid_data("PBKDF2 needs at least 1 iteration"));
     }
     let mut output = checked_output(salt, length)?;
-    let blocks = output
-        .len()
-        .div_ceil(with_hash!(hash, H => H::output_size()));
+    let blocks = pbkdf2_blocks(hash, length)?;
     let what = "the number of iterations for all blocks of PBKDF2";
     check_limit(what, blocks * iterations as usize, PBKDF2_ROUNDS_MAX)?;
 
@@ -54,6 +58,27 @@ pub fn pbkdf2(
     };
     derive(password, salt, iterations, &mut output).map_err(invalid_key)?;
     Ok(output)
+}
+
+/// How many times the work of [`pbkdf2_sample`] a derivation takes; 0 if it exceeds the limits, and
+/// so fails at once.
+pub fn pbkdf2_samples(hash: &str, iterations: u32, length: u32) -> Result<u32> {
+    let rounds = pbkdf2_blocks(hash, length)? * iterations as usize;
+    let is_allowed = rounds <= PBKDF2_ROUNDS_MAX && length as usize <= OUTPUT_BYTES_MAX;
+    Ok(if is_allowed {
+        rounds as u32 / SAMPLE_ROUNDS
+    } else {
+        0
+    })
+}
+
+/// Does a small, fixed part of a derivation, whose time predicts that of the whole.
+pub fn pbkdf2_sample(hash: &str) {
+    drop(black_box(pbkdf2(hash, b"", b"", SAMPLE_ROUNDS, 1)));
+}
+
+fn pbkdf2_blocks(hash: &str, length: u32) -> Result<usize> {
+    Ok((length as usize).div_ceil(with_hash!(hash, H => H::output_size())))
 }
 
 /// The checked parameters of scrypt, from RFC 7914.
@@ -78,6 +103,18 @@ impl Scrypt {
     /// The memory that [`Self::derive`] needs.
     pub fn memory_bytes(&self) -> usize {
         128 * self.0.r() as usize * (self.0.n() as usize + self.0.p() as usize)
+    }
+
+    /// How many times the work of [`Self::sample`] a derivation takes at least.
+    pub fn samples(&self) -> u32 {
+        let cost = self.0.n() as usize * self.0.r() as usize * self.0.p() as usize;
+        cost as u32 / (SAMPLE_ROUNDS * SAMPLE_BLOCK_SIZE)
+    }
+
+    /// Does a small, fixed part of a derivation, whose time predicts that of the whole.
+    pub fn sample() {
+        let small = Self::new(SAMPLE_ROUNDS, SAMPLE_BLOCK_SIZE, 1);
+        drop(black_box(small.and_then(|small| small.derive(b"", b"", 1))));
     }
 
     /// Derives a key.

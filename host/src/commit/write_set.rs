@@ -25,7 +25,7 @@ use crate::changes::buffered_changes::{BufferedChanges, FieldExpirations};
 use crate::changes::write_buffer::ObjectChange;
 use crate::problems::purged;
 use crate::turn::replies;
-use crate::turn::request::{MethodCall, TurnRequest, TurnSource};
+use crate::turn::request::{MethodCall, TurnBody, TurnRequest, TurnSource};
 use crate::turn::retry_policy::{decide_retry, settle};
 use crate::turn::snapshot::TurnSnapshot;
 
@@ -385,18 +385,32 @@ impl WriteSet {
             };
             let mut outcome = key.outcome(result, &snapshot.location.limits);
             if key.is_from_client() {
-                outcome.tasks = self.group_tasks(snapshot);
+                outcome.tasks = self.group_tasks(request, snapshot);
                 key.limit_retention(&mut outcome, snapshot.now_ms());
+            }
+            if let TurnBody::Method(call) = request.body {
+                let location = &snapshot.location;
+                location
+                    .shares
+                    .add_outcome(location.class, call.invoke, &outcome);
             }
             self.outcome = Some(outcome);
         }
     }
 
     /// Makes a group of the tasks that the turn starts, if there are any.
-    fn group_tasks(&mut self, snapshot: &TurnSnapshot) -> Option<TaskGroup> {
+    fn group_tasks(
+        &mut self,
+        request: &TurnRequest<'_>,
+        snapshot: &TurnSnapshot,
+    ) -> Option<TaskGroup> {
+        let TurnBody::Method(call) = request.body else {
+            return None;
+        };
         let new_group = || TaskGroup {
             id: Uuid::new_v4().as_u64_pair().1,
             after: *snapshot.location.partition.follow_events().borrow(),
+            method: call.method.to_string(),
         };
         let mut group = None;
         for OutgoingMessage { message, .. } in &mut self.messages.sends {

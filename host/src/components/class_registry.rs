@@ -156,12 +156,8 @@ impl ClassRegistry {
     ///
     /// # Errors
     /// `unavailable` if no host provides its file, `invalid-component` for a malformed list.
-    pub(crate) async fn assets(
-        &self,
-        digest: Digest,
-        component: &LoadedComponent,
-    ) -> Result<Arc<Assets>, Problem> {
-        let read = || self.runtime.assets(digest, component);
+    pub(crate) async fn assets(&self, digest: Digest) -> Result<Arc<Assets>, Problem> {
+        let read = || self.runtime.assets(digest);
         self.fetcher.read_or_fetch(digest, read).await
     }
 

@@ -116,7 +116,7 @@ async fn check_revision(
             .hint("add a handler to the class, or name a folder in http.assets"));
     }
     if let Some(settings) = deploy.settings.assets() {
-        let assets = host.classes.assets(digest, component).await?;
+        let assets = host.classes.assets(digest).await?;
         check_assets(settings, &assets)?;
     }
     egress_policy(&deploy.settings)?;

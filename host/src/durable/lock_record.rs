@@ -113,9 +113,11 @@ impl LockRecord {
         // The chain names a caller that waits.
         let sending_class = call.calling_class.clone().filter(|_| call.chain.is_empty());
         // A replay repeats `authorize`, unless an operator has given it code without one.
-        let admission = call
-            .authorization
-            .map_or(Admission::Trusted, |_| Admission::Client);
+        let admission = match call.authorization {
+            None => Admission::Trusted,
+            Some(asked) if asked.is_for_visitor => Admission::Visitor,
+            Some(_) => Admission::Client,
+        };
         let invoke = Invoke {
             class: call.class.shared(),
             object: Some(object.shared()),
@@ -127,6 +129,7 @@ impl LockRecord {
             caller: call.caller.clone(),
             claims: call.claims.clone(),
             admission: admission as i32,
+            client_admission: Some(call.client_admission as i32),
             headers: call.headers.clone(),
             keyed: call.keyed,
             chain: call.chain.clone(),

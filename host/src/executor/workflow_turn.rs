@@ -162,6 +162,7 @@ fn read_workflow(
             object: Some(snapshot.object.clone()),
             method: call.method.clone(),
             payload: Bytes::new(),
+            is_as_caller: false,
         },
         class: class.class.id,
         now_ms: snapshot.now_ms(),

@@ -105,6 +105,7 @@ mod tests {
             object: Some(ObjectId::parse(object).unwrap()),
             method: MethodName::parse("pay").unwrap(),
             payload: vec![amount].into(),
+            is_as_caller: false,
         }
     }
 

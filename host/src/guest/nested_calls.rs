@@ -17,7 +17,7 @@ use oprc_types::id::ObjectId;
 use oprc_types::limits::KIB;
 use oprc_types::loose_names;
 use oprc_types::text::SharedText;
-use oprc_types::wire::{Invoke, Invoked, PayloadForm, WaitingCaller};
+use oprc_types::wire::{Admission, Invoke, Invoked, PayloadForm, WaitingCaller};
 use oprc_wasm::{CallContext, CallOutcome, Callee, call_deadline};
 use tokio::time::{Instant, sleep};
 
@@ -111,7 +111,9 @@ impl CallingRun<'_> {
         callee.method = catalog.exported_name(&callee.class, object, &callee.method);
         let allowed = catalog.check_use(from, access, &callee.class, kind);
         let public = catalog.check_public_for(from, access, &callee.class, object, &callee.method);
-        if let Err(denied) = allowed.and(public) {
+        let admission = self.admission(&callee);
+        let open = catalog.check_open(admission, &callee.class, object, &callee.method);
+        if let Err(denied) = allowed.and(public).and(open) {
             return Ok(CallPlan::Reject(denied.with_execution(Execution::NotRun)));
         }
 
@@ -130,6 +132,16 @@ impl CallingRun<'_> {
         }
 
         Ok(CallPlan::Send(self.outgoing(callee, class, readonly)))
+    }
+
+    /// How the callee admits the call. The scope `call` of a client may not cover its class, so such
+    /// a client counts as a user there.
+    fn admission(&self, callee: &Callee) -> Admission {
+        match self.call.client_admission {
+            _ if !callee.is_as_caller => Admission::Trusted,
+            Admission::Client => Admission::User,
+            of_client => of_client,
+        }
     }
 
     /// Checks that the callee can extend the chain of calls, within the `call_depth` of the calling
@@ -192,6 +204,7 @@ impl CallingRun<'_> {
             is_trusted || [TRACEPARENT, TRACESTATE].contains(&header.name.as_str())
         });
 
+        let admission = self.admission(&callee);
         let invoke = Invoke {
             class: callee.class.shared(),
             object: callee.object.as_ref().map(ObjectId::shared),
@@ -209,7 +222,9 @@ impl CallingRun<'_> {
             keyed: self.call.has_lasting_key,
             chain,
             age: self.call.age,
-            is_from_outside: !has_same_owner,
+            is_from_outside: !has_same_owner || admission != Admission::Trusted,
+            admission: admission as i32,
+            client_admission: Some(self.call.client_admission as i32),
             ..Invoke::default()
         };
         OutgoingCall {

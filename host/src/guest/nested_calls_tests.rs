@@ -22,6 +22,7 @@ fn callee(id: Option<&str>, method: &str) -> Callee {
         object: id.map(object),
         method: MethodName::parse(method).unwrap(),
         payload: Bytes::new(),
+        is_as_caller: false,
     }
 }
 

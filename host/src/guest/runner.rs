@@ -248,6 +248,7 @@ pub(crate) fn call_context(class: &LoadedClass, call: &MethodCall<'_>) -> CallCo
         caller: invoke.caller.clone(),
         claims: invoke.claims.clone(),
         authorization: call.authorization(&class.class.settings),
+        client_admission: call.client_admission(),
         headers: invoke.headers.clone(),
         limits: class.class.settings.limits,
         deadline: call.deadline,

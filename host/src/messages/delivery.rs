@@ -516,11 +516,14 @@ async fn run_invocation(
         Err(problem) if is_final(&problem, source) => StoredResult::Failed(problem),
         Err(problem) => return Err(problem),
     };
-    let key = IdempotencyKey::of_call(&invoke, deadline)
-        .ok_or_else(|| Problem::new(Code::Internal, "an asynchronous invocation has no id"))?;
-    Ok(DeliveryOutcome::Decided(Box::new(
-        key.outcome(result, &limits),
-    )))
+    let outcome = IdempotencyKey::of_call(&invoke, deadline)
+        .ok_or_else(|| Problem::new(Code::Internal, "an asynchronous invocation has no id"))?
+        .outcome(result, &limits);
+    turns
+        .locator
+        .shares
+        .add_outcome(key.class, &invoke, &outcome);
+    Ok(DeliveryOutcome::Decided(Box::new(outcome)))
 }
 
 /// Whether the invocation was cancelled, or has a stored outcome.

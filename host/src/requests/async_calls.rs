@@ -14,9 +14,10 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ClassName, MethodName, ObjectId};
 use oprc_types::limits::{PENDING_ASYNC_BYTES_MAX, PENDING_ASYNC_CALLS_MAX};
 use oprc_types::wire::{
-    Admission, Consistency, FINGERPRINT_BYTES, Invocation, InvocationState, Invoke, JobKind,
-    Purpose, ReadInvocation, Submit,
+    Admission, Consistency, EndUser, FINGERPRINT_BYTES, Invocation, InvocationState, Invoke,
+    JobKind, Purpose, ReadInvocation, Submit,
 };
+use prost::Message as _;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
@@ -76,6 +77,11 @@ pub(crate) async fn submit(
     // A call of a quarantined method is refused now. It would wait at the head of its queue, and
     // block the calls of other clients and methods.
     turns.locator.catalog().check_method(&class, &method)?;
+    let settings = &loaded.class.settings;
+    if invoke.admission().is_end_user() {
+        settings.check_asynchronous(&class, method.as_str())?;
+        turns.locator.check_share(location.key.class, &invoke)?;
+    }
     if let Some(object) = &object
         && invoke.admission() != Admission::Trusted
         && let Err(problem) = Box::pin(authorize(
@@ -101,6 +107,12 @@ pub(crate) async fn submit(
     } else {
         check_kind(&loaded, method.as_str(), MethodKind::Plain)?;
     }
+    let retention_ms = client_retention_ms(&settings.limits);
+    let bytes = || message.encoded_len();
+    turns
+        .locator
+        .shares
+        .add(location.key.class, &invoke, bytes, retention_ms);
     match partition
         .enqueue_invocation(message, PENDING_ASYNC_CALLS_MAX, PENDING_ASYNC_BYTES_MAX)
         .await?
@@ -226,6 +238,9 @@ pub(crate) async fn read_invocation(
     let class = known_class(turns, &read.class, read.revision, deadline).await?;
     let location = InvocationLocation::find(turns, &class, object.as_ref(), &read.invocation)?;
     if read.cancel {
+        if let Some(user) = &read.end_user {
+            Box::pin(check_cancellation(turns, &location, read, user, deadline)).await?;
+        }
         cancel(turns, running, &location, &read.fingerprint).await?;
     }
     let until = deadline.min(Instant::now() + Duration::from_millis(read.wait_ms));
@@ -256,6 +271,55 @@ pub(crate) async fn read_invocation(
             () = sleep_until(until.min(Instant::now() + POLL_INTERVAL)) => {}
         }
     }
+}
+
+/// Checks that an end user may cancel a call that has not ended: its method has the mark for that,
+/// and `authorize` agrees to the method now.
+async fn check_cancellation(
+    turns: &TurnExecutor,
+    location: &InvocationLocation,
+    read: &ReadInvocation,
+    user: &EndUser,
+    deadline: Instant,
+) -> Result<(), Problem> {
+    location
+        .partition
+        .confirm_leadership(Consistency::Lease)
+        .await?;
+    let pending = location.key.pending(&location.partition)?;
+    let Some(pending) = pending.filter(|it| it.fingerprint.starts_with(&read.fingerprint)) else {
+        // A call that is accepted from now on must not be cancelled unchecked.
+        return match location.key.outcome(&location.partition)? {
+            Some(_) => Ok(()),
+            None => Err(not_found("it never existed, or its result has expired")),
+        };
+    };
+    if pending.dead.is_some() {
+        return Ok(());
+    }
+
+    let method = MethodName::parse(&pending.method)?;
+    let object = read.object.as_deref().map(ObjectId::parse).transpose()?;
+    let target = CallTarget::new(object.as_ref(), &read.invocation);
+    let class = turns.classes.resolve(&location.class, target).await?;
+    let settings = &class.class.settings;
+    settings.check_cancellable(&location.class, method.as_str())?;
+    let Some(object) = object else {
+        return Ok(());
+    };
+
+    let invoke = Invoke {
+        class: location.class.shared(),
+        object: Some(object.shared()),
+        method: method.shared(),
+        invocation: read.invocation.as_str().into(),
+        caller: user.caller.clone(),
+        claims: user.claims.clone(),
+        admission: user.admission,
+        is_from_outside: true,
+        ..Invoke::default()
+    };
+    authorize(turns, &class, &object, &method, &invoke, deadline).await
 }
 
 fn not_found(reason: &str) -> Problem {

@@ -3,6 +3,7 @@
 
 use std::future::pending;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::http::StatusCode;
 use futures::FutureExt as _;
@@ -51,7 +52,7 @@ pub(crate) async fn handle_http(
         && let Some(page) = assets.fallback().await?
     {
         if let Some(rest) = response.rest {
-            streams.cancel(rest.stream);
+            drop(streams.abandon(rest.stream));
         }
         return Ok(page);
     }
@@ -69,10 +70,11 @@ async fn ask_handler(
     let can_stream = request.can_stream;
     let response = Arc::new(ReceivedResponse::for_method(&request.method));
     let run = run_handler(turns.clone(), request, None, response.clone(), deadline).boxed();
+    let mut handler = RunningHandler::new(run, response.clone());
     if can_stream {
-        return streams.begin(RunningHandler { run, response }).await;
+        return streams.begin(handler).await;
     }
-    run.await?;
+    handler.finish().await?;
     Ok(response.take())
 }
 
@@ -91,7 +93,7 @@ pub(crate) async fn begin_upload(
     let stream = new_stream();
     let (sender, first_read) = oneshot::channel();
     let upload = uploads.begin(stream, sender);
-    let response = Arc::new(ReceivedResponse::with_back_pressure());
+    let response = Arc::<ReceivedResponse>::default();
     let upload = Some(upload);
     let run = run_handler(turns.clone(), request, upload, response.clone(), deadline).boxed();
     let first_read = async {
@@ -100,7 +102,7 @@ pub(crate) async fn begin_upload(
         }
     };
     streams
-        .run_until(Some(stream), RunningHandler { run, response }, first_read)
+        .run_until(stream, RunningHandler::new(run, response), first_read)
         .await
 }
 
@@ -155,8 +157,12 @@ fn context(
         caller: request.caller.clone(),
         claims: request.claims.clone(),
         headers: request.context_headers.clone(),
+        client_admission: Some(request.admission),
         ..Invoke::default()
     };
+    // A client must not be able to stop the handler halfway, by a short timeout either. The handler
+    // begins before `deadline`, and `wall_ms` ends it.
+    let deadline = deadline + Duration::from_millis(class.class.settings.limits.wall_ms);
     let call = MethodCall {
         method: &MethodName::parse(HTTP_HANDLER_METHOD)?,
         invoke: &invoke,

@@ -32,7 +32,7 @@ pub(crate) async fn find_output(
         Some(StoredResult::Failed(problem)) => (None, GroupEnd::failed(problem)),
         _ => (tasks, GroupEnd::of(GroupEndReason::Finished)),
     };
-    if let Some(group) = group
+    if let Some(group) = &group
         && !partition.has_task_group(group.id)?
     {
         return Err(expired());

@@ -108,6 +108,9 @@ async fn run(
     if invoke.is_live() && !invoke.only_authorizes() && !class.is_readonly(method) {
         return Err(cannot_be_live(method));
     }
+    if invoke.chain.is_empty() && !invoke.only_authorizes() && !class.is_readonly(method) {
+        turns.locator.check_share(class.class.id, invoke)?;
+    }
 
     // A wait for a worker says nothing about the load of this host, so it must shed no other calls.
     let is_local = !class.class.settings.is_external(method.as_str());

@@ -165,7 +165,9 @@ impl Server {
                 self.uploads.write(write).await?;
                 answer(Empty {})
             }
-            Op::ReadResponse(read) if read.cancels => answer_to(&read)(streams.cancel(read.stream)),
+            Op::ReadResponse(read) if read.cancels => {
+                answer_to(&read)(streams.abandon(read.stream).await)
+            }
             Op::ReadResponse(read) if read.wants_head => {
                 ReadResponseHead::wrap_answer(streams.read_head(read.stream).await?)
             }

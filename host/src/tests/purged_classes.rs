@@ -101,6 +101,7 @@ async fn running_code_of_a_purged_class_cannot_use_the_next_class() {
         object: Some(object()),
         method: MethodName::parse("other").unwrap(),
         payload: Bytes::new(),
+        is_as_caller: false,
     };
     let read = PageRange {
         prefix: String::new(),

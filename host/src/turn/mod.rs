@@ -10,6 +10,7 @@
 
 pub(crate) mod idempotency;
 pub(crate) mod object_location;
+pub(crate) mod outcome_shares;
 pub(crate) mod output_gate;
 pub(crate) mod replies;
 pub(crate) mod request;

@@ -12,6 +12,9 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::components::class_registry::not_found;
+use oprc_types::wire::Invoke;
+
+use super::outcome_shares::OutcomeShares;
 
 /// While something waits for a commit, this often the host checks that it can still decide one.
 const SERVING_CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -26,6 +29,7 @@ pub(crate) struct ObjectLocation {
     /// That of the class that was deployed at the lookup; 0 if it was removed.
     pub(crate) expire_after_hours: u32,
     pub(crate) partition: Arc<Partition>,
+    pub(crate) shares: Arc<OutcomeShares>,
     views: watch::Receiver<Arc<CatalogView>>,
 }
 
@@ -34,6 +38,7 @@ pub(crate) struct ObjectLocation {
 pub(crate) struct ObjectLocator {
     odgm: Arc<Odgm>,
     mesh: Mesh,
+    pub(crate) shares: Arc<OutcomeShares>,
 }
 
 impl ObjectLocation {
@@ -63,7 +68,20 @@ impl ObjectLocation {
 
 impl ObjectLocator {
     pub(crate) fn new(odgm: Arc<Odgm>, mesh: Mesh) -> Self {
-        Self { odgm, mesh }
+        Self {
+            odgm,
+            mesh,
+            shares: Arc::default(),
+        }
+    }
+
+    /// Checks that the sender of a call has not used up its share of what the class may store.
+    ///
+    /// # Errors
+    /// `overloaded`.
+    pub(crate) fn check_share(&self, class: ClassId, invoke: &Invoke) -> Result<(), Problem> {
+        self.shares
+            .check(class, invoke, || self.odgm.class_storage(&invoke.class))
     }
 
     /// The newest catalog that this host knows.
@@ -165,6 +183,7 @@ impl ObjectLocator {
         let deployed = catalog.class(&class.name);
         let deployed = deployed.map(|class| class.serving(CallTarget::Object(object)));
         ObjectLocation {
+            shares: self.shares.clone(),
             class: class.id,
             revision: class.revision,
             limits: class.settings.limits,

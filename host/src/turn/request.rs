@@ -144,7 +144,21 @@ impl MethodCall<'_> {
         Some(Authorization {
             is_for_connection: is_connect || self.method.as_str() == CONNECT_METHOD,
             runs_method: !self.invoke.only_authorizes(),
+            is_for_visitor: self.invoke.admission() == Admission::Visitor,
         })
+    }
+
+    /// See [`oprc_wasm::CallContext::client_admission`].
+    pub(crate) fn client_admission(&self) -> Admission {
+        let connection = self.invoke.connection();
+        let is_close = connection.is_some_and(|call| call.step() == ConnectionStep::Close);
+        if self.invoke.client_admission.is_some() {
+            self.invoke.client_admission()
+        } else if is_close || matches!(self.source, TurnSource::Message { .. }) {
+            Admission::Visitor
+        } else {
+            self.invoke.admission()
+        }
     }
 
     /// Whether the caller relies on the method being read-only.
@@ -178,11 +192,13 @@ impl MethodCall<'_> {
         object: Option<&ObjectId>,
     ) -> Result<(), Problem> {
         let invoke = self.invoke;
-        if invoke.only_authorizes() && self.method.as_str() == CONNECT_METHOD {
+        let admission = invoke.admission();
+        if admission == Admission::Visitor {
+            catalog.check_open(admission, class, object, self.method)?;
+        } else if invoke.only_authorizes() && self.method.as_str() == CONNECT_METHOD {
             return Ok(());
-        }
-        if invoke.is_from_outside && invoke.admission() == Admission::User {
-            catalog.check_open_to_users(class, object, self.method)?;
+        } else if invoke.is_from_outside && admission == Admission::User {
+            catalog.check_open(admission, class, object, self.method)?;
         } else if invoke.is_from_outside {
             catalog.check_public(class, object, self.method)?;
         }

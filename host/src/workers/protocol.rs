@@ -193,6 +193,7 @@ impl Call {
             object: self.object.as_deref().map(ObjectId::parse).transpose()?,
             method: self.method.parse()?,
             payload: self.arguments.map(into_text).unwrap_or_default().into(),
+            is_as_caller: false,
         })
     }
 }

@@ -637,8 +637,11 @@ impl WorkflowSteps for Replay {
 
     fn propagate(&mut self, name: &FieldKey) -> Result<(), Problem> {
         let journal = &self.scheduler.journal;
-        let end = journal.steps[self.reached_step(name)?].end;
-        let outcome = end.map(|end| journal.outcome_at(end)).unwrap_or_default();
+        let step = &journal.steps[self.reached_step(name)?];
+        let outcome = step
+            .end
+            .map(|end| journal.outcome_at(end))
+            .unwrap_or_default();
         let Some(failure) = outcome.failure() else {
             return Err(invalid(format!("the step `{name}` has not failed")));
         };
@@ -657,12 +660,20 @@ impl WorkflowSteps for Replay {
             ),
             _ => Problem {
                 error: failure.error.unwrap_or_default().to_owned(),
+                is_passed_on: step.start.kind() != StepKind::Local,
                 ..Problem::new(Code::FunctionError, detail)
             },
         };
         let problem = problem.on("invoke", &self.scheduler.context.own);
         self.phase = Phase::Failed(outcome.kind(), problem.into());
         Ok(())
+    }
+
+    fn failure(&mut self) -> Option<&mut Problem> {
+        match &mut self.phase {
+            Phase::Failed(_, problem) => Some(problem),
+            _ => None,
+        }
     }
 }
 

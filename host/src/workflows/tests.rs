@@ -117,6 +117,7 @@ fn callee() -> Callee {
         object: None,
         method: MethodName::parse("m").unwrap(),
         payload: "".into(),
+        is_as_caller: false,
     }
 }
 

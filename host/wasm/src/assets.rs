@@ -2,14 +2,16 @@
 //! component, they are distributed, rolled back and backed up with its code.
 //!
 //! The section is the last one. It has one line of JSON that lists the files, and then their
-//! contents in that order. `docs/reference/declarations.md` has the format.
+//! contents in that order, each with a compressed copy if that is much smaller.
+//! `docs/reference/declarations.md` has the format.
 
 use std::collections::HashMap;
 use std::ops::Range;
 
+use oprc_primitives::compression::{Codec, Flush, Format};
 use oprc_types::error::Problem;
 use oprc_types::id::Digest;
-use oprc_types::limits::ASSET_FILES_MAX;
+use oprc_types::limits::{ASSET_FILES_MAX, KIB};
 use serde::{Deserialize, Serialize};
 use wasmparser::BinaryReader;
 
@@ -19,6 +21,9 @@ const SECTION: &str = "oprc:assets";
 const CUSTOM_SECTION_ID: u8 = 0;
 /// The magic number and the version, before the first section.
 const PREAMBLE_BYTES: usize = 8;
+/// A smaller file fits into one packet anyway.
+const COMPRESSED_BYTES_MIN: usize = KIB;
+const SAMPLE_BYTES: usize = 32 * KIB;
 
 /// A file to add to a component.
 #[derive(Debug)]
@@ -37,6 +42,9 @@ struct ListedFile {
     folder: String,
     path: String,
     bytes: usize,
+    /// The size of the same content in gzip, which follows it; 0 if there is none.
+    #[serde(default)]
+    gzip_bytes: usize,
 }
 
 /// A file in a component.
@@ -44,6 +52,8 @@ struct ListedFile {
 pub struct Asset {
     /// Where its content is in the component.
     pub position: Range<u64>,
+    /// Where the same content is in gzip, if that is much smaller.
+    pub gzip_position: Option<Range<u64>>,
     /// The digest of its content.
     pub digest: Digest,
 }
@@ -73,12 +83,17 @@ impl Assets {
 
         let mut contents = parts.next().unwrap_or_default();
         for file in files {
-            let start = (component.len() - contents.len()) as u64;
-            let content = contents
-                .split_off(..file.bytes)
-                .ok_or_else(|| malformed("it is shorter than its files"))?;
+            let mut take = |bytes: usize| {
+                let start = (component.len() - contents.len()) as u64;
+                let content = contents.split_off(..bytes);
+                let content = content.ok_or_else(|| malformed("it is shorter than its files"))?;
+                Ok::<_, Problem>((start..start + bytes as u64, content))
+            };
+            let (position, content) = take(file.bytes)?;
+            let (gzip_position, _) = take(file.gzip_bytes)?;
             let asset = Asset {
-                position: start..start + content.len() as u64,
+                position,
+                gzip_position: Some(gzip_position).filter(|position| !position.is_empty()),
                 digest: Digest::of(content),
             };
             let folder = assets.0.entry(file.folder).or_default();
@@ -103,25 +118,47 @@ impl Assets {
 
 /// Returns the component with these files, in place of those that it had.
 pub fn with_assets(component: &[u8], files: &[AssetFile]) -> Vec<u8> {
-    let listed = |file: &AssetFile| ListedFile {
+    let compressed: Vec<_> = files.iter().map(|file| gzip(&file.content)).collect();
+    let listed = |(file, gzip): (&AssetFile, &Vec<u8>)| ListedFile {
         folder: file.folder.clone(),
         path: file.path.clone(),
         bytes: file.content.len(),
+        gzip_bytes: gzip.len(),
     };
-    let list: Vec<_> = files.iter().map(listed).collect();
+    let list: Vec<_> = files.iter().zip(&compressed).map(listed).collect();
 
     let mut section = Vec::new();
     append_with_length(&mut section, SECTION.as_bytes());
     section.extend_from_slice(serde_json::json!(list).to_string().as_bytes());
     section.push(b'\n');
-    for file in files {
+    for (file, gzip) in files.iter().zip(&compressed) {
         section.extend_from_slice(&file.content);
+        section.extend_from_slice(gzip);
     }
 
     let mut whole = without_assets(component).to_vec();
     whole.push(CUSTOM_SECTION_ID);
     append_with_length(&mut whole, &section);
     whole
+}
+
+/// Returns `content` in gzip; nothing unless that saves a tenth. Its beginning is tried first, so
+/// that pictures and videos take no time.
+fn gzip(content: &[u8]) -> Vec<u8> {
+    let compress = |data: &[u8]| {
+        let mut codec = Codec::compressor(Format::Gzip, None).ok()?;
+        codec
+            .push(data, Flush::Finish, data.len() / 10 * 9, &|| false)
+            .ok()
+    };
+    let is_promising = match content.len() {
+        ..COMPRESSED_BYTES_MIN => false,
+        bytes => bytes <= SAMPLE_BYTES || compress(&content[..SAMPLE_BYTES]).is_some(),
+    };
+    is_promising
+        .then(|| compress(content))
+        .flatten()
+        .unwrap_or_default()
 }
 
 /// Appends `bytes` after their number in LEB128, as WebAssembly encodes names and sections.

@@ -157,6 +157,7 @@ fn without_texts(problem: &Problem) -> Problem {
         execution: problem.execution,
         detail: OMITTED_DETAIL.to_owned(),
         error: error.to_owned(),
+        is_passed_on: problem.is_passed_on,
         ..Problem::default()
     }
 }

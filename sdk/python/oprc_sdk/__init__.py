@@ -21,7 +21,7 @@ module `oprc_sdk.testing` runs tests with a server.
 """
 
 from . import http, socket
-from .access import Access, public
+from .access import Access, VisitorAccess, public
 from .calls import cancel_timer, delete_object, expire, functions, message, remote, timer
 from .classes import atomic, raises, readonly
 from .context import Context, User, config, context, emit
@@ -52,6 +52,7 @@ __all__ = [
     "RunningTask",
     "Step",
     "User",
+    "VisitorAccess",
     "Workflow",
     "atomic",
     "cancel_task",

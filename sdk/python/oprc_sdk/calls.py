@@ -25,23 +25,26 @@ T = TypeVar("T")
 _ABSENT = object()
 
 
-def remote(cls: type[T], id: str) -> T:
+def remote(cls: type[T], id: str, *, as_caller: bool = False) -> T:
     """Returns an object of another class, whose methods wait for the result and raise `CallError`.
 
     `cls` is the class, or a class of the same name that declares the methods:
     `remote(Stock, "apple").reserve(3)`. The call is committed when its result arrives, also if this
     method fails later. So make calls last.
+
+    A call has the rights of your class. With `as_caller` it has only those of the client that this
+    call came from: the method must be public, and the object's `authorize` decides.
     """
     object_ref = _reference(cls.__name__, id)
-    return cast(
-        T,
-        _waiting(
-            cls,
-            f"{cls.__name__}/{id}",
-            lambda *call: imports().objects.invoke(object_ref, *call),
-            object_ref,
-        ),
-    )
+
+    def invoke(method: str, payload: bytes) -> bytes:
+        objects = imports().objects
+        send = objects.invoke_as_caller if as_caller else objects.invoke
+        return cast(bytes, send(object_ref, method, payload))
+
+    # A step of a workflow has no client, so it cannot address such an object.
+    target = None if as_caller else object_ref
+    return cast(T, _waiting(cls, f"{cls.__name__}/{id}", invoke, target))
 
 
 def functions(cls: type[T]) -> T:

@@ -188,7 +188,7 @@ class Component:
 
     def _authorize(self, identity: Any, method: str) -> bool:
         rule = self._rules[self._model(context.self().class_)]
-        return rule.admits(fields, user_of(identity), method)
+        return rule.admits(fields, user_of(identity) if identity else None, method)
 
     def _describe(self, deployed: str) -> Shape:
         model = self._model(deployed)

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
-from .access import has_authorize, public_as
+from .access import has_authorize, public_marks
 from .carriers import NO_RESULT, S64_MAX, S64_MIN, is_required, scalar_carrier
 from .classes import errors_of, exported_methods, marks_of, parameters_of, takes_reply
 from .codec import Schema
@@ -184,7 +184,7 @@ def _method_entry(cls: type, name: str, doc: str) -> dict[str, Any]:
 
 def _marks(cls: type, name: str) -> dict[str, Any]:
     marks = dict.fromkeys(sorted(marks_of(getattr(cls, name))), True) | {
-        "public": public_as(inspect.getattr_static(cls, name)),
+        **public_marks(inspect.getattr_static(cls, name)),
         "reply": takes_reply(cls, name),
         "private": name.startswith("_"),
     }

@@ -12,7 +12,7 @@ from types import CoroutineType, GeneratorType
 from typing import Any
 
 from . import carriers, json_text, runtime
-from .access import Access
+from .access import Access, VisitorAccess
 from .classes import errors_of, exported, marks_of, parameters_of
 from .codec import tolerantly
 from .context import User
@@ -133,9 +133,10 @@ class Rule:
         self._model = model
         self._names = {letters(wit_name(name)): name for name in exported.get(model.cls, ())}
 
-    def admits(self, fields: Fields, user: User, exported_name: str) -> bool:
+    def admits(self, fields: Fields, user: User | None, exported_name: str) -> bool:
         """Runs it on an instance of its own, so the method that follows shares no value with it."""
-        access = Access(user, self._names.get(letters(exported_name), exported_name))
+        method = self._names.get(letters(exported_name), exported_name)
+        access = Access(user, method) if user else VisitorAccess(None, method)
         state = ObjectState(self._model, fields)
         answer = running_on(state, lambda: _finished(state.instance.authorize(access)))
         if not answer:

@@ -194,6 +194,10 @@ class TestServer(TestClient):
             raise TypeError('the claims of a user need its id: {"sub": "ann"}')
         return TestClient(self, {"Authorization": f"Bearer {_unsecured_jwt(claims)}"})
 
+    def as_visitor(self) -> TestClient:
+        """Returns a client without a token, to which the rules of production apply."""
+        return TestClient(self, {"Authorization": "Bearer dev."})
+
     def events(self, target: Any) -> Iterator[Event]:
         """Yields the events of a result of `object`, from its first one.
 

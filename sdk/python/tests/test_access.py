@@ -27,7 +27,7 @@ class Board(Guarded):
     @public
     def count() -> None: ...
 
-    @public(users=True)
+    @public(visitors=True)
     @staticmethod
     def mine() -> None: ...
 
@@ -66,7 +66,7 @@ class AccessTest(unittest.TestCase):
             {
                 "view": {"public": "method", "readonly": True},
                 "count": {"public": "function"},
-                "mine": {"public": "user-function"},
+                "mine": {"public": "function", "visitors": True},
                 "overridden": {},
                 "work": {"private": True, "task": True},
                 "done": {"private": True, "reply": True},
@@ -84,7 +84,6 @@ class AccessTest(unittest.TestCase):
             ("_hidden", public(method_taking(int)), "remove the underscore"),
             ("done", public(method_taking(Outcome[int])), "forge the reply"),
             ("work", staticmethod(public(task(lambda: None))), "the method that starts it"),
-            ("view", public(users=True)(method_taking(int)), "is for static methods"),
             ("size", property(public(lambda self: 1)), "only plain and static"),
             ("make", classmethod(public(method_taking(int))), "only plain and static"),
             ("upgrade_state", staticmethod(public(method_taking(int))), "no hooks"),

@@ -65,6 +65,20 @@ pub trait Class: Callee + Sized {
         Self::methods_on(Checked(Remote::Object(id.of::<Self>())))
     }
 
+    /// Like [`Self::at`], with only the rights of the client that this call came from: the method
+    /// must be `#[public]`, and the object's `authorize` decides.
+    #[must_use = "call a method"]
+    fn as_caller(id: impl Address) -> Self::Methods<Remote> {
+        Self::methods_on(Remote::ObjectAsCaller(id.of::<Self>()))
+    }
+
+    /// Like [`Self::as_caller`], but each method returns a refusal and the other failures as a
+    /// [`CallError`](crate::CallError).
+    #[must_use = "call a method"]
+    fn try_as_caller(id: impl Address) -> Self::Methods<Checked<Remote>> {
+        Self::methods_on(Checked(Remote::ObjectAsCaller(id.of::<Self>())))
+    }
+
     /// Like [`Self::at`], for the functions of the class, which run without an object.
     #[must_use = "call a function"]
     fn functions() -> Self::Functions<Remote> {

@@ -6,6 +6,7 @@ use wasip2::exports::http::incoming_handler::{self, IncomingRequest, ResponseOut
 use self::bindings::exports::oprc::odgm::{authorization, declared_classes, stored_state};
 use crate::host::context;
 use crate::registry::{self, ClassEntry};
+use crate::user::User;
 use crate::{schema, turn};
 
 mod bindings {
@@ -63,9 +64,9 @@ impl stored_state::Guest for Component {
 }
 
 impl authorization::Guest for Component {
-    fn authorize(user: authorization::Identity, method: String) -> bool {
-        let user = user.into();
-        on_object(|class| class.authorize.is_some_and(|rule| rule(&user, &method)))
+    fn authorize(user: Option<authorization::Identity>, method: String) -> bool {
+        let user = user.map(User::from);
+        on_object(|class| class.authorize.is_some_and(|rule| rule(user.as_ref(), &method)))
     }
 }
 

@@ -15,8 +15,8 @@ pub struct ClassEntry {
     pub state_schema: fn() -> Json,
     /// Brings the current object from this state version to that of the class.
     pub upgrade: fn(u32),
-    /// Whether the current object admits a user to the method with this name.
-    pub authorize: Option<fn(&User, &str) -> bool>,
+    /// Whether the current object admits a user, or a visitor, to the method with this name.
+    pub authorize: Option<fn(Option<&User>, &str) -> bool>,
     pub http: Option<Handler>,
 }
 
@@ -28,6 +28,8 @@ pub struct MethodEntry {
     pub doc: &'static str,
     pub kind: Kind,
     pub public: Option<Public>,
+    /// The words in its mark `#[public(...)]`.
+    pub public_options: &'static [&'static str],
     pub is_private: bool,
     pub is_reply: bool,
     /// Returns its member `schema` in `oprc:classes`.
@@ -51,7 +53,6 @@ pub enum Kind {
 pub enum Public {
     Method,
     Function,
-    UserFunction,
 }
 
 /// The HTTP handler of a class.

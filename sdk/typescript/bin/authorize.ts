@@ -27,13 +27,32 @@ export function hasAuthorize(
 
   for (const member of [...type.getProperties(), ...helpers]) {
     const [first] = signatureOf(checker, member)?.parameters ?? [];
-    const takesAccess = first && sdkName(checker.getTypeOfSymbol(first).symbol) === "Access";
+    const takesAccess = first && isAccess(checker.getTypeOfSymbol(first));
     if (takesAccess || [AUTHORIZE, `#${AUTHORIZE}`].includes(member.name)) {
       const name = helpers.includes(member) ? `static ${member.name}` : member.name;
       throw memberError(member, `${name} would never be asked whom to admit`, FORM);
     }
   }
   return false;
+}
+
+const isAccess = (type: TS.Type) => ["Access", "VisitorAccess"].includes(sdkName(type.symbol) ?? "");
+
+/** Checks that the rule of a class expects no user, because `method` is open to visitors. */
+export function checkRuleForVisitors(
+  checker: TS.TypeChecker,
+  type: TS.Type,
+  method: TS.Symbol,
+): void {
+  const rule = type.getProperty(AUTHORIZE);
+  const [access] = (rule && signatureOf(checker, rule)?.parameters) ?? [];
+  if (access && sdkName(checker.getTypeOfSymbol(access).symbol) === "Access") {
+    throw memberError(
+      rule!,
+      `${method.name} is open to visitors, but authorize expects a user`,
+      "write `authorize({ user, method }: VisitorAccess)`, where user is undefined for a visitor",
+    );
+  }
 }
 
 function checkRule(checker: TS.TypeChecker, rule: TS.Symbol): void {

@@ -20,7 +20,7 @@ import { kebab, letters } from "../src/names.js";
 import type { MethodTypes, ParamType } from "../src/passed.js";
 import type { StateSchema } from "../src/state.js";
 import type { Schema } from "../src/values.js";
-import { AUTHORIZE, hasAuthorize, rejectUserAsInitialValue } from "./authorize.js";
+import { AUTHORIZE, checkRuleForVisitors, hasAuthorize, rejectUserAsInitialValue } from "./authorize.js";
 import { cacheCompiledCode, createProgram, place, ts } from "./compiler.js";
 import { declaredErrors, descriptionOf, hasTag, resultDescription } from "./doc_comments.js";
 import { exportsApplication, hasHandlerTypes, isStaticHandler } from "./handlers.js";
@@ -246,7 +246,7 @@ class Reader {
       atomic: hasTag(member, "atomic"),
       task: tasks.includes(member),
       workflow: takesFlow(this.#checker, this.#firstSignature(member)),
-      public: opened.get(member),
+      ...opened.get(member),
       ...(replies.includes(member) && { reply: true }),
       ...(!isVisible(member) && !tasks.includes(member) && { private: true }),
     });
@@ -365,6 +365,7 @@ class Reader {
       if (obstacle) {
         throw memberError(member, `${className}.${member.name} cannot be @public`, obstacle);
       }
+      if (mark.visitors && !isStatic) checkRuleForVisitors(this.#checker, type, member);
       marks.set(member, mark);
     }
     return marks;

@@ -2,7 +2,7 @@
 // doubt fails the build.
 import type TS from "typescript6";
 
-import type { PublicMark } from "../src/declaration.js";
+import { PUBLIC_OPTIONS, type PublicMark } from "../src/declaration.js";
 import { hasTag } from "./doc_comments.js";
 import { memberError } from "./members.js";
 
@@ -10,6 +10,8 @@ import { memberError } from "./members.js";
 const TAG = /^(.*?)(?<![^\s*,.])@public\b(.*)$/im;
 /** A tag begins its line, or follows a sentence or another tag. */
 const BEFORE_TAG = /(^|[*.!?]|@\w+,?)\s*$/;
+/** What follows the tag is meant as options, and not as a description. */
+const LIKE_OPTIONS = /^\W*((users?|visitors?|async\w*|cancel\w*able)\b|\w+\W*$)/i;
 const CONTRADICTIONS = ["internal", "private", "protected"];
 
 /** The mark of a member, if it has one. */
@@ -28,14 +30,23 @@ export function publicMark(member: TS.Symbol, isStatic: boolean): PublicMark | u
     );
   }
 
-  if (!/^\W*(users?\b|\w+\W*$)/i.test(argument)) return isStatic ? "function" : "method";
-  if (isStatic && /^users(\.?$|\s*[-:.] )/.test(argument)) return "user-function";
-  throw memberError(
-    member,
-    `${member.name} cannot be marked with @public ${argument}`,
-    "write @public on a method, whose users `authorize` admits, or @public users on a static " +
-      "function that all users may call. Put a description before the tag",
-  );
+  const mark: PublicMark = { public: isStatic ? "function" : "method" };
+  if (!LIKE_OPTIONS.test(argument)) return mark;
+
+  // A description can follow the options after punctuation.
+  for (const word of argument.split(/\.$|\s*[-:.] /)[0].split(/[\s,]+/)) {
+    const option = PUBLIC_OPTIONS.find((known) => known === word);
+    if (!option) {
+      throw memberError(
+        member,
+        `${member.name} cannot be marked with @public ${argument}`,
+        "@public alone admits signed-in users. It can be followed by visitors, asynchronous and " +
+          "cancellable. Put a description before the tag",
+      );
+    }
+    mark[option] = true;
+  }
+  return mark;
 }
 
 /** For each `@public` before a declaration, the text up to the next tag or the end of its line. */

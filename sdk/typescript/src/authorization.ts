@@ -1,10 +1,10 @@
 // The export `oprc:odgm/authorization`. Only a project with an `authorize` contains this module.
 import { MethodError } from "./errors.js";
 import { host } from "./host.js";
-import type { FieldStore, Identity } from "./imports.js";
+import type { FieldStore, Identity, Option } from "./imports.js";
 import { kebab } from "./names.js";
 import type { StateModel } from "./state.js";
-import { userOf, type Access } from "./user.js";
+import { userOf, type VisitorAccess } from "./user.js";
 
 const CONNECT = "$connect";
 
@@ -15,7 +15,7 @@ const CONNECT = "$connect";
 export function authorizationOf(
   guarded: [className: string, methods: string[]][],
   modelOf: (className: string) => StateModel,
-): { authorize(user: Identity, exportedName: string): boolean } {
+): { authorize(user: Option<Identity>, exportedName: string): boolean } {
   const sourceNames = new Map<StateModel, Map<string, string>>();
   for (const [className, methods] of guarded) {
     // A method is exported under its name in WIT if the host does not allow its own, as `größe`.
@@ -30,7 +30,7 @@ export function authorizationOf(
       const method = sourceNames.get(model)?.get(exportedName);
       if (method === undefined) return false;
       try {
-        return admits(model, { user: userOf(user), method });
+        return admits(model, { user: user ? userOf(user) : undefined, method });
       } catch (error) {
         if (error instanceof MethodError) return false;
         return host("runtime").fail(error);
@@ -40,9 +40,9 @@ export function authorizationOf(
 }
 
 /** Runs `authorize` on an instance of its own, which shares no value with that of the method. */
-function admits(model: StateModel, access: Access): boolean {
+function admits(model: StateModel, access: VisitorAccess): boolean {
   const state = model.begin(readOnly(host("fields")));
-  const answer = (state.instance as { authorize(access: Access): unknown }).authorize(access);
+  const answer = (state.instance as { authorize(access: VisitorAccess): unknown }).authorize(access);
   if (answer instanceof Promise) throw new TypeError("it must return a boolean, not a promise");
   // This throws after a change, which would otherwise be lost unnoticed.
   state.save();

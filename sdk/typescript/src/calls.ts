@@ -165,10 +165,20 @@ function result(target: string, call: Call, invoke: Invoke): unknown {
  *
  * The call is committed when its result arrives, also if this method fails later. So make calls
  * last.
+ *
+ * A call has the rights of your class. With `{ asCaller: true }` it has only those of the client
+ * that this call came from: the method must be `@public`, and the object's `authorize` decides.
  */
-export function remote<T>(className: string, id: string): Remote<T> {
+export function remote<T>(
+  className: string,
+  id: string,
+  { asCaller = false }: { asCaller?: boolean } = {},
+): Remote<T> {
   const to = objectRef(className, id);
-  const invoke: Invoke = (method, payload) => host("objects").invoke(to, method, payload);
+  const invoke: Invoke = (method, payload) =>
+    asCaller
+      ? host("objects").invokeAsCaller(to, method, payload)
+      : host("objects").invoke(to, method, payload);
   return methodsOf(className, (call) => result(`${className}/${id}`, call, invoke));
 }
 

@@ -6,17 +6,24 @@ import type { StateSchema } from "./state.js";
 import { fullestResult } from "./structural.js";
 import { own, type ValueClasses } from "./values.js";
 
-/** What `@public` opens: a method, or a static function, which `@public users` opens to users. */
-export type PublicMark = "method" | "function" | "user-function";
+/** The words that can follow `@public`. */
+export const PUBLIC_OPTIONS = ["visitors", "asynchronous", "cancellable"] as const;
+
+/** What `@public` opens, and what the words after it allow in addition. */
+export interface PublicMark {
+  public: "method" | "function";
+  visitors?: boolean;
+  asynchronous?: boolean;
+  cancellable?: boolean;
+}
 
 /** What the host learns about a method besides its types. */
-export interface MethodMarks {
+export interface MethodMarks extends Partial<PublicMark> {
   doc?: string;
   readonly?: boolean;
   atomic?: boolean;
   task?: boolean;
   workflow?: boolean;
-  public?: PublicMark;
   /** It gets replies, so it cannot be public. */
   reply?: boolean;
   /** No client can call it. */

@@ -16,6 +16,7 @@ let imports: ProvidedImports = {
     invocationId: () => "test",
     user: () => undefined,
     callingClass: () => undefined,
+    hasClientLeft: () => false,
     deadline: () => 10_000n,
     headers: () => [],
     abort(_kind, message) {

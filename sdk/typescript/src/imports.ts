@@ -53,6 +53,7 @@ export interface Context {
   invocationId(): string;
   user(): Option<Identity>;
   callingClass(): Option<string>;
+  hasClientLeft(): boolean;
   deadline(): bigint;
   headers(): [string, string][];
   abort(kind: "trap" | "invalid-argument" | "misuse", message: string, stack: string): never;
@@ -123,6 +124,7 @@ export interface FoundPage {
 
 export interface Objects {
   invoke(object: ObjectRef, method: string, payload: Uint8Array): Uint8Array;
+  invokeAsCaller(object: ObjectRef, method: string, payload: Uint8Array): Uint8Array;
   call(className: string, name: string, payload: Uint8Array): Uint8Array;
   find(
     className: string,

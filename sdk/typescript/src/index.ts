@@ -11,7 +11,8 @@
  * `@atomic` one that commits together with the objects that it calls.
  *
  * End users reach only methods with the tag `@public`, and only if the method `authorize` of the
- * object admits them: see {@link Access}. `@public users` opens a static function to all of them.
+ * object admits them: see {@link Access}. A public static function is open to all of them, and
+ * `@public visitors` needs no token.
  *
  * Work that takes long is a {@link task}, or a workflow: a method whose first parameter is a
  * {@link Flow}. Code that runs in a worker is {@link external}.
@@ -82,4 +83,4 @@ export type {
 } from "./query.js";
 export type { Connection } from "./socket.js";
 export type { StoredState } from "./state.js";
-export type { Access, Claims, MethodName, User } from "./user.js";
+export type { Access, Claims, MethodName, User, VisitorAccess } from "./user.js";

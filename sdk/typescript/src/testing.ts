@@ -249,7 +249,15 @@ export class TestServer {
    * rights of an operator, and no `context.user`.
    */
   as(user: string | (Claims & { sub: string })): TestServer & { readonly token: string } {
-    const token = tokenFor(typeof user === "string" ? { sub: user } : user);
+    return this.#withToken(tokenFor(typeof user === "string" ? { sub: user } : user));
+  }
+
+  /** The same server as a visitor without a token sees it, with the rules of production. */
+  asVisitor(): TestServer & { readonly token: string } {
+    return this.#withToken("dev.");
+  }
+
+  #withToken(token: string): TestServer & { readonly token: string } {
     const addresses = { url: this.url, control: this.#control, mesh: this.mesh };
     const view = new TestServer(this.#process, addresses, this.#declaration);
     view.#described = this.#described;

@@ -59,5 +59,12 @@ export interface Access<T = unknown, Other extends string = never> {
   readonly method: (unknown extends T ? string : MethodName<T>) | Other | "$connect";
 }
 
+/** The same question, in a class that has a method with `@public visitors`. */
+export interface VisitorAccess<T = unknown, Other extends string = never> {
+  /** Undefined for a visitor, who has no token and reaches only the methods with that mark. */
+  readonly user: User | undefined;
+  readonly method: Access<T, Other>["method"];
+}
+
 /** @internal */
 export const userOf = ({ id, claims }: Identity): User => ({ id, claims: JSON.parse(claims) });

@@ -25,6 +25,7 @@ async fn server_with_jwks(kind: Kind, jwks: impl FnOnce(&Server) -> String) -> (
         ISSUER,
         "--jwt-audience",
         AUDIENCE,
+        "--jwt-scopes-claim=scope",
     ];
     let root = close(&server, &args).await;
     (server, root)

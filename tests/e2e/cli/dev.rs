@@ -170,8 +170,7 @@ fn changes_are_deployed_and_the_state_is_kept() {
 }
 
 #[test]
-fn page_without_a_token_is_reported_once() {
-    const WARNING: &str = "a page calls Room without a token";
+fn page_without_a_token_is_a_visitor() {
     run(async {
         let port = free_port();
         let manifest =
@@ -188,12 +187,15 @@ fn page_without_a_token_is_reported_once() {
         let from_page = |http: &Http| call(http).header("origin", &project.server).send();
         call(&operator).send().await.expect(200);
         from_page(&operator.with_key("dev.ann")).await.expect(403);
-        assert!(!project.log().contains(WARNING));
 
-        from_page(&operator).await.expect(200);
-        from_page(&operator).await.expect(200);
-        project.prints("give it the token dev.NAME").await;
-        assert_eq!(project.log().matches(WARNING).count(), 1);
+        let refusal = from_page(&operator).await.expect(401).json();
+        assert!(refusal["hint"].to_string().contains("dev.ann"), "{refusal}");
+        let from_console = call(&operator).header("origin", &project.server);
+        from_console
+            .header("oprc-console", 1)
+            .send()
+            .await
+            .expect(200);
     });
 }
 
@@ -326,7 +328,8 @@ fn deploy_checks_all_classes_before_it_changes_one() {
 fn class_with_an_http_table_gets_a_site() {
     run(async {
         let port = free_port();
-        let manifest = "[class]\nname = \"MyShop\"\ncomponent = \"web.wasm\"\n[class.http]\n";
+        let manifest =
+            "[class]\nname = \"MyShop\"\ncomponent = \"web.wasm\"\nhttp.public = ['/plain']";
         let project = Project::new(format!("http://127.0.0.1:{port}"), manifest);
         project.write("web.wasm", guests::web());
         let folder = project.path("project").to_str().unwrap().to_owned();
@@ -337,6 +340,7 @@ fn class_with_an_http_table_gets_a_site() {
         project.prints(&format!("http://{host}")).await;
         let http = Http::to(port);
         http.get("/plain").host(&host).send().await.expect(200);
+        http.get("/echo").host(&host).send().await.expect(401);
         let api = http.get("/api/v1/classes").host("removed.localhost");
         api.send().await.expect(404);
     });

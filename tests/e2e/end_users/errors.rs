@@ -12,6 +12,7 @@ use crate::streams::web_sockets::Socket;
 
 const MANIFEST: &str = "workflows = ['fail-later']
 allow.methods = ['create', 'invite', 'post', 'fail', 'fail-later']
+allow.asynchronous = ['fail']
 mcp = { object = 'argument', tools = ['fail'] }";
 
 /// Of the message, of its place, of the stack, and of the effects.

@@ -16,6 +16,11 @@ allow.methods = [
 ]
 ";
 
+/// Lets users do more with the methods of [`ROOM`] than call them.
+const MARKS: &str = "allow.asynchronous = ['create', 'invite', 'kick', 'post', 'notes', 'whoami']
+allow.cancellable = ['post', 'whoami-later']
+";
+
 /// A server with authentication, and the issuer that it trusts.
 pub(crate) struct App {
     pub(crate) server: Server,
@@ -41,6 +46,8 @@ impl App {
             ISSUER,
             "--jwt-audience",
             AUDIENCE,
+            "--jwt-scopes-claim",
+            "scope",
         ];
         let root = close(&server, &[&args, more].concat()).await;
         Self {
@@ -60,9 +67,9 @@ impl App {
         self.root.with_key(&self.token(name))
     }
 
-    /// Deploys a class of rooms with [`ROOM`] and `more`. Its client is the administrator's.
+    /// Deploys a class of rooms with [`ROOM`], [`MARKS`] and `more`, for the administrator.
     pub(crate) async fn rooms(&self, more: &str) -> Class {
-        let manifest = format!("{ROOM}{more}");
+        let manifest = format!("{ROOM}{MARKS}{more}");
         Class::deploy(&self.root, "Room", guests::private_room(), &manifest).await
     }
 

@@ -27,7 +27,7 @@ embedded!(
 const MANIFEST: &str = "readonly = ['has-member', 'notes', 'look']
 allow.methods = ['create', 'invite', 'kick', 'post', 'notes', 'look']
 limits.wall_ms = 30000
-allow.user_functions = ['look']
+allow.functions = ['look']
 allow.http = ['http://127.0.0.1:9']
 ";
 
@@ -266,7 +266,7 @@ async fn subscription_ends_with_its_object(kind: Kind) {
 /// The callee never reports what it has read, so no commit would cause the next run.
 async fn run_is_repeated_after_the_timeout_of_a_callee(kind: Kind) {
     let app = App::start(kind).await;
-    let manifest = "readonly = ['look']\nallow.user_functions = ['look']\nlimits.wall_ms = 1000";
+    let manifest = "readonly = ['look']\nallow.functions = ['look']\nlimits.wall_ms = 1000";
     let rooms = Class::deploy(&app.root, "Room", guests::private_room(), manifest).await;
     let mut live = Live::open(&app, "ann", look(&rooms, "via await late")).await;
     eventually("two runs have ended", || async {

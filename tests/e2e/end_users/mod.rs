@@ -2,13 +2,16 @@
 
 mod authorize;
 mod client;
+mod closed_by_default;
 mod connections;
 mod deletion;
 mod erasure;
 mod errors;
 mod exposure;
 mod fixture;
+mod greedy_user;
 mod identity;
+mod issuers;
 mod live_benchmark;
 mod live_methods;
 mod plain_components;
@@ -17,3 +20,4 @@ mod scripted_rooms;
 mod sign_in;
 mod stranger;
 mod task_output;
+mod visitors;

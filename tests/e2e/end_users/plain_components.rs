@@ -17,15 +17,15 @@ const RULE: &str = r#"
     (core module $code
         (memory (export "memory") 1)
         (func (export "realloc") (param i32 i32 i32 i32) (result i32) i32.const 64)
-        (func (export "authorize") (param i32 i32 i32 i32 i32 i32) (result i32)
-            (i32.eq (local.get 1) (i32.const 3)))
+        (func (export "authorize") (param i32 i32 i32 i32 i32 i32 i32) (result i32)
+            (i32.eq (local.get 2) (i32.const 3)))
         (func (export "zero") (result i32) i32.const 0)
         (func (export "invoke") (param i32 i32 i32 i32) (result i32) i32.const 0))
     (core instance $code (instantiate $code))
     (alias core export $code "memory" (core memory $memory))
     (alias core export $code "realloc" (core func $realloc))
     (type $identity (record (field "id" string) (field "claims" string)))
-    (func $authorize (param "user" $identity) (param "method" string) (result bool)
+    (func $authorize (param "user" (option $identity)) (param "method" string) (result bool)
         (canon lift (core func $code "authorize") (memory $memory) (realloc $realloc)))
     (instance $rule (export "identity" (type $identity)) (export "authorize" (func $authorize)))
     (export "oprc:odgm/authorization@0.1.0" (instance $rule))"#;

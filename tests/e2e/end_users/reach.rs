@@ -85,10 +85,7 @@ async fn marks_and_scopes_decide_what_a_caller_reaches(kind: Kind) {
         .http
         .get(format!("{}/invoke/has-member?x=1", room.path()));
     assert_remedy(&by_get.send().await, "as public");
-    assert_remedy(
-        &room.class.function("whoami").send().await,
-        "user_functions",
-    );
+    assert_remedy(&room.class.function("notes").send().await, "as public");
     service.function("whoami").send().await.expect(200);
 
     // The scope `call` does not get past `authorize`, and neither does a token that only deploys.
@@ -101,7 +98,7 @@ async fn marks_and_scopes_decide_what_a_caller_reaches(kind: Kind) {
         .expect(204);
     service.object("r").method("notes").send().await.expect(200);
 
-    let manifest = "allow.user_functions = ['whoami']";
+    let manifest = "allow.functions = ['whoami']";
     rooms
         .redeploy(guests::private_room(), manifest)
         .await

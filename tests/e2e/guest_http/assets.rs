@@ -1,9 +1,11 @@
 //! The static files of a class: deployed with its project, and served before its handler.
 
 use std::fs;
+use std::io::read_to_string;
 use std::path::PathBuf;
 use std::process::Command;
 
+use flate2::read::GzDecoder;
 use oprc_tests::{
     Call, Class, Cli, Kind, Server, WebPage, both, copy, embedded, free_port, guests, require,
     root, run, tool_dir, unique,
@@ -19,6 +21,8 @@ both!(file_is_not_bound_by_the_limits_of_a_call);
 embedded!(
     files_have_media_types_and_entity_tags,
     handler_comes_after_the_files_and_before_the_fallback,
+    page_is_found_without_its_extension_and_text_is_compressed,
+    hashed_files_are_cached_and_outlast_their_version,
     canary_only_adds_files_until_its_promotion,
     deployment_without_its_files_is_refused
 );
@@ -161,6 +165,42 @@ async fn handler_comes_after_the_files_and_before_the_fallback(server: Server) {
     ] {
         assert_eq!(request.send().await.expect(status).body, body);
     }
+}
+
+async fn page_is_found_without_its_extension_and_text_is_compressed(server: Server) {
+    let project = Project::new(&server, &guests::counter(), FALLBACK);
+    let text = "<p>about us</p>".repeat(1_000);
+    project.write("dist/about.html", &text);
+    project.deploy(&[]).await.ok();
+
+    let plain = project.navigate("/about").send().await.expect(200);
+    assert_eq!(plain.body, text);
+    let request = project.get("/about").header("accept-encoding", "br, gzip");
+    let small = request.send().await.expect(200);
+    assert_eq!(small.header("content-encoding"), Some("gzip"));
+    assert_eq!(small.header("vary"), Some("accept-encoding"));
+    assert_ne!(small.header("etag"), plain.header("etag"));
+    assert_eq!(read_to_string(GzDecoder::new(&*small.body)).unwrap(), text);
+
+    let request = project.get("/about").header("accept-encoding", "gzip;q=0");
+    assert_eq!(request.send().await.body, text);
+}
+
+async fn hashed_files_are_cached_and_outlast_their_version(server: Server) {
+    let project = Project::new(&server, &guests::counter(), "");
+    project.write("dist/assets/index-Cx1A_b3c.js", "old");
+    project.write("dist/prices.json", "old");
+    project.deploy(&[]).await.ok();
+
+    fs::remove_dir_all(project.dir.join("dist")).unwrap();
+    project.write("dist/assets/index-B-x9Qk2a.js", "new");
+    project.deploy(&[]).await.ok();
+    for (name, content) in [("index-Cx1A_b3c.js", "old"), ("index-B-x9Qk2a.js", "new")] {
+        let reply = project.get(&format!("/assets/{name}")).send().await;
+        assert!(reply.header("cache-control").unwrap().contains("immutable"));
+        assert_eq!(reply.body, content);
+    }
+    project.get("/prices.json").send().await.expect(404);
 }
 
 async fn canary_only_adds_files_until_its_promotion(server: Server) {

@@ -3,7 +3,7 @@
 //! documents.
 
 use oprc_tests::{
-    Class, Events, Http, HttpOrigin, Kind, Reply, Server, both, embedded, guests, run,
+    Class, Events, Http, HttpOrigin, Kind, Reply, Server, both, embedded, eventually, guests, run,
 };
 use oprc_types::error::Code;
 use oprc_types::limits::{
@@ -16,6 +16,7 @@ use crate::access::authorization::{closed, key};
 both!(
     bodies_are_unchanged,
     slow_response_is_streamed,
+    handler_runs_to_its_end_and_learns_that_its_client_has_left,
     client_notices_that_a_stream_is_incomplete
 );
 embedded!(
@@ -23,6 +24,7 @@ embedded!(
     head_has_the_length_that_the_handler_states,
     sizes_are_bounded,
     headers_are_bounded,
+    handler_gets_the_true_address_of_its_client,
     cookies_last_until_the_purge,
     handler_sets_the_status,
     failures_are_problem_documents,
@@ -194,6 +196,42 @@ async fn client_notices_that_a_stream_is_incomplete(server: Server) {
         .expect(200);
 }
 
+async fn handler_runs_to_its_end_and_learns_that_its_client_has_left(server: Server) {
+    let class = web(&server, "limits.wall_ms = 60000").await;
+    let object = class.object("o");
+    let reaches = |state: u8| {
+        let object = &object;
+        eventually("the handler has stored its state", move || async move {
+            let reply = object.field("GET", "state").send().await;
+            (reply.body == state.to_string()).then_some(())
+        })
+    };
+
+    let path = at(&class, &format!("/outlive/{}/o", class.name));
+    tokio::select! {
+        reply = class.http.post(path).octets("event").send() => panic!("{reply:?}"),
+        () = reaches(1) => {}
+    }
+    reaches(2).await;
+}
+
+async fn handler_gets_the_true_address_of_its_client(server: Server) {
+    let class = web(&server, "").await;
+    let mut request = class.http.get(at(&class, "/headers"));
+    for name in [
+        "x-forwarded-for",
+        "forwarded",
+        "x-real-ip",
+        "oprc-authorization",
+    ] {
+        request = request.header(name, "203.0.113.7");
+    }
+    let shown = request.send().await.expect(200);
+    let text = String::from_utf8_lossy(&shown.body);
+    assert!(text.contains("x-forwarded-for: 127.0.0.1\n"), "{text}");
+    assert!(!text.contains("203.0.113.7"), "{text}");
+}
+
 async fn sizes_are_bounded(server: Server) {
     let class = web(&server, "[class.limits]\npayload_kib = 64").await;
     let most = 64 * 1024;
@@ -239,6 +277,7 @@ fn of_client(shown: &Reply) -> String {
         "spin-full-url:",
         "spin-path-info:",
         "spin-component-route:",
+        "x-forwarded-for:",
     ];
     let text = String::from_utf8_lossy(&shown.body);
     let lines = text.split_inclusive('\n');
@@ -276,10 +315,7 @@ async fn headers_are_bounded(server: Server) {
         .header("te", "trailers")
         .header("x-request-timeout-ms", 5_000);
     let shown = shown.send().await.expect(200);
-    assert_eq!(
-        of_client(&shown),
-        "x-twice: 1\nx-twice: 2\nx-forwarded-for: 10.0.0.1\n"
-    );
+    assert_eq!(of_client(&shown), "x-twice: 1\nx-twice: 2\n");
     // without authentication at the gateway, credentials go to the class
     let own = call
         .clone()

@@ -1,4 +1,4 @@
-//! An HTTP handler counts for its caller while it runs, and ends when its client leaves.
+//! An HTTP handler counts for its caller while it runs, and cannot write once its client has left.
 
 use std::time::Duration;
 
@@ -30,6 +30,7 @@ fn unread_responses_count_for_their_subject_and_end_with_their_client() {
             ISSUER,
             "--jwt-audience",
             AUDIENCE,
+            "--jwt-scopes-claim=scope",
         ];
         server.tune("jwt-concurrency", "2");
         let root = close(&server, &args).await;

@@ -101,9 +101,9 @@ fn visitors_leave_half_of_a_class_to_keys() {
         let visitor = server.http();
         let endless = format!("/classes/{}/http/ticks/600/100", class.name);
         let stream = Events::follow(&visitor, &endless).await.unwrap();
-        get(&visitor, &class, "/plain")
-            .await
-            .problem(Code::Overloaded);
+        let waiting = visitor.get(at(&class, "/plain"));
+        let reply = waiting.header("x-request-timeout-ms", 300).send().await;
+        reply.problem(Code::Overloaded);
         get(&class.http, &class, "/plain").await.expect(200);
 
         drop(stream);

@@ -239,7 +239,7 @@ fn heads_and_paths_are_limited() {
         assert_eq!(
             over_http2
                 .get("/healthz")
-                .header("x-large", "v".repeat(65 * 1024))
+                .header("x-large", "v".repeat(97 * 1024))
                 .send()
                 .await
                 .status,

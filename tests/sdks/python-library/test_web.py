@@ -1,5 +1,6 @@
 import http.client
 import random
+import time
 import zlib
 from contextlib import closing
 
@@ -19,6 +20,7 @@ def test_application_sees_the_request_of_the_sender(server):
         "headers": {
             "accept-encoding": "identity",
             "host": server.url.removeprefix("http://"),
+            "x-forwarded-for": "127.0.0.1",
             "x-sign": "s",
         },
         "link": f"{server.url}{BASE}/echo",
@@ -53,6 +55,16 @@ def test_response_begins_before_the_request_ends(server):
         assert response.read(3) == b"ONE"
         connection.send(b"3\r\ntwo\r\n0\r\n\r\n")
         assert response.read() == b"TWO"
+
+
+def test_endpoint_cleans_up_after_its_client_has_left(server):
+    with httpx.stream("GET", f"{server.url}{BASE}/farewell", timeout=60, trust_env=False) as stream:
+        assert next(stream.iter_bytes()).startswith(b"tick")
+    for _ in range(300):
+        if "left" in server.object(Web, "farewell").note("waiting"):
+            return
+        time.sleep(0.1)
+    raise AssertionError("the endpoint has not ended")
 
 
 def test_file_of_a_package_is_served(server):

@@ -163,6 +163,7 @@ impl Workflows {
             wait_ms: POLL_MS,
             revision,
             cancel: false,
+            end_user: None,
         };
         let retry = |revision| ChangeWork {
             filter: filter(&call.object, &[WorkKind::Workflow], revision),

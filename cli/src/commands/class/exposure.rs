@@ -27,6 +27,7 @@ pub(crate) fn appended_to(text: String, exposure: Option<&ExposureDocument>) -> 
 fn row(points: &EntryPoints) -> [String; 3] {
     let audience = match points.audience {
         Audience::Anyone => "anyone, without a token",
+        Audience::AuthorizedVisitors => "anyone, if authorize agrees",
         Audience::Users => "all signed-in users",
         Audience::AuthorizedUsers => "users, if authorize agrees",
         Audience::ScopeCall => "only the scope call",

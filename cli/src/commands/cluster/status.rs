@@ -122,6 +122,11 @@ fn text(cluster: &ClusterDocument) -> String {
     if !cluster.workers.is_empty() {
         parts.push(worker_table(cluster));
     }
+    if !cluster.largest_consumers.is_empty() {
+        let rows = cluster.largest_consumers.iter();
+        let rows = rows.map(|it| [it.caller.clone(), format!("{} {}", it.amount, it.unit)]);
+        parts.push(output::table(["largest consumer", "at this gateway"], rows));
+    }
 
     // If no host can be lost, the warnings say that, unless the cluster is meant to have only one
     // host.

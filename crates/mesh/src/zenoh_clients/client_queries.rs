@@ -33,7 +33,7 @@ const QUERIES_MAX: usize = 2_048;
 /// Concurrent replies that reject a query. Beyond it, a query gets no reply.
 const REJECTIONS_MAX: usize = 1_024;
 /// Size of a query's attachment; more is `invalid`.
-const ATTACHMENT_BYTES_MAX: usize = 16 * 1024;
+const ATTACHMENT_BYTES_MAX: usize = 48 * 1024;
 /// How long a handler may take. Its own deadline is earlier, so this only catches errors.
 const REPLY_MS_MAX: u64 = DEADLINE_MS_MAX + 5_000;
 

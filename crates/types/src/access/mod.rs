@@ -19,4 +19,6 @@ pub use class_reach::ClassReach;
 pub use scope::{Action, SCOPES_MAX, Scope, ScopeError, Scopes};
 pub use team::Team;
 pub use token::{InvalidAuthorization, Token, TokenHash, bearer_token};
-pub use user::{CONNECT_METHOD, admits_no_users, jwt_caller, user_id};
+pub use user::{
+    ADDRESS_HEADER, CONNECT_METHOD, SHARES, admits_no_users, jwt_caller, user_id, visitor_name,
+};

@@ -1,6 +1,7 @@
 //! End users: their names, and how they are refused.
 
 use std::borrow::Cow;
+use std::net::{IpAddr, Ipv6Addr};
 
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
@@ -10,6 +11,10 @@ use crate::error::{Code, Problem};
 /// The method that stands for opening and keeping a connection. It is a valid method name, unlike
 /// the `$connect` that `authorize` gets for it.
 pub const CONNECT_METHOD: &str = "oprc.connect";
+/// The header in which guests get the address of a client, as the gateway has determined it.
+pub const ADDRESS_HEADER: &str = "x-forwarded-for";
+/// One end user, or one address without a token, gets one of this many parts of a shared limit.
+pub const SHARES: u64 = 10;
 /// Maximum length of a subject (`OpenID` Connect Core, section 2).
 const SUBJECT_BYTES_MAX: usize = 255;
 /// Characters that are encoded in caller names, because they could forge an entry in a list or a
@@ -33,6 +38,15 @@ pub fn user_id(caller: &str) -> Cow<'_, str> {
     }
 }
 
+/// Returns the name under which a visitor with this address has its share of a limit. One
+/// subscriber of IPv6 has at least a network of 64 bits (RFC 6177).
+pub fn visitor_name(address: IpAddr) -> String {
+    match address {
+        IpAddr::V4(address) => address.to_string(),
+        IpAddr::V6(address) => format!("{}/64", Ipv6Addr::from_bits(address.to_bits() >> 64 << 64)),
+    }
+}
+
 /// The refusal of a user by a class that has no `authorize`.
 pub fn admits_no_users(class: &str) -> Problem {
     let detail = format!("class {class} admits no end users, because it has no `authorize`");
@@ -53,6 +67,13 @@ mod tests {
         for subject in ["auth0|5f7c", "ann smith", "100%20", "Jürgen", "jwt:ann"] {
             assert_eq!(user_id(&jwt_caller(subject).unwrap()), subject);
         }
+    }
+
+    #[test]
+    fn addresses_of_one_network_are_one_visitor() {
+        let name = |address: &str| visitor_name(address.parse().unwrap());
+        assert_eq!(name("2001:db8:0:7:1::2"), "2001:db8:0:7::/64");
+        assert_eq!(name("192.0.2.1"), "192.0.2.1");
     }
 
     #[test]

@@ -51,6 +51,10 @@ struct MethodDeclaration {
     task: bool,
     workflow: bool,
     public: Option<PublicAs>,
+    /// These three are the lists of [`super::PublicOptions`].
+    visitors: bool,
+    asynchronous: bool,
+    cancellable: bool,
     /// It gets the outcome of a task or request.
     reply: bool,
     private: bool,
@@ -63,7 +67,6 @@ struct MethodDeclaration {
 enum PublicAs {
     Method,
     Function,
-    UserFunction,
 }
 
 impl Declarations {
@@ -177,6 +180,7 @@ impl ClassDeclaration {
         let mut replies = Vec::new();
         for (name, declared) in &self.methods {
             let is_public_as = |kind| declared.public == Some(kind);
+            let options = &mut settings.public_options;
             let marks = [
                 (&mut settings.readonly, declared.readonly),
                 (&mut settings.atomic, declared.atomic),
@@ -187,10 +191,9 @@ impl ClassDeclaration {
                     &mut settings.public_functions,
                     is_public_as(PublicAs::Function),
                 ),
-                (
-                    &mut settings.user_functions,
-                    is_public_as(PublicAs::UserFunction),
-                ),
+                (&mut options.visitors, declared.visitors),
+                (&mut options.asynchronous, declared.asynchronous),
+                (&mut options.cancellable, declared.cancellable),
                 (&mut settings.private_methods, declared.private),
             ];
             for (list, is_marked) in marks {
@@ -306,14 +309,17 @@ mod tests {
         let section = r#"{"A": {"methods": {
             "getAll": {"public": "method"},
             "re-sign": {"public": "function"},
-            "sendIt": {"public": "user-function"},
+            "sendIt": {"public": "function", "visitors": true},
             "resign": {"private": true}
         }}}"#;
         let manifest = "[class.allow]\nmethods = ['send_it']\nfunctions = ['get_all']";
         let class = deploy(section, manifest).unwrap();
         assert_eq!(class.settings.public_methods, ["get-all", "send-it"]);
-        assert_eq!(class.settings.public_functions, ["get-all", "re-sign"]);
-        assert_eq!(class.settings.user_functions, ["send-it"]);
+        assert_eq!(
+            class.settings.public_functions,
+            ["get-all", "re-sign", "send-it"]
+        );
+        assert_eq!(class.settings.public_options.visitors, ["send-it"]);
         let described: Vec<_> = class.described_methods().map(|it| &*it.name).collect();
         assert_eq!(described, ["get-all", "re-sign", "send-it"]);
     }
@@ -329,7 +335,7 @@ mod tests {
             ("", trigger, "trigger"),
         ] {
             let section = r#"{"A": {"methods": {"sendIt": {MARK}}}}"#.replace("MARK", mark);
-            for list in ["methods", "functions", "user_functions"] {
+            for list in ["methods", "functions"] {
                 let manifest = format!("[class]\n{setting}\nallow.{list} = ['send_it']");
                 let detail = deploy(&section, &manifest).unwrap_err().detail;
                 assert!(detail.starts_with("`send-it` cannot be public"), "{detail}");

@@ -95,8 +95,7 @@ impl ClassSettings {
         } else if is_in(&self.workflows) {
             ("it is listed in workflows", wrap)
         } else if is_in(&self.public_methods) {
-            let hint = "it has no object: list a function in allow.functions or \
-                        allow.user_functions";
+            let hint = "it has no object: list a function in allow.functions";
             ("it is listed in allow.methods", hint)
         } else if self.is_for_sockets(name) {
             ("[class.socket] calls it on an object", wrap)
@@ -148,7 +147,7 @@ mod tests {
 
     #[test]
     fn external_names_are_methods_without_types() {
-        let keys = format!("{EXTERNAL}\nallow.user_functions = ['fitLine']");
+        let keys = format!("{EXTERNAL}\nallow.functions = ['fitLine']");
         let class = deploy(&keys, &["get"]).unwrap();
 
         let schemas = class.methods.iter().map(Method::parsed_schema);

@@ -16,7 +16,7 @@ impl ClassSettings {
             workflows: self.workflows.clone(),
             public_methods: self.public_methods.clone(),
             public_functions: self.public_functions.clone(),
-            user_functions: self.user_functions.clone(),
+            public_options: self.public_options.clone(),
         }));
     }
 
@@ -43,7 +43,7 @@ impl ClassSettings {
             workflows: lists.workflows,
             public_methods: lists.public_methods,
             public_functions: lists.public_functions,
-            user_functions: lists.user_functions,
+            public_options: lists.public_options,
             ..settings
         }
     }

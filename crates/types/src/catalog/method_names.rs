@@ -75,7 +75,9 @@ impl ClassSettings {
             &mut self.deterministic,
             &mut self.public_methods,
             &mut self.public_functions,
-            &mut self.user_functions,
+            &mut self.public_options.visitors,
+            &mut self.public_options.asynchronous,
+            &mut self.public_options.cancellable,
             &mut self.private_methods,
         ];
         let tools = self.mcp.as_mut().map(|mcp| &mut mcp.tools);

@@ -43,8 +43,8 @@ pub use labels::Labels;
 pub use redundancy::Redundancy;
 pub use settings::{
     ClassLimits, ClassSettings, Colocation, Index, InstancePolicy, ManifestLists, McpObject,
-    McpTools, MethodKind, MissedRuns, OwnGrid, Schedule, SocketMethods, StuckTurnPolicy, Trigger,
-    TriggerEvent,
+    McpTools, MethodKind, MissedRuns, OwnGrid, PublicOptions, Schedule, SocketMethods,
+    StuckTurnPolicy, Trigger, TriggerEvent,
 };
 pub(crate) use state_schema::{Schema as StateSchema, Types as StoredTypes};
 pub use state_shape::{

@@ -1,5 +1,5 @@
-//! What outside callers may call: the code of other teams, clients with only the scope `call`, and
-//! end users. Nothing is public unless it is marked.
+//! What outside callers may call: the code of other teams, clients with only the scope `call`, end
+//! users, and visitors. Nothing is public unless it is marked.
 //!
 //! Each export can run as a method or as a function. A function has no transaction, and ends with
 //! its caller. So a caller could keep the first effects of a method, and skip the rest. Methods and
@@ -14,6 +14,7 @@ use super::view::CatalogView;
 use crate::access::{CONNECT_METHOD, admits_no_users};
 use crate::error::{Code, Problem};
 use crate::id::{ClassName, MethodName, ObjectId};
+use crate::wire::Admission;
 
 /// The function of the export `oprc:odgm/authorization`.
 pub(super) const AUTHORIZE: &str = "authorize";
@@ -22,17 +23,48 @@ impl ClassSettings {
     /// Whether other teams and clients with only the scope `call` may call a method or function.
     pub fn is_public(&self, name: &str, is_function: bool) -> bool {
         if is_function {
-            return is_in(&self.public_functions, name) || is_in(&self.user_functions, name);
+            return is_in(&self.public_functions, name);
         }
         is_in(&self.public_methods, name)
     }
 
     /// Whether end users may call a function, or a method if `authorize` agrees.
     pub fn is_open_to_users(&self, name: &str, is_function: bool) -> bool {
-        if is_function {
-            return is_in(&self.user_functions, name);
+        self.is_public(name, is_function) && (is_function || self.has_authorize)
+    }
+
+    /// As [`Self::is_open_to_users`], for callers without a token.
+    pub fn is_open_to_visitors(&self, name: &str, is_function: bool) -> bool {
+        is_in(&self.public_options.visitors, name) && self.is_open_to_users(name, is_function)
+    }
+
+    /// Checks that an end user or a visitor may make the platform store a call and its result.
+    ///
+    /// # Errors
+    /// `denied`.
+    pub fn check_asynchronous(&self, class: &ClassName, method: &str) -> Result<(), Problem> {
+        if is_in(&self.workflows, method) || is_in(&self.public_options.asynchronous, method) {
+            return Ok(());
         }
-        self.has_authorize && is_in(&self.public_methods, name)
+        let detail = format!("end users cannot call {method} of {class} asynchronously");
+        let hint = format!(
+            "call it synchronously; or {}",
+            remedy(class, method, "asynchronous")
+        );
+        Err(Problem::not_run(Code::Denied, detail).hint(hint).public())
+    }
+
+    /// Checks that an end user or a visitor may cancel an own call, if `authorize` agrees.
+    ///
+    /// # Errors
+    /// `denied`.
+    pub fn check_cancellable(&self, class: &ClassName, method: &str) -> Result<(), Problem> {
+        if is_in(&self.public_options.cancellable, method) {
+            return Ok(());
+        }
+        let detail = format!("end users cannot cancel {method} of {class}");
+        let hint = remedy(class, method, "cancellable");
+        Err(Problem::not_run(Code::Denied, detail).hint(hint).public())
     }
 
     /// Checks that no method is public that trusts its arguments to come from the host. `replies`
@@ -42,12 +74,17 @@ impl ClassSettings {
         class: &ClassName,
         replies: &[String],
     ) -> Result<(), Problem> {
-        let lists = [
-            &self.public_methods,
-            &self.public_functions,
-            &self.user_functions,
-        ];
-        for name in lists.into_iter().flatten() {
+        for (key, names) in self.public_options.lists() {
+            let is_closed =
+                |name: &&String| !self.is_public(name, false) && !self.is_public(name, true);
+            if let Some(name) = names.iter().find(is_closed) {
+                let detail = format!("`{name}` is in {key}, but it is not public");
+                let hint = "also add it to `methods` or `functions` in [class.allow]";
+                return Err(Problem::new(Code::InvalidComponent, detail).hint(hint));
+            }
+        }
+
+        for name in self.public_methods.iter().chain(&self.public_functions) {
             let mut triggers = self.triggers.iter();
             let reason = if replies.contains(name) {
                 "it gets replies, which a client could forge"
@@ -94,7 +131,35 @@ fn is_in(names: &[String], name: &str) -> bool {
     names.iter().any(|listed| listed == name)
 }
 
+/// How the owner of a class adds one of the [`super::PublicOptions`] to a method.
+fn remedy(class: &ClassName, method: &str, option: &str) -> String {
+    format!(
+        "the owner of {class} can add `{option}` to the public mark of {method}, or list it in \
+         `{option}` of [class.allow]"
+    )
+}
+
 impl CatalogView {
+    /// Checks that the marks of `class` let a caller with this admission call a method of `object`,
+    /// or a function without one. For a method, `authorize` has the last word.
+    ///
+    /// # Errors
+    /// `denied`; `unauthenticated` for a visitor, whom a token could help.
+    pub fn check_open(
+        &self,
+        admission: Admission,
+        class: &ClassName,
+        object: Option<&ObjectId>,
+        method: &MethodName,
+    ) -> Result<(), Problem> {
+        match admission {
+            Admission::Trusted => Ok(()),
+            Admission::Client => self.check_public(class, object, method),
+            Admission::User => self.check_open_to_users(class, object, method),
+            Admission::Visitor => self.check_open_to_visitors(class, object, method),
+        }
+    }
+
     /// Whether `holds` is true for each version that can run a method of `object`, or a function
     /// without one. True if `class` is not deployed.
     pub fn holds_for_call(
@@ -136,11 +201,7 @@ impl CatalogView {
         Err(Problem::not_run(Code::Denied, detail).hint(hint).public())
     }
 
-    /// As [`Self::check_public`], for an end user. For a method, `authorize` has the last word.
-    ///
-    /// # Errors
-    /// `denied`.
-    pub fn check_open_to_users(
+    fn check_open_to_users(
         &self,
         class: &ClassName,
         object: Option<&ObjectId>,
@@ -151,16 +212,26 @@ impl CatalogView {
         }) {
             return Ok(());
         }
-        if object.is_some() {
-            self.check_public(class, object, method)?;
-            return Err(admits_no_users(class.as_str()));
+        self.check_public(class, object, method)?;
+        Err(admits_no_users(class.as_str()))
+    }
+
+    fn check_open_to_visitors(
+        &self,
+        class: &ClassName,
+        object: Option<&ObjectId>,
+        method: &MethodName,
+    ) -> Result<(), Problem> {
+        let is_open =
+            |it: &ClassSettings| it.is_open_to_visitors(method.as_str(), object.is_none());
+        if self.holds_for_call(class, object, is_open) {
+            return Ok(());
         }
-        let detail = format!("{method} is no function of {class} that end users may call");
-        let hint = format!(
-            "the owner of {class} can mark {method} as public for users, or add it to \
-             `user_functions` in [class.allow]"
-        );
-        Err(Problem::not_run(Code::Denied, detail).hint(hint).public())
+        let detail = format!("the request has no credentials, and {method} of {class} needs some");
+        let hint = format!("sign in; or {}", remedy(class, method.as_str(), "visitors"));
+        Err(Problem::not_run(Code::Unauthenticated, detail)
+            .hint(hint)
+            .public())
     }
 
     /// As [`Self::check_public`], for the code of `from`, which has this access. Passes if both
@@ -215,7 +286,6 @@ mod tests {
     fn only_what_is_listed_is_public() {
         for (allow, expected) in [
             ("", [false, false]),
-            ("user_functions = ['m']", [false, true]),
             ("methods = ['m']", [true, false]),
             ("methods = []\nfunctions = ['m']", [false, true]),
             ("methods = ['n']\nfunctions = ['n']", [false, false]),
@@ -236,15 +306,30 @@ mod tests {
     }
 
     #[test]
-    fn users_need_authorize_for_methods_and_their_own_list_for_functions() {
-        let mut settings =
-            class("methods = ['m']\nfunctions = ['m']\nuser_functions = ['f']").settings;
-        assert!(settings.is_open_to_users("f", true));
-        assert!(!settings.is_open_to_users("m", false));
+    fn methods_need_authorize_and_visitors_need_their_own_mark() {
+        let allow = "methods = ['m', 'v']\nfunctions = ['f', 'g']\nvisitors = ['v', 'g']";
+        let mut settings = class(allow).settings;
+        assert!(settings.is_open_to_users("f", true) && !settings.is_open_to_visitors("f", true));
+        assert!(settings.is_open_to_visitors("g", true));
+        assert!(
+            !settings.is_open_to_users("m", false) && !settings.is_open_to_visitors("v", false)
+        );
+
         settings.has_authorize = true;
-        assert!(settings.is_open_to_users("m", false));
-        assert!(!settings.is_open_to_users("m", true));
-        assert!(!settings.is_open_to_users("f", false));
+        assert!(settings.is_open_to_users("m", false) && !settings.is_open_to_visitors("m", false));
+        assert!(settings.is_open_to_visitors("v", false));
+        assert!(
+            !settings.is_open_to_visitors("v", true),
+            "a method is no function"
+        );
+    }
+
+    #[test]
+    fn option_without_a_public_mark_is_refused() {
+        let name = ClassName::parse("A").unwrap();
+        let check = |allow| class(allow).settings.check_public_marks(&name, &[]);
+        assert!(check("methods = ['m']\ncancellable = ['m']").is_ok());
+        assert!(check("methods = ['m']\nvisitors = ['n']").is_err());
     }
 
     #[test]

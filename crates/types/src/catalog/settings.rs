@@ -68,12 +68,12 @@ pub struct ClassSettings {
     /// sorted.
     #[prost(string, repeated, tag = "37")]
     pub public_methods: Vec<String>,
-    /// The functions that they may call, except for end users, sorted.
+    /// The functions that they may call, sorted.
     #[prost(string, repeated, tag = "38")]
     pub public_functions: Vec<String>,
-    /// The functions that all of them may call, sorted.
-    #[prost(string, repeated, tag = "43")]
-    pub user_functions: Vec<String>,
+    /// What the public methods and functions allow in addition.
+    #[prost(message, required, tag = "43")]
+    pub public_options: PublicOptions,
     /// The methods that the component closes to all clients, sorted.
     #[prost(string, repeated, tag = "44")]
     pub private_methods: Vec<String>,
@@ -144,8 +144,34 @@ pub struct ManifestLists {
     pub public_methods: Vec<String>,
     #[prost(string, repeated, tag = "6")]
     pub public_functions: Vec<String>,
-    #[prost(string, repeated, tag = "7")]
-    pub user_functions: Vec<String>,
+    #[prost(message, required, tag = "7")]
+    pub public_options: PublicOptions,
+}
+
+/// What public methods and functions allow besides the synchronous call of a signed-in user. Each
+/// list is sorted.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct PublicOptions {
+    /// Those that need no token.
+    #[prost(string, repeated, tag = "1")]
+    pub visitors: Vec<String>,
+    /// Those that end users may call asynchronously. A workflow need not be listed.
+    #[prost(string, repeated, tag = "2")]
+    pub asynchronous: Vec<String>,
+    /// Those whose workflows or asynchronous calls an end user may cancel.
+    #[prost(string, repeated, tag = "3")]
+    pub cancellable: Vec<String>,
+}
+
+impl PublicOptions {
+    /// The lists, with their keys in the manifest.
+    pub fn lists(&self) -> [(&'static str, &Vec<String>); 3] {
+        [
+            ("allow.visitors", &self.visitors),
+            ("allow.asynchronous", &self.asynchronous),
+            ("allow.cancellable", &self.cancellable),
+        ]
+    }
 }
 
 /// How a method or function runs.
@@ -393,11 +419,11 @@ impl ClassSettings {
             ("deterministic", &self.deterministic),
             ("allow.methods", &self.public_methods),
             ("allow.functions", &self.public_functions),
-            ("allow.user_functions", &self.user_functions),
             ("private", &self.private_methods),
         ];
         lists
             .into_iter()
+            .chain(self.public_options.lists())
             .chain(self.mcp.as_ref().map(|mcp| ("mcp.tools", &mcp.tools)))
     }
 

@@ -29,6 +29,8 @@ pub enum Admission {
     Client = 1,
     /// It must exist and agree: the caller is an end user.
     User = 2,
+    /// It must exist and agree without a user: the caller has no token.
+    Visitor = 3,
 }
 
 impl Admission {
@@ -37,8 +39,13 @@ impl Admission {
         match self {
             Self::Trusted => false,
             Self::Client => has_authorize,
-            Self::User => true,
+            Self::User | Self::Visitor => true,
         }
+    }
+
+    /// Whether anyone may be able to make the call.
+    pub const fn is_end_user(self) -> bool {
+        matches!(self, Self::User | Self::Visitor)
     }
 }
 
@@ -143,6 +150,9 @@ pub struct Invoke {
     /// Whether `authorize` is asked.
     #[prost(enumeration = "Admission", tag = "24")]
     pub admission: i32,
+    /// The admission of the client that the outermost call came from, if it is not this call's.
+    #[prost(enumeration = "Admission", optional, tag = "28")]
+    pub client_admission: Option<i32>,
 }
 
 impl Invoke {

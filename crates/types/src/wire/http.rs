@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::Header;
+use super::{Admission, Header};
 use crate::id::ClassId;
 
 /// An HTTP request to the handler of a class.
@@ -51,6 +51,9 @@ pub struct HandleHttp {
     /// See [`super::Invoke::claims`].
     #[prost(bytes = "bytes", tag = "14")]
     pub claims: Bytes,
+    /// How objects admit the client if the handler calls them in its name.
+    #[prost(enumeration = "Admission", tag = "15")]
+    pub admission: i32,
 }
 
 /// An HTTP header with any value.
@@ -124,7 +127,7 @@ pub struct ReadResponse {
     /// The class of the handler, for whose shares the request counts.
     #[prost(string, tag = "3")]
     pub class: String,
-    /// Ends the handler instead.
+    /// Tells the handler instead that its client has left, and waits for its end.
     #[prost(bool, tag = "4")]
     pub cancels: bool,
 }

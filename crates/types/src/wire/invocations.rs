@@ -39,6 +39,21 @@ pub struct ReadInvocation {
     /// Cancel the call first, unless it has an outcome.
     #[prost(bool, tag = "7")]
     pub cancel: bool,
+    /// The end user or visitor who cancels, for `authorize`. Absent for other callers.
+    #[prost(message, optional, tag = "8")]
+    pub end_user: Option<EndUser>,
+}
+
+/// A caller whose request needs the consent of `authorize`. The members are those of [`Invoke`].
+#[derive(Clone, PartialEq, prost::Message)]
+#[allow(missing_docs, reason = "each is that member of `Invoke`")]
+pub struct EndUser {
+    #[prost(string, tag = "1")]
+    pub caller: String,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub claims: Bytes,
+    #[prost(enumeration = "super::Admission", tag = "3")]
+    pub admission: i32,
 }
 
 /// The state of an asynchronous call.

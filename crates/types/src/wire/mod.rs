@@ -80,7 +80,9 @@ pub use http::{
     AssetRest, BeginUpload, HandleHttp, HttpHeader, HttpResponse, ReadResponse, ReadResponseHead,
     ResponsePiece, ResponseRest, UploadState, WriteUpload,
 };
-pub use invocations::{FINGERPRINT_BYTES, Invocation, InvocationState, ReadInvocation, Submit};
+pub use invocations::{
+    EndUser, FINGERPRINT_BYTES, Invocation, InvocationState, ReadInvocation, Submit,
+};
 pub use jobs::{Failure, JobKind, Outcome, OutcomeKind, StepKind, TaskRun};
 pub use nodes::{
     CatalogRead, JoinFault, LeaderAnnouncement, Leadership, NodeStatus, ReadCatalog, ReadStatus,

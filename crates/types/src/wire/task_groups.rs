@@ -5,7 +5,7 @@ use crate::error::Problem;
 use crate::id::{ClassId, PartitionId};
 
 /// Where the output of a group is in the event log. The outcome of the call stores this.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+#[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct TaskGroup {
     /// A random number, which the group's tasks and events have too.
     #[prost(fixed64, tag = "1")]
@@ -13,6 +13,10 @@ pub struct TaskGroup {
     /// All events of the group follow the one with this number.
     #[prost(uint64, tag = "2")]
     pub after: u64,
+    /// The method that has started the tasks. Its caller gets their output while `authorize` agrees
+    /// to this method.
+    #[prost(string, tag = "3")]
+    pub method: String,
 }
 
 /// How the tasks of a group have ended.

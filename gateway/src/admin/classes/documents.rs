@@ -126,16 +126,22 @@ pub struct ClassDocument {
     /// `allow.atomic_callers`; absent for none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub allowed_atomic_callers: Option<Vec<String>>,
-    /// Methods that other teams and clients with only the scope `call` may call, as in
+    /// Methods that other teams, end users and clients with only the scope `call` may call, as in
     /// `allow.methods`; absent for none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub public_methods: Option<Vec<String>>,
     /// Functions that they may call, as in `allow.functions`; absent for none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub public_functions: Option<Vec<String>>,
-    /// Functions that end users may call too, as in `allow.user_functions`; absent for none.
+    /// Those of both that need no token, as in `allow.visitors`; absent for none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub user_functions: Vec<String>,
+    pub visitors: Vec<String>,
+    /// Those that end users may call asynchronously, as in `allow.asynchronous`; absent for none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub asynchronous: Vec<String>,
+    /// Those that end users may cancel, as in `allow.cancellable`; absent for none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub cancellable: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub exposure: Option<ExposureDocument>,
     /// What the key that deployed the class may use, so that the class may use no more; absent for
@@ -221,7 +227,9 @@ impl ClassDocument {
             public_methods: Some(settings.public_methods.clone()).filter(|names| !names.is_empty()),
             public_functions: Some(settings.public_functions.clone())
                 .filter(|names| !names.is_empty()),
-            user_functions: settings.user_functions.clone(),
+            visitors: settings.public_options.visitors.clone(),
+            asynchronous: settings.public_options.asynchronous.clone(),
+            cancellable: settings.public_options.cancellable.clone(),
             exposure: ExposureDocument::new(class, reader),
             reach: reach.map(|reach| ReachDocument {
                 callable: reach.callable.patterns.clone(),

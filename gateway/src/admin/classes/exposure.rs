@@ -27,12 +27,14 @@ pub struct EntryPoints {
     pub names: Vec<String>,
 }
 
-/// Who reaches an entry point: `anyone` without a token, all signed-in `users`, those
-/// `authorized-users` to whom `authorize` agrees, or only clients with the `scope-call`.
+/// Who reaches an entry point: `anyone` without a token, those `authorized-visitors` to whom
+/// `authorize` agrees, all signed-in `users`, `authorized-users`, or only clients with the
+/// `scope-call`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Audience {
     Anyone,
+    AuthorizedVisitors,
     Users,
     AuthorizedUsers,
     ScopeCall,
@@ -47,7 +49,6 @@ impl ExposureDocument {
             settings.public_paths(),
             settings.public_methods.as_slice(),
             settings.public_functions.as_slice(),
-            settings.user_functions.as_slice(),
         ];
         let has_marks = settings.has_authorize || marked.iter().any(|names| !names.is_empty());
         (has_marks || reader.is_authenticated()).then(|| Self {
@@ -65,14 +66,18 @@ fn entry_points(class: &Class) -> Vec<EntryPoints> {
         Audience::ScopeCall
     };
 
-    let methods = source_names(class, &settings.public_methods);
+    let by_audience = |names: &[String], is_function| {
+        let (open, others): (Vec<_>, Vec<_>) = names
+            .iter()
+            .partition(|it| settings.is_open_to_visitors(it, is_function));
+        (source_names(class, open), source_names(class, others))
+    };
+    let (visitor_methods, methods) = by_audience(&settings.public_methods, false);
+    let (visitor_functions, functions) = by_audience(&settings.public_functions, true);
     let tools = source_names(
         class,
         tools(settings).filter(|it| settings.is_public(it, false)),
     );
-    let user_functions = source_names(class, &settings.user_functions);
-    let mut functions = source_names(class, &settings.public_functions);
-    functions.retain(|name| !user_functions.contains(name));
 
     // other sockets need the scope `read`
     let mut sockets = Vec::new();
@@ -90,11 +95,12 @@ fn entry_points(class: &Class) -> Vec<EntryPoints> {
 
     let all = [
         (Audience::Anyone, "HTTP paths", public_paths),
-        (Audience::Users, "functions", user_functions),
+        (Audience::Anyone, "functions", visitor_functions),
+        (Audience::AuthorizedVisitors, "methods", visitor_methods),
+        (Audience::Users, "functions", functions),
         (of_objects, "methods", methods),
         (of_objects, "sockets", sockets),
         (of_objects, "MCP tools", tools),
-        (Audience::ScopeCall, "functions", functions),
         (Audience::ScopeCall, "HTTP paths", closed_paths),
     ];
     all.into_iter()
@@ -174,7 +180,7 @@ pub(super) fn public_part(class: &Class) -> Class {
             external: public(&settings.external),
             public_methods: settings.public_methods.clone(),
             public_functions: settings.public_functions.clone(),
-            user_functions: settings.user_functions.clone(),
+            public_options: settings.public_options.clone(),
             ..ClassSettings::default()
         },
         ..Class::default()
@@ -209,18 +215,33 @@ mod tests {
 
     #[test]
     fn authorize_decides_the_audience_of_methods_but_not_of_functions() {
+        use Audience::{Anyone, AuthorizedUsers, AuthorizedVisitors, ScopeCall, Users};
         let manifest =
-            "allow = { methods = ['m'], functions = ['f', 'u'], user_functions = ['u'] }";
-        for (has_authorize, of_method) in [
-            (true, Audience::AuthorizedUsers),
-            (false, Audience::ScopeCall),
-        ] {
-            let points = exposure(manifest, has_authorize).unwrap().entry_points;
-            let audiences: Vec<_> = points.iter().map(|it| it.audience).collect();
-            let names: Vec<_> = points.iter().map(|it| it.names.join(",")).collect();
-            assert_eq!(audiences, [Audience::Users, of_method, Audience::ScopeCall]);
-            assert_eq!(names, ["u", "m", "f"]);
-        }
+            "allow = { methods = ['m', 'v'], functions = ['f', 'g'], visitors = ['g', 'v'] }";
+        let listed = |has_authorize| {
+            let points = exposure(manifest, has_authorize)
+                .unwrap()
+                .entry_points
+                .into_iter();
+            points
+                .map(|it| (it.audience, it.names.join(",")))
+                .collect::<Vec<_>>()
+        };
+        let with = [
+            (Anyone, "g"),
+            (AuthorizedVisitors, "v"),
+            (Users, "f"),
+            (AuthorizedUsers, "m"),
+        ];
+        assert_eq!(
+            listed(true),
+            with.map(|(audience, names)| (audience, names.to_owned()))
+        );
+        let without = [(Anyone, "g"), (Users, "f"), (ScopeCall, "m,v")];
+        assert_eq!(
+            listed(false),
+            without.map(|(audience, names)| (audience, names.to_owned()))
+        );
     }
 
     #[test]

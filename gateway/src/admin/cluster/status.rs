@@ -25,6 +25,7 @@ use crate::admin::text::non_empty;
 use crate::context::Context;
 use crate::error::{ApiError, Result};
 use crate::http::Json;
+use crate::limits::ConsumerDocument;
 
 /// The reason of a host that others refuse.
 const ROLLBACK_TEXT: &str = "it has started from an old copy of its data directory, and is refused";
@@ -67,6 +68,8 @@ pub struct ClusterDocument {
     /// External functions and tasks that lack a worker, and served names that no class declares,
     /// each with the remedy.
     pub worker_warnings: Vec<String>,
+    /// The users, addresses or limited keys that use the most of the gateway that answers.
+    pub largest_consumers: Vec<ConsumerDocument>,
 }
 
 /// A host.
@@ -258,6 +261,7 @@ pub(crate) async fn read(context: Context) -> Result<Json<ClusterDocument>> {
     faults.extend(reported.into_values().flat_map(|status| status.join_faults));
     faults.retain(|fault| !mesh.is_address_of_member(&fault.endpoint));
     cluster.join_faults = join_faults::describe(faults);
+    cluster.largest_consumers = context.state.limits.largest_consumers();
     Ok(Json(cluster))
 }
 
@@ -324,6 +328,7 @@ fn cluster_document(
         suspended: view.suspension_warnings(),
         exceeded_quotas: exceeded_quotas(reported),
         join_faults: Vec::new(),
+        largest_consumers: Vec::new(),
         workers: workers::list(reported),
         worker_warnings: workers::warnings(view, reported),
     }

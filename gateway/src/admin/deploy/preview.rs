@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use oprc_types::access::ClassPatterns;
 use oprc_types::catalog::{
-    Class, Colocation, ConfigValue, InstancePolicy, MethodKind, MissedRuns, Schedule,
-    SocketMethods, StuckTurnPolicy, Trigger,
+    Class, ClassSettings, Colocation, ConfigValue, InstancePolicy, MethodKind, MissedRuns,
+    Schedule, SocketMethods, StuckTurnPolicy, Trigger,
 };
 use oprc_types::limits::LIMIT_SETTINGS;
 use serde::{Deserialize, Serialize};
@@ -115,11 +115,6 @@ fn settings(class: &Class) -> Settings {
             texts.insert(format!("config.{}", entry.name), value.clone());
         }
     }
-    // An absent list allows all, so an empty one must look different.
-    let allowed = |names: &[String]| list(names).or_else(|| Some("(none)".to_owned()));
-    let patterns = |classes: Option<ClassPatterns>| allowed(&classes?.patterns);
-    let access = settings.access.clone().unwrap_or_default();
-    let reach = access.reach.as_ref();
     let mcp = settings.mcp.as_ref();
     let assets = settings.assets();
     let triggers: Vec<_> = settings.triggers.iter().map(trigger_text).collect();
@@ -146,22 +141,6 @@ fn settings(class: &Class) -> Settings {
         ("http.fallback", assets.and_then(|it| it.fallback.clone())),
         ("tcp", list(&settings.tcp_addresses)),
         ("networks", list(&settings.networks)),
-        ("allow.classes", patterns(access.classes)),
-        ("allow.callers", patterns(access.callers)),
-        ("allow.atomic_callers", patterns(access.atomic_callers)),
-        ("allow.methods", list(&settings.public_methods)),
-        ("allow.functions", list(&settings.public_functions)),
-        ("allow.user_functions", list(&settings.user_functions)),
-        (
-            "authorize",
-            settings.has_authorize.then(|| "yes".to_owned()),
-        ),
-        ("key calls", patterns(reach.map(|key| key.callable.clone()))),
-        ("key reads", patterns(reach.map(|key| key.readable.clone()))),
-        (
-            "key deploys",
-            patterns(reach.and_then(|key| key.deployable.clone())),
-        ),
         ("colocate", is_prefix.then(|| "prefix".to_owned())),
         ("on_stuck", pauses.then(|| "hold".to_owned())),
         ("instances", is_reused.then(|| "reused".to_owned())),
@@ -174,10 +153,40 @@ fn settings(class: &Class) -> Settings {
         ),
         ("mcp.tools", mcp.and_then(|mcp| list(&mcp.tools))),
     ];
-    for (name, text) in others {
+    for (name, text) in others.into_iter().chain(access_settings(settings)) {
         texts.extend(text.map(|text| (name.to_owned(), text)));
     }
     texts
+}
+
+/// The settings that say who reaches the class, and what the class reaches.
+fn access_settings(settings: &ClassSettings) -> Vec<(&'static str, Option<String>)> {
+    // An absent list allows all, so an empty one must look different.
+    let allowed = |names: &[String]| list(names).or_else(|| Some("(none)".to_owned()));
+    let patterns = |classes: Option<ClassPatterns>| allowed(&classes?.patterns);
+    let access = settings.access.clone().unwrap_or_default();
+    let reach = access.reach.as_ref();
+    let options = &settings.public_options;
+    vec![
+        ("allow.classes", patterns(access.classes)),
+        ("allow.callers", patterns(access.callers)),
+        ("allow.atomic_callers", patterns(access.atomic_callers)),
+        ("allow.methods", list(&settings.public_methods)),
+        ("allow.functions", list(&settings.public_functions)),
+        ("allow.visitors", list(&options.visitors)),
+        ("allow.asynchronous", list(&options.asynchronous)),
+        ("allow.cancellable", list(&options.cancellable)),
+        (
+            "authorize",
+            settings.has_authorize.then(|| "yes".to_owned()),
+        ),
+        ("key calls", patterns(reach.map(|key| key.callable.clone()))),
+        ("key reads", patterns(reach.map(|key| key.readable.clone()))),
+        (
+            "key deploys",
+            patterns(reach.and_then(|key| key.deployable.clone())),
+        ),
+    ]
 }
 
 /// The items separated by commas; `None` if there are none.

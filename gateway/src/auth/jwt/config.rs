@@ -13,15 +13,20 @@ pub struct JwtConfig {
     /// Required value of claim `iss`.
     pub issuer: String,
     /// Claim `aud`, which may be an array, must have one of these values. That rejects tokens that
-    /// the issuer created for other services.
+    /// the issuer created for other services. A token without `aud` needs one in `client_id`.
     pub audiences: Vec<String>,
     /// With it, `aud` may instead be the URL of a class's MCP server (RFC 8707). Such a token is
     /// valid only there.
     pub public_url: Option<PublicUrl>,
     /// Claim with the name of the caller.
     pub subject_claim: String,
-    /// Claim with the scopes: a text with spaces in between, or an array.
-    pub scopes_claim: String,
+    /// What precedes the subject in the id of a user, so that those of several issuers stay apart.
+    pub user_prefix: String,
+    /// The `user_prefix` of each other issuer. No id of this issuer may begin with one.
+    pub other_prefixes: Vec<String>,
+    /// Claim with the scopes: a text with spaces in between, or an array. Without one, tokens have
+    /// no scopes, because a page can ask most providers for any.
+    pub scopes_claim: Option<String>,
     /// Prefix of the scopes that are meant for oprc; scopes without it are ignored.
     pub scope_prefix: String,
     /// The limits of each subject. All tokens of a subject count together.
@@ -31,8 +36,6 @@ pub struct JwtConfig {
 impl JwtConfig {
     /// The default of `subject_claim`.
     pub const SUBJECT_CLAIM: &str = "sub";
-    /// The default of `scopes_claim` (RFC 8693, 4.2).
-    pub const SCOPES_CLAIM: &str = "scope";
     /// The default of `scope_prefix`. An issuer's own scopes, such as `read` or `admin`, must not
     /// be taken for those of oprc.
     pub const SCOPE_PREFIX: &str = "oprc:";

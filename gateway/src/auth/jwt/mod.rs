@@ -1,4 +1,4 @@
-//! JWTs of one issuer (RFC 7519), which are accepted besides API keys.
+//! JWTs (RFC 7519), which are accepted besides API keys.
 //!
 //! [`JwtVerifier`] finds the key that a token names, and lets `jsonwebtoken` check signature and
 //! claims. [`issuer_keys`] loads the keys and keeps them up to date.

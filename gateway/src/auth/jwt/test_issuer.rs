@@ -126,7 +126,9 @@ pub(crate) fn config(keys: KeySource) -> JwtConfig {
         audiences: vec!["oprc".into()],
         public_url: None,
         subject_claim: "sub".into(),
-        scopes_claim: "scope".into(),
+        user_prefix: String::new(),
+        other_prefixes: Vec::new(),
+        scopes_claim: Some("scope".into()),
         scope_prefix: String::new(),
         rate_limits: RateLimits::default(),
     }

@@ -8,11 +8,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use jsonwebtoken::errors::{Error, ErrorKind};
-use jsonwebtoken::{Validation, decode, decode_header};
+use jsonwebtoken::{Algorithm, Validation, decode, decode_header};
 use oprc_types::access::{Scopes, jwt_caller};
 use oprc_types::clock::now_ms;
+use oprc_types::limits::{KIB, MIB};
 use oprc_types::plain_json::PlainJson;
 use oprc_types::rate_limits::RateLimits;
+use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
@@ -23,11 +25,19 @@ use super::jwks::{KeySet, KeyThumbprint};
 use super::load_error::IssuerKeysError;
 
 /// Maximum length of a token.
-pub(super) const TOKEN_BYTES_MAX: usize = 8 * 1024;
+pub(super) const TOKEN_BYTES_MAX: usize = 32 * KIB;
 /// Maximum of [`header_nesting`].
 const HEADER_NESTING_MAX: usize = 256;
-/// Maximum of cached tokens.
-const CACHED_TOKENS_MAX: usize = 4_096;
+/// The memory of cached tokens.
+const CACHED_BYTES_MAX: usize = 16 * MIB;
+/// What a cached token needs besides its claims.
+const CACHED_BYTES_MIN: usize = KIB;
+/// The claim with the scopes of a made-up user (RFC 8693, 4.2).
+const MADE_UP_SCOPES_CLAIM: &str = "scope";
+/// The rate of a user, in calls per second, unless the gateway has one for all subjects.
+const USER_RATE: u64 = 200;
+/// The burst with that rate. A page can begin with all its subscriptions at once.
+const USER_BURST: u64 = 2_000;
 /// Tolerated difference between the clocks of issuer and gateway, in seconds.
 const LEEWAY_S: u64 = 30;
 /// Accepted values of `typ`, if present: plain JWTs and access tokens. Issuers sign other tokens
@@ -40,15 +50,23 @@ pub(crate) enum JwtRejection {
     /// The only reason that is not a fault of the token.
     #[error("the issuer's keys are not loaded")]
     NoKeys,
-    #[error("it exceeds the maximum length")]
+    #[error("it is longer than {TOKEN_BYTES_MAX} bytes")]
     TooLong,
     #[error("its type or an extension is not supported")]
     Kind,
     #[error("the issuer has no key with its key id and algorithm")]
     UnknownKey,
+    #[error("it is signed with a shared secret, such as HS256; the issuer must use a key pair")]
+    SharedSecret,
+    #[error("its issuer is not in --jwt-issuer")]
+    Issuer,
+    #[error("its audience {0} is not in --jwt-audience")]
+    Audience(String),
     #[error("it has expired")]
     Expired,
-    #[error("its subject is missing, is longer than 255 bytes, or begins with `key:`")]
+    #[error(
+        "its subject is missing, is longer than 255 bytes, or is like the id of a key or of another issuer's user"
+    )]
     Subject,
     #[error("its audience is the MCP server of one class")]
     OtherPath,
@@ -61,6 +79,7 @@ impl From<Error> for JwtRejection {
     fn from(error: Error) -> Self {
         match error.kind() {
             ErrorKind::ExpiredSignature => Self::Expired,
+            ErrorKind::InvalidIssuer => Self::Issuer,
             _ => Self::Invalid(error.to_string()),
         }
     }
@@ -77,7 +96,7 @@ enum Audience {
 impl Audience {
     /// Reads the claim `aud`; `None` if the token is for other services.
     fn of(claims: &Value, config: &JwtConfig) -> Option<Self> {
-        let named = || texts(claims.get("aud"));
+        let named = || texts(audience_claim(claims));
         if named().any(|name| config.audiences.iter().any(|own| own == name)) {
             return Some(Self::Gateway);
         }
@@ -89,10 +108,17 @@ impl Audience {
     }
 }
 
+/// The claim that says whom a token is for. The access tokens of Amazon Cognito have no `aud`.
+fn audience_claim(claims: &Value) -> Option<&Value> {
+    claims.get("aud").or_else(|| claims.get("client_id"))
+}
+
 /// A token that was valid when it was verified.
 #[derive(Debug)]
 pub(crate) struct VerifiedToken {
     caller: String,
+    /// Empty for a made-up user.
+    issuer: String,
     claims: Bytes,
     audience: Audience,
     scopes: Arc<Scopes>,
@@ -107,11 +133,12 @@ impl VerifiedToken {
         let subject = claims[JwtConfig::SUBJECT_CLAIM].as_str();
         Ok(Self {
             caller: subject.and_then(jwt_caller).ok_or(JwtRejection::Subject)?,
+            issuer: String::new(),
             claims: claims.to_string().into(),
             audience: Audience::Gateway,
             scopes: Arc::new(scopes(
                 claims,
-                JwtConfig::SCOPES_CLAIM,
+                Some(MADE_UP_SCOPES_CLAIM),
                 JwtConfig::SCOPE_PREFIX,
             )),
             rate_limits,
@@ -147,7 +174,24 @@ impl VerifiedToken {
     }
 
     pub(crate) fn rate_limits(&self) -> RateLimits {
-        self.rate_limits
+        if self.rate_limits.rate > 0 || !self.scopes.is_empty() {
+            return self.rate_limits;
+        }
+        RateLimits {
+            rate: USER_RATE,
+            burst: USER_BURST,
+            ..self.rate_limits
+        }
+    }
+}
+
+/// Weighs a cached token by its memory.
+#[derive(Clone)]
+struct TokenBytes;
+
+impl Weighter<[u8; 32], Arc<VerifiedToken>> for TokenBytes {
+    fn weight(&self, _: &[u8; 32], token: &Arc<VerifiedToken>) -> u64 {
+        (CACHED_BYTES_MIN + token.claims.len()) as u64
     }
 }
 
@@ -155,7 +199,7 @@ impl VerifiedToken {
 pub(crate) struct JwtVerifier {
     config: JwtConfig,
     pub(super) keys: Arc<IssuerKeys>,
-    cache: Cache<[u8; 32], Arc<VerifiedToken>>,
+    cache: Cache<[u8; 32], Arc<VerifiedToken>, TokenBytes>,
 }
 
 impl JwtVerifier {
@@ -166,13 +210,27 @@ impl JwtVerifier {
         Ok(Self {
             config,
             keys,
-            cache: Cache::new(CACHED_TOKENS_MAX),
+            cache: Cache::with_weighter(
+                CACHED_BYTES_MAX / CACHED_BYTES_MIN,
+                CACHED_BYTES_MAX as u64,
+                TokenBytes,
+            ),
         })
     }
 
     /// Keeps the issuer's keys up to date, forever.
     pub(crate) async fn refresh_keys(self: Arc<Self>) {
         self.keys.clone().refresh_forever().await;
+    }
+
+    /// Whether a token claims to be of this issuer. Nothing is verified.
+    pub(crate) fn is_named_by(&self, text: &str) -> bool {
+        unverified_claims(text).is_some_and(|claims| claims["iss"] == *self.config.issuer)
+    }
+
+    /// Whether a verified token is of this issuer.
+    pub(crate) fn has_verified(&self, token: &VerifiedToken) -> bool {
+        token.issuer == self.config.issuer
     }
 
     /// Whether a token claims to be for this gateway. Nothing is verified.
@@ -272,26 +330,47 @@ pub(super) fn verify_uncached(
     if has_extension || !TYPES.contains(&typ.trim_start_matches("application/")) {
         return Err(JwtRejection::Kind);
     }
+    if matches!(
+        header.alg,
+        Algorithm::HS256 | Algorithm::HS384 | Algorithm::HS512
+    ) {
+        return Err(JwtRejection::SharedSecret);
+    }
     let key = keys
         .find(header.kid.as_deref(), header.alg)
         .ok_or(JwtRejection::UnknownKey)?;
     let mut validation = Validation::new(header.alg);
-    validation.set_required_spec_claims(&["exp", "iss", "aud"]);
+    validation.set_required_spec_claims(&["exp", "iss"]);
     validation.set_issuer(&[&config.issuer]);
     validation.validate_aud = false; // `Audience::of` checks it
     validation.validate_nbf = true;
     validation.leeway = LEEWAY_S;
     let PlainJson(claims) = decode(text, &key.decoding_key, &validation)?.claims;
 
-    let audience =
-        Audience::of(&claims, config).ok_or_else(|| Error::from(ErrorKind::InvalidAudience))?;
+    let audience = Audience::of(&claims, config).ok_or_else(|| {
+        JwtRejection::Audience(audience_claim(&claims).unwrap_or(&Value::Null).to_string())
+    })?;
     let subject = find(&claims, &config.subject_claim).and_then(Value::as_str);
-    let caller = subject.and_then(jwt_caller).ok_or(JwtRejection::Subject)?;
+    let id = subject
+        .filter(|it| !it.is_empty())
+        .map(|subject| config.user_prefix.clone() + subject);
+    let is_own = |id: &String| {
+        !config
+            .other_prefixes
+            .iter()
+            .any(|other| id.starts_with(other))
+    };
+    let caller = id.filter(is_own).and_then(|id| jwt_caller(&id));
     Ok(VerifiedToken {
-        caller,
+        caller: caller.ok_or(JwtRejection::Subject)?,
+        issuer: config.issuer.clone(),
         audience,
         claims: claims.to_string().into(),
-        scopes: Arc::new(scopes(&claims, &config.scopes_claim, &config.scope_prefix)),
+        scopes: Arc::new(scopes(
+            &claims,
+            config.scopes_claim.as_deref(),
+            &config.scope_prefix,
+        )),
         rate_limits: config.rate_limits,
         expires_at_ms: expires_at_ms(&claims).unwrap_or_default(),
         signed_by: key.thumbprint,
@@ -314,8 +393,9 @@ pub(super) fn unverified_claims(text: &str) -> Option<Value> {
     Some(claims)
 }
 
-fn scopes(claims: &Value, name: &str, prefix: &str) -> Scopes {
-    let words = texts(find(claims, name)).flat_map(str::split_ascii_whitespace);
+fn scopes(claims: &Value, name: Option<&str>, prefix: &str) -> Scopes {
+    let words =
+        texts(name.and_then(|name| find(claims, name))).flat_map(str::split_ascii_whitespace);
     Scopes::from_words(words.filter_map(|word| word.strip_prefix(prefix)))
 }
 

@@ -382,7 +382,7 @@ fn scopes_come_from_the_configured_claim() {
             .unwrap()
             .extend(changes.as_object().unwrap().clone());
         let config = JwtConfig {
-            scopes_claim: claim.into(),
+            scopes_claim: Some(claim.into()),
             scope_prefix: prefix.into(),
             ..test_config()
         };

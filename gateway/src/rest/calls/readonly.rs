@@ -91,7 +91,7 @@ pub(crate) async fn call(
         *response.status_mut() = StatusCode::NOT_MODIFIED;
     }
     response.headers_mut().insert(ETAG, etag::render(tag)?);
-    if context.caller.is_authenticated() {
+    if context.caller.is_authenticated() || context.caller.visitor().is_some() {
         // The result can depend on the caller, whose access can end. A revalidation runs the whole
         // call, so a 304 needs the same rights as the result.
         let directives = HeaderValue::from_static("private, no-cache");

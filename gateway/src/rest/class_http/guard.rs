@@ -4,22 +4,23 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::id::{ClassName, NodeId};
-use oprc_types::wire::{Operation, ReadResponse, ResponseRest};
+use oprc_types::wire::{HttpResponse, Operation, ReadResponse, ResponseRest};
 use tokio::runtime::Handle;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use crate::context::Context;
 use crate::error::Result;
-use crate::limits::CallerSlot;
+use crate::limits::{CallerSlot, Share};
 
-/// How long the gateway tries to cancel a handler. Otherwise the host ends it, because its response
-/// is not read.
-const CANCEL_TIME_MAX: Duration = Duration::from_secs(5);
+/// How long the gateway tries at least to tell a handler that its client has left. Otherwise the host
+/// notices that the response is not read.
+const NOTICE_TIME_MIN: Duration = Duration::from_secs(5);
 
-/// Counts a handler for its caller, and reads its response. Dropping it before the end of the
-/// response cancels the handler.
+/// Counts a handler for its caller and its class, and reads its response. Dropping it before the end
+/// of the response tells the handler that its client has left.
 pub(super) struct HandlerGuard {
     /// Its deadline is that of the handler.
     pub(super) context: Context,
@@ -28,6 +29,8 @@ pub(super) struct HandlerGuard {
     rest: Option<ResponseRest>,
     /// `None` after the handler has ended.
     slot: Option<CallerSlot>,
+    /// One of the calls of the class, from the start of the handler to its end.
+    share: Option<Share>,
 }
 
 impl HandlerGuard {
@@ -38,7 +41,31 @@ impl HandlerGuard {
             class: class.clone(),
             rest: None,
             slot: Some(slot),
+            share: None,
         }
+    }
+
+    /// Sends the request to any host, within the limits of its class. Returns the first answer.
+    ///
+    /// # Errors
+    /// Those of [`Context::call`].
+    pub(super) async fn start<O>(&mut self, op: impl Fn(u64) -> O) -> Result<HttpResponse>
+    where
+        O: Operation<Answer = HttpResponse>,
+    {
+        let context = &self.context;
+        self.share = Some(context.admit_call(&self.class).await?);
+        let target = Target::Function(&self.class);
+        let answer = context
+            .state
+            .call(target, context.deadline.at, Idempotency::None, op)
+            .await;
+
+        // The rest of an asset counts only for its caller.
+        let rest = answer.as_ref().ok().and_then(|head| head.rest);
+        self.share.take_if(|_| rest.is_none());
+        self.rest = rest;
+        answer
     }
 
     /// Records where the response continues. Without a rest, the handler stops counting before its
@@ -47,6 +74,7 @@ impl HandlerGuard {
         self.rest = rest;
         if rest.is_none() {
             self.slot = None;
+            self.share = None;
         }
     }
 
@@ -73,22 +101,47 @@ impl HandlerGuard {
     }
 }
 
+/// The handler runs on without its client. It must still count for a user or a visitor, who could
+/// otherwise start any number of them.
 impl Drop for HandlerGuard {
     fn drop(&mut self) {
         // without a runtime, the process is ending
-        let Some(rest) = self.rest.filter(|_| Handle::try_current().is_ok()) else {
+        let Some(share) = self.share.take().filter(|_| Handle::try_current().is_ok()) else {
             return;
         };
-        let cancellation = ReadResponse {
-            cancels: true,
-            ..self.read_request(rest)
-        };
-        let context = self.context.until(Instant::now() + CANCEL_TIME_MAX);
+        let context = self.context.until(
+            self.context
+                .deadline
+                .at
+                .max(Instant::now() + NOTICE_TIME_MIN),
+        );
         let slot = self.slot.take();
-        self.context.state.spawn(async move {
-            drop(send(&context, rest, cancellation).await);
-            drop(slot);
-        });
+        if let Some(rest) = self.rest {
+            let notice = ReadResponse {
+                cancels: true,
+                ..self.read_request(rest)
+            };
+            self.context.state.spawn(async move {
+                drop(send(&context, rest, notice).await);
+                drop((slot, share));
+            });
+        } else if let Some(own) = share.into_own() {
+            // No host has answered, so the end is unknown.
+            let state = &self.context.state;
+            let class = state.catalog().class(self.class.as_str()).cloned();
+            let wall_ms = class.map_or(0, |class| class.settings.limits.wall_ms);
+            let counted = async move {
+                sleep(Duration::from_millis(wall_ms)).await;
+                drop(own);
+            };
+            state.spawn(
+                state
+                    .shutdown
+                    .clone()
+                    .run_until_cancelled_owned(counted)
+                    .map(drop),
+            );
+        }
     }
 }
 

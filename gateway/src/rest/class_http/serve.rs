@@ -16,7 +16,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
 use futures::stream;
-use oprc_mesh::cluster_client::{Idempotency, Target};
+use oprc_types::access::{ADDRESS_HEADER, Action};
 use oprc_types::id::ClassName;
 use oprc_types::limits::{
     CLASS_HTTP_HEADERS_BYTES_MAX, CLASS_HTTP_HEADERS_MAX, CLASS_HTTP_PATH_BYTES_MAX,
@@ -31,11 +31,10 @@ use crate::auth::{Permission, has_api_key};
 use crate::context::Context;
 use crate::deadline::TIMEOUT_HEADER;
 use crate::error::{ApiError, INVOCATION_ID, Result};
-use crate::http::class_path::{OnSite, handler_path, own_path};
+use crate::http::class_path::{OnSite, PAGE_TOKEN_HEADER, handler_path, own_path};
 use crate::http::{IdempotencyKey, Path, authority};
 use crate::limits::CallerSlot;
-use crate::operations::guest_headers::guest_headers;
-use oprc_types::access::Action;
+use crate::operations::guest_headers::{address_of_visitor, claims_address, guest_headers};
 
 /// Connection headers for which hyper has no constant.
 const OTHER_CONNECTION_HEADERS: [&str; 3] = ["keep-alive", "proxy-connection", "http2-settings"];
@@ -68,7 +67,8 @@ pub(crate) async fn serve(
     }
 
     let class_id = context.find_class(&class).await?.1.id;
-    let headers = request_headers(&parts, &class, class_id);
+    let mut headers = request_headers(&parts, &class, class_id);
+    name_client(&context, &mut headers);
     let id = IdempotencyKey::generate();
     let mut request = HandleHttp {
         class: class.to_string(),
@@ -79,6 +79,7 @@ pub(crate) async fn serve(
         secure: is_secure(&context, &parts),
         authority: authority(&parts)?,
         path,
+        admission: context.caller.admission(&class) as i32,
         headers: forwarded_headers(&headers, context.caller.is_authenticated())?,
         body: Bytes::new(),
         context_headers: guest_headers(&parts.headers)?,
@@ -86,6 +87,9 @@ pub(crate) async fn serve(
         can_stream: parts.method != Method::HEAD, // its body is dropped
         class_id,
     };
+    request
+        .context_headers
+        .extend(address_of_visitor(&context.caller));
     if parts.extensions.get::<OnSite>().is_none() {
         request.headers.push(HttpHeader {
             name: BASE_PATH_HEADER.to_owned(),
@@ -102,7 +106,12 @@ pub(crate) async fn serve(
         let _memory;
         (request.body, _memory) = read_payload(&context, &class, &request, body).await?;
         context.check(Permission::InClass(Action::Call, &class))?;
-        let _permit = context.state.limits.calls.take_for(&context.caller, 1)?;
+        // A page asks for all its files at once, so they wait for the share of their visitor.
+        let calls = &context.state.limits.calls;
+        let _permit = match context.caller.consumer() {
+            Some(consumer) => context.within_deadline(calls.wait_for(consumer)).await?,
+            None => calls.take_for(None, 1)?,
+        };
         forward_whole(handler, request).await
     };
     let StreamedResponse { head, body } =
@@ -128,9 +137,7 @@ async fn forward_whole(mut handler: HandlerGuard, request: HandleHttp) -> Result
     };
     let context = handler.context.clone();
     let class = handler.class.clone();
-    let head = context
-        .call(Target::Function(&class), Idempotency::None, operation)
-        .await?;
+    let head = handler.start(operation).await?;
     if let Some(rest) = head.asset_rest.clone() {
         let rest = read_asset(handler, *rest);
         return Ok(StreamedResponse::new(context, class, head, rest));
@@ -178,6 +185,30 @@ fn authority(parts: &Parts) -> Result<String> {
     }
 }
 
+/// Replaces all claims about the client's address by the one that the gateway has determined. The
+/// other headers of proxies stay only if a trusted one has sent the request.
+fn name_client(context: &Context, headers: &mut HeaderMap) {
+    let proxies = &context.state.config.trusted_proxies;
+    let is_from_proxy = context
+        .addresses
+        .is_some_and(|it| proxies.contains(it.peer.ip()));
+    let is_claim = |name: &&HeaderName| {
+        claims_address(name.as_str())
+            || (!is_from_proxy && name.as_str().starts_with("x-forwarded"))
+    };
+    let claims: Vec<_> = headers.keys().filter(is_claim).cloned().collect();
+    for name in claims {
+        headers.remove(name);
+    }
+
+    let address = context
+        .addresses
+        .map(|addresses| addresses.client.to_string());
+    if let Some(address) = address.and_then(|text| HeaderValue::try_from(text).ok()) {
+        headers.insert(ADDRESS_HEADER, address);
+    }
+}
+
 /// The request headers that the handler receives. If the gateway authenticated the client
 /// (`authenticated`), the credentials in `Authorization` were for the gateway, and the class must
 /// not see them. Neither does it see an API key that the gateway had no need for.
@@ -186,10 +217,10 @@ fn forwarded_headers(headers: &HeaderMap, authenticated: bool) -> Result<Vec<Htt
     let has_token = authenticated || headers.get_all(AUTHORIZATION).iter().any(has_api_key);
     let is_withheld = |name: &HeaderName| {
         [HOST, EXPECT, CONTENT_LENGTH].contains(name)
-            || [TIMEOUT_HEADER, BASE_PATH_HEADER].contains(&name.as_str())
+            || [TIMEOUT_HEADER, BASE_PATH_HEADER, PAGE_TOKEN_HEADER].contains(&name.as_str())
             || (has_token && *name == AUTHORIZATION)
             || is_connection_header(name)
-            || listed.contains(name)
+            || (listed.contains(name) && name != ADDRESS_HEADER)
     };
     let mut forwarded = Vec::new();
     let mut bytes = 0;
@@ -311,6 +342,7 @@ mod tests {
             ("expect", "100-continue"),
             (TIMEOUT_HEADER, "5"),
             (BASE_PATH_HEADER, "/forged"),
+            (PAGE_TOKEN_HEADER, "Bearer s"),
             ("authorization", "Bearer s"),
             ("cookie", "a=b"),
             ("x-hub-signature", "c"),

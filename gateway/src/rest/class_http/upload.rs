@@ -5,7 +5,6 @@
 //! each one. It outlives a client that disconnects, so that the handler gets an error from its body
 //! and can clean up. The handler counts for the caller meanwhile.
 
-use std::future::pending;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -13,7 +12,6 @@ use axum::body::{Body, HttpBody};
 use axum::http::header::CONTENT_LENGTH;
 use bytes::{Bytes, BytesMut};
 use futures::stream;
-use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_telemetry::trace::Span;
 use oprc_types::access::Action;
 use oprc_types::catalog::{CallTarget, ClassLimits};
@@ -182,10 +180,17 @@ impl Upload {
         request: HandleHttp,
         source: PieceReader,
     ) -> Result<()> {
-        let begun = self.begin(request).await?;
-        handler.set_rest(begun.rest);
-        let Some(rest) = begun.rest else {
-            self.send(Ok(ResponsePart::Head(begun))).await;
+        // The client of the cluster may try several hosts, because the body is still unread.
+        let begin = |revision| {
+            BeginUpload(HandleHttp {
+                revision,
+                ..request.clone()
+            })
+        };
+        let head = handler.start(begin).await?;
+        handler.set_rest(head.rest);
+        let Some(rest) = head.rest else {
+            self.send(Ok(ResponsePart::Head(head))).await;
             return Ok(());
         };
         let forward_request = async {
@@ -195,27 +200,13 @@ impl Upload {
                 // if this is lost, the handler waits for its body until `wall_ms`
                 drop(self.write(rest, Bytes::new(), UploadState::Aborted).await);
             }
-            pending().await
+            self.client.closed().await;
+            Ok(())
         };
         tokio::select! {
             result = forward_request => result,
-            result = self.forward_response(&mut handler, rest, begun) => result,
+            result = self.forward_response(&mut handler, rest, head) => result,
         }
-    }
-
-    /// Runs the handler until it reads its body or responds. The client of the cluster may try
-    /// several hosts, because the body is still unread.
-    async fn begin(&self, request: HandleHttp) -> Result<HttpResponse> {
-        let operation = |revision| {
-            BeginUpload(HandleHttp {
-                revision,
-                ..request.clone()
-            })
-        };
-        let target = Target::Function(&self.class);
-        self.context
-            .call(target, Idempotency::None, operation)
-            .await
     }
 
     /// Sends the client's body to the handler, as far as the handler reads it.
@@ -240,17 +231,17 @@ impl Upload {
         }
     }
 
-    /// Sends the handler's response to the client. `begun` has no status if the handler has not set
+    /// Sends the handler's response to the client. `head` has no status if the handler has not set
     /// one yet.
     async fn forward_response(
         &self,
         handler: &mut HandlerGuard,
         rest: ResponseRest,
-        begun: HttpResponse,
+        head: HttpResponse,
     ) -> Result<()> {
-        let head = match begun.status {
+        let head = match head.status {
             0 => self.read_head(rest).await?,
-            _ => begun,
+            _ => head,
         };
         handler.set_rest(head.rest);
         let is_complete = head.rest.is_none();

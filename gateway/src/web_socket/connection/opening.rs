@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures::StreamExt as _;
-use oprc_types::access::{Action, admits_no_users};
+use oprc_types::access::{Action, CONNECT_METHOD, admits_no_users};
 use oprc_types::catalog::{CallTarget, Class};
 use oprc_types::error::Code;
 use oprc_types::id::{ClassName, ObjectId};
@@ -36,7 +36,7 @@ pub(crate) async fn open(
     let serving = deployed.serving(CallTarget::Object(object));
     check_client(context, class, serving)?;
 
-    let access = AccessWatch::open(context, hubs, class, object).await?;
+    let access = AccessWatch::open(context, hubs, class, object, CONNECT_METHOD).await?;
     let asked = access.incarnation();
 
     // Before the admission, so that the client gets the messages of `on_connect`.
@@ -90,6 +90,11 @@ fn authorize_added_or_removed(
 /// Checks the scopes that a connection needs if no `authorize` decides about it.
 fn check_client(context: &Context, name: &ClassName, class: &Class) -> Result<()> {
     let settings = &class.settings;
+    if context.caller.visitor().is_some() {
+        let detail = "a connection needs a user, and the request has no credentials";
+        return Err(ApiError::new(Code::Unauthenticated, detail)
+            .hint("sign in, or subscribe to a live method with the mark for visitors"));
+    }
     if !settings.has_authorize && context.caller.is_user(name) {
         return Err(admits_no_users(name.as_str()).into());
     }

@@ -5,8 +5,10 @@
 //! and it continues through a deployment.
 //!
 //! A page and its scripts must fit each other, but a canary is chosen for each request. Therefore
-//! a canary only adds files to those of the main version.
+//! a canary only adds files to those of the main version. For the same reason, a page that was
+//! opened before a deployment still gets the hashed files of its version.
 
+mod hashed_names;
 mod response;
 
 use std::sync::Arc;
@@ -20,6 +22,7 @@ use oprc_wasm::{Asset, Assets};
 use percent_encoding::percent_decode_str;
 use tokio::time::Instant;
 
+use self::hashed_names::is_hashed;
 use self::response::{FileResponse, is_navigation, redirect_to_folder, vary_by_navigation};
 use super::checks::known_class;
 use crate::components::class_registry::find_class;
@@ -28,6 +31,8 @@ use crate::turn::object_location::check_class;
 
 /// The file that answers for its folder.
 const INDEX: &str = "index.html";
+/// How many of the replaced versions still serve their hashed files.
+const EARLIER_VERSIONS: usize = 5;
 
 /// The files that can answer one request.
 pub(super) struct AssetLookup<'a> {
@@ -99,11 +104,10 @@ impl<'a> AssetLookup<'a> {
                 && let Some(http) = &version.settings.http
                 && let Some(settings) = &http.assets
             {
-                let loaded = turns.classes.get_or_load(name, version).await?;
                 let component = Digest::from_bytes(&version.digest)?;
                 folders.push(Folder {
                     component,
-                    assets: turns.classes.assets(component, &loaded.component).await?,
+                    assets: turns.classes.assets(component).await?,
                     settings: settings.clone(),
                     hides_fallback: hides_fallback(http, settings, request),
                 });
@@ -127,12 +131,49 @@ impl<'a> AssetLookup<'a> {
         let Some(path) = file_path(&self.request.path) else {
             return Ok(None);
         };
+        let page = format!("{path}.html");
         for folder in &self.folders {
-            if let Some(asset) = folder.get(&path) {
-                return self.respond(folder, &path, asset).await.map(Some);
+            for path in [&path, &page] {
+                if let Some(asset) = folder.get(path) {
+                    return self.respond(folder, path, asset).await.map(Some);
+                }
             }
             if folder.get(&format!("{path}/{INDEX}")).is_some() {
                 return Ok(Some(redirect_to_folder(self.request)));
+            }
+        }
+        if !is_hashed(&path) {
+            return Ok(None);
+        }
+        Box::pin(self.earlier_file(&path)).await
+    }
+
+    /// Responds with a file of one of the last versions. A file that needed a token then does not
+    /// become public by a later version.
+    async fn earlier_file(&self, path: &str) -> Result<Option<HttpResponse>, Problem> {
+        let classes = &self.turns.classes;
+        let name = ClassName::parse(&self.request.class)?;
+        let requested = self.request.path.split('?').next().unwrap_or_default();
+        let is_end_user = self.request.admission().is_end_user();
+
+        let versions = classes.odgm.catalog().stored_versions(&name);
+        for version in versions.iter().rev().take(EARLIER_VERSIONS + 1) {
+            let Some(http) = &version.settings.http else {
+                continue;
+            };
+            let is_allowed = !is_end_user || http.is_public(requested);
+            let Some(settings) = http.assets.as_ref().filter(|_| is_allowed) else {
+                continue;
+            };
+            let component = Digest::from_bytes(&version.digest)?;
+            let folder = Folder {
+                component,
+                assets: classes.assets(component).await?,
+                settings: settings.clone(),
+                hides_fallback: true,
+            };
+            if let Some(asset) = folder.get(path) {
+                return self.respond(&folder, path, asset).await.map(Some);
             }
         }
         Ok(None)

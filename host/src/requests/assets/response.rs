@@ -7,6 +7,8 @@ use mime_guess::mime;
 use oprc_types::wire::{HandleHttp, HttpHeader, HttpResponse};
 use oprc_wasm::Asset;
 
+use super::hashed_names::is_hashed;
+
 /// A response whose body is not read yet.
 pub(super) struct FileResponse {
     pub(super) head: HttpResponse,
@@ -17,13 +19,27 @@ pub(super) struct FileResponse {
 impl FileResponse {
     /// Answers a GET or HEAD with the file at `path`.
     pub(super) fn new(request: &HandleHttp, path: &str, asset: &Asset) -> Self {
-        let Range { start, end } = asset.position;
+        // The ranges of a player or a download refer to the file itself.
+        let is_wanted = accepts_gzip(request) && value(request, "range").is_none();
+        let gzip = asset.gzip_position.as_ref().filter(|_| is_wanted);
+        let Range { start, end } = *gzip.unwrap_or(&asset.position);
         let size = end - start;
-        let tag = format!("\"{}\"", asset.digest);
+        let tag = format!("\"{}{}\"", asset.digest, gzip.map_or("", |_| "-gzip"));
         let (status, part) = select(request, &tag, size);
 
-        // Caches ask before each use, so a deployment or a rollback is visible at once.
-        let mut headers = vec![header("etag", tag), header("cache-control", "no-cache")];
+        // For other files, caches ask before each use, so a deployment is visible at once.
+        let caching = if is_hashed(path) {
+            "max-age=31536000, immutable"
+        } else {
+            "no-cache"
+        };
+        let mut headers = vec![header("etag", tag), header("cache-control", caching)];
+        if asset.gzip_position.is_some() {
+            headers.push(header("vary", "accept-encoding"));
+        }
+        if status.is_success() && gzip.is_some() {
+            headers.push(header("content-encoding", "gzip"));
+        }
         if status.is_success() {
             headers.extend([
                 header("content-type", media_type(path)),
@@ -75,6 +91,15 @@ fn parse_range(range: &str, size: u64) -> Option<Range<u64>> {
         (first, "") => Some(number(first)?..size),
         (first, last) => Some(number(first)?..size.min(number(last)?.saturating_add(1))),
     }
+}
+
+/// Whether `Accept-Encoding` has gzip, with another weight than 0 (RFC 9110, 12.5.3).
+fn accepts_gzip(request: &HandleHttp) -> bool {
+    items(request, "accept-encoding").any(|item| {
+        let (coding, weight) = item.split_once(';').unwrap_or((item, "q=1"));
+        let is_refused = weight.trim().trim_end_matches(['0', '.']) == "q=";
+        coding.trim().eq_ignore_ascii_case("gzip") && !is_refused
+    })
 }
 
 fn media_type(path: &str) -> String {

@@ -229,7 +229,10 @@ impl Drop for ClientGuard {
 }
 
 fn rejection(detail: &str) -> Problem {
-    Problem::not_run(Code::Overloaded, detail).retry_after_ms(RETRY_AFTER_MS)
+    Problem {
+        is_shed: true,
+        ..Problem::not_run(Code::Overloaded, detail).retry_after_ms(RETRY_AFTER_MS)
+    }
 }
 
 #[cfg(test)]

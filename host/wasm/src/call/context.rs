@@ -11,7 +11,9 @@ use oprc_types::error::Problem;
 use oprc_types::id::{ClassId, ClassName, MethodName};
 use oprc_types::limits::{LIMIT_SETTINGS, NESTED_CALL_MS_MAX, WORKFLOW_CPU_FACTOR};
 use oprc_types::text::SharedText;
-use oprc_types::wire::{ConnectionCall, Header, PayloadForm, TaskOwner, TurnAge, WaitingCaller};
+use oprc_types::wire::{
+    Admission, ConnectionCall, Header, PayloadForm, TaskOwner, TurnAge, WaitingCaller,
+};
 use tokio::time::Instant;
 
 use crate::admission::ClientCall;
@@ -58,6 +60,9 @@ pub struct CallContext {
     pub claims: Bytes,
     /// `None` if the call runs without `authorize`.
     pub authorization: Option<Authorization>,
+    /// That of the client that the outermost call came from. A run without a client has the least
+    /// rights, which are those of a visitor.
+    pub client_admission: Admission,
     /// Request headers that the guest may read.
     pub headers: Vec<Header>,
     /// The limits of the class.
@@ -104,6 +109,8 @@ pub struct Authorization {
     pub is_for_connection: bool,
     /// The method runs if `authorize` agrees. Otherwise the run ends with the answer.
     pub runs_method: bool,
+    /// The caller has no token, and the method has the mark for that.
+    pub is_for_visitor: bool,
 }
 
 /// A class or its canary at one revision. Each change of code, settings, configuration or secrets
@@ -137,6 +144,7 @@ impl CallContext {
             caller: String::new(),
             claims: Bytes::new(),
             authorization: None,
+            client_admission: Admission::Visitor,
             headers: Vec::new(),
             limits: ClassLimits::from_values(LIMIT_SETTINGS.map(|setting| setting.default)),
             deadline: Instant::now(),

@@ -64,6 +64,8 @@ pub trait WorkflowSteps {
     fn continue_as_new(&mut self, payload: Bytes) -> Result<(), Problem>;
     /// Afterwards the guest must not go on.
     fn propagate(&mut self, name: &FieldKey) -> Result<(), Problem>;
+    /// The problem with which the workflow ends, if its turn is over because it has failed.
+    fn failure(&mut self) -> Option<&mut Problem>;
 }
 
 /// Unwinds the guest of a workflow whose turn is over. Its run has succeeded, without a result.

@@ -81,6 +81,8 @@ pub struct Callee {
     pub method: MethodName,
     /// Its arguments.
     pub payload: Bytes,
+    /// The call has only the rights of the calling run's client, so `authorize` decides.
+    pub is_as_caller: bool,
 }
 
 impl fmt::Display for Callee {

@@ -27,12 +27,15 @@ impl AuthorizeExport {
         let parent = component.get_export_index(None, name);
         match component.get_export(parent.as_ref(), "authorize") {
             Some((ComponentItem::ComponentFunc(func), index))
-                if !func.async_() && matches!(func.results().next(), Some(Type::Bool)) =>
+                if !func.async_()
+                    && matches!(func.params().next(), Some((_, Type::Option(_))))
+                    && matches!(func.results().next(), Some(Type::Bool)) =>
             {
                 Ok(Self(index))
             }
             _ => Err(invalid(format!(
-                "the export {name} has no `authorize: func(user: identity, method: string) -> bool`"
+                "the export {name} has no \
+                 `authorize: func(user: option<identity>, method: string) -> bool`"
             ))),
         }
     }
@@ -51,7 +54,10 @@ impl AuthorizeExport {
         call: &CallContext,
         asked: Authorization,
     ) -> wasmtime::Result<()> {
-        let user = identity(call).ok_or_else(refusal)?;
+        let user = identity(call);
+        if user.is_none() && !asked.is_for_visitor {
+            return Err(refusal().into());
+        }
         let method = if asked.is_for_connection {
             CONNECT
         } else {

@@ -71,7 +71,7 @@ impl ClassesExport {
     ) -> Result<BTreeMap<String, ExportedFunction>, Problem> {
         let method = |(name, schema): (&str, &MethodSchema)| {
             let export = ExportedFunction {
-                signature: carriers(schema),
+                signature: carriers(schema).into(),
                 index: self.invoke,
                 bytes_to_bytes: false,
                 is_async: false,
@@ -134,7 +134,7 @@ impl Guest<'_> {
         let arguments: Vec<_> = arguments.into_iter().map(argument_text).collect();
         let invoke = instance.get_typed_func(&mut *store, export.index)?;
         let params = (call.class.as_str(), call.method.as_str(), &arguments[..]);
-        let (answer,): (Result<String, String>,) = invoke.call_async(store, params).await?;
+        let (answer,): (Result<String, String>,) = invoke.call_async(&mut *store, params).await?;
 
         let signature = &export.signature;
         let bytes_max = payload_bytes_max(call);
@@ -152,7 +152,7 @@ impl Guest<'_> {
             Err(text) if has_error => Val::Result(Err(boxed(text))),
             Err(text) => return Err(handler_error(text, bytes_max).into()),
         };
-        Ok(signature.encode_result(Some(&value), call.accept, bytes_max)?)
+        export.encode_result(store.data_mut(), Some(value)).await
     }
 }
 

@@ -4,6 +4,7 @@
 //! resource's method also creates the resource: see [`crate::exports::invoke`].
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use oprc_types::catalog::ClassDeclaration;
 use oprc_types::error::Problem;
@@ -32,7 +33,7 @@ const _: () = assert!(
 pub(crate) struct ExportedFunction {
     /// What callers see. For a method of a resource, it includes the parameters and the error of
     /// the constructor.
-    pub(crate) signature: Signature,
+    pub(crate) signature: Arc<Signature>,
     pub(crate) index: ComponentExportIndex,
     /// The type is `func(list<u8>) -> list<u8>`. Such a call needs no `Val` for each byte.
     pub(crate) bytes_to_bytes: bool,
@@ -127,7 +128,7 @@ pub(super) fn collect_methods(
             bytes_to_bytes: constructor.is_none()
                 && signature.accepts_raw_body()
                 && signature.result == Some(WitType::Bytes),
-            signature,
+            signature: signature.into(),
             index: function.index,
             is_async: function.func.async_(),
             constructor,
@@ -173,7 +174,7 @@ pub(super) fn declare_schemas(
         let export = methods
             .get_mut(name)
             .ok_or_else(|| unfit("no function has exactly this name"))?;
-        let signature = &mut export.signature;
+        let signature = Arc::make_mut(&mut export.signature);
         let declared = DeclaredTypes::new(schema, &signature.params, signature.result.as_ref());
         signature.declared = Some(declared.map_err(|reason| unfit(&reason))?);
     }

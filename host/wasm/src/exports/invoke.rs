@@ -78,7 +78,7 @@ impl Guest<'_> {
             func.call_async(&mut *self.store, &args, result.as_mut_slice())
                 .await?;
         }
-        self.encode(export, result.as_ref())
+        export.encode_result(self.store.data_mut(), result).await
     }
 
     /// Runs the constructor of a resource, its method, and its destructor. `args` are those of the
@@ -93,14 +93,14 @@ impl Guest<'_> {
         let mut method_args = args.split_off(constructor.params);
         let created = self.call_export(constructor.index, &args).await?;
         let Some(handle) = created.as_ref().and_then(handle_of) else {
-            return self.encode(method, created.as_ref());
+            return method.encode_result(self.store.data_mut(), created).await;
         };
         method_args.insert(0, Val::Resource(handle));
         let mut result = self.call_export(method.index, &method_args).await?;
         if constructor.wraps_result {
             result = Some(Val::Result(Ok(result.map(Box::new))));
         }
-        let output = self.encode(method, result.as_ref())?;
+        let output = method.encode_result(self.store.data_mut(), result).await?;
         handle.resource_drop_async(self.store).await?;
         Ok(output)
     }
@@ -122,11 +122,6 @@ impl Guest<'_> {
     fn func(&mut self, index: ComponentExportIndex) -> Result<Func, Problem> {
         let func = self.instance.get_func(&mut *self.store, index);
         func.ok_or_else(export_is_a_type)
-    }
-
-    fn encode(&self, export: &ExportedFunction, result: Option<&Val>) -> Output {
-        let signature = &export.signature;
-        Ok(signature.encode_result(result, self.call.accept, payload_bytes_max(self.call))?)
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod authorization;
 mod c_names;
+mod conversion;
 mod declared_classes;
 mod functions;
 mod interface;

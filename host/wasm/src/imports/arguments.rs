@@ -100,6 +100,7 @@ pub(super) fn callee(
         object: object.map(ObjectId::parse).transpose().map_err(misuse)?,
         method: MethodName::parse(method).map_err(misuse)?,
         payload: payload.into(),
+        is_as_caller: false,
     })
 }
 

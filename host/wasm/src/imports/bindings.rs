@@ -147,6 +147,7 @@ wasmtime::component::bindgen!({
         "oprc:odgm/objects.count": async | trappable,
         "oprc:odgm/objects.find": async | trappable,
         "oprc:odgm/objects.invoke": async | trappable,
+        "oprc:odgm/objects.invoke-as-caller": async | trappable,
         "oprc:odgm/objects.call": async | trappable,
         "oprc:odgm/workflows.next": async | trappable,
         default: trappable,

@@ -3,6 +3,7 @@
 use oprc_types::access::user_id;
 use oprc_types::error::{Code, Problem};
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use super::bindings::oprc::odgm::context::AbortKind;
 use super::bindings::oprc::odgm::types::{Identity, ObjectRef};
@@ -46,7 +47,9 @@ impl context::Host for StoreData {
     }
 
     fn propagate(&mut self, error: String) -> wasmtime::Result<()> {
-        Err(handler_error(error, payload_bytes_max(&self.call)).into())
+        let mut problem = handler_error(error, payload_bytes_max(&self.call));
+        problem.is_passed_on = problem.kind() == Code::FunctionError;
+        Err(problem.into())
     }
 
     fn user(&mut self) -> wasmtime::Result<Option<Identity>> {
@@ -55,6 +58,10 @@ impl context::Host for StoreData {
 
     fn calling_class(&mut self) -> wasmtime::Result<Option<String>> {
         Ok(self.call.calling_class.clone())
+    }
+
+    fn has_client_left(&mut self) -> wasmtime::Result<bool> {
+        Ok((self.client_left.as_ref()).is_some_and(CancellationToken::is_cancelled))
     }
 
     fn deadline(&mut self) -> wasmtime::Result<u64> {

@@ -90,6 +90,7 @@ pub(super) fn send_to_jobs(
         object: data.access.object().map(|(_, id)| id.clone()),
         method: data.call.method.clone(),
         payload: payload.into(),
+        is_as_caller: false,
     };
     send_now(data, to, purpose, operation)
 }

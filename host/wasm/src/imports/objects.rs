@@ -110,6 +110,20 @@ impl objects::Host for StoreData {
         self.nested_call(callee).await
     }
 
+    async fn invoke_as_caller(
+        &mut self,
+        to: ObjectRef,
+        method: String,
+        payload: Vec<u8>,
+    ) -> CallResult {
+        let operation = "objects.invoke-as-caller";
+        let callee = Callee {
+            is_as_caller: true,
+            ..callee(&to.class, Some(&to.id), &method, payload, operation)?
+        };
+        self.nested_call(callee).await
+    }
+
     async fn call(&mut self, class: String, function: String, payload: Vec<u8>) -> CallResult {
         let callee = callee(&class, None, &function, payload, "objects.call")?;
         self.nested_call(callee).await
@@ -130,6 +144,7 @@ impl StoreData {
         let deadline = call_deadline(self.deadline);
         // if the turn reaches its deadline meanwhile, the timeout's message names the callee
         self.pending_callee = Some(callee.clone());
+        let is_as_caller = callee.is_as_caller;
         let mut call = self.access.call(&self.call, callee, deadline);
         let time = &self.execution_time;
         let outcome = poll_fn(|cx| time.exclude(|| call.as_mut().poll(cx))).await;
@@ -140,7 +155,12 @@ impl StoreData {
             CallOutcome::Failed(problem) if self.is_authorizing && problem.leaves_undecided() => {
                 return Err(problem.into());
             }
-            CallOutcome::Failed(problem) => Err(guest_error(problem)),
+            CallOutcome::Failed(problem) => {
+                if is_as_caller && matches!(problem.kind(), Code::Denied | Code::Unauthenticated) {
+                    self.refusal_of_client = Some(Box::new(problem.clone()));
+                }
+                Err(guest_error(problem))
+            }
         })
     }
 }

@@ -2,6 +2,7 @@
 
 mod event_loop;
 mod idle;
+mod native_work;
 mod panic_report;
 mod primitives_state;
 mod refusal;

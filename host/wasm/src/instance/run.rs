@@ -146,6 +146,7 @@ pub(crate) fn end_run<T>(
         }
     };
     let result = result.map_err(|problem| name_refusal(problem, data.socket_refusal()));
+    let result = result.map_err(|problem| uncaught_refusal(problem, data));
     let memory_bytes = data.memory.bytes();
     let is_deciding = data.is_authorizing && !data.call.is_replay;
     let StoreData {
@@ -296,6 +297,22 @@ fn name_refusal(mut problem: Problem, refusal: Option<String>) -> Problem {
         problem.detail = format!("a socket was refused ({refusal}), and {}", problem.detail);
     }
     problem
+}
+
+/// Gives a client the refusal of a call that a function or handler has made in its name, and has
+/// not caught. Otherwise the client would get a failure of the server.
+fn uncaught_refusal(problem: Problem, data: &mut StoreData) -> Problem {
+    let is_cause = |refusal: &Problem| {
+        problem.kind() == Code::Trap
+            && problem.detail.contains(&refusal.detail)
+            && data.access.object().is_none()
+    };
+    match data.refusal_of_client.take() {
+        Some(refusal) if is_cause(&refusal) => Problem::new(refusal.kind(), refusal.detail)
+            .hint(refusal.hint)
+            .public(),
+        _ => problem,
+    }
 }
 
 /// Whether a run exceeded `wall_ms` during an HTTP request with side effects. A retry would repeat

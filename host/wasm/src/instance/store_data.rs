@@ -13,6 +13,7 @@ use oprc_types::error::Problem;
 use oprc_types::limits::{KIB, MIB};
 use oprc_types::wire::LogStream;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 use wasmtime::component::{ResourceTable, Val};
 use wasmtime::{CallHook, Engine, Store, UpdateDeadline};
 use wasmtime_wasi::p2::{DynInputStream, DynOutputStream, DynPollable};
@@ -82,6 +83,10 @@ pub(crate) struct StoreData {
     pub(crate) memory: MemoryLimiter,
     /// The nested call that the turn waits for.
     pub(crate) pending_callee: Option<Callee>,
+    /// The last refusal of a call that the guest has made in the name of its client.
+    pub(crate) refusal_of_client: Option<Box<Problem>>,
+    /// Set when the client of an HTTP handler has left.
+    pub(crate) client_left: Option<CancellationToken>,
     /// The guest has used a pollable, or a timer of WASI 0.3.
     pub(crate) has_polled: bool,
     pub(crate) execution_time: Arc<ExecutionTime>,
@@ -208,6 +213,8 @@ impl StoreData {
             deadline,
             memory: MemoryLimiter::default(),
             pending_callee: None,
+            refusal_of_client: None,
+            client_left: None,
             has_polled: false,
             execution_time,
             scheduler: Arc::clone(scheduler),

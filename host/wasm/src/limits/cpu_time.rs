@@ -84,9 +84,14 @@ impl ExecutionTime {
     /// # Errors
     /// `cpu-limit` if it exceeds `cpu_ms`.
     pub(crate) fn check(&self, call: &CallContext) -> Result<(), Problem> {
+        self.check_ahead(Duration::ZERO, call)
+    }
+
+    /// As [`Self::check`], as if the turn had used `further` time.
+    pub(crate) fn check_ahead(&self, further: Duration, call: &CallContext) -> Result<(), Problem> {
         let prefix = call.limit_prefix();
         let cpu_ms = call.limits.cpu_ms;
-        if self.used() <= call.cpu_time() {
+        if self.used() + further <= call.cpu_time() {
             return Ok(());
         }
         let detail = if call.kind == MethodKind::Workflow {

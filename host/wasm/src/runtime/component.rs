@@ -12,14 +12,12 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassId, ClassName, Digest, MethodName};
 use oprc_types::wire::PayloadForm;
 use prost::Message as _;
-use tokio::sync::OnceCell;
 use tokio::time::Instant;
 use wasmtime::component::{Component, ComponentExportIndex, Instance, InstancePre, Linker, Val};
 use wasmtime::{Engine, Store};
 
 use super::call_start::{Computing, admit, compute};
 use crate::admission::{Arrivals, ClientGuard};
-use crate::assets::Assets;
 use crate::call::{CallContext, NoAccess, ObjectAccess, TurnOver};
 use crate::engine_config::{initial_bytes_of, slots_of};
 use crate::error::{busy, error_chain, invalid};
@@ -29,11 +27,11 @@ use crate::exports::{
 };
 use crate::imports::{missing_spin_imports, with_spin_imports};
 use crate::instance::{
-    InstanceRun, RunResources, RunResult, StoreData, arguments_bytes_max, check_request,
-    check_result_size, record_version,
+    InstanceRun, RunResources, RunResult, StoreData, check_request, check_result_size,
+    record_version,
 };
 use crate::limits::run_metered;
-use crate::value::{ArgumentMemory, CallOutput, bytes_output, list_bytes};
+use crate::value::{CallOutput, bytes_output, list_bytes};
 
 /// The name of the call that asks for the shape of the state. Only a deployment makes it: its
 /// context has no state version yet.
@@ -50,12 +48,10 @@ pub struct LoadedComponent {
     pub(crate) exports: ComponentExports,
     pub(crate) limits: RunResources,
     arrivals: Arrivals,
-    /// The list of its static files, from their first use on.
-    pub(super) assets: OnceCell<Arc<Assets>>,
 }
 
-/// The function of a call and its decoded arguments. They are checked before an instance is
-/// created.
+/// What a call runs.
+#[derive(Clone, Copy)]
 enum CallPlan<'a> {
     /// `oprc:odgm/stored-state.describe`, for a deployment.
     Describe(&'a StateExport),
@@ -67,12 +63,10 @@ enum CallPlan<'a> {
     Authorize,
     /// `oprc:odgm/handler.invoke`, which gets the payload unchanged.
     Handler(&'a ComponentExportIndex),
-    /// A function from bytes to bytes.
-    Bytes(&'a ExportedFunction, Bytes),
-    /// A method behind `oprc:odgm/declared-classes.invoke`.
-    Declared(&'a ExportedFunction, Vec<Val>),
-    /// Any other function.
-    Values(&'a ExportedFunction, Vec<Val>),
+    /// A function from bytes to bytes, which gets the payload unchanged.
+    Bytes(&'a ExportedFunction),
+    /// A function whose arguments are decoded.
+    Values(&'a ExportedFunction),
 }
 
 impl LoadedComponent {
@@ -104,7 +98,6 @@ impl LoadedComponent {
             exports,
             arrivals: Arrivals::new(limits.scheduler.computing_max, initial_bytes_of(component)),
             limits,
-            assets: OnceCell::new(),
         })
     }
 
@@ -246,12 +239,7 @@ impl LoadedComponent {
         finish_call("invoke", &call, ended)
     }
 
-    /// Decodes the arguments, and counts their size in `memory`.
-    fn plan(
-        &self,
-        call: &CallContext,
-        memory: &mut ArgumentMemory,
-    ) -> Result<CallPlan<'_>, Problem> {
+    fn plan(&self, call: &CallContext) -> Result<CallPlan<'_>, Problem> {
         if let Some(export) = self.exports.classes
             && call.class_id == ClassId::NONE
             && call.method.as_str() == DESCRIBE_CLASSES_METHOD
@@ -274,20 +262,9 @@ impl LoadedComponent {
             .get(call.method.as_str())
             .ok_or_else(|| unknown_method(call, &names(methods)))?;
         if export.bytes_to_bytes && call.form == PayloadForm::Raw {
-            return Ok(CallPlan::Bytes(export, call.payload.clone()));
+            return Ok(CallPlan::Bytes(export));
         }
-        let arguments = export
-            .signature
-            .decode_arguments(&call.payload, call.form, memory)
-            .map_err(Problem::public)?;
-        match arguments.as_slice() {
-            _ if self.exports.classes.is_some() => Ok(CallPlan::Declared(export, arguments)),
-            [Val::List(items)] if export.bytes_to_bytes => {
-                let bytes = list_bytes(items).unwrap_or_default();
-                Ok(CallPlan::Bytes(export, bytes.into()))
-            }
-            _ => Ok(CallPlan::Values(export, arguments)),
-        }
+        Ok(CallPlan::Values(export))
     }
 
     async fn run(
@@ -331,12 +308,19 @@ impl LoadedComponent {
         instance: &mut Option<Instance>,
         call: &CallContext,
     ) -> wasmtime::Result<CallOutput> {
-        let mut arguments = ArgumentMemory::new(arguments_bytes_max(&call.limits));
         let plan = self
-            .plan(call, &mut arguments)
+            .plan(call)
             .map_err(|problem| problem.with_execution(Execution::NotRun))?;
-        let input_bytes = call.payload.len() + arguments.reserved();
-        store.data_mut().memory.count_input(input_bytes)?;
+        store.data_mut().memory.count_input(call.payload.len())?;
+        // Wrong arguments need no instance. But a caller that `authorize` refuses must neither
+        // cause their validation, nor learn from it.
+        let decoded = match plan {
+            CallPlan::Values(export) if call.authorization.is_none() => {
+                Some(export.decode_arguments(store.data_mut()).await?)
+            }
+            _ => None,
+        };
+
         let instance = match *instance {
             Some(instance) => instance,
             None => *instance.insert(self.pre.instantiate_async(&mut *store).await?),
@@ -352,6 +336,11 @@ impl LoadedComponent {
             // boxed, so that the futures of other calls stay small
             Box::pin(export.ask(store, instance, call, asked)).await?;
         }
+        let arguments = match (plan, decoded) {
+            (CallPlan::Values(export), None) => export.decode_arguments(store.data_mut()).await?,
+            (_, decoded) => decoded.unwrap_or_default(),
+        };
+
         if let Some(steps) = store.data_mut().access.workflow() {
             steps.enter();
         }
@@ -360,7 +349,7 @@ impl LoadedComponent {
             instance,
             call,
         };
-        let output = match plan {
+        let mut output = match plan {
             CallPlan::Describe(state) => {
                 let shape = Box::pin(state.describe(store, instance, call)).await?;
                 return Ok(bytes_output(shape.encode_to_vec(), PayloadForm::Raw));
@@ -371,10 +360,19 @@ impl LoadedComponent {
             CallPlan::Authorize => return Ok(CallOutput::NONE),
             CallPlan::Upgrade => Ok(CallOutput::NONE),
             CallPlan::Handler(index) => guest.call_handler(*index).await,
-            CallPlan::Bytes(export, bytes) => guest.call_bytes(export, bytes).await,
-            CallPlan::Declared(export, arguments) => guest.call_declared(export, arguments).await,
-            CallPlan::Values(export, arguments) => guest.call_values(export, arguments).await,
+            CallPlan::Bytes(export) => guest.call_bytes(export, call.payload.clone()).await,
+            CallPlan::Values(export) => match arguments.as_slice() {
+                _ if self.exports.classes.is_some() => guest.call_declared(export, arguments).await,
+                [Val::List(items)] if export.bytes_to_bytes => {
+                    let bytes = list_bytes(items).unwrap_or_default();
+                    guest.call_bytes(export, bytes.into()).await
+                }
+                _ => guest.call_values(export, arguments).await,
+            },
         };
+        if let (CallPlan::Values(export), Err(error)) = (plan, &mut output) {
+            Box::pin(adopt_declared_error(export, store.data_mut(), error)).await?;
+        }
         // A workflow also commits if it waits or returns an error.
         if output.is_ok() || call.kind == MethodKind::Workflow {
             record_version(store.data_mut())?;
@@ -387,6 +385,32 @@ impl LoadedComponent {
         check_result_size("the result", bytes, call)?;
         Ok(output)
     }
+}
+
+/// Makes an error that a method passes on its own, if the method declares it.
+async fn adopt_declared_error(
+    export: &ExportedFunction,
+    data: &mut StoreData,
+    error: &mut wasmtime::Error,
+) -> wasmtime::Result<()> {
+    let passed_on = failure(data, error).filter(|problem| problem.is_passed_on);
+    let Some(json) = passed_on.map(|problem| problem.error.clone()) else {
+        return Ok(());
+    };
+    if export.declares_error(data, json).await?
+        && let Some(problem) = failure(data, error)
+    {
+        problem.is_passed_on = false;
+    }
+    Ok(())
+}
+
+/// The problem with which a guest has ended its run. A workflow keeps it for its commit.
+fn failure<'a>(data: &'a mut StoreData, error: &'a mut wasmtime::Error) -> Option<&'a mut Problem> {
+    if error.is::<TurnOver>() {
+        return data.access.workflow()?.failure();
+    }
+    error.downcast_mut()
 }
 
 /// Returns the access of a run as its original type. A problem gets the operation and the callee,

@@ -9,6 +9,7 @@ use oprc_telemetry::metrics::Counter;
 use oprc_types::access::Team;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, Digest};
+use quick_cache::sync::Cache;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -29,6 +30,9 @@ use crate::limits::{
     CallPermits, EpochTicker, KeyedSemaphores, PoolUsage, Scheduler, runtime_threads,
 };
 
+/// The components whose lists of static files stay in memory.
+const ASSET_LISTS_MAX: usize = 256;
+
 /// Loads components. Clones share everything.
 #[derive(Clone)]
 pub struct Runtime(Arc<Shared>);
@@ -43,6 +47,8 @@ struct Shared {
     /// A permit for each thread that verifies code on disk, which keeps a processor busy.
     disk_loads: Arc<Semaphore>,
     loads: LoadCounts,
+    /// The lists of the static files of components, also of those that are not loaded.
+    assets: Cache<Digest, Arc<Assets>>,
     allow_team_async: bool,
 }
 
@@ -112,6 +118,7 @@ impl Runtime {
             limits,
             compiler: Compiler::new(config.compiler.clone(), compiler_mib, components, cache),
             loading: KeyedSemaphores::new(1),
+            assets: Cache::new(ASSET_LISTS_MAX),
             disk_loads: Arc::new(Semaphore::new(runtime_threads())),
             loaded: LoadedComponents::new(config.code_bytes_max, config.components_max),
             loads: LoadCounts::default(),
@@ -215,12 +222,8 @@ impl Runtime {
     ///
     /// # Errors
     /// Those of [`ComponentStore::read`]; `invalid-component` for a malformed list.
-    pub async fn assets(
-        &self,
-        digest: Digest,
-        component: &LoadedComponent,
-    ) -> Result<Arc<Assets>, Problem> {
-        let read = || async {
+    pub async fn assets(&self, digest: Digest) -> Result<Arc<Assets>, Problem> {
+        let read = async {
             let permit = Arc::clone(&self.0.disk_loads).acquire_owned().await;
             let store = self.components().clone();
             blocking(move || {
@@ -229,7 +232,7 @@ impl Runtime {
             })
             .await
         };
-        component.assets.get_or_try_init(read).await.cloned()
+        self.0.assets.get_or_insert_async(&digest, read).await
     }
 
     /// Returns whether components may be loaded before their first call. Half of the memory is left

@@ -12,7 +12,8 @@ use oprc_types::limits::UPLOAD_PIECE_BYTES_MAX;
 use oprc_types::wire::HttpResponse;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot};
-use tokio::time::sleep;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 use wasmtime_wasi_http::Error;
 
 /// A piece of an upload.
@@ -74,14 +75,17 @@ impl Body for UploadBody {
 }
 
 /// Filled by the run of a handler, and read by the request that waits for it.
+///
+/// The body waits here whole while it fits a payload. Once a part has been taken, the handler may
+/// be only one piece ahead of its client.
 #[derive(Debug, Default)]
 pub struct ReceivedResponse {
     parts: Mutex<Parts>,
     changed: Notify,
-    /// The body may be larger than a payload, so the handler waits until its pieces are taken.
-    has_back_pressure: bool,
     /// The response to HEAD has no body, whatever the handler sends.
     drops_body: bool,
+    /// Cancelled when the client has left.
+    pub(super) abandoned: CancellationToken,
 }
 
 #[derive(Debug, Default)]
@@ -90,6 +94,10 @@ struct Parts {
     head: Option<HttpResponse>,
     /// What was not taken yet.
     body: BytesMut,
+    /// The handler waits beyond this size of `body`. `None` until the handler begins.
+    capacity: Option<usize>,
+    /// It has had to wait.
+    has_overflowed: bool,
     is_complete: bool,
 }
 
@@ -97,6 +105,7 @@ impl Parts {
     /// Takes the buffer too. If pieces shared it, a small unread one would keep the memory of a
     /// large one before it.
     fn take_body(&mut self) -> Bytes {
+        self.capacity = self.capacity.map(|_| UPLOAD_PIECE_BYTES_MAX);
         std::mem::take(&mut self.body).freeze()
     }
 }
@@ -110,20 +119,20 @@ impl ReceivedResponse {
         }
     }
 
-    /// Creates the response to an upload.
-    pub fn with_back_pressure() -> Self {
-        Self {
-            has_back_pressure: true,
-            ..Self::default()
-        }
+    /// Notes that the handler begins. Its body stays whole up to `whole_bytes_max`.
+    pub(super) fn start(&self, whole_bytes_max: usize) {
+        self.change(|parts| parts.capacity = Some(whole_bytes_max));
     }
 
-    /// Waits until the handler may append to the body.
-    pub(super) async fn has_capacity(&self) {
-        if self.has_back_pressure {
-            self.wait_for(|parts| parts.body.len() < UPLOAD_PIECE_BYTES_MAX)
-                .await;
-        }
+    /// Returns whether the handler has begun, so that it can have effects.
+    pub fn has_started(&self) -> bool {
+        self.parts.lock().capacity.is_some()
+    }
+
+    /// Tells the handler that its client has left. The rest of its body is dropped.
+    pub fn abandon(&self) {
+        self.abandoned.cancel();
+        self.take_body();
     }
 
     /// Sets status and headers.
@@ -131,10 +140,20 @@ impl ReceivedResponse {
         self.change(|parts| parts.head = Some(head));
     }
 
-    /// Appends to the body.
-    pub(super) fn append(&self, data: &[u8]) {
-        if !self.drops_body {
-            self.change(|parts| parts.body.extend_from_slice(data));
+    /// Appends to the body, as fast as it is taken.
+    pub(super) async fn append(&self, data: &[u8]) {
+        let is_dropped = || self.drops_body || self.abandoned.is_cancelled();
+        for piece in data.chunks(UPLOAD_PIECE_BYTES_MAX) {
+            let fits = |parts: &Parts| {
+                parts.body.is_empty() || Some(parts.body.len() + piece.len()) <= parts.capacity
+            };
+            if !fits(&self.parts.lock()) {
+                self.change(|parts| parts.has_overflowed = true);
+                self.wait_for(fits).await;
+            }
+            if !is_dropped() {
+                self.change(|parts| parts.body.extend_from_slice(piece));
+            }
         }
     }
 
@@ -166,11 +185,11 @@ impl ReceivedResponse {
         self.wait_for(|parts| !parts.body.is_empty()).await;
     }
 
-    /// Waits until the response has begun, and is incomplete after a further `delay`. Otherwise it
-    /// never returns.
-    pub async fn is_slow(&self, delay: Duration) {
+    /// Waits until the response has begun, and is too large to stay whole or is incomplete after a
+    /// further `delay`. Otherwise it never returns.
+    pub async fn needs_stream(&self, delay: Duration) {
         self.wait_for(|parts| parts.head.is_some()).await;
-        sleep(delay).await;
+        let _elapsed = timeout(delay, self.wait_for(|parts| parts.has_overflowed)).await;
         if self.is_complete() {
             pending::<()>().await;
         }
@@ -200,23 +219,32 @@ mod tests {
 
     use super::*;
 
+    fn appends_at_once(response: &ReceivedResponse, data: &[u8]) -> bool {
+        response.append(data).now_or_never().is_some()
+    }
+
     #[test]
-    fn handler_of_an_upload_waits_until_its_response_is_taken() {
-        let response = ReceivedResponse::with_back_pressure();
-        response.append(&vec![0; UPLOAD_PIECE_BYTES_MAX - 1]);
-        assert!(response.has_capacity().now_or_never().is_some());
-        response.append(&[0]);
-        let mut capacity = Box::pin(response.has_capacity());
-        assert!((&mut capacity).now_or_never().is_none());
+    fn body_stays_whole_within_a_payload_and_then_waits_for_its_client() {
+        let piece = vec![0; UPLOAD_PIECE_BYTES_MAX];
+        let response = ReceivedResponse::default();
+        response.start(3 * piece.len());
+        assert!(appends_at_once(&response, &piece.repeat(3)));
+        assert!(!appends_at_once(&response, &[0]));
+
         response.take_body();
-        assert!(capacity.now_or_never().is_some());
+        assert!(appends_at_once(&response, &piece));
+        assert!(!appends_at_once(&response, &[0]));
+
+        response.abandon();
+        assert!(appends_at_once(&response, &piece.repeat(9)));
+        assert!(response.take_body().is_empty());
     }
 
     #[test]
     fn response_to_head_has_no_body() {
         for (method, body) in [("HEAD", ""), ("GET", "body")] {
             let response = ReceivedResponse::for_method(method);
-            response.append(b"body");
+            assert!(appends_at_once(&response, b"body"));
             assert_eq!(response.take().body, body);
         }
     }
@@ -224,9 +252,9 @@ mod tests {
     #[test]
     fn pieces_share_no_buffer() {
         let response = ReceivedResponse::default();
-        response.append(b"first");
+        assert!(appends_at_once(&response, b"first"));
         assert!(response.take().body.is_unique());
-        response.append(b"second");
+        assert!(appends_at_once(&response, b"second"));
         assert!(response.take_body().is_unique());
     }
 }

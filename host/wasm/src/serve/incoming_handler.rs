@@ -6,6 +6,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -18,6 +19,7 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::limits::{CLASS_HTTP_HEADERS_BYTES_MAX, CLASS_HTTP_HEADERS_MAX, MIB};
 use oprc_types::wire::{HandleHttp, HttpHeader, HttpResponse};
 use tokio::sync::oneshot;
+use tokio::time::sleep;
 use wasmtime::Store;
 use wasmtime::component::{Resource, ResourceTable};
 use wasmtime_wasi::I32Exit;
@@ -36,11 +38,13 @@ use crate::limits::run_metered;
 use crate::runtime::{LoadedComponent, admit, compute, finish_call};
 use crate::value::too_large;
 
+/// How long the body of a response stays open after its client has left.
+const ABANDONED_BODY_TIME: Duration = Duration::from_millis(250);
+
 /// A request for the handler of a class.
 #[derive(Debug)]
 pub struct HttpRequest {
     request: Request<BoxBody<Bytes, wasmtime_wasi_http::Error>>,
-    is_upload: bool,
     scheme: Scheme,
     body_bytes: usize,
     /// Receives the response.
@@ -96,7 +100,6 @@ impl HttpRequest {
         add_route_headers(&mut request, &wire.class).map_err(|_| invalid("number of headers"))?;
         Ok(Self {
             request,
-            is_upload: false,
             scheme,
             body_bytes,
             response,
@@ -106,17 +109,13 @@ impl HttpRequest {
     /// Replaces the body by one that arrives in pieces. The gateway limits its size.
     pub fn set_upload(&mut self, body: UploadBody) {
         *self.request.body_mut() = body.boxed();
-        self.is_upload = true;
     }
+}
 
-    /// Returns the limit on the body of the response.
-    fn response_bytes_max(&self, call: &CallContext) -> usize {
-        if !self.is_upload {
-            return payload_bytes_max(call);
-        }
-        let upload_mib = usize::try_from(call.limits.upload_mib).unwrap_or(usize::MAX);
-        payload_bytes_max(call).max(upload_mib.saturating_mul(MIB))
-    }
+/// Returns the limit on the body of a response, which is that of an upload.
+fn response_bytes_max(call: &CallContext) -> usize {
+    let upload_mib = usize::try_from(call.limits.upload_mib).unwrap_or(usize::MAX);
+    payload_bytes_max(call).max(upload_mib.saturating_mul(MIB))
 }
 
 impl LoadedComponent {
@@ -146,7 +145,8 @@ impl LoadedComponent {
                 return finish_call("serve", &call, (Err(problem), access));
             }
         };
-        let bytes_max = request.response_bytes_max(&call);
+        let bytes_max = response_bytes_max(&call);
+        request.response.start(payload_bytes_max(&call));
         let mut run = InstanceRun::begin(&self.limits, permit, &self.engine, None, &call, access);
         let response = {
             let target = Arc::clone(&request.response);
@@ -166,6 +166,7 @@ impl LoadedComponent {
         bytes_max: usize,
     ) -> wasmtime::Result<()> {
         store.data_mut().http_method = Some(request.request.method().clone());
+        store.data_mut().client_left = Some(request.response.abandoned.clone());
         store.data_mut().memory.count_input(request.body_bytes)?;
         let instance = self.pre.instantiate_async(&mut *store).await?;
         let HttpRequest {
@@ -239,7 +240,7 @@ fn add_route_headers<B>(request: &mut Request<B>, class: &str) -> Result<(), hyp
     headers.try_insert("spin-full-url", full_url)?;
     headers.try_insert("spin-path-info", path)?;
     headers.try_insert("spin-component-route", HeaderValue::from_static(""))?;
-    headers.remove("spin-client-addr"); // hosts do not know the address
+    headers.remove("spin-client-addr"); // hosts do not know the port
     Ok(())
 }
 
@@ -249,7 +250,7 @@ async fn copy_response(
     bytes_max: usize,
     target: &ReceivedResponse,
 ) -> Result<(), Problem> {
-    let (parts, mut body) = response.into_parts();
+    let (parts, body) = response.into_parts();
     let status = parts.status.as_u16();
     if !(200..600).contains(&status) {
         return Err(handler_failed(&format!(
@@ -262,26 +263,47 @@ async fn copy_response(
         headers,
         ..HttpResponse::default()
     });
-    let mut bytes = 0;
-    while let Some(frame) = body.frame().await {
-        let incomplete = |error| {
-            handler_failed(&format!(
-                "the HTTP handler did not finish the response body: {error}"
-            ))
-        };
-        if let Ok(data) = frame.map_err(incomplete)?.into_data() {
-            bytes += data.len();
-            if bytes > bytes_max {
-                return Err(too_large(
-                    "the response of the HTTP handler is too large",
-                    bytes_max,
-                ));
-            }
-            target.has_capacity().await;
-            target.append(&data);
-        }
+
+    // A short body completes as usual without a client, so that the code after it runs. The handler
+    // of a long one learns from its closed stream that it can stop.
+    let closed = async {
+        target.abandoned.cancelled().await;
+        sleep(ABANDONED_BODY_TIME).await;
+    };
+    tokio::select! {
+        biased;
+        copied = copy_body(body, bytes_max, target) => copied?,
+        () = closed => {}
     }
     target.complete();
+    Ok(())
+}
+
+async fn copy_body(
+    mut body: WasiBody,
+    bytes_max: usize,
+    target: &ReceivedResponse,
+) -> Result<(), Problem> {
+    let mut bytes = 0;
+    while let Some(frame) = body.frame().await {
+        let data = match frame {
+            Ok(frame) => frame.into_data().unwrap_or_default(),
+            Err(_) if target.abandoned.is_cancelled() => break,
+            Err(error) => {
+                let detail = format!("the HTTP handler did not finish the response body: {error}");
+                return Err(handler_failed(&detail));
+            }
+        };
+        bytes += data.len();
+        if bytes > bytes_max && target.abandoned.is_cancelled() {
+            break;
+        }
+        if bytes > bytes_max {
+            let problem = too_large("the response of the HTTP handler is too large", bytes_max);
+            return Err(problem.hint("raise upload_mib in the manifest, or return less"));
+        }
+        target.append(&data).await;
+    }
     Ok(())
 }
 

@@ -11,6 +11,7 @@ use serde_json::Value;
 use wasmtime::component::Val;
 
 use super::json_number::JsonNumber;
+use super::json_outline::Outline;
 use super::json_text::ValueError;
 use super::json_to_wit::{ArgumentMemory, decode};
 use super::path::ValuePath;
@@ -87,7 +88,7 @@ impl DeclaredTypes {
         }
         let param = &self.schema.params[index];
         let path = ValuePath::root(&param.name);
-        self.validation(json).check(json, &param.schema, &path)?;
+        self.check(json, &param.schema, &path)?;
 
         // For JSON Schema, `1.0` is an integer too.
         if *ty == WitType::S64
@@ -108,16 +109,34 @@ impl DeclaredTypes {
         schema: &Schema,
         path: &ValuePath<'_>,
     ) -> Result<Cow<'j, str>, ValueError> {
-        if self.validation(json).check(json, schema, path).is_ok() {
+        let outline = Outline::new(json);
+        if self.validation(&outline).check(json, schema, path).is_ok() {
             return Ok(json.into());
         }
-        let stripped = self.validation(json).strip(json, schema, path)?;
-        self.validation(json).check(&stripped, schema, path)?;
+        let mut stripped = String::new();
+        self.validation(&outline)
+            .strip(json, schema, path, &mut stripped)?;
+        self.check(&stripped, schema, path)?;
         Ok(stripped.into())
     }
 
-    fn validation(&self, json: &str) -> Validation<'_> {
-        Validation::new(&self.schema.definitions, &self.patterns, json.len())
+    /// Returns whether `json` has the type that the method declares for its errors. A method that
+    /// allows any error declares none.
+    pub(super) fn is_error(&self, json: &str) -> bool {
+        let declared = self.schema.error.as_ref().filter(|error| !error.is_any());
+        declared.is_some_and(|error| self.check(json, error, &ValuePath::root("error")).is_ok())
+    }
+
+    fn check(&self, json: &str, schema: &Schema, path: &ValuePath<'_>) -> Result<(), ValueError> {
+        if schema.is_any() {
+            return Ok(());
+        }
+        self.validation(&Outline::new(json))
+            .check(json, schema, path)
+    }
+
+    fn validation<'a>(&'a self, outline: &'a Outline<'a>) -> Validation<'a> {
+        Validation::new(&self.schema.definitions, &self.patterns, outline)
     }
 }
 

@@ -23,6 +23,7 @@
 
 mod declared;
 mod json_number;
+mod json_outline;
 mod json_text;
 mod json_to_wit;
 mod path;

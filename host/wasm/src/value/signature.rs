@@ -10,6 +10,7 @@ use bytes::Bytes;
 use oprc_types::catalog::Method;
 use oprc_types::error::{Code, Problem};
 use oprc_types::json::without_byte_order_mark;
+use oprc_types::limits::MIB;
 use oprc_types::wire::PayloadForm;
 use oprc_types::wit_types::{NamedItems, abbreviate_json};
 use wasmtime::component::Val;
@@ -20,6 +21,9 @@ use super::json_to_wit::{ArgumentMemory, bytes_value, decode, list_fields};
 use super::path::ValuePath;
 use super::wit_to_json::{encode, list_bytes};
 use super::wit_types::WitType;
+
+/// The memory for checking that a passed-on error has a WIT type.
+const ERROR_VALUE_BYTES_MAX: usize = MIB;
 
 /// The encoded result of a call.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -231,6 +235,18 @@ impl Signature {
             payload: json.transpose()?.map(Bytes::from),
             form: PayloadForm::Json,
         })
+    }
+
+    /// Returns whether the method declares this error, which is JSON text, as one of its own.
+    pub(crate) fn declares_error(&self, json: &str) -> bool {
+        if let Some(declared) = &self.declared {
+            return is_json(json) && declared.is_error(json.trim_ascii());
+        }
+        let Some(WitType::Result(_, Some(ty))) = &self.result else {
+            return false;
+        };
+        let mut memory = ArgumentMemory::new(ERROR_VALUE_BYTES_MAX);
+        **ty != WitType::Json && decode(json, ty, &ValuePath::root("error"), &mut memory).is_ok()
     }
 
     fn encode_part(

@@ -7,6 +7,7 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::replace;
+use std::ptr;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -14,44 +15,55 @@ use oprc_types::float::parse_float;
 use oprc_types::limits::MIB;
 use oprc_types::schema::{Definitions, JsonType, Schema};
 use regex::Regex;
-use serde_json::Value;
-use serde_json::value::RawValue;
+use serde_json::{Number, Value};
 
 use super::json_number::JsonNumber;
-use super::json_text::{JsonString, ValueError, describe, excerpt, for_each_child};
+use super::json_outline::Outline;
+use super::json_text::{JsonString, ValueError, describe, excerpt};
 use super::path::ValuePath;
 use super::string_formats::check_format;
 
 /// The nesting of a value with a recursive type. It limits the stack.
 const DEPTH_MAX: usize = 128;
-/// The bytes that any validation may scan. A recursive union whose branches look alike would
+/// The work that any validation may do. A recursive union whose branches look alike would
 /// otherwise take exponential time.
-const WORK_BASE: usize = 16 * MIB;
+const WORK_BASE: usize = MIB;
 /// What each byte of the value adds to that.
-const WORK_PER_BYTE: usize = 128;
-/// What each array and object counts for, besides its bytes.
-const WORK_PER_LEVEL: usize = 64;
+const WORK_PER_BYTE: usize = 32;
+/// What the visit of a value counts for, besides the bytes of a scalar.
+const WORK_PER_VALUE: usize = 8;
+/// A number without an exponent and with no more characters is within the range of a double.
+const DOUBLE_DIGITS: usize = 308;
 
 type Checked<T = ()> = Result<T, ValueError>;
 
 /// The compiled form of each `pattern` in a schema.
 pub(super) type Patterns = BTreeMap<String, Regex>;
 
-/// The validation of one value. Each `json` is one valid JSON value without white space around it.
+/// The validation of one text. Each `json` is a value within it, without white space around it.
 pub(super) struct Validation<'a> {
     definitions: &'a Definitions,
     patterns: &'a Patterns,
+    outline: &'a Outline<'a>,
+    /// The branches of each union so far, by its address.
+    unions: BTreeMap<usize, Vec<&'a Schema>>,
     depth: usize,
     work_left: usize,
 }
 
 impl<'a> Validation<'a> {
-    pub(super) fn new(definitions: &'a Definitions, patterns: &'a Patterns, bytes: usize) -> Self {
+    pub(super) fn new(
+        definitions: &'a Definitions,
+        patterns: &'a Patterns,
+        outline: &'a Outline<'a>,
+    ) -> Self {
         Self {
             definitions,
             patterns,
+            outline,
+            unions: BTreeMap::new(),
             depth: 0,
-            work_left: WORK_BASE + WORK_PER_BYTE * bytes,
+            work_left: WORK_BASE + WORK_PER_BYTE * outline.bytes(),
         }
     }
 
@@ -80,25 +92,33 @@ impl<'a> Validation<'a> {
         }
     }
 
-    /// Returns `json` without undeclared members, at any depth. Other faults remain for
+    /// Appends `json` to `out` without undeclared members, at any depth. Other faults remain for
     /// [`Self::check`]. Of the fitting branches of a union, the one that keeps the most applies.
     pub(super) fn strip(
         &mut self,
         json: &str,
         schema: &'a Schema,
         path: &ValuePath<'_>,
-    ) -> Checked<String> {
+        out: &mut String,
+    ) -> Checked {
+        if !json.starts_with(['[', '{']) {
+            out.push_str(json);
+            return Ok(());
+        }
         let candidates = self.candidates(json, schema);
         if let [only] = candidates[..] {
-            return self.strip_children(json, only, path);
+            return self.strip_children(json, only, path, out);
         }
+
         let mut best = None;
         for branch in candidates {
-            let stripped = self.strip_children(json, branch, path)?;
-            let fits = self.check(&stripped, branch, path).is_ok();
+            let mut stripped = String::new();
+            self.strip_children(json, branch, path, &mut stripped)?;
+            let fits = self.fits(&stripped, branch, path);
             best = best.max(Some((fits, stripped.len(), stripped)));
         }
-        Ok(best.map_or_else(|| json.to_owned(), |(.., stripped)| stripped))
+        out.push_str(best.as_ref().map_or(json, |(.., stripped)| stripped));
+        Ok(())
     }
 
     fn strip_children(
@@ -106,22 +126,43 @@ impl<'a> Validation<'a> {
         json: &str,
         schema: &'a Schema,
         path: &ValuePath<'_>,
-    ) -> Checked<String> {
+        out: &mut String,
+    ) -> Checked {
         if !matches!(schema.ty, Some(JsonType::Array | JsonType::Object)) {
-            return Ok(json.to_owned());
+            out.push_str(json);
+            return Ok(());
         }
-        let mut kept = Vec::new();
+
+        out.push_str(&json[..1]);
+        let mut kept = 0;
         self.children(json, path, |this, name, child| {
+            let separator = if kept == 0 { "" } else { "," };
             if schema.ty == Some(JsonType::Array) {
-                let index = kept.len();
-                kept.push(this.strip(child, schema.item(index), &path.index(index))?);
+                out.push_str(separator);
+                this.strip(child, schema.item(kept), &path.index(kept), out)?;
+                kept += 1;
             } else if let Some(member) = schema.member(name) {
-                let stripped = this.strip(child, member, &path.name(name))?;
-                kept.push(format!("{}:{stripped}", Value::from(name)));
+                out.extend([separator, &Value::from(name).to_string(), ":"]);
+                this.strip(child, member, &path.name(name), out)?;
+                kept += 1;
             }
             Ok(())
         })?;
-        Ok(enclosed(json, &kept))
+        out.push_str(&json[json.len() - 1..]);
+        Ok(())
+    }
+
+    /// Returns whether another text has the type. That counts as work of this validation.
+    fn fits(&mut self, text: &str, schema: &Schema, path: &ValuePath<'_>) -> bool {
+        let outline = Outline::new(text);
+        let mut other = Validation {
+            depth: self.depth,
+            work_left: self.work_left.saturating_sub(text.len()),
+            ..Validation::new(self.definitions, self.patterns, &outline)
+        };
+        let fits = other.check(text, schema, path).is_ok();
+        self.work_left = other.work_left;
+        fits
     }
 
     fn check_union(&mut self, json: &str, schema: &'a Schema, path: &ValuePath<'_>) -> Checked {
@@ -146,14 +187,18 @@ impl<'a> Validation<'a> {
 
     /// The branches that `json` can be meant as, by its kind and its tags. Those for which it lacks
     /// the fewest members come first, so that an error is about the likeliest one.
-    fn candidates(&self, json: &str, schema: &'a Schema) -> Vec<&'a Schema> {
-        let mut branches = schema.branches(self.definitions);
+    fn candidates(&mut self, json: &str, schema: &'a Schema) -> Vec<&'a Schema> {
+        let all = self.unions.entry(ptr::from_ref(schema).addr());
+        let all = all.or_insert_with(|| schema.branches(self.definitions));
+        let mut branches = all.clone();
         branches.retain(|branch| has_kind(json, branch));
         if branches.len() < 2 || !json.starts_with('{') {
             return branches;
         }
 
-        let members: BTreeMap<String, &RawValue> = serde_json::from_str(json).unwrap_or_default();
+        let members: BTreeMap<_, _> = (self.outline.children(json))
+            .filter_map(|(name, value)| Some((string(name)?, value)))
+            .collect();
         branches.retain(|branch| {
             let mut tags = branch
                 .properties
@@ -161,15 +206,15 @@ impl<'a> Validation<'a> {
                 .filter(|(_, part)| part.constants().len() == 1);
             tags.all(|(name, tag)| {
                 members
-                    .get(name)
-                    .is_none_or(|value| has_kind(value.get(), tag))
+                    .get(name.as_str())
+                    .is_none_or(|value| has_kind(value, tag))
             })
         });
         branches.sort_by_cached_key(|branch| {
             branch
                 .required
                 .iter()
-                .filter(|name| !members.contains_key(*name))
+                .filter(|name| !members.contains_key(name.as_str()))
                 .count()
         });
         branches
@@ -223,11 +268,13 @@ impl<'a> Validation<'a> {
     fn check_object(&mut self, json: &str, schema: &'a Schema, path: &ValuePath<'_>) -> Checked {
         let mut has_declared = vec![false; schema.properties.len()];
         let mut others = BTreeSet::new();
+        let mut expected = 0;
         self.children(json, path, |this, name, value| {
-            let (member, is_new) = match schema.properties.get_full(name) {
-                Some((index, _, member)) => {
-                    (Some(member), !replace(&mut has_declared[index], true))
-                }
+            let (member, is_new) = match property_index(schema, name, &mut expected) {
+                Some(index) => (
+                    Some(&schema.properties[index]),
+                    !replace(&mut has_declared[index], true),
+                ),
                 None => (schema.other_members(), others.insert(name.to_owned())),
             };
             let Some(member) = member else {
@@ -241,12 +288,14 @@ impl<'a> Validation<'a> {
                 return Err(ValueError(format!("{path}: duplicate member")));
             }
             if let Some(key) = &schema.property_names {
+                // A name is a string, so it needs no place in the outline.
                 this.check(&Value::from(name).to_string(), key, &path)?;
             }
             this.check(value, member, &path)
         })?;
 
-        let is_missing = |name: &&String| match schema.properties.get_index_of(*name) {
+        let mut expected = 0;
+        let is_missing = |name: &&String| match property_index(schema, name, &mut expected) {
             Some(index) => !has_declared[index],
             None => !others.contains(*name),
         };
@@ -277,22 +326,47 @@ impl<'a> Validation<'a> {
         Ok(enclosed(json, &parts))
     }
 
-    /// As [`for_each_child`], within the limits of depth and work.
+    /// Calls `visit` with the name and the value of each child, within the limits of depth and
+    /// work. The items of an array have an empty name.
     fn children(
         &mut self,
         json: &str,
         path: &ValuePath<'_>,
         mut visit: impl FnMut(&mut Self, &str, &str) -> Checked,
     ) -> Checked {
-        self.work_left = self.work_left.saturating_sub(json.len() + WORK_PER_LEVEL);
-        if self.depth == DEPTH_MAX || self.work_left == 0 {
-            return Err(ValueError(format!("{path}: nested too deeply")));
+        let too_deep = || ValueError(format!("{path}: nested too deeply"));
+        if self.depth == DEPTH_MAX {
+            return Err(too_deep());
         }
+
         self.depth += 1;
-        let visited = for_each_child(json, |name, child| visit(self, name, child));
+        let visited = self.outline.children(json).try_for_each(|(name, child)| {
+            let is_scalar = !child.starts_with(['[', '{']);
+            let work = WORK_PER_VALUE + name.len() + if is_scalar { child.len() } else { 0 };
+            self.work_left = self.work_left.saturating_sub(work);
+            if self.work_left == 0 {
+                return Err(too_deep());
+            }
+            match string(name) {
+                Some(name) => visit(self, &name, child),
+                None if name.is_empty() => visit(self, "", child),
+                None => Err(ValueError(format!("{path}: a name has a lone surrogate"))),
+            }
+        });
         self.depth -= 1;
         visited
     }
+}
+
+/// The index of a declared member. Members mostly come in the order of their declaration, so the
+/// `expected` one is tried first, which saves a hash.
+fn property_index(schema: &Schema, name: &str, expected: &mut usize) -> Option<usize> {
+    let index = match schema.properties.get_index(*expected) {
+        Some((declared, _)) if declared == name => *expected,
+        _ => schema.properties.get_index_of(name)?,
+    };
+    *expected = index + 1;
+    Some(index)
 }
 
 /// Whether `json` has the `type` of a schema, and is one of its constants if it has any.
@@ -302,7 +376,8 @@ fn has_kind(json: &str, schema: &Schema) -> bool {
         Some(JsonType::Null) => json == "null",
         Some(JsonType::Boolean) => json == "true" || json == "false",
         Some(JsonType::Integer) => {
-            JsonNumber::parse(json).is_some_and(|number| number.is_integer())
+            json.parse::<i128>().is_ok()
+                || JsonNumber::parse(json).is_some_and(|number| number.is_integer())
         }
         Some(JsonType::Number) => {
             json.starts_with(|first: char| first == '-' || first.is_ascii_digit())
@@ -330,11 +405,15 @@ fn is_one_of(json: &str, constants: &[Value]) -> bool {
 /// The error names the bound that the number exceeds.
 fn check_number(json: &str, schema: &Schema) -> Result<(), String> {
     // An integer can have any number of digits, but an exponent must not stand for millions.
-    let is_double = schema.ty == Some(JsonType::Number) || json.contains(['e', 'E']);
-    if is_double && !parse_float(json).is_some_and(f64::is_finite) {
+    let is_long_double = schema.ty == Some(JsonType::Number) && json.len() > DOUBLE_DIGITS;
+    let may_overflow = is_long_double || json.contains(['e', 'E']);
+    if may_overflow && !parse_float(json).is_some_and(f64::is_finite) {
         return Err("within the range of a double".to_owned());
     }
-    let compare = |bound| JsonNumber::parse(json)?.compare(bound);
+    let compare = |bound: &Number| match json.parse::<i128>().ok().zip(bound.as_i128()) {
+        Some((integer, bound)) => Some(integer.cmp(&bound)),
+        None => JsonNumber::parse(json)?.compare(bound),
+    };
     match (&schema.minimum, &schema.maximum) {
         (Some(minimum), _) if compare(minimum).is_none_or(Ordering::is_lt) => {
             Err(format!("at least {minimum}"))
@@ -360,8 +439,11 @@ fn check_count(
 }
 
 fn string(json: &str) -> Option<Cow<'_, str>> {
-    let parsed = json.starts_with('"').then(|| serde_json::from_str(json))?;
-    parsed.ok().map(|JsonString(text)| text)
+    let content = json.strip_prefix('"')?.strip_suffix('"')?;
+    if !content.contains('\\') {
+        return Some(content.into());
+    }
+    serde_json::from_str(json).ok().map(|JsonString(text)| text)
 }
 
 /// Lists `parts` between the brackets or braces that `json` has.
@@ -373,4 +455,39 @@ fn enclosed(json: &str, parts: &[String]) -> String {
 fn mismatch(json: &str, schema: &Schema, path: &ValuePath<'_>, note: &str) -> ValueError {
     let found = describe(json);
     ValueError(format!("{path}: expected {schema}{note}, found {found}"))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    /// The work for 10,000 numbers inside `depth` arrays of a recursive type.
+    fn work(depth: usize) -> usize {
+        let json = r##"{"anyOf": [{"type": "number"}, {"type": "array", "items": {"$ref": "#/$defs/Json"}}]}"##;
+        let definitions =
+            Definitions::from([("Json".to_owned(), serde_json::from_str(json).unwrap())]);
+        let text = [
+            "[".repeat(depth),
+            "0,".repeat(9_999),
+            "0".to_owned(),
+            "]".repeat(depth),
+        ]
+        .concat();
+
+        let outline = Outline::new(&text);
+        let patterns = Patterns::new();
+        let schema = Schema::named("Json");
+        let mut validation = Validation::new(&definitions, &patterns, &outline);
+        let before = validation.work_left;
+        validation
+            .check(&text, &schema, &ValuePath::root("value"))
+            .unwrap();
+        before - validation.work_left
+    }
+
+    #[test]
+    fn work_does_not_grow_with_the_depth_of_the_values() {
+        assert_eq!(work(120) - work(1), 119 * WORK_PER_VALUE);
+    }
 }

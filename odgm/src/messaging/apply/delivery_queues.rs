@@ -45,6 +45,7 @@ pub(super) fn append(
 
     let call = PendingInvocation {
         workflow: message.job().map(|job| job.name.to_owned()),
+        method: message.method.clone(),
         ..PendingInvocation::default()
     };
     invocation_index::add(messages, message, call);

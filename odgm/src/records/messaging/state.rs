@@ -322,6 +322,9 @@ pub struct PendingInvocation {
     /// The id of the workflow that the call runs, unless it is a dead letter.
     #[prost(string, optional, tag = "8")]
     pub workflow: Option<String>,
+    /// The method or function, unless the call is a dead letter.
+    #[prost(string, tag = "9")]
+    pub method: String,
 }
 
 /// Why a message or an asynchronous call waits for another attempt.

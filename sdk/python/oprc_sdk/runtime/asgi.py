@@ -10,6 +10,9 @@ from ..exchange import Operation
 from .event_loop import Waitable, ready
 from .incoming import Request, Response
 
+# How often an application that waits for `http.disconnect` looks whether its client has left.
+_POLL_SECONDS = 0.1
+
 T = TypeVar("T")
 Message = dict[str, Any]
 App = Callable[
@@ -42,7 +45,7 @@ def _scope(request: Request, state: Message) -> Message:
         "raw_path": path.encode(),
         "query_string": request.query.encode(),
         "headers": [(name.encode(), value) for name, value in request.headers],
-        "client": None,
+        "client": (request.client, 0),
         "server": (request.host, request.port),
         "state": {**state},
         "extensions": {},
@@ -68,7 +71,9 @@ class _Channel:
                     return {"type": "http.request", "body": body, "more_body": has_more}
                 self._ended.set()
 
-        await self._ended.wait()
+        while not (self._ended.is_set() or self._request.has_client_left()):
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._ended.wait(), _POLL_SECONDS)
         return {"type": "http.disconnect"}
 
     async def send(self, message: Message) -> None:

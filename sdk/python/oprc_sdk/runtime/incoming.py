@@ -50,6 +50,8 @@ class Request:
         self.class_name = by_name.get(_CLASS, b"").decode()
         #: what precedes `path` in the client's URL; empty on a site
         self.base_path = by_name.get(_BASE_PATH, b"").decode()
+        #: the address of the client, as the gateway has determined it
+        self.client = by_name.get("x-forwarded-for", b"").decode()
 
         method = request.method()
         self.method: str = getattr(method, "value", None) or case_name(method).upper()
@@ -67,6 +69,10 @@ class Request:
         self._input = _kept(_kept(request.consume()).stream())
         self.pollable = _kept(self._input.subscribe())
         self.has_more = True
+
+    def has_client_left(self) -> bool:
+        """Whether the response will reach no client."""
+        return bool(imports().context.has_client_left())
 
     def read(self) -> Operation[bytes]:
         """Returns the next part of the body. Only the last one can be empty.

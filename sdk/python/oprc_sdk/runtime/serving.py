@@ -24,8 +24,10 @@ def handle(handler_of: Callable[[str], Handler], incoming: Any, outparam: Any) -
         import_module(f".{handler.protocol}", __package__).serve(handler.app, request, response)
     except Exception as error:
         if response.phase is not Phase.COMPLETE:
+            if isinstance(error, BrokenPipeError) and request.has_client_left():
+                return
             raise
         print(*describe(error), sep="\n", file=sys.stderr, flush=True)
 
-    if response.phase is not Phase.COMPLETE:
+    if response.phase is not Phase.COMPLETE and not request.has_client_left():
         raise RuntimeError("the application has returned without a complete response")

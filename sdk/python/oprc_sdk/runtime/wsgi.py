@@ -58,6 +58,7 @@ def _environ(request: Request) -> dict[str, Any]:
         "PATH_INFO": unquote_to_bytes(request.path).decode("latin-1"),
         "QUERY_STRING": request.query.encode().decode("latin-1"),
         "CONTENT_LENGTH": str(length),
+        "REMOTE_ADDR": request.client,
         "SERVER_NAME": request.host,
         "SERVER_PORT": str(request.port),
         "SERVER_PROTOCOL": "HTTP/1.1",

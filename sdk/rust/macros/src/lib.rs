@@ -45,8 +45,9 @@ pub fn class(options: TokenStream, item: TokenStream) -> TokenStream {
 /// | mark | meaning |
 /// | --- | --- |
 /// | `#[atomic]` | the method commits together with all that it calls, or nothing does |
-/// | `#[public]` | users can call the method if `authorize` admits them. On a function: clients with the scope `call` can |
-/// | `#[public(users)]` | every signed-in user can call the function |
+/// | `#[public]` | signed-in users can call the function, or the method if `authorize` admits them |
+/// | `#[public(visitors)]` | callers without a token can too. `authorize` then takes `Option<&User>` |
+/// | `#[public(asynchronous, cancellable)]` | users can call it asynchronously; they can cancel such a call, or the workflow |
 /// | `#[private]` | timers, messages, triggers, schedules and sockets can call the method, but no client |
 /// | `#[readonly]` | the function only reads |
 /// | `#[task]` | the function is a task |

@@ -71,16 +71,24 @@ pub(crate) fn take_mark(attributes: &mut Vec<Attribute>, name: &str) -> Option<A
     marks.last()
 }
 
-/// Whether `#[public]` is written as `#[public(users)]`.
-pub(crate) fn is_for_users(public: &Attribute) -> Result<bool> {
-    match &public.meta {
-        Meta::Path(_) => Ok(false),
-        Meta::List(list) if list.tokens.to_string() == "users" => Ok(true),
-        _ => Err(Error::new_spanned(
-            public,
-            "write #[public] or #[public(users)]",
-        )),
+/// What a public method allows besides the synchronous call of a signed-in user.
+const PUBLIC_OPTIONS: [&str; 3] = ["visitors", "asynchronous", "cancellable"];
+
+/// The words in a mark such as `#[public(visitors)]`.
+pub(crate) fn public_options(public: &Attribute) -> Result<Vec<&'static str>> {
+    let mut options = Vec::new();
+    if matches!(public.meta, Meta::Path(_)) {
+        return Ok(options);
     }
+    let parsed = public.parse_nested_meta(|word| {
+        let known = PUBLIC_OPTIONS.into_iter().find(|it| word.path.is_ident(it));
+        options.push(known.ok_or_else(|| word.error("unknown"))?);
+        Ok(())
+    });
+    let message = "#[public] alone admits signed-in users; its options are visitors, asynchronous \
+                   and cancellable";
+    parsed.map_err(|_| Error::new_spanned(public, message))?;
+    Ok(options)
 }
 
 /// The number in `#[upgrade(version = 2)]`.

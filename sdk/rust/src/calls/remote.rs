@@ -10,6 +10,8 @@ use crate::host::objects;
 pub enum Remote {
     /// The methods of an object.
     Object(ObjectRef),
+    /// The same with only the rights of the client.
+    ObjectAsCaller(ObjectRef),
     /// The functions of the class with this name.
     Functions(String),
 }
@@ -22,6 +24,7 @@ impl Remote {
     fn call<A: Answer>(&self, method: &str, payload: &[u8]) -> Result<A::Declared, CallError> {
         let ended = match self {
             Self::Object(object) => objects::invoke(object, method, payload),
+            Self::ObjectAsCaller(object) => objects::invoke_as_caller(object, method, payload),
             Self::Functions(class) => objects::call(class, method, payload),
         };
         decode::<A>(method, ended)
@@ -34,7 +37,9 @@ impl<A: Answer> Target<A> for Remote {
     fn invoke(&self, method: &'static str, payload: Vec<u8>) -> A::Declared {
         self.call::<A>(method, &payload).unwrap_or_else(|error| {
             error.end_caller(&match self {
-                Self::Object(ObjectRef { class, id }) => format!("{class}/{id}.{method}"),
+                Self::Object(object) | Self::ObjectAsCaller(object) => {
+ format!("{}/{}.{method}", object.class, object.id)
+}
                 Self::Functions(class) => format!("{class}.{method}"),
             })
         })

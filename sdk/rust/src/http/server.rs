@@ -1,9 +1,12 @@
 //! The requests that a class serves.
 
+use std::net::IpAddr;
+
 use serde::Serialize;
 use wasip2::http::types::{Fields, IncomingRequest, Method, OutgoingResponse, ResponseOutparam};
 
 use super::body::{Body, find_header, header_list, write_body};
+use crate::host::context;
 use crate::registry::{self, Handler};
 use crate::turn;
 use crate::value::to_json;
@@ -32,6 +35,17 @@ impl ServerRequest {
     /// Returns the first header with this name.
     pub fn header(&self, name: &str) -> Option<&str> {
         find_header(&self.headers, name)
+    }
+
+    /// Returns the address of the client, as the gateway has determined it.
+    pub fn client_address(&self) -> Option<IpAddr> {
+        self.header("x-forwarded-for")?.parse().ok()
+    }
+
+    /// Returns whether the response will reach no client. The handler goes on nevertheless, but the
+    /// iterator of a streamed body is dropped.
+    pub fn has_client_left(&self) -> bool {
+        context::has_client_left()
     }
 
     fn new(incoming: IncomingRequest) -> Self {

@@ -201,6 +201,10 @@ pub(crate) mod context {
         refuse("know the version of an object")
     }
 
+    pub(crate) fn has_client_left() -> bool {
+        false
+    }
+
     pub(crate) fn deadline() -> u64 {
         refuse("know the deadline of a call")
     }
@@ -225,6 +229,15 @@ pub(crate) mod objects {
     pub(crate) fn invoke(to: &ObjectRef, method: &str, payload: &[u8]) -> Result<Vec<u8>, Error> {
         super::check_key(&to.id);
         turns::call(&to.class, Some(&to.id), method, payload)
+    }
+
+    pub(crate) fn invoke_as_caller(
+        to: &ObjectRef,
+        method: &str,
+        payload: &[u8],
+    ) -> Result<Vec<u8>, Error> {
+        turns::admit_client(&to.class, &to.id, method)?;
+        invoke(to, method, payload)
     }
 
     pub(crate) fn call(class: &str, function: &str, payload: &[u8]) -> Result<Vec<u8>, Error> {

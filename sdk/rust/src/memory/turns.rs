@@ -27,10 +27,8 @@ pub(super) fn call(
     payload: &[u8],
 ) -> Result<Vec<u8>, Error> {
     let (entry, method) = find(class, method);
-    let (caller, user) = with(|world| match world.runs.last() {
-        Some(run) => (Some((run.class.clone(), run.kind)), run.user.clone()),
-        None => (None, world.user.clone()),
-    });
+    let caller = with(|world| world.runs.last().map(|run| (run.class.clone(), run.kind)));
+    let (user, is_visitor) = client();
 
     let is_callee = |run: &Run| run.class == class && id.is_some() && run.id.as_deref() == id;
     if with(|world| world.runs.iter().any(is_callee)) {
@@ -43,16 +41,35 @@ pub(super) fn call(
         (None, _) if method.is_private => {
             return Err(problem("denied", &format!("{} is private", method.name)));
         }
-        (None, Some(user)) => admit(entry, id, method, user)?,
+        (None, Some(user)) => admit(entry, id, method, Some(user))?,
+        (None, None) if is_visitor => admit(entry, id, method, None)?,
         _ => {}
     }
 
     let run = Run {
         user,
+        is_visitor,
         calling_class: caller.map(|(class, _)| class),
         ..new_run(entry, id, method.kind)
     };
     run_method(entry, method, run, payload)
+}
+
+/// The user that the present call came from, and whether it has only the rights of a visitor.
+fn client() -> (Option<Identity>, bool) {
+    with(|world| match world.runs.last() {
+        Some(run) => (run.user.clone(), run.is_visitor),
+        None => (world.user.clone(), world.is_visitor),
+    })
+}
+
+/// Applies the rules for end users to a call in the name of the present client.
+pub(super) fn admit_client(class: &str, id: &str, method: &str) -> Result<(), Error> {
+    let (entry, method) = find(class, method);
+    match client() {
+        (None, false) => Ok(()),
+        (user, _) => admit(entry, Some(id), method, user.as_ref()),
+    }
 }
 
 /// Runs `body` like a method of an object, and returns its value.
@@ -60,6 +77,7 @@ pub(crate) fn run_on_object<T>(class: &str, id: &str, body: impl FnOnce() -> T) 
     let class = find_class(class);
     let run = Run {
         user: with(|world| world.user.clone()),
+        is_visitor: with(|world| world.is_visitor),
         ..new_run(class, Some(id), Kind::Plain)
     };
     in_turn(class, run, || Ok(body())).unwrap_or_else(|error| panic!("{error:?}"))
@@ -104,6 +122,7 @@ fn deliver(sender: String, work: Work) {
     let (entry, method) = find(&class, &method);
     let run = Run {
         calling_class: Some(sender),
+        is_visitor: true,
         ..new_run(entry, Some(&id), method.kind)
     };
     if let Err(error) = run_method(entry, method, run, &payload) {
@@ -138,6 +157,7 @@ fn new_run(class: &ClassEntry, id: Option<&str>, kind: Kind) -> Run {
         has_changed_others: false,
         tentative: BTreeMap::new(),
         user: None,
+        is_visitor: false,
         calling_class: None,
     }
 }
@@ -147,11 +167,14 @@ fn admit(
     class: &'static ClassEntry,
     id: Option<&str>,
     method: &MethodEntry,
-    user: &Identity,
+    user: Option<&Identity>,
 ) -> Result<(), Error> {
     let name = method.name;
+    if user.is_none() && !method.public_options.contains(&"visitors") {
+        return Err(problem("unauthenticated", &format!("{name} is not open to visitors")));
+    }
     let rule = match (method.public, class.authorize) {
-        (Some(Public::UserFunction), _) => return Ok(()),
+        (Some(Public::Function), _) => return Ok(()),
         (Some(Public::Method), Some(rule)) => rule,
         (Some(Public::Method), None) => {
             return Err(problem("denied", "the class has no `authorize`"));
@@ -165,10 +188,11 @@ fn admit(
     };
 
     let run = Run {
-        user: Some(user.clone()),
+        user: user.cloned(),
+        is_visitor: user.is_none(),
         ..new_run(class, id, Kind::ReadOnly)
     };
-    let ask = || Ok(rule(&user.clone().into(), name));
+    let ask = || Ok(rule(user.cloned().map(Into::into).as_ref(), name));
     match in_turn(class, run, ask) {
         Ok(true) => Ok(()),
         _ => Err(problem("denied", "`authorize` has refused the user")),

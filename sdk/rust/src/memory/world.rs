@@ -25,6 +25,8 @@ pub(crate) struct World {
     /// None until the test or its code needs a time.
     pub(crate) time: Option<SystemTime>,
     pub(crate) user: Option<Identity>,
+    /// Without a user, the test is a visitor, and no operator.
+    pub(crate) is_visitor: bool,
     pub(crate) config: BTreeMap<String, Option<String>>,
 }
 
@@ -76,6 +78,8 @@ pub(super) struct Run {
     /// The computed initial values of an object that does not exist. A write stores them.
     pub(super) tentative: BTreeMap<String, Vec<u8>>,
     pub(super) user: Option<Identity>,
+    /// Without a user, its client has only the rights of a visitor.
+    pub(super) is_visitor: bool,
     pub(super) calling_class: Option<String>,
 }
 

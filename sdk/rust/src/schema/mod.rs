@@ -142,7 +142,6 @@ fn method_declaration(method: &MethodEntry) -> Json {
     let public = method.public.map(|public| match public {
         Public::Method => "method",
         Public::Function => "function",
-        Public::UserFunction => "user-function",
     });
     json!({
         "doc": method.doc,
@@ -151,6 +150,9 @@ fn method_declaration(method: &MethodEntry) -> Json {
         "task": method.kind == Kind::Task,
         "workflow": method.kind == Kind::Workflow,
         "public": public,
+        "visitors": method.public_options.contains(&"visitors"),
+        "asynchronous": method.public_options.contains(&"asynchronous"),
+        "cancellable": method.public_options.contains(&"cancellable"),
         "reply": method.is_reply,
         "private": method.is_private,
         "schema": (method.schema)(),

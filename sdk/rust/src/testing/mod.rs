@@ -71,7 +71,13 @@ pub fn set_user(user: impl Into<User>) {
 
 /// In a unit test: makes the following calls those of an operator again, which have no user.
 pub fn clear_user() {
-    memory::with(|world| world.user = None);
+    memory::with(|world| (world.user, world.is_visitor) = (None, false));
+}
+
+/// In a unit test: makes the following calls those of a visitor, who has no token and reaches only
+/// what is `#[public(visitors)]`.
+pub fn set_visitor() {
+    memory::with(|world| (world.user, world.is_visitor) = (None, true));
 }
 
 /// In a unit test: sets the clock, which [`context::now`](crate::context::now) reads. It runs

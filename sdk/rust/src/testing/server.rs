@@ -108,6 +108,12 @@ impl TestServer {
         TestClient::new(self.client.address.clone(), credentials)
     }
 
+    /// Returns a client without a token, to which the rules of production apply.
+    pub fn as_visitor(&self) -> TestClient {
+        let credentials = "Authorization: Bearer dev.\r\n".to_owned();
+        TestClient::new(self.client.address.clone(), credentials)
+    }
+
     /// Advances the clock, and waits until the messages, timers, schedules and workflows that are
     /// due have run.
     pub fn advance(&self, time: Duration) {

@@ -1,4 +1,5 @@
 // The body of a `Request` or `Response`.
+import type { AbortSignal } from "./events.js";
 import { toBytes } from "../json.js";
 import { bytesOf, concat } from "../runtime/encoding.js";
 import { Blob, blobBytes, isBufferSource, streamOf } from "./blob.js";
@@ -79,6 +80,7 @@ export function copyContent(message: Message): Content {
 export async function forEachChunk(
   content: Content,
   consume: (chunk: Uint8Array) => unknown,
+  signal?: AbortSignal,
 ): Promise<void> {
   if (!(content instanceof ReadableStream)) {
     if (content) await consume(content);
@@ -86,12 +88,18 @@ export async function forEachChunk(
   }
 
   const reader = content.getReader();
+  let cancelled: Promise<void> | undefined;
+  const cancel = () => (cancelled = reader.cancel(signal!.reason));
+  if (signal?.aborted) void cancel();
+  else signal?.addEventListener("abort", cancel);
+
   for (let part = await reader.read(); !part.done; part = await reader.read()) {
     if (!(part.value instanceof Uint8Array)) {
       throw new TypeError("a chunk of a body must be a Uint8Array; encode text with a TextEncoder");
     }
     await consume(part.value);
   }
+  await cancelled;
 }
 
 async function readBytes(message: Message): Promise<Uint8Array> {

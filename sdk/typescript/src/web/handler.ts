@@ -5,18 +5,24 @@
 // 2. The body is written, while the code that produces it goes on.
 // 3. The instance exits. Otherwise the host would wait for its timers and connections.
 //
+// If the client leaves, the handler goes on: `request.signal` is aborted, and a stream is cancelled.
+//
 // An exception in any stage ends the run, so a client cannot take a part of a body for all of it.
 import { exit } from "wasi:cli/exit@0.2.12";
 import * as http from "wasi:http/types@0.3.0";
 
 import { config } from "../context.js";
 import { shown } from "../errors.js";
+import { host } from "../host.js";
 import { fail } from "../runtime/failure.js";
 import { missing } from "../runtime/missing.js";
 import { complete, failOnRejections } from "../runtime/with_promises.js";
 import { forEachChunk, takeContent, type Content } from "./body.js";
+import { AbortController, type AbortSignal } from "./events.js";
 import { METHODS_WITHOUT_BODY, Request, RequestLine } from "./request.js";
 import { Response } from "./response.js";
+import { ReadableStream } from "./streams.js";
+import { setTimeout } from "./timers.js";
 import {
   bodyStream,
   CONNECTION_HEADERS,
@@ -45,6 +51,8 @@ const ROUTE_HEADERS = [
 ];
 /** A response that was fetched from another server can have these. They concern only that hop. */
 const HOP_HEADERS = [...CONNECTION_HEADERS, "proxy-authenticate", "proxy-connection", "upgrade"];
+/** How often a handler looks whether its client has left, once it can be interested in that. */
+const POLL_MS = 100;
 const { Stream } = globalThis.wit;
 
 const valueOf = (name: string | symbol) => (typeof name === "string" ? config(name) : undefined);
@@ -88,7 +96,9 @@ async function serve(
 ): Promise<void> {
   const received = headersOf(incoming);
   const [, className] = received.find(([name]) => name === CLASS_HEADER)!;
-  const request = toRequest(incoming, received);
+  let signal: AbortSignal | undefined;
+  const clientLeft = () => (signal ??= watchClient());
+  const request = toRequest(incoming, received, clientLeft);
 
   const response = await find(className).fetch(request, env, executionContext);
   if (!(response instanceof Response)) {
@@ -110,20 +120,44 @@ async function serve(
   if (body) {
     // If the code that feeds a stream fails, nothing else would end the wait for its next chunk.
     failOnRejections();
-    await forEachChunk(content, (chunk) => chunk.length > 0 && body.writable.writeAll(chunk));
+    const write = async (chunk: Uint8Array) => {
+      if (chunk.length > 0) await body.writable.writeAll(chunk);
+      // Writes without a client do not wait, so they would keep the timer of the signal from running.
+      if (host("context").hasClientLeft()) await pause(POLL_MS);
+    };
+    await forEachChunk(content, write, content instanceof ReadableStream ? clientLeft() : undefined);
     body.writable.drop();
   }
   await isSent;
+  // The code that has fed the stream may only now continue to its `finally`.
+  if (signal?.aborted) await pause(POLL_MS);
 }
 
-function toRequest(incoming: http.Request, received: HeaderList): Request {
+const pause = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms));
+
+/** Returns a signal that is aborted when the client has left. */
+function watchClient(): AbortSignal {
+  const controller = new AbortController();
+  const check = () => {
+    if (host("context").hasClientLeft()) controller.abort();
+    else setTimeout(check, POLL_MS);
+  };
+  check();
+  return controller.signal;
+}
+
+function toRequest(
+  incoming: http.Request,
+  received: HeaderList,
+  signal: () => AbortSignal,
+): Request {
   const { tag, val } = incoming.getMethod();
   const method = tag === "other" ? String(val) : tag.toUpperCase();
   const host = incoming.getAuthority();
   const url = `${incoming.getScheme().tag.toLowerCase()}://${host}${incoming.getPathWithQuery()}`;
   const headers = [["host", host], ...received.filter(([name]) => !ROUTE_HEADERS.includes(name))];
   const body = METHODS_WITHOUT_BODY.includes(method) ? null : requestBody(incoming);
-  return new Request(new RequestLine(method, url), { headers, body });
+  return new Request(new RequestLine(method, url, signal), { headers, body });
 }
 
 /** Nothing is read ahead, so that a handler can refuse an upload before the client sends it. */

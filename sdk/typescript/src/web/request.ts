@@ -56,10 +56,13 @@ export const METHODS_WITHOUT_BODY = ["GET", "HEAD"];
 export class RequestLine {
   readonly method: string;
   readonly url: string;
+  /** Makes the signal that is aborted when the client has left. */
+  readonly signal?: () => AbortSignal;
 
-  constructor(method: string, url: string) {
+  constructor(method: string, url: string, signal?: () => AbortSignal) {
     this.method = method;
     this.url = url;
+    this.signal = signal;
   }
 }
 
@@ -106,7 +109,8 @@ export class Request extends Message {
   declare readonly redirect: RequestRedirect;
   #url: string;
   #settings: Settings;
-  #signal?: AbortSignal | null;
+  /** A function makes the signal at its first use. */
+  #signal?: AbortSignal | (() => AbortSignal) | null;
 
   static {
     for (const name of SETTING_NAMES) {
@@ -127,7 +131,8 @@ export class Request extends Message {
     const settings = withOptions(base ? base.#settings : DEFAULTS, options);
     if (line) settings.method = line.method;
 
-    const { body = null, headers = base?.headers, signal = base?.signal } = options;
+    const inherited = base ? () => base.signal : line?.signal;
+    const { body = null, headers = base?.headers, signal = inherited } = options;
     const hasBody = body !== null || (base && hasContent(base));
     if (hasBody && METHODS_WITHOUT_BODY.includes(settings.method)) {
       throw new TypeError(`a ${settings.method} request cannot have a body`);
@@ -146,6 +151,7 @@ export class Request extends Message {
   }
 
   get signal(): AbortSignal {
+    if (typeof this.#signal === "function") this.#signal = this.#signal();
     return (this.#signal ??= new AbortSignal());
   }
 

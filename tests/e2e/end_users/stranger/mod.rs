@@ -1,4 +1,4 @@
-//! A signed-in stranger tries every operation of the gateway on a private object.
+//! A stranger, with and without a token, tries every operation of the gateway on a private object.
 //!
 //! [`served`] asks the gateway for its operations, and each needs a row in [`rows`]. The stranger
 //! knows the object's id, and the idempotency keys and call ids of its owner. She sends each row
@@ -21,6 +21,14 @@ use self::scene::{ABSENT, CONFIDENTIAL, OWNER, PRIVATE, Scene};
 use super::fixture::App;
 
 embedded!(no_operation_reads_or_changes_a_private_object);
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Stranger {
+    Visitor,
+    User,
+    /// A user with the scope `call`.
+    WithCall,
+}
 
 async fn no_operation_reads_or_changes_a_private_object(kind: Kind) {
     let server = Server::prepare(kind);
@@ -53,8 +61,9 @@ async fn no_operation_reads_or_changes_a_private_object(kind: Kind) {
     own.method("take-over").send().await.ok();
 
     let before = scene.state().await;
-    let mut faults = walk_as_stranger(&scene, &user, false).await;
-    faults.extend(walk_as_stranger(&scene, &with_call, true).await);
+    let mut faults = walk_as_stranger(&scene, &user, Stranger::User).await;
+    faults.extend(walk_as_stranger(&scene, &with_call, Stranger::WithCall).await);
+    faults.extend(walk_as_stranger(&scene, &app.server.http(), Stranger::Visitor).await);
     assert!(faults.is_empty(), "{}", faults.join("\n"));
     assert_eq!(scene.state().await, before);
 
@@ -62,7 +71,7 @@ async fn no_operation_reads_or_changes_a_private_object(kind: Kind) {
 }
 
 /// Returns a line for each answer that a stranger must not get.
-async fn walk_as_stranger(scene: &Scene, client: &Http, has_call: bool) -> Vec<String> {
+async fn walk_as_stranger(scene: &Scene, client: &Http, stranger: Stranger) -> Vec<String> {
     let [of_private, of_absent] =
         [PRIVATE, ABSENT].map(|id| rows::all(&Attempt::new(scene, client, id)));
     let mut faults = Vec::new();
@@ -71,11 +80,13 @@ async fn walk_as_stranger(scene: &Scene, client: &Http, has_call: bool) -> Vec<S
         let twin = twin.request.send(client).await;
         let expected = match row.expected {
             Expected::Refused(code) => Some(code.as_str()),
-            Expected::OpenToCall if !has_call => Some(Code::Denied.as_str()),
+            Expected::OpenToCall if stranger != Stranger::WithCall => Some(Code::Denied.as_str()),
             Expected::OpenToCall | Expected::Open => None,
         };
 
-        let fault = if answer.code.as_deref() != expected {
+        let needs_token = stranger == Stranger::Visitor
+            && answer.code.as_deref() == Some(Code::Unauthenticated.as_str());
+        let fault = if answer.code.as_deref() != expected && !needs_token {
             format!("should get {expected:?}")
         } else if let Some(word) = CONFIDENTIAL.iter().find(|it| answer.text.contains(**it)) {
             format!("learns of {word}")
@@ -85,7 +96,7 @@ async fn walk_as_stranger(scene: &Scene, client: &Http, has_call: bool) -> Vec<S
             continue;
         };
         faults.push(format!(
-            "{}: the stranger (call: {has_call}) {fault}: {answer:?}",
+            "{}: the stranger ({stranger:?}) {fault}: {answer:?}",
             row.operation
         ));
     }

@@ -83,8 +83,10 @@ impl Request {
         let client = client.clone();
         let path = PathAndQuery::try_from(path).unwrap();
         let mut request = tonic::Request::new(message);
-        let credentials = client.authorization().unwrap().parse().unwrap();
-        request.metadata_mut().insert("authorization", credentials);
+        if let Some(credentials) = client.authorization() {
+            let metadata = request.metadata_mut();
+            metadata.insert("authorization", credentials.parse().unwrap());
+        }
 
         Self::Grpc(Box::pin(async move {
             let mut grpc = tonic::client::Grpc::new(Grpc::to(&client).await.channel);
@@ -152,7 +154,9 @@ async fn mcp(call: Call) -> Answer {
 }
 
 async fn zenoh(session: &ZenohClient, client: &Http, key: &str, payload: Option<&Value>) -> Answer {
-    let token = client.authorization().unwrap().strip_prefix("Bearer ");
+    let token = client
+        .authorization()
+        .and_then(|it| it.strip_prefix("Bearer "));
     match session.ask(key, payload, json!({ "key": token })).await {
         Ok(reply) => Answer::success(format!("{reply:?}")),
         Err(problem) => Answer::of_problem(&problem, problem.to_string()),
@@ -172,6 +176,7 @@ async fn object_socket(client: &Http, path: &str) -> Answer {
             Ok(text) => Answer::success(text),
             Err(reason) => Answer::refusal("closed", reason),
         },
+        Err(401) => Answer::refusal(Code::Unauthenticated.as_str(), String::new()),
         Err(403) => Answer::refusal(Code::Denied.as_str(), String::new()),
         Err(status) => Answer::refusal("no handshake", status.to_string()),
     }
@@ -201,12 +206,8 @@ async fn messages(client: &Http, steps: Vec<(Value, &str)>) -> Answer {
 
 /// Opens a WebSocket with the client's token. The error is the status of the handshake.
 pub(super) async fn open(client: &Http, path: &str) -> Result<Connection, u16> {
-    connect(
-        client,
-        path,
-        &[("authorization", client.authorization().unwrap())],
-    )
-    .await
+    let credentials = client.authorization().map(|value| ("authorization", value));
+    connect(client, path, credentials.as_slice()).await
 }
 
 /// Returns the next text message, or why there is none.

@@ -164,7 +164,10 @@ fn web_socket(at: &Attempt<'_>) -> Vec<Row> {
     let object = json!({ "class": CLASS, "object": at.object });
     let history = json!({ "class": CLASS, "object": at.object, "since": "oldest" });
     let output = json!({ "class": CLASS, "object": at.object, "idempotency_key": KEY });
-    let token = at.client.authorization().unwrap().strip_prefix("Bearer ");
+    let token = at
+        .client
+        .authorization()
+        .and_then(|it| it.strip_prefix("Bearer "));
 
     let renew = (json!({ "token": token }), "");
     let recall = (json!({ "call": call(at, "recall") }), SECRET);

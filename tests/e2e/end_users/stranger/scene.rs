@@ -12,13 +12,18 @@ use crate::objects::queries::built;
 use crate::protocols::mcp::Client::WithTasks;
 
 pub(super) const MANIFEST: &str = include_str!("../../../guests/diary/oprc.toml");
+/// With these, only `authorize` stands between a stranger and the object.
+const OPEN_MARKS: &str = "[class.allow]
+visitors = ['note', 'recall', 'online', 'burn', 'seal']
+asynchronous = ['note', 'recall']
+cancellable = ['note', 'seal']";
 pub(super) const CLASS: &str = "Diary";
 pub(super) const PRIVATE: &str = "private-diary";
 pub(super) const ABSENT: &str = "missing-diary";
 pub(super) const OWNER: &str = "annabel";
 pub(super) const SECRET: &str = "under-the-mat";
 /// The idempotency key of the owner's calls.
-pub(super) const KEY: &str = "first-call";
+pub(super) const KEY: &str = "the-first-call-of-the-owner";
 /// A method that is not public. No row names it, unlike `peek`, so no error may either.
 pub(super) const INTERNAL: &str = "housekeeping";
 /// An origin in the settings of the class.
@@ -55,7 +60,8 @@ impl Scene {
             http: app.root.clone(),
             name: CLASS.to_owned(),
         };
-        let upload = diaries.upload(guests::diary(), Some(MANIFEST));
+        let manifest = MANIFEST.replace("[class.allow]", OPEN_MARKS);
+        let upload = diaries.upload(guests::diary(), Some(&manifest));
         let deployed = upload.clone().send().await.ok().json();
         let deployment = upload
             .header("prefer", "respond-async")

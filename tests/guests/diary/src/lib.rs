@@ -74,7 +74,7 @@ impl Diary {
     }
 
     /// Returns the id of the user, and the claim `email`.
-    #[public(users)]
+    #[public]
     pub fn who_am_i() -> (String, Option<String>) {
         let user = context::user();
         (user.id, user.claims["email"].as_str().map(str::to_owned))

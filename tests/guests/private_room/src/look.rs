@@ -3,6 +3,7 @@
 use wasip2::http::outgoing_handler;
 use wasip2::http::types::{Fields, OutgoingRequest, Scheme};
 
+use crate::oprc::odgm::context;
 use crate::oprc::odgm::objects::{self, Condition, ObjectRef, Operator, Query};
 
 pub(crate) fn look(class: &str, what: &str) -> Result<String, String> {
@@ -33,6 +34,15 @@ pub(crate) fn look(class: &str, what: &str) -> Result<String, String> {
             let arguments = format!("[{class:?}, {subject:?}]");
             let result = objects::invoke(&room("middle"), "look", arguments.as_bytes());
             result.map(text).map_err(|_| "the callee has failed".into())
+        }
+        "as" => match objects::invoke_as_caller(&room(subject), "notes", b"") {
+            Ok(notes) => Ok(text(notes)),
+            Err(objects::Error::Problem(problem)) => Ok(problem.code),
+            Err(objects::Error::Failed(error)) => Err(error),
+        },
+        "pass" => {
+            context::propagate(subject);
+            unreachable!("the turn has ended")
         }
         "find" => {
             let query = Query {

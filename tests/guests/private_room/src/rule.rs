@@ -5,7 +5,11 @@ use crate::oprc::odgm::{context, fields};
 use crate::{Guest as _, Room, call};
 
 impl authorization::Guest for Room {
-    fn authorize(user: Identity, method: String) -> bool {
+    fn authorize(user: Option<Identity>, method: String) -> bool {
+        let user = user.unwrap_or_else(|| Identity {
+            id: "visitor".into(),
+            claims: String::new(),
+        });
         let rule = fields::get_text("rule").unwrap_or_default();
         match rule.split(' ').collect::<Vec<_>>()[..] {
             ["trap"] => panic!("the rule is broken"),

@@ -79,6 +79,19 @@ pub fn serve(request: IncomingRequest, answer: ResponseOutparam) {
         }
         ["who"] => respond(answer, 200, &[], who().as_bytes()),
         ["store", class, id] => store(&request, answer, class, id),
+        // tells the object of its start, and that its client has left
+        ["outlive", class, id] => {
+            let object = ObjectRef {
+                class: (*class).to_owned(),
+                id: (*id).to_owned(),
+            };
+            objects::invoke(&object, "put", br#"["state", "1"]"#).unwrap();
+            while !context::has_client_left() {
+                std::thread::sleep(Duration::from_millis(20));
+            }
+            objects::invoke(&object, "put", br#"["state", "2"]"#).unwrap();
+            respond(answer, 200, &[], b"");
+        }
         ["relay"] => {
             let url = path.split_once("?").map(|(_, url)| url).unwrap_or_default();
             let wish = Wish {

@@ -79,6 +79,18 @@ async def duplex(request):
     return StreamingResponse(parts, headers={"Connection": "keep-alive"})
 
 
+async def farewell(_):
+    async def ticks():
+        try:
+            while True:
+                yield b"tick"
+                await anyio.sleep(0.05)
+        finally:
+            remote(Web, "farewell").note("left")
+
+    return StreamingResponse(ticks())
+
+
 def fail(_):
     return {}["ann"]
 
@@ -89,6 +101,7 @@ routes = [
     Route("/phases", phases),
     Route("/upload", upload, methods=["POST"]),
     Route("/duplex", duplex, methods=["POST"]),
+    Route("/farewell", farewell),
     Route("/fail", fail),
     Mount("/static", StaticFiles(directory=Path(__file__).parent / "data")),
 ]

@@ -7,7 +7,7 @@ from typing import Any, NotRequired, TypedDict
 from uuid import UUID
 
 from board import Board  # noqa: F401 (a class of oprc.toml)
-from club import Club  # noqa: F401 (a class of oprc.toml)
+from club import Club, Poster  # noqa: F401 (classes of oprc.toml)
 from jobs import Jobs  # noqa: F401 (a class of oprc.toml)
 from oprc_sdk import (
     Change,

@@ -10,12 +10,14 @@ from oprc_sdk import (
     Flow,
     MethodError,
     Outcome,
+    VisitorAccess,
     context,
     delete_object,
     functions,
     message,
     public,
     readonly,
+    remote,
     socket,
     timer,
     workflow,
@@ -98,10 +100,28 @@ class Club(ForMembers):
         delete_object()
 
     @staticmethod
-    @public(users=True)
+    @public
     def email() -> str:
         return context().user.claims["email"]
 
     @staticmethod
-    @public
     def for_services() -> None: ...
+
+    @staticmethod
+    @public(visitors=True)
+    def peek(id: str) -> list[str]:
+        return remote(Club, id, as_caller=True).view()[0]
+
+
+@dataclass
+class Poster:
+    def authorize(self, access: VisitorAccess) -> bool:
+        return context().id != "draft" or access.user is not None
+
+    @public(visitors=True)
+    @readonly
+    def read(self) -> str:
+        return "tonight"
+
+    @public
+    def sign(self) -> None: ...

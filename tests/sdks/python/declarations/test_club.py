@@ -7,7 +7,7 @@ from uuid import uuid4
 import pytest
 
 from app import Shop
-from club import Club
+from club import Club, Poster
 from oprc_sdk import CallError
 from oprc_sdk.testing import TestServer
 
@@ -46,6 +46,19 @@ def test_member_reaches_only_what_is_marked_for_users(oprc: TestServer, id: str)
     assert ann.functions(Club).email() == "ann@example.com"
     assert_denied(ann.object(Club, id).internal)
     assert_denied(ann.functions(Club).for_services)
+
+
+def test_visitor_reaches_what_is_marked_if_the_rule_agrees(oprc: TestServer) -> None:
+    visitor = oprc.as_visitor()
+    assert visitor.object(Poster, "a").read() == "tonight"
+    assert_denied(visitor.object(Poster, "draft").read)
+    with pytest.raises(CallError, match="unauthenticated"):
+        visitor.object(Poster, "a").sign()
+
+
+def test_function_calls_an_object_with_the_rights_of_its_caller(oprc: TestServer, id: str) -> None:
+    assert oprc.as_user("ann").functions(Club).peek(id) == ["ann"]
+    assert_denied(lambda: oprc.as_user("bob").functions(Club).peek(id))
 
 
 def test_rule_does_not_serve_the_other_classes_of_its_component(oprc: TestServer) -> None:

@@ -44,10 +44,11 @@ impl wit::HostCodec for StoreData {
     ) -> Reply<Vec<u8>> {
         let codec = Arc::clone(self.table.get(&codec)?);
         let output_max = (self.memory.mib_max() * MIB).min(output_max as usize);
+        let output_bytes = codec.lock().output_bytes_max(data.len()).min(output_max);
         // The whole time, so that a codec which gives up has certainly caused `cpu-limit`.
         let cpu_time = self.call.cpu_time();
 
-        let cost = Cost::High(data.len());
+        let cost = Cost::High(data.len() + output_bytes);
         let work = move || {
             let end = thread_time() + cpu_time;
             codec

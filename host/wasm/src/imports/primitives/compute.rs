@@ -6,7 +6,6 @@
 use chacha20::rand_core::SeedableRng as _;
 use oprc_primitives::{Error, Random};
 use oprc_types::limits::KIB;
-use tokio::time::Instant;
 use wasmtime_wasi::p2::bindings::random::random::Host as _;
 
 use crate::imports::bindings::primitives::oprc::primitives::types::{self, ErrorCode};
@@ -54,20 +53,20 @@ impl StoreData {
             Cost::Linear(bytes) | Cost::High(bytes) => bytes,
         };
 
-        let since = *self.primitives.queued_since.insert(Instant::now());
-        let thread = self.scheduler.blocking_thread(&self.call).await;
-        self.primitives.queued_since = None;
-        self.primitives.queued += since.elapsed();
-
-        // Counted only now, so that a burst of logins waits instead of being refused.
-        self.memory
-            .count_native(self.primitives.codec_bytes + bytes)?;
-        let (result, time) = thread.run(work).await?;
-        self.memory.count_native(self.primitives.codec_bytes)?;
-
-        self.execution_time.add(time);
-        self.execution_time.check(&self.call)?;
+        let (result, _) = self.run_native(bytes, work).await?;
         Ok(result.map_err(Into::into))
+    }
+
+    /// Ends the turn with `cpu-limit` unless it has the time for `count` times the work of
+    /// `sample`, which occupies `bytes`. A key derivation cannot be stopped once it has begun.
+    pub(super) async fn check_time_for(
+        &mut self,
+        count: u32,
+        bytes: usize,
+        sample: impl FnOnce() + Send + 'static,
+    ) -> wasmtime::Result<()> {
+        let ((), time) = self.run_native(bytes, sample).await?;
+        Ok(self.execution_time.check_ahead(time * count, &self.call)?)
     }
 
     /// Returns a generator that is seeded by that of the guest, which a replay repeats.

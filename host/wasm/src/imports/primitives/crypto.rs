@@ -15,6 +15,9 @@ use crate::imports::bindings::primitives::SharedHasher;
 use crate::imports::bindings::primitives::oprc::primitives::crypto as wit;
 use crate::instance::StoreData;
 
+/// A key derivation with fewer samples takes a few milliseconds, so its time is not estimated.
+const SAMPLES_MIN: u32 = 8;
+
 type Bytes = Vec<u8>;
 type Handle = Resource<SharedHasher>;
 
@@ -81,6 +84,13 @@ impl wit::Host for StoreData {
         iterations: u32,
         length: u32,
     ) -> Reply<Bytes> {
+        let samples = kdf::pbkdf2_samples(&hash, iterations, length).unwrap_or(0);
+        if samples >= SAMPLES_MIN {
+            let hash = hash.clone();
+            self.check_time_for(samples, 0, move || kdf::pbkdf2_sample(&hash))
+                .await?;
+        }
+
         let cost = Cost::High(password.len());
         let work = move || kdf::pbkdf2(&hash, &password, &salt, iterations, length);
         self.compute(cost, work).await
@@ -107,6 +117,11 @@ impl wit::Host for StoreData {
                  manifest, or lower N and raise p"
             );
             return Ok(Err(Error::TooLarge(message).into()));
+        }
+
+        if scrypt.samples() >= SAMPLES_MIN {
+            self.check_time_for(scrypt.samples(), MIB, kdf::Scrypt::sample)
+                .await?;
         }
 
         let cost = Cost::High(scrypt.memory_bytes() + password.len());

@@ -70,6 +70,7 @@ fn method_entry(class: &Ident, method: &Method) -> TokenStream {
     let name = member.name();
     let public = method.public.as_ref();
     let public = optional(public.map(|case| quote!(::oprc::__private::Public::#case)));
+    let public_options = &method.public_options;
     let is_reply = member.reply_type().is_some();
 
     let arguments = Ident::new("arguments", Span::mixed_site());
@@ -91,6 +92,7 @@ fn method_entry(class: &Ident, method: &Method) -> TokenStream {
             doc: #doc,
             kind: ::oprc::__private::Kind::#kind,
             public: #public,
+            public_options: &[#(#public_options),*],
             is_private: #is_private,
             is_reply: #is_reply,
             schema: || {
@@ -194,9 +196,22 @@ fn rule(name: &Ident, authorize: &Ident, class: &Class) -> TokenStream {
         quote!(#conditions #text => #method_enum::#case,)
     });
     let function = quote_spanned!(authorize.span()=> #name::#authorize);
+    let is_for_visitors =
+        |method: &Method| method.member.has_object() && method.public_options.contains(&"visitors");
+    let (user_type, user) = if class.has_optional_user {
+        (quote!(::core::option::Option<&::oprc::User>), quote!())
+    } else if class.methods.iter().any(is_for_visitors) {
+        let message = "a method is open to visitors, who have no user; write \
+                       `user: Option<&oprc::User>`";
+        return Error::new_spanned(authorize, message).into_compile_error();
+    } else {
+        let user = quote!(let ::core::option::Option::Some(user) = user else { return false };);
+        (quote!(&::oprc::User), user)
+    };
     quote! {
         |user, method| {
-            let rule: fn(&#name, &::oprc::User, #method_enum) -> bool = #function;
+            let rule: fn(&#name, #user_type, #method_enum) -> bool = #function;
+            #user
             let method = match method {
                 #(#arms)*
                 #connect => #method_enum::#connection,

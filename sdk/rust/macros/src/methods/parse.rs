@@ -6,7 +6,7 @@ use syn::{
     Attribute, Error, FnArg, Ident, ImplItemFn, Result, ReturnType, Visibility, parse_quote,
 };
 
-use crate::marks::{Marks, conditions, is_for_users, state_version};
+use crate::marks::{Marks, conditions, public_options, state_version};
 use crate::member::{Kind, Member};
 use crate::stubs::helper_method;
 use crate::types::{arguments_of, read_as};
@@ -20,6 +20,8 @@ pub(super) struct Class {
     /// It has a function `authorize`, even if that has a mistake.
     pub(super) has_rule: bool,
     pub(super) authorize: Option<Ident>,
+    /// Its `user` is an `Option`.
+    pub(super) has_optional_user: bool,
     pub(super) http: Option<Ident>,
     /// With the state version.
     pub(super) upgrade: Option<(Ident, u32)>,
@@ -31,6 +33,7 @@ pub(super) struct Method {
     /// The cases of `Kind` and `Public` in the SDK's registry.
     pub(super) kind: TokenStream,
     pub(super) public: Option<TokenStream>,
+    pub(super) public_options: Vec<&'static str>,
     pub(super) is_private: bool,
 }
 
@@ -85,6 +88,10 @@ impl Class {
             .is_some_and(|it| it.mutability.is_none());
         if only_reads && signature.inputs.len() == 3 {
             self.authorize = Some(signature.ident.clone());
+            self.has_optional_user = matches!(
+                &signature.inputs[1],
+                FnArg::Typed(user) if arguments_of(&user.ty, "Option").is_some()
+            );
             return Ok(());
         }
         let message = format!(
@@ -139,10 +146,11 @@ impl Method {
             Kind::Workflow => quote!(Workflow),
             Kind::Task => quote!(Task),
         };
-        let public = marks.public.as_ref().map(|mark| public_as(&member, mark));
+        let options = marks.public.as_ref().map(public_options).transpose()?;
         Ok(Self {
             kind,
-            public: public.transpose()?,
+            public: options.as_ref().map(|_| public_as(&member)),
+            public_options: options.unwrap_or_default(),
             is_private: marks.private.is_some() || (gets_replies(function) && !is_pub(function)),
             member,
         })
@@ -189,14 +197,10 @@ fn check_not_constructor(function: &ImplItemFn, member: &Member) -> Result<()> {
     }
 }
 
-fn public_as(member: &Member, mark: &Attribute) -> Result<TokenStream> {
-    match (member.has_object(), is_for_users(mark)?) {
-        (true, false) => Ok(quote!(Method)),
-        (false, false) => Ok(quote!(Function)),
-        (false, true) => Ok(quote!(UserFunction)),
-        (true, true) => {
-            let message = "`authorize` decides which users can call a method; write #[public]";
-            Err(Error::new_spanned(mark, message))
-        }
+fn public_as(member: &Member) -> TokenStream {
+    if member.has_object() {
+        quote!(Method)
+    } else {
+        quote!(Function)
     }
 }

@@ -42,7 +42,10 @@ pub struct Item {
 
 #[oprc::methods]
 impl Item {
-    fn authorize(&self, user: &User, method: ItemMethod) -> bool {
+    fn authorize(&self, user: Option<&User>, method: ItemMethod) -> bool {
+        let Some(user) = user else {
+            return !self.keepers.is_empty();
+        };
         match method {
             ItemMethod::Create => self.keepers.is_empty(),
             ItemMethod::View | ItemMethod::Reserve => true,
@@ -105,14 +108,21 @@ impl Item {
         Self::at(other).reserve(order, old.count, old.gift_note)
     }
 
-    #[public]
+    #[public(visitors)]
     pub fn view(&self) -> Json {
         let held = Vec::from_iter(self.reservations.values());
         json!({ "name": self.name, "on_hand": self.on_hand, "status": self.status, "held": held })
     }
 
+    /// Adds a piece to each item that the caller keeps, and returns their number.
+    #[public]
+    pub fn restock_all(items: Vec<String>) -> usize {
+        let results = items.iter().map(|id| Self::try_as_caller(id).restock(1));
+        results.flatten().count()
+    }
+
     /// The items with fewer pieces than this.
-    #[public(users)]
+    #[public]
     pub fn low_stock(below: u32) -> Vec<String> {
         let is_low = Self::FIELDS.on_hand.lt(&below);
         Self::query().filter(is_low).find(100).ids()

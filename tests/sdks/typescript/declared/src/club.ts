@@ -16,6 +16,7 @@ import {
   socket,
   task,
   timer,
+  type VisitorAccess,
 } from "oprc-sdk";
 
 declare module "oprc-sdk" {
@@ -81,24 +82,28 @@ export class Club {
     return this.members;
   }
 
-  /** @public users */
+  /** @public */
   static crash() {
     throw new RangeError("too far");
   }
 
-  /** @public users */
+  /** @public */
   static miscount() {
     return count("Club", { where: { secret: {} } });
   }
 
-  /** @public users */
+  /** @public */
   static me() {
     return { id: context.user.id, email: context.user.claims.email };
   }
 
-  /** @public */
   static motto() {
     return "welcome";
+  }
+
+  /** @public visitors */
+  static peek(id: string) {
+    return remote<Club>("Club", id, { asCaller: true }).view().notes;
   }
 
   private static work() {
@@ -143,4 +148,18 @@ export class Locker extends Guarded {
     this.visitors.push(context.user.id);
     return [...this.visitors, ...this.visits.keys()];
   }
+}
+
+export class Poster {
+  authorize({ user, method }: VisitorAccess<Poster>) {
+    return method === "read" ? context.self!.id !== "draft" || user !== undefined : true;
+  }
+
+  /** @public visitors @readonly */
+  read() {
+    return "tonight";
+  }
+
+  /** @public */
+  sign() {}
 }

@@ -66,7 +66,7 @@ test.each([
   ["open() {} /** @public */\nsecret() {}", "may belong to other code"],
   ["\n/** @public */\n// old() {}\nsecret() {}", "may belong to other code"],
   ["/** @public @internal */ run() {}", "both @public and @internal"],
-  ["/** @public users */ run() {}", "@public users on a static function"],
+  ["/** @public users */ run() {}", "@public alone admits signed-in users"],
   ["/** @public admins */ static run() {}", "cannot be marked with @public admins"],
   ["/** @public */ title = ''; run() {}", "it is no method"],
   ["/** @public */ private run() {}", "it is private"],

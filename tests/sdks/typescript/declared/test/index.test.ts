@@ -7,6 +7,7 @@ import {
   type Jobs,
   type Locker,
   Money,
+  type Poster,
   type Rich,
   type Shop,
   type Simple,
@@ -388,9 +389,22 @@ test("the mark of a static function says whether users reach it", async () => {
   expect(await ann.me()).toEqual({ id: "ann", email: "ann@example.com" });
   await expect(ann.motto()).rejects.toMatchObject(DENIED);
 
-  const service = server.as({ sub: "shop", scope: "oprc:call" }).functions<typeof Club>("Club");
-  expect(await service.motto()).toBe("welcome");
   await expect(server.functions<typeof Club>("Club").me()).rejects.toThrow('server.as("ann")');
+});
+
+test("a visitor reaches what is marked for visitors, if `authorize` agrees", async () => {
+  const poster = (id: string) => server.asVisitor().object<Poster>("Poster", id);
+  expect(await poster("a").read()).toBe("tonight");
+  await expect(poster("a").sign()).rejects.toMatchObject({ code: "unauthenticated" });
+  await expect(poster("draft").read()).rejects.toMatchObject(DENIED);
+});
+
+test("a function calls an object with the rights of its caller", async () => {
+  const { id } = await foundClub();
+  const peek = (client: typeof server) => client.functions<typeof Club>("Club").peek(id);
+  expect(await peek(server.as("ann"))).toEqual(["first"]);
+  await expect(peek(server.as("bob"))).rejects.toMatchObject(DENIED);
+  await expect(peek(server.asVisitor())).rejects.toMatchObject({ code: "unauthenticated" });
 });
 
 test("a test sees the exception that is hidden from its user", async () => {

@@ -54,6 +54,13 @@ app.get("/events", (c) =>
     await stream.writeSSE({ event: "end", data: "done" });
   }),
 );
+app.get("/farewell", (c) =>
+  streamSSE(c, async (stream) => {
+    await stream.writeSSE({ data: "hello" });
+    while (!stream.aborted || !c.req.raw.signal.aborted) await stream.sleep(20);
+    journal("farewell").add("left", new Date());
+  }),
+);
 export default app;
 
 export class Router {

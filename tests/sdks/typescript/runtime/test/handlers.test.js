@@ -61,6 +61,17 @@ test("a handler gets the sender's method, URL and headers, and none of the host'
   assert.doesNotMatch(Object.keys(headers).join(), /oprc|spin/);
 });
 
+test("a handler outlives its client, and its signal and its stream tell it", async () => {
+  const reader = (await server.fetch("Shop", "/farewell")).body.getReader();
+  await reader.read();
+  await reader.cancel();
+  const journal = server.object("Journal", "farewell");
+  for (let tries = 0; (await journal.fetch()).length === 0; tries++) {
+    assert.ok(tries < 300, "the handler has not ended");
+    await new Promise((resolve) => setTimeout(resolve, 100));
+  }
+});
+
 test("a body arrives as it was sent", async () => {
   const body = '{ "a" :\r\n"ä" }';
   assert.deepEqual(await summary(await post("Plain", "/text", body)), [202, `got ${body}`]);

@@ -10,7 +10,7 @@ use crate::notebook::Notebook;
 const MINUTE: Duration = Duration::from_mins(1);
 
 /// Declares two tests. In the body, `at!`, `try_at!` and `advance!` use the place of the test, and
-/// `user!` changes who calls.
+/// `user!` changes who calls: without an id, a visitor.
 macro_rules! in_both {
     ($name:ident, $body:block) => {
         mod $name {
@@ -29,9 +29,17 @@ macro_rules! in_both {
                         <$class as oprc::Class>::try_at($id)
                     };
                 }
+                macro_rules! functions {
+                    ($class:ty) => {
+                        <$class as oprc::Class>::functions()
+                    };
+                }
                 macro_rules! user {
                     ($id:expr) => {
                         oprc::testing::set_user($id)
+                    };
+                    () => {
+                        oprc::testing::set_visitor()
                     };
                 }
                 macro_rules! advance {
@@ -57,9 +65,17 @@ macro_rules! in_both {
                         client.try_at::<$class>($id)
                     };
                 }
+                macro_rules! functions {
+                    ($class:ty) => {
+                        client.functions::<$class>()
+                    };
+                }
                 macro_rules! user {
                     ($id:expr) => {
                         client = server.as_user($id)
+                    };
+                    () => {
+                        client = server.as_visitor()
                     };
                 }
                 macro_rules! advance {
@@ -106,6 +122,21 @@ in_both!(users_reserve_and_substitute, {
     advance!(15 * MINUTE);
     let on_hand = ["tea", "coffee"].map(|item| at!(Item, item).view()["on_hand"].clone());
     assert_eq!(on_hand, [3, 2]);
+});
+
+in_both!(authorize_decides_about_visitors_and_calls_as_the_caller, {
+    for (user, item) in [("ann", "tea"), ("bob", "milk")] {
+        user!(user);
+        at!(Item, item).create(item.to_owned());
+    }
+    let items = ["tea", "milk"].map(str::to_owned).to_vec();
+    assert_eq!(functions!(Item).restock_all(items), 1);
+
+    user!();
+    assert_eq!(at!(Item, "tea").view()["on_hand"], 0);
+    assert_eq!(at!(Item, "milk").view()["on_hand"], 1);
+    assert_eq!(code(try_at!(Item, "nothing").view()), "denied");
+    assert_eq!(code(try_at!(Item, "tea").restock(1)), "unauthenticated");
 });
 
 in_both!(fields_are_stored_as_the_method_leaves_them, {

@@ -319,6 +319,7 @@ pub(crate) fn public(code: Code) -> Code {
     match code {
         Code::NotLeader => Code::NoQuorum,
         Code::StaleClass | Code::Yield => Code::Unavailable,
+        Code::NeedsCaller => Code::Internal,
         code => code,
     }
 }
@@ -426,7 +427,9 @@ impl<'a> ProblemDocument<'a> {
 /// Default advice for problems without their own.
 const fn default_hint(code: Code) -> &'static str {
     match code {
-        Code::Internal => "see the server's log; if it happens again, report it with the log",
+        Code::Internal | Code::NeedsCaller => {
+            "see the server's log; if it happens again, report it with the log"
+        }
         Code::Invalid => "correct the request; the same request will fail again",
         Code::Unauthenticated => "send credentials",
         Code::Denied => "use credentials with this permission",

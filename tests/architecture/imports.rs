@@ -100,7 +100,7 @@ impl Crate {
             let path = [path, &[child.ident.to_string()]].concat();
             if let Some((_, items)) = &child.content {
                 self.load(source, &path, file, items);
-            } else {
+            } else if !child.attrs.iter().any(|it| it.path().is_ident("path")) {
                 let stem = path.join("/");
                 self.load_file(
                     source,

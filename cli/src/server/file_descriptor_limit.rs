@@ -80,6 +80,13 @@ impl OpenFiles {
         if config.connections_max <= connections_max {
             return config;
         }
+        // The default of a machine with much memory is often more than its limit on files.
+        if connections_max >= GatewayConfig::default().connections_max {
+            return GatewayConfig {
+                connections_max,
+                ..config
+            };
+        }
         tracing::warn!(
             open_files = self.limit,
             connections = connections_max,

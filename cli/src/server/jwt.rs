@@ -23,7 +23,7 @@ pub(crate) struct JwtArgs {
     pub(crate) jwt_audience: Vec<String>,
     /// JSON Web Key Set of the issuer: a file or an https URL [default: found by OIDC discovery]
     ///
-    /// A file is checked for changes every second. Give one for all issuers, or one for each.
+    /// A file is checked for changes every second. Give one for each issuer, in their order.
     #[arg(long, value_name = "FILE|URL", value_delimiter = ',')]
     pub(crate) jwt_jwks: Vec<KeySource>,
     /// URL at which MCP clients reach this server, such as `https://app.example`
@@ -63,13 +63,13 @@ impl JwtArgs {
             };
         }
 
-        if self.jwt_jwks.len() > 1 && self.jwt_jwks.len() != issuers.len() {
+        if !self.jwt_jwks.is_empty() && self.jwt_jwks.len() != issuers.len() {
             return Err(Failure::usage(
-                "give --jwt-jwks once for all issuers, or once for each",
+                "give --jwt-jwks once for each issuer, so that one cannot sign for another",
             ));
         }
         let keys = |index: usize| {
-            let named = self.jwt_jwks.get(index).or(self.jwt_jwks.first()).cloned();
+            let named = self.jwt_jwks.get(index).cloned();
             named
                 .or_else(|| KeySource::of_issuer(issuers[index]))
                 .ok_or_else(|| {

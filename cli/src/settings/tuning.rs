@@ -22,6 +22,8 @@ const BLOCK_CACHE_DIVISOR: usize = 32;
 /// The largest default. It has capacity for the index rows of a few million objects.
 const BLOCK_CACHE_MIB_MAX: usize = 128;
 
+/// An open stream needs up to 20 KiB, so these can take a quarter of the memory.
+const STREAMS_PER_MIB: usize = 12;
 /// An address may send the requests of this many seconds at once, as for the files of a page.
 const VISITOR_BURST_SECONDS: u64 = 10;
 
@@ -83,20 +85,20 @@ impl Reader {
         // The compiler itself needs some of the memory.
         self.set("compile-memory-mib", &mut compiler.memory_mib, at_least(64));
         let host_memory_mib = self.get("host-memory-mib", at_least(512));
+        let machine_mib = || memory_bytes().unwrap_or(0) / MIB;
+        let memory_mib = host_memory_mib.map_or_else(machine_mib, |mib| mib as usize);
         Tuning {
-            store: self.store(host_memory_mib),
+            store: self.store(memory_mib),
             compiler,
             host_memory_mib,
             always_replays: false,
-            gateway: self.gateway(),
+            gateway: self.gateway(memory_mib),
             jwt: self.jwt(),
         }
     }
 
-    fn store(&mut self, host_memory_mib: Option<u32>) -> OdgmConfig {
+    fn store(&mut self, memory_mib: usize) -> OdgmConfig {
         let mut store = OdgmConfig::new(PathBuf::new());
-        let machine_mib = || memory_bytes().unwrap_or(0) / MIB;
-        let memory_mib = host_memory_mib.map_or_else(machine_mib, |mib| mib as usize);
         store.block_cache_mib =
             (memory_mib / BLOCK_CACHE_DIVISOR).clamp(store.block_cache_mib, BLOCK_CACHE_MIB_MAX);
 
@@ -116,8 +118,11 @@ impl Reader {
         store
     }
 
-    fn gateway(&mut self) -> GatewayConfig {
+    fn gateway(&mut self, memory_mib: usize) -> GatewayConfig {
         let mut config = GatewayConfig::default();
+        let streams = (memory_mib * STREAMS_PER_MIB).min(1_000_000);
+        config.open_streams_max = config.open_streams_max.max(streams);
+        config.connections_max = config.connections_max.max(streams);
         let calls = within(1, 100_000);
         let count = within(1, 1_000_000);
         self.set("max-concurrency", &mut config.concurrency_max, calls);

@@ -1,23 +1,48 @@
 //! What a run of a live method has read, as the commits that can change its result.
 //!
 //! A host derives dependencies from the reads of a run, and a gateway from each event. A run is
-//! outdated if the two have one in common. Both sides may name too many, but never too few.
+//! outdated if the two have one in common, or if the event falls into one of its ranges. Both sides
+//! may name too many, but never too few.
 
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 use crate::id::ClassName;
 use crate::indexes::{IndexField, IndexTime};
+use crate::key_range::KeyRange;
 use crate::read_set::{Dependency, DependencyKind};
 use crate::scalar::Scalar;
 use crate::wire::{Condition, ConditionOperator, Event, FieldAction, ObjectAction, QueryPage};
 
 /// Dependencies that are kept apart. Beyond it, those in one class merge into the whole class.
 const DEPENDENCIES_MAX: usize = 256;
+/// The same for the ranges of fields, which merge into their object.
+const FIELD_RANGES_MAX: usize = 64;
+/// A longer value bounds no range, because an index compares only the beginning of a text.
+const BOUND_BYTES_MAX: usize = 64;
 
 impl Dependency {
     /// On one object, which need not exist.
     pub fn on_object(class: &ClassName, id: &str) -> Self {
         Self::new(class.as_str(), DependencyKind::Object, id)
+    }
+
+    /// On the existence of one object, and on its fields among `keys`.
+    pub fn on_fields(class: &ClassName, id: &str, keys: &KeyRange) -> Self {
+        Self {
+            term: keys.start().to_owned(),
+            end: keys.end().unwrap_or_default().to_owned(),
+            ..Self::new(class.as_str(), DependencyKind::Fields, id)
+        }
+    }
+
+    /// On the existence of one object, and on one of its fields. No field has the empty key.
+    pub fn on_field(class: &ClassName, id: &str, key: &str) -> Self {
+        Self {
+            term: key.to_owned(),
+            end: format!("{key}\0"),
+            ..Self::new(class.as_str(), DependencyKind::Fields, id)
+        }
     }
 
     /// On the connections of one object.
@@ -30,28 +55,92 @@ impl Dependency {
         Self::new(class, DependencyKind::Class, "")
     }
 
-    /// Those of a query. `page` has the objects that it has found, unless it counts or has failed.
+    /// Those of a query with this `order`, such as `-due,name`. `page` has the objects that it has
+    /// found, unless it counts or has failed. Their first field of the order narrows the range.
     pub fn of_query(
         class: &ClassName,
         conditions: &[Condition],
+        order: &str,
         page: Option<&QueryPage>,
     ) -> Vec<Self> {
-        let Some((path, term)) = most_selective(conditions) else {
-            return vec![Self::on_class(class.as_str())];
+        let (entering, deciding): (_, Vec<_>) = match most_selective(conditions) {
+            Some((path, term)) => (Self::on_value(class, path, term), vec![path]),
+            None => match Self::on_range(class, conditions, order, page) {
+                Some(range) => (range, conditions.iter().map(|it| &*it.field).collect()),
+                None => return vec![Self::on_class(class.as_str())],
+            },
         };
 
         // The value tells which objects enter the result or change in it, but not which leave.
-        let mut all = vec![Self::on_value(class, path, term)];
+        let mut all = vec![entering];
         let found = page.iter().flat_map(|page| &page.items);
         all.extend(found.map(|found| Self::on_object(class, &found.object.id)));
         if page.is_none_or(|page| page.more) {
             let lost = |key| Self::new(class.as_str(), DependencyKind::LostValue, key);
-            all.extend([IndexField::parse(path).key(), ""].map(lost));
+            let keys = deciding.iter().map(|path| IndexField::parse(path).key());
+            all.extend(keys.chain([""]).map(lost));
         }
         all
     }
 
-    /// Those that a commit touches, except for [`DependencyKind::Value`].
+    /// The range of one field in which an object must be to enter the result. `None` without bounds.
+    fn on_range(
+        class: &ClassName,
+        conditions: &[Condition],
+        order: &str,
+        page: Option<&QueryPage>,
+    ) -> Option<Self> {
+        let ordered = first_of_order(order);
+        let path = ordered.map(|(path, _)| path);
+        let path = path.or_else(|| Some(&conditions.first()?.field))?;
+        let mut range = Self::new(class.as_str(), DependencyKind::Values, path);
+        for condition in conditions.iter().filter(|it| it.field == path) {
+            let bound = match condition.operator() {
+                ConditionOperator::Greater | ConditionOperator::AtLeast => &mut range.term,
+                ConditionOperator::Less | ConditionOperator::AtMost => &mut range.end,
+                _ => continue,
+            };
+            *bound = bound_of(&condition.scalar());
+        }
+
+        let last = page.filter(|it| it.more).and_then(|it| it.items.last());
+        if let Some(((_, is_descending), last)) = ordered.zip(last) {
+            let field = IndexField::parse(path);
+            let stored = last.fields.iter().find(|it| it.key == field.key());
+            let value = stored.map(|it| Scalar::of_field(&it.value, field.pointer()));
+            let bound = value.as_ref().map(bound_of).unwrap_or_default();
+            if is_descending {
+                range.term = bound;
+            } else {
+                range.end = bound;
+            }
+        }
+        Some(range).filter(|range| !range.term.is_empty() || !range.end.is_empty())
+    }
+
+    /// Whether a commit of its object touches this range of [`DependencyKind::Fields`].
+    pub fn has_change_of(&self, event: &Event) -> bool {
+        let has_key = |key: &str| *self.term <= *key && (self.end.is_empty() || *key < *self.end);
+        match event.action() {
+            ObjectAction::None => false,
+            ObjectAction::Update if event.unlisted == 0 => {
+                event.changes.iter().any(|change| has_key(&change.key))
+            }
+            _ => true,
+        }
+    }
+
+    /// Whether a field with these bytes may be in this range of [`DependencyKind::Values`].
+    pub fn has_value(&self, field: &[u8]) -> bool {
+        let value = Scalar::of_field(field, IndexField::parse(&self.subject).pointer());
+        let is_beyond = |bound: &str, side| {
+            let other = Scalar::of_field(bound.as_bytes(), "");
+            !bound.is_empty() && certain_order(&value, &other) == Some(side)
+        };
+        !is_beyond(&self.term, Ordering::Less) && !is_beyond(&self.end, Ordering::Greater)
+    }
+
+    /// Those that a commit touches, except for values and ranges.
     pub fn of_event(class: &ClassName, event: &Event) -> Vec<Self> {
         let mut all = Vec::new();
         if event.action() != ObjectAction::None {
@@ -100,7 +189,56 @@ impl Dependency {
             kind: kind as i32,
             subject: subject.to_owned(),
             term: String::new(),
+            end: String::new(),
         }
+    }
+
+    /// What a range is a part of: its whole object, or all values of its path. Both are in the same
+    /// stream of events as the range.
+    pub fn widened(&self) -> Option<Self> {
+        let kind = match self.kind() {
+            DependencyKind::Fields => DependencyKind::Object,
+            DependencyKind::Values => DependencyKind::Values,
+            _ => return None,
+        };
+        Some(Self::new(&self.class, kind, &self.subject))
+    }
+}
+
+/// The path of the field that decides an order first, and whether it descends.
+pub fn first_of_order(order: &str) -> Option<(&str, bool)> {
+    let first = order.split(',').next()?;
+    let path = first.strip_prefix('-');
+    Some((path.unwrap_or(first), path.is_some())).filter(|(path, _)| !path.is_empty())
+}
+
+/// The JSON of a value that can bound a range; otherwise the empty text.
+fn bound_of(value: &Scalar<'_>) -> String {
+    let json = match value {
+        Scalar::Number(number) => (*number).to_owned(),
+        Scalar::Text(text) => serde_json::Value::from(&**text).to_string(),
+        _ => String::new(),
+    };
+    Some(json)
+        .filter(|json| json.len() <= BOUND_BYTES_MAX)
+        .unwrap_or_default()
+}
+
+/// The order of two values, if it is the same whether or not their index has times.
+fn certain_order(value: &Scalar<'_>, other: &Scalar<'_>) -> Option<Ordering> {
+    match (value, other) {
+        (Scalar::Number(value), Scalar::Number(other)) => {
+            value.parse::<f64>().ok()?.partial_cmp(&other.parse().ok()?)
+        }
+        (Scalar::Text(value), Scalar::Text(other)) => {
+            let of_texts = value.cmp(other);
+            match [value, other].map(|text| IndexTime::parse_or_utc(text)) {
+                [None, None] => Some(of_texts),
+                [Some(value), Some(other)] => Some(of_texts).filter(|it| *it == value.cmp(&other)),
+                _ => None,
+            }
+        }
+        _ => None,
     }
 }
 
@@ -140,16 +278,40 @@ pub struct Dependencies(BTreeSet<Dependency>);
 impl Dependencies {
     /// Whether each commit that touches `dependency` also touches one of these.
     pub fn covers(&self, dependency: &Dependency) -> bool {
-        self.0.contains(dependency) || self.0.contains(&Dependency::on_class(&dependency.class))
+        self.0.contains(dependency)
+            || self.0.contains(&Dependency::on_class(&dependency.class))
+            || dependency
+                .widened()
+                .is_some_and(|whole| self.0.contains(&whole))
     }
 
-    /// Keeps only those that cover one of `needed`.
-    pub fn retain_for(&mut self, needed: &[Dependency]) {
-        let exact: BTreeSet<_> = needed.iter().collect();
-        self.0.retain(|own| match own.kind() {
-            DependencyKind::Class => needed.iter().any(|other| other.class == own.class),
-            _ => exact.contains(own),
+    /// Narrows these to `needed`, which they cover. A whole class stays, because its parts can be
+    /// in other streams of events, which would begin too late.
+    pub fn narrow_to(&mut self, needed: &[Dependency]) {
+        self.0.retain(|own| {
+            own.kind() == DependencyKind::Class && needed.iter().any(|it| it.class == own.class)
         });
+        self.extend(needed.iter().cloned());
+    }
+
+    /// Replaces the ranges of fields of an object by `whole`, if there are too many or `is_due`.
+    fn merge_fields(&mut self, whole: Dependency, is_due: bool) {
+        let first = Dependency {
+            kind: DependencyKind::Fields as i32,
+            ..whole.clone()
+        };
+        let is_part = |own: &Dependency| {
+            (own.kind, &own.subject, &own.class) == (first.kind, &first.subject, &first.class)
+        };
+        let parts = self
+            .0
+            .range(&first..)
+            .take_while(|own| is_part(own))
+            .count();
+        if parts > FIELD_RANGES_MAX || (is_due && parts > 0) {
+            self.0.retain(|own| !is_part(own));
+            self.0.insert(whole);
+        }
     }
 
     /// All of them.
@@ -168,7 +330,17 @@ impl Extend<Dependency> for Dependencies {
                 self.0.retain(|own| own.class != dependency.class);
                 dependency = Dependency::on_class(&dependency.class);
             }
-            self.0.insert(dependency);
+            match dependency.widened() {
+                Some(whole) if dependency.kind() == DependencyKind::Fields => {
+                    self.0.insert(dependency);
+                    self.merge_fields(whole, false);
+                }
+                None if dependency.kind() == DependencyKind::Object => {
+                    self.0.insert(dependency.clone());
+                    self.merge_fields(dependency, true);
+                }
+                _ => drop(self.0.insert(dependency)),
+            }
         }
     }
 }
@@ -178,7 +350,7 @@ impl Extend<Dependency> for Dependencies {
 mod tests {
     use super::*;
     use crate::indexes::parse_condition;
-    use crate::wire::FieldChange;
+    use crate::wire::{Field, FieldChange, QueryMatch};
 
     fn class() -> ClassName {
         ClassName::parse("A").unwrap()
@@ -202,7 +374,7 @@ mod tests {
             ("a=2027-01-01", r#""2027-01-01T01:00:00+01:00""#, true),
         ] {
             let conditions = [parse_condition(condition).unwrap()];
-            let read = Dependency::of_query(&class(), &conditions, Some(&QueryPage::default()));
+            let read = Dependency::of_query(&class(), &conditions, "", Some(&QueryPage::default()));
             let touched = Dependency::of_value(&class(), &conditions[0].field, field.as_bytes());
             assert_eq!(intersect(&read, &touched), expected, "{condition} {field}");
         }
@@ -219,7 +391,8 @@ mod tests {
             ("a<1", ObjectAction::Update, "a", true),
             ("a<1", ObjectAction::None, "a", false),
         ] {
-            let read = Dependency::of_query(&class(), &[parse_condition(condition).unwrap()], None);
+            let conditions = [parse_condition(condition).unwrap()];
+            let read = Dependency::of_query(&class(), &conditions, "", None);
             let change = FieldChange {
                 key: key.into(),
                 ..FieldChange::default()
@@ -239,6 +412,55 @@ mod tests {
     }
 
     #[test]
+    fn full_page_depends_on_the_range_up_to_its_last_object() {
+        let noon = r#""2027-01-01T12:00:00Z""#;
+        for (order, last, field, expected) in [
+            ("-a", "10", "10.0", true),
+            ("-a", "10", "9", false),
+            ("a,b", "10", "9", true),
+            ("a", "10", "11", false),
+            ("a", "10", r#""11""#, true),
+            ("a", r#""m""#, r#""n""#, false),
+            ("-a", noon, r#""2027-01-01T11:00:00Z""#, false),
+            ("-a", noon, r#""2027-01-01T11:00:00-02:00""#, true),
+        ] {
+            let found = QueryMatch {
+                fields: vec![Field {
+                    key: "a".into(),
+                    value: last.into(),
+                }],
+                ..QueryMatch::default()
+            };
+            let page = QueryPage {
+                items: vec![found],
+                more: true,
+                ..QueryPage::default()
+            };
+            let read = Dependency::of_query(&class(), &[], order, Some(&page));
+            assert_eq!(read[0].kind(), DependencyKind::Values);
+            assert_eq!(
+                read[0].has_value(field.as_bytes()),
+                expected,
+                "{order} {field}"
+            );
+        }
+    }
+
+    #[test]
+    fn many_fields_merge_into_their_object() {
+        let field = |id, number: usize| Dependency::on_field(&class(), id, &number.to_string());
+        let mut all = Dependencies::default();
+        all.extend([field("other", 0)]);
+        all.extend((0..FIELD_RANGES_MAX).map(|number| field("o", number)));
+        assert!(!all.covers(&field("o", 1_000)));
+
+        all.extend([field("o", 999)]);
+        assert!(all.covers(&field("o", 1_000)) && !all.covers(&field("other", 1)));
+        all.narrow_to(&[field("o", 1)]);
+        assert_eq!(all.as_set(), &BTreeSet::from([field("o", 1)]));
+    }
+
+    #[test]
     fn many_objects_merge_into_their_class() {
         let object = |number: usize| Dependency::on_object(&class(), &number.to_string());
         let mut all = Dependencies::default();
@@ -247,9 +469,9 @@ mod tests {
 
         all.extend((0..2 * DEPENDENCIES_MAX).map(object));
         assert_eq!(all.as_set().len(), 1);
-        all.retain_for(&[object(0)]);
+        all.narrow_to(&[object(0)]);
         assert!(all.covers(&object(0)));
-        all.retain_for(&[]);
+        all.narrow_to(&[]);
         assert!(!all.covers(&object(0)));
     }
 }

@@ -122,6 +122,9 @@ codes! {
     WorkerLost = 35, "worker-lost", 502, 2, "the worker was lost";
     /// The time of a temporary idempotency key is over.
     KeyExpired = 36, "key-expired", 422, 9, "the time of the idempotency key is over";
+    /// Only within the mesh: a run that subscribers share has asked for its caller, so each of
+    /// them needs a run of its own.
+    NeedsCaller = 37, "needs-caller", 500, 13, "the run needs its caller";
 }
 
 /// Whether a failed operation may have taken effect.

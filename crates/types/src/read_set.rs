@@ -1,7 +1,7 @@
 //! What a host reports with the result or the failure of a live method. [`crate::dependencies`] has
 //! the rules.
 
-/// What one run has read, including its `authorize` and its nested calls.
+/// What one run has read, including its nested calls, and its `authorize` if that was asked.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ReadSet {
     /// A commit that touches none of these cannot change the outcome.
@@ -13,6 +13,9 @@ pub struct ReadSet {
     /// The version of that object.
     #[prost(uint64, tag = "3")]
     pub version: u64,
+    /// The run has read the time of day, so its outcome can change without a commit.
+    #[prost(bool, tag = "4")]
+    pub has_clock: bool,
 }
 
 /// Some of the commits in one class.
@@ -27,9 +30,12 @@ pub struct Dependency {
     /// The object or the field that the kind refers to.
     #[prost(string, tag = "3")]
     pub subject: String,
-    /// The normalised value, for [`DependencyKind::Value`].
+    /// The normalised value, or the lower bound of a range.
     #[prost(string, tag = "4")]
     pub term: String,
+    /// The upper bound of a range. Empty if it has none.
+    #[prost(string, tag = "5")]
+    pub end: String,
 }
 
 /// The commits that a [`Dependency`] stands for.
@@ -47,4 +53,10 @@ pub enum DependencyKind {
     /// Those that overwrite or delete the field with this key. For the empty key, those that can do
     /// so to any field without naming it.
     LostValue = 4,
+    /// Those that create or delete the object with this id, or change one of its fields with a key
+    /// from `term` to before `end`.
+    Fields = 5,
+    /// Those of any object that then has a value from `term` to `end` in the field with this path.
+    /// The bounds are written like the value of a field.
+    Values = 6,
 }

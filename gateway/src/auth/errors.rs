@@ -16,7 +16,10 @@ pub(super) fn unauthenticated(detail: &str) -> ApiError {
 
 /// A visitor has asked for something that no mark can open.
 pub(crate) fn needs_token() -> ApiError {
-    unauthenticated("the request has no credentials")
+    unauthenticated("the request has no credentials").hint(
+        "send a token or an API key as `Authorization: Bearer ...`; an administrator creates a key \
+         with `oprc key create`. A method needs none if its public mark has `visitors`",
+    )
 }
 
 /// A page under `oprc dev` has no token, and so only the rights that it would have in production.
@@ -30,7 +33,7 @@ pub(crate) fn page_needs_token() -> ApiError {
 pub(crate) fn not_public() -> ApiError {
     unauthenticated("the request has no credentials").hint(
         "send an API key as `Authorization: Bearer oprc_...`, or list the path in `public` of \
-         [class.http] in the manifest",
+         [class.http] in the manifest, and deploy the class",
     )
 }
 

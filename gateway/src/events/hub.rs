@@ -15,13 +15,13 @@ use oprc_types::indexes::IndexField;
 use oprc_types::read_set::Dependency;
 use oprc_types::wire::{Event, EventPage, ReadEvents};
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::filter::ObjectScope;
 use super::item::{Commit, GapReason, Item, StreamEnd};
 use super::queue::Queue;
-use super::watchers::Watchers;
+use super::watchers::{Signal, Watchers};
 
 /// What distinguishes the hubs of a gateway.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -51,6 +51,9 @@ pub(super) struct Hub {
     state: Mutex<State>,
     /// Locked while partitions get their readers, so that each gets one.
     pub(super) reader_start: tokio::sync::Mutex<()>,
+    /// For each partition, the time up to which the watchers have seen all its commits. It is
+    /// locked while the partition is asked.
+    pub(super) seen_until: HashMap<PartitionId, tokio::sync::Mutex<Instant>>,
     /// Cancelled when the hub has ended, or has no subscribers left.
     pub(super) stop: CancellationToken,
 }
@@ -77,7 +80,9 @@ impl Hub {
     pub(super) fn new(key: HubKey) -> Self {
         let mut state = State::default();
         state.position.class = key.class_id;
+        let now = |partition: &PartitionId| (*partition, Instant::now().into());
         Self {
+            seen_until: key.partitions.iter().map(now).collect(),
             key,
             state: Mutex::new(state),
             reader_start: tokio::sync::Mutex::default(),
@@ -120,11 +125,9 @@ impl Hub {
 
     /// Adds a partition whose reader begins after the event number `position`.
     pub(super) fn add_partition(&self, partition: PartitionId, position: u64) {
-        self.state
-            .lock()
-            .position
-            .positions
-            .insert(partition, position);
+        let mut state = self.state.lock();
+        state.position.positions.insert(partition, position);
+        state.watchers.positions.insert(partition, position);
     }
 
     /// Adds a subscriber, and returns the position after which its events begin.
@@ -160,23 +163,41 @@ impl Hub {
     }
 
     /// Notifies `signal` of each event that touches `dependency`, and of the end of the hub.
-    pub(super) fn watch(&self, dependency: &Dependency, signal: &Arc<Notify>) {
+    pub(super) fn watch(&self, dependency: &Dependency, signal: &Arc<Signal>) {
         let mut state = self.state.lock();
         state.watchers.add(dependency, signal);
         if state.ended.is_some() {
-            signal.notify_one();
+            signal.lock().set(None);
         }
     }
 
     /// Undoes [`Self::watch`].
-    pub(super) fn unwatch(&self, dependency: &Dependency, signal: &Arc<Notify>) {
+    pub(super) fn unwatch(&self, dependency: &Dependency, signal: &Arc<Signal>) {
         self.state.lock().watchers.remove(dependency, signal);
+    }
+
+    /// The last event of a partition that the watchers have seen.
+    pub(super) fn watched_position(&self, partition: PartitionId) -> Option<u64> {
+        self.state
+            .lock()
+            .watchers
+            .positions
+            .get(&partition)
+            .copied()
+    }
+
+    /// Delivers events only to the watchers, ahead of the reader of their partition.
+    pub(super) fn deliver_to_watchers(&self, partition: PartitionId, page: &EventPage) {
+        let watchers = &mut self.state.lock().watchers;
+        watchers.deliver(&self.key.class, self.field(), partition, page);
     }
 
     /// Delivers the next events of a partition to the subscribers that want them.
     pub(super) fn deliver(&self, partition: PartitionId, page: &EventPage) {
         let state = &mut *self.state.lock();
-        state.watchers.deliver(&self.key.class, self.field(), page);
+        state
+            .watchers
+            .deliver(&self.key.class, self.field(), partition, page);
         if let Some(end) = page.gap {
             state.position.positions.insert(partition, end);
             for queue in state.queues() {

@@ -35,4 +35,4 @@ pub(crate) use self::partition_reader::heartbeat_interval;
 pub(crate) use self::registry::Hubs;
 pub(crate) use self::subscribe::subscribe;
 pub(crate) use self::subscription_request::SubscriptionRequest;
-pub(crate) use self::watch::Watch;
+pub(crate) use self::watch::{Period, Watch};

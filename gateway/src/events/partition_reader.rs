@@ -104,6 +104,38 @@ pub(super) async fn read_events(
         .await
 }
 
+/// Lets the watchers of a hub see each commit of a partition that has happened before `time`. The
+/// callers of one moment share a request.
+///
+/// # Errors
+/// The error of a partition whose leader does not respond in time.
+pub(super) async fn catch_up(
+    state: &GatewayState,
+    hub: &Hub,
+    partition: PartitionId,
+    time: Instant,
+) -> Result<()> {
+    let deadline = Instant::now() + Duration::from_millis(RESPONSE_MS);
+    let mut seen_until = hub.seen_until[&partition].lock().await;
+    if *seen_until > time {
+        return Ok(());
+    }
+
+    let begun = Instant::now();
+    loop {
+        let read = ReadEvents {
+            after: hub.watched_position(partition),
+            ..hub.read_request(partition)
+        };
+        let page = read_events(state, &hub.key.class, &read, deadline).await?;
+        hub.deliver_to_watchers(partition, &page);
+        if !page.more {
+            *seen_until = begun;
+            return Ok(());
+        }
+    }
+}
+
 /// Reads a page of events, and repeats the request until it succeeds.
 pub(super) async fn read_page(
     state: &GatewayState,

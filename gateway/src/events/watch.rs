@@ -2,31 +2,45 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
-use futures::FutureExt as _;
+use futures::future::try_join_all;
 use oprc_types::catalog::CatalogView;
-use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::id::{ClassName, ObjectId, PartitionId};
 use oprc_types::read_set::{Dependency, DependencyKind};
-use tokio::sync::Notify;
+use oprc_types::wire::{Event, Tag};
+use tokio::time::Instant;
 
 use super::hub::EventContent;
+use super::partition_reader::catch_up;
 use super::registry::{HubLease, Hubs};
 use super::subscribe::open_hub;
+use super::watchers::{Outdated, Signal};
 use crate::context::Context;
 use crate::error::Result;
+use crate::state::GatewayState;
 
 /// Tells whether a commit has touched any of its dependencies.
 #[derive(Default)]
 pub(crate) struct Watch {
-    signal: Arc<Notify>,
+    signal: Arc<Signal>,
     entries: Vec<Entry>,
 }
 
 /// A dependency in its hub, until this is dropped.
 struct Entry {
     dependency: Dependency,
-    signal: Arc<Notify>,
+    signal: Arc<Signal>,
     lease: Arc<HubLease>,
+    partitions: Vec<PartitionId>,
+}
+
+/// What a [`Watch`] learns from one reset to the next.
+#[derive(Clone)]
+pub(crate) struct Period {
+    outdated: Arc<Outdated>,
+    /// The partitions whose commits count.
+    sources: Arc<[(Arc<HubLease>, PartitionId)]>,
 }
 
 impl Watch {
@@ -43,10 +57,21 @@ impl Watch {
         wanted: &BTreeSet<Dependency>,
     ) -> Result<()> {
         // First, so that a hub that ends from now on leaves its signal.
-        self.signal.notified().now_or_never();
+        std::mem::take(&mut *self.signal.lock()).set(None);
+        self.replace(context, hubs, view, wanted).await
+    }
 
+    /// As [`Self::reset`], but keeps the changes so far. No commit is missed if the present
+    /// dependencies cover the new ones in the same hubs.
+    pub(crate) async fn replace(
+        &mut self,
+        context: &Context,
+        hubs: &Hubs,
+        view: &CatalogView,
+        wanted: &BTreeSet<Dependency>,
+    ) -> Result<()> {
         let mut missing: BTreeSet<_> = wanted.iter().collect();
-        // Dropped last, because new entries can need the same hubs.
+        // Dropped last, because new entries can need the same hubs, and take over from these.
         let _obsolete: Vec<_> = self
             .entries
             .extract_if(.., |entry| {
@@ -72,27 +97,107 @@ impl Watch {
         let class = ClassName::parse(&dependency.class)?;
         let subject = &dependency.subject;
         let (object, kind) = match dependency.kind() {
-            DependencyKind::Object | DependencyKind::Connections => {
+            DependencyKind::Object | DependencyKind::Fields | DependencyKind::Connections => {
                 (Some(ObjectId::parse(subject)?), EventContent::Changes)
             }
             DependencyKind::Class | DependencyKind::LostValue => (None, EventContent::Changes),
-            DependencyKind::Value => (None, EventContent::Field(subject.clone())),
+            DependencyKind::Value | DependencyKind::Values => {
+                (None, EventContent::Field(subject.clone()))
+            }
         };
 
         let object = object.as_ref();
-        let (lease, _) = open_hub(context, hubs, view, deployed, &class, object, kind).await?;
+        let (lease, partitions) =
+            open_hub(context, hubs, view, deployed, &class, object, kind).await?;
         lease.hub.watch(dependency, &self.signal);
         self.entries.push(Entry {
             dependency: dependency.clone(),
             signal: self.signal.clone(),
             lease,
+            partitions,
         });
         Ok(())
     }
 
     /// Waits until a commit may have touched a dependency since [`Self::reset`].
     pub(crate) async fn changed(&self) {
-        self.signal.notified().await;
+        let outdated = self.signal.lock().clone();
+        outdated.token.cancelled().await;
+    }
+
+    /// Acts as if a commit had touched a dependency.
+    pub(crate) fn touch(&self) {
+        let outdated = self.signal.lock();
+        outdated.is_incomplete.store(true, Ordering::SeqCst);
+        outdated.set(None);
+    }
+
+    /// The time since [`Self::reset`].
+    pub(crate) fn period(&self) -> Period {
+        let mut known = BTreeSet::new();
+        let mut sources = Vec::new();
+        for Entry {
+            lease, partitions, ..
+        } in &self.entries
+        {
+            let is_new = |partition: &&PartitionId| known.insert((Arc::as_ptr(lease), **partition));
+            sources.extend(
+                partitions
+                    .iter()
+                    .filter(is_new)
+                    .map(|it| (lease.clone(), *it)),
+            );
+        }
+        Period {
+            outdated: self.signal.lock().clone(),
+            sources: sources.into(),
+        }
+    }
+}
+
+impl Drop for Watch {
+    fn drop(&mut self) {
+        self.signal.lock().set(None);
+    }
+}
+
+impl Period {
+    /// Whether no commit before `time` has touched a dependency. If it returns `false`, then
+    /// [`Watch::changed`] has ended.
+    pub(crate) async fn lasts_until(&self, state: &GatewayState, time: Instant) -> bool {
+        if !self.has_ended() {
+            let sources = self.sources.iter();
+            let all =
+                sources.map(|(lease, partition)| catch_up(state, &lease.hub, *partition, time));
+            if try_join_all(all).await.is_err() {
+                self.end();
+            }
+        }
+        !self.has_ended()
+    }
+
+    /// Whether a commit may have touched a dependency, as far as the events have arrived.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.outdated.cause.get().is_some()
+    }
+
+    /// Ends [`Watch::changed`], unless the watch was reset since.
+    pub(crate) fn end(&self) {
+        self.outdated.set(None);
+    }
+
+    /// The version from the commit that has ended it, if one has.
+    pub(crate) fn ended_by(&self) -> Option<Tag> {
+        let is_known = !self.outdated.is_incomplete.load(Ordering::SeqCst);
+        self.outdated.cause.get()?.filter(|_| is_known)
+    }
+
+    /// Whether all events up to this one have arrived, and the watch has no other partition.
+    pub(crate) fn has_seen(&self, event: &Event) -> bool {
+        let [(lease, partition)] = &*self.sources else {
+            return false;
+        };
+        event.seq > 0 && lease.hub.watched_position(*partition) >= Some(event.seq)
     }
 }
 

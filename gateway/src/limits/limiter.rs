@@ -8,6 +8,7 @@ use std::time::Duration;
 use governor::clock::{Clock as _, DefaultClock};
 use governor::state::keyed::HashMapStateStore;
 use governor::{DefaultDirectRateLimiter, NotUntil, Quota, RateLimiter};
+use oprc_types::access::SHARES;
 use oprc_types::rate_limits::RateLimits;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -25,6 +26,9 @@ const CEILING_TIME: Duration = Duration::from_secs(1);
 const CEILING_STEP_TIME: Duration = Duration::from_millis(100);
 /// A class may always have this many calls in progress, which keeps the batches of its commits full.
 pub(super) const CEILING_MIN: usize = 64;
+/// For how long a consumer gets fewer calls after that. It outlasts the pause of a retry.
+const SHED_SHARE_TIME: Duration = Duration::from_secs(5);
+const SHED_SHARE_MIN: usize = 2;
 /// The period for which the requests of a caller are counted.
 const COUNTED_TIME: Duration = Duration::from_mins(1);
 
@@ -50,6 +54,8 @@ pub(super) struct ClassLimiter {
     rates: Option<ClassRates>,
     /// The calls in progress that the hosts can still serve, and since when that is known.
     ceiling: Mutex<Option<(usize, Instant)>>,
+    /// The same for each consumer.
+    shed_share: Mutex<Option<(usize, Instant)>>,
 }
 
 /// The rate of a class, in the parts of a [`Pool`].
@@ -149,6 +155,7 @@ impl ClassLimiter {
             calls: Pool::new(limits.concurrency as usize, name),
             rates: ClassRates::new(limits),
             ceiling: Mutex::default(),
+            shed_share: Mutex::default(),
         }
     }
 
@@ -161,6 +168,9 @@ impl ClassLimiter {
             None => self.calls.take_for(None, 1)?,
         };
         self.check_ceiling(0)?;
+        if let Some(consumer) = consumer {
+            self.check_share_of_hosts(consumer)?;
+        }
         let Some(rates) = &self.rates else {
             return Ok(share);
         };
@@ -172,6 +182,26 @@ impl ClassLimiter {
             too_fast(detail, &refusal, rates.total.clock())
         })?;
         Ok(share)
+    }
+
+    /// Checks that a consumer has at most a tenth of the calls that the hosts could run when they
+    /// last shed one. That limit stays for as long as it refuses calls.
+    fn check_share_of_hosts(&self, consumer: Consumer<'_>) -> Result<()> {
+        let mut shed = self.shed_share.lock();
+        let Some((share, since)) = shed.as_mut().filter(|it| it.1.elapsed() < SHED_SHARE_TIME)
+        else {
+            return Ok(());
+        };
+        if self.calls.held_by(consumer) <= *share {
+            return Ok(());
+        }
+        *since = Instant::now();
+        let detail = format!(
+            "the hosts of class {} are busy, and {} has its share of {share} calls",
+            self.name,
+            consumer.kind()
+        );
+        Err(ApiError::overloaded(detail))
     }
 
     /// Checks that the class can have `further` calls in progress.
@@ -199,7 +229,10 @@ impl ClassLimiter {
     pub(super) fn note_shed(&self) {
         let mut ceiling = self.ceiling.lock();
         if ceiling.is_none_or(|(_, since)| since.elapsed() >= CEILING_STEP_TIME) {
-            *ceiling = Some((self.calls.in_use() * 3 / 4, Instant::now()));
+            let calls = self.calls.in_use() * 3 / 4;
+            *ceiling = Some((calls, Instant::now()));
+            let share = (calls / SHARES as usize).max(SHED_SHARE_MIN);
+            *self.shed_share.lock() = Some((share, Instant::now()));
         }
     }
 }

@@ -31,8 +31,10 @@ const ADMIN_REQUESTS_MAX: usize = 256;
 /// Callers, and classes, whose use of their limits is remembered. Beyond that, those that were not
 /// used lately restart.
 const LIMITERS_MAX: usize = 10_000;
+/// The average size of the result that a stream may keep. Those of shared runs count once.
+const KEPT_KIB_PER_STREAM: usize = 8;
 /// Runs of the live methods of one class that begin together.
-const LIVE_RUNS_MAX: usize = 16;
+const LIVE_RUNS_MAX: usize = 40;
 
 /// Which limit of the gateway a request counts in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,6 +59,8 @@ pub(crate) struct Limits {
     pub(crate) admin_requests: Pool,
     /// The memory of request bodies, in KiB.
     pub(crate) body_memory: Pool,
+    /// The memory of the results that subscribers keep as the bases of their patches, in KiB.
+    pub(crate) kept_results: Pool,
     /// The most that one class may use of `calls`.
     class_calls_max: u64,
     callers: Cache<String, Arc<CallerLimiter>>,
@@ -99,6 +103,10 @@ impl Limits {
             body_memory: Pool::new(
                 config.request_buffer_bytes_max / KIB,
                 "KiB of request bodies",
+            ),
+            kept_results: Pool::new(
+                config.open_streams_max * KEPT_KIB_PER_STREAM,
+                "KiB of live results",
             ),
             class_calls_max: config.concurrency_max as u64,
             callers: Cache::new(LIMITERS_MAX),
@@ -326,6 +334,23 @@ mod tests {
         assert!(request(&limits, "Busy").is_err());
         tokio::time::advance(std::time::Duration::from_secs(1)).await;
         assert!(request(&limits, "Busy").is_ok());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn user_gets_a_tenth_of_what_a_shedding_host_runs() {
+        let limits = limits(1_024);
+        let call = |user| call(&limits, "Busy", RateLimits::default(), user);
+        let mut hers: Vec<_> = (0..60).map(|_| call(Some("jwt:eve")).unwrap()).collect();
+        limits.note_shed(&"Busy".parse().unwrap());
+
+        hers.truncate(4);
+        for _ in 0..20 {
+            tokio::time::advance(std::time::Duration::from_secs(1)).await;
+            assert!(call(Some("jwt:eve")).is_err());
+            assert!(call(Some("jwt:bob")).is_ok() && call(None).is_ok());
+        }
+        tokio::time::advance(std::time::Duration::from_secs(5)).await;
+        assert!(call(Some("jwt:eve")).is_ok());
     }
 
     fn rates(burst: u64) -> RateLimits {

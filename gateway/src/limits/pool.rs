@@ -113,20 +113,35 @@ impl Pool {
         self.complete(consumer, self.own_turn(consumer).await, 1)
     }
 
-    /// Waits for a unit, behind at most one share of each other consumer.
-    pub(crate) async fn take_turn(&self, consumer: Option<Consumer<'_>>) -> Share {
-        let own = match consumer {
+    /// Waits for a unit, behind at most one share of each other consumer and each other `subject`.
+    /// Returns the unit, and what counts it for those two.
+    pub(crate) async fn take_turn(
+        &self,
+        consumer: Option<Consumer<'_>>,
+        subject: &str,
+    ) -> (Permit, [Option<OwnShare>; 2]) {
+        let of_consumer = match consumer {
             Some(consumer) => Some(self.own_turn(consumer).await),
             None => None,
         };
-        Share {
-            _total: acquire(self.units.clone()).await,
-            consumer: own.map(|own| Box::new((own, [None, None]))),
-        }
+        // No name of a consumer begins with a slash.
+        let subject = Consumer {
+            name: &format!("/{subject}"),
+            is_visitor: false,
+        };
+        let of_subject = Some(self.own_turn(subject).await);
+        (acquire(self.units.clone()).await, [of_consumer, of_subject])
     }
 
     pub(crate) fn in_use(&self) -> usize {
         self.units_max - self.units.available_permits()
+    }
+
+    /// The units that one consumer has.
+    pub(super) fn held_by(&self, consumer: Consumer<'_>) -> usize {
+        let ledger = self.ledger.lock();
+        let account = ledger.get(consumer.name);
+        account.map_or(0, |(free, _)| self.share() - free.available_permits())
     }
 
     /// The consumer that has the most units, and their number.
@@ -276,16 +291,14 @@ mod tests {
     #[tokio::test]
     async fn consumer_waits_only_behind_itself() {
         let pool = Pool::new(10, "units");
-        let first = pool.take_turn(Some(consumer("jwt:eve"))).await;
+        let turn = |name, subject| pool.take_turn(Some(consumer(name)), subject);
+        let (unit, own) = turn("jwt:eve", "hers").await;
         let mut second = Box::pin(pool.wait_for(consumer("jwt:eve")));
         assert!((&mut second).now_or_never().is_none());
-        assert!(
-            pool.take_turn(Some(consumer("jwt:ann")))
-                .now_or_never()
-                .is_some()
-        );
+        assert!(turn("jwt:ann", "other").now_or_never().is_some());
+        assert!(turn("jwt:ann", "hers").now_or_never().is_none());
 
-        let own = first.into_own();
+        drop(unit);
         assert!(pool.in_use() == 0 && (&mut second).now_or_never().is_none());
         drop(own);
         assert!(second.await.is_ok());

@@ -2,36 +2,40 @@
 //! stay open.
 //!
 //! A refusal arrives some time after the commit that causes it. So the messages of a commit wait
-//! until a run that has seen this commit agrees.
+//! until an agreement is known to hold for it: its run has seen the commit, or has read nothing that
+//! has changed up to the commit.
 
 use std::future::pending;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use oprc_types::error::Code;
 use oprc_types::id::{ClassName, MethodName, ObjectId};
 use oprc_types::wire::{Admission, Event, ObjectAction, Tag};
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::runs::{LiveCall, Outcome, Runs};
+use super::run::{Life, Validity, has_changed};
+use super::runs::{LiveCall, Part, Runs};
 use crate::context::Context;
 use crate::error::{ApiError, Result};
 use crate::events::Hubs;
+use crate::state::GatewayState;
 
 /// The right of one caller to be connected to one object. Empty if the caller needs none.
 pub(crate) struct AccessWatch(Option<Checks>);
 
 struct Checks {
     state: watch::Receiver<State>,
-    /// Makes the next run due.
-    demand: Arc<Notify>,
+    gateway: Arc<GatewayState>,
     /// A task, because a run must end also while the client does not read.
     _task: AbortOnDropHandle<()>,
 }
 
 struct State {
     last: Agreement,
+    validity: Validity,
     end: Option<End>,
 }
 
@@ -81,6 +85,37 @@ impl Agreement {
     }
 }
 
+impl Checks {
+    /// Whether nothing that an agreement has read has changed up to the commit of `event`.
+    async fn is_unchanged(
+        &self,
+        last: Agreement,
+        validity: &Validity,
+        event: &Event,
+        arrived: Instant,
+    ) -> bool {
+        let period = &validity.period;
+        if last.seen.incarnation != event.tag.incarnation {
+            return false;
+        }
+        if last.basis != Basis::OwnObject {
+            return validity.lasts_until(&self.gateway, arrived).await;
+        }
+
+        if !period.has_seen(event) {
+            period.lasts_until(&self.gateway, arrived).await;
+        }
+        // No run sees the object after its deletion, so its last state decides.
+        let is_later = |change: Tag| {
+            change.incarnation == event.tag.incarnation
+                && (change > event.tag
+                    || (change == event.tag && event.action() == ObjectAction::Delete))
+        };
+        (!period.has_ended() || period.ended_by().is_some_and(is_later))
+            && !has_changed(&self.gateway.catalog(), &validity.revisions)
+    }
+}
+
 impl AccessWatch {
     /// Asks about `method` for the first time.
     ///
@@ -101,18 +136,24 @@ impl AccessWatch {
             class: class.clone(),
             object: Some(object.clone()),
             method: MethodName::parse(method)?,
-            payload: None,
-            headers: Vec::new(),
+            payload: Bytes::new(),
         };
-        let mut runs = Runs::new(context, hubs.clone(), call).await?;
-        let last = ask(&mut runs).await.map_err(|end| end.error())?;
+        let runs = Runs::new(
+            context,
+            hubs.clone(),
+            call.into(),
+            Part::Verdict,
+            Vec::new(),
+        );
+        let mut runs = runs.await?;
+        let mut life = Life::default();
+        let first = ask(&mut runs, &mut life).await.map_err(|end| end.error())?;
 
-        let (sender, state) = watch::channel(State { last, end: None });
-        let demand = Arc::new(Notify::new());
-        let task = tokio::spawn(keep_asking(runs, demand.clone(), sender));
+        let (sender, state) = watch::channel(first);
+        let task = tokio::spawn(keep_asking(runs, life, sender));
         Ok(Self(Some(Checks {
             state,
-            demand,
+            gateway: context.state.clone(),
             _task: AbortOnDropHandle::new(task),
         })))
     }
@@ -133,25 +174,29 @@ impl AccessWatch {
         };
         let arrived = Instant::now();
         loop {
-            {
+            let (last, validity, end) = {
                 let state = checks.state.borrow_and_update();
-                if state.last.holds_for(event, arrived) {
-                    return Ok(());
-                }
-                if let Some(end) = &state.end {
-                    return Err(end.error());
-                }
-                // The object of the event has come and gone between two runs.
-                if state.last.begun > arrived {
-                    return Err(End::Deleted.error());
-                }
-                // A change of the object that has agreed causes a run by itself.
-                let seen = state.last.seen;
-                let has_agreed = seen.version > 0 && seen.incarnation == event.tag.incarnation;
-                if event.action() == ObjectAction::None || !has_agreed {
-                    checks.demand.notify_one();
-                }
+                (
+                    state.last,
+                    state.validity.clone(),
+                    state.end.as_ref().map(End::error),
+                )
+            };
+            if !validity.is_expired(arrived)
+                && (last.holds_for(event, arrived)
+                    || Box::pin(checks.is_unchanged(last, &validity, event, arrived)).await)
+            {
+                return Ok(());
             }
+            if let Some(error) = end {
+                return Err(error);
+            }
+            // The object of the event has come and gone between two runs.
+            if last.begun > arrived {
+                return Err(End::Deleted.error());
+            }
+
+            validity.period.end();
             let panicked = |_| ApiError::new(Code::Internal, "the check of the access has failed");
             checks.state.changed().await.map_err(panicked)?;
         }
@@ -181,34 +226,36 @@ impl End {
     }
 }
 
-async fn keep_asking(mut runs: Runs, demand: Arc<Notify>, sender: watch::Sender<State>) {
+async fn keep_asking(mut runs: Runs, mut life: Life, sender: watch::Sender<State>) {
     loop {
-        tokio::select! {
-            () = runs.due() => {}
-            () = demand.notified() => {}
-        }
-        match ask(&mut runs).await {
-            Ok(agreement) => sender.send_modify(|state| state.last = agreement),
+        runs.due().await;
+        match ask(&mut runs, &mut life).await {
+            Ok(agreement) => drop(sender.send_replace(agreement)),
             Err(end) => return sender.send_modify(|state| state.end = Some(end)),
         }
     }
 }
 
-async fn ask(runs: &mut Runs) -> Result<Agreement, End> {
-    let begun = Instant::now();
-    match runs.run().await {
-        Outcome::Returned(_) => Ok(Agreement {
-            begun,
-            seen: runs.seen,
-            basis: match runs.dependencies.as_set().len() {
-                0 => Basis::Nothing,
-                _ if runs.reads_only_its_object() => Basis::OwnObject,
-                _ => Basis::OtherObjects,
-            },
-        }),
-        Outcome::Failed(error) | Outcome::Refused(error) => Err(End::Refused(error)),
-        Outcome::Deleted => Err(End::Deleted),
+async fn ask(runs: &mut Runs, life: &mut Life) -> Result<State, End> {
+    let run = runs.run().await;
+    if life.has_ended(&run) {
+        return Err(End::Deleted);
     }
+    run.result.map_err(End::Refused)?;
+    let last = Agreement {
+        begun: run.validity.begun,
+        seen: run.seen.unwrap_or_default(),
+        basis: match runs.dependencies.as_set().len() {
+            0 => Basis::Nothing,
+            _ if runs.reads_only_its_object() => Basis::OwnObject,
+            _ => Basis::OtherObjects,
+        },
+    };
+    Ok(State {
+        last,
+        validity: run.validity,
+        end: None,
+    })
 }
 
 #[cfg(test)]

@@ -1,32 +1,36 @@
-//! The runs of one subscription. Each takes these steps:
+//! The runs of one call. Each takes these steps:
 //!
-//! 1. Watch what the last run has read; at first, the method's own object.
-//! 2. Call the method, like any client. The read is linearizable, so it sees each commit that the
+//! 1. Wait for a turn, behind a few runs of each other object and user.
+//! 2. Watch what the last run has read; at first, the method's own object.
+//! 3. Call the method, like any client. The read is linearizable, so it sees each commit that the
 //!    watch will not report, and nothing older than the last run saw.
-//! 3. If the run has read something that was not watched, a commit may have been missed: the next
-//!    run is due at once. Otherwise it is due after a commit, a deployment or a new token.
+//! 4. If the run has read something that was not watched, a commit may have been missed: the next
+//!    run is due at once. Otherwise the watch narrows to the reads, and the next run is due after a
+//!    commit, a deployment or a new token, or after a while if it has read the clock.
 //!
-//! The watched set only grows until it covers a run, and is bounded. So step 3 also ends for a
+//! The watched set only grows until it covers a run, and is bounded. So step 4 also ends for a
 //! method that reads something else each time.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
+use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use oprc_types::access::Action;
-use oprc_types::catalog::CatalogView;
 use oprc_types::dependencies::Dependencies;
-use oprc_types::error::Code;
 use oprc_types::id::{ClassId, ClassName, MethodName, ObjectId};
-use oprc_types::read_set::{Dependency, ReadSet};
-use oprc_types::wire::{Admission, Header, Invoked, PayloadForm, Tag};
-use tokio::time::{Instant, sleep, timeout};
+use oprc_types::read_set::{Dependency, DependencyKind, ReadSet};
+use oprc_types::wire::{Admission, Header, Invoked, PayloadForm, Purpose, Tag};
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep_until, timeout};
 
+use super::patch::LiveResult;
+use super::run::{Revisions, Run, Validity, has_changed, revision};
 use crate::auth::{Caller, Permission};
 use crate::context::Context;
 use crate::deadline::Deadline;
-use crate::error::{ApiError, Result};
+use crate::error::Result;
 use crate::events::{Hubs, Watch};
 use crate::http::IdempotencyKey;
 use crate::limits::Load;
@@ -42,15 +46,20 @@ const OUTAGE_MIN: Duration = Duration::from_secs(10);
 /// not delay the subscribers of others. It still counts for its own user.
 const QUEUE_PERMIT_TIME_MAX: Duration = Duration::from_millis(250);
 
+/// From one run to the next, so that the commits of a busy object share runs.
+const RUN_INTERVAL_MIN: Duration = Duration::from_millis(20);
+/// A run that has read the clock is repeated after this time.
+const CLOCK_INTERVAL: Duration = Duration::from_secs(3);
+
 /// What a subscription calls.
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub(crate) struct LiveCall {
     pub(crate) class: ClassName,
     /// `None` for a function.
     pub(crate) object: Option<ObjectId>,
     pub(crate) method: MethodName,
-    /// The arguments in JSON. `None` asks only `authorize`.
-    pub(crate) payload: Option<Bytes>,
-    pub(crate) headers: Vec<Header>,
+    /// The arguments in JSON.
+    pub(crate) payload: Bytes,
 }
 
 impl LiveCall {
@@ -61,18 +70,17 @@ impl LiveCall {
         ))
     }
 
-    /// Whether a run of a method has read more than the snapshot of its object.
-    fn has_left_its_object(&self, reads: &ReadSet) -> bool {
-        self.object.as_ref().is_some_and(|object| {
-            let own = [
-                Dependency::on_object(&self.class, object.as_str()),
-                Dependency::on_connections(&self.class, object.as_str()),
-            ];
-            reads.dependencies.iter().any(|read| !own.contains(read))
-        })
+    /// Whether a read is of the snapshot of its own object.
+    fn is_own(&self, read: &Dependency) -> bool {
+        let is_of_object = matches!(
+            read.kind(),
+            DependencyKind::Object | DependencyKind::Fields | DependencyKind::Connections
+        );
+        let object = self.object.as_ref().map(ObjectId::as_str);
+        is_of_object && read.class == self.class.as_str() && object == Some(&read.subject)
     }
 
-    fn address(&self) -> MethodAddress<'_> {
+    pub(crate) fn address(&self) -> MethodAddress<'_> {
         MethodAddress {
             class: &self.class,
             object: self.object.as_ref(),
@@ -81,22 +89,27 @@ impl LiveCall {
     }
 }
 
-/// How a run has ended.
-pub(crate) enum Outcome {
-    Returned(Invoked),
-    /// A later run may succeed.
-    Failed(ApiError),
-    /// The call is denied or invalid. This ends the subscription.
-    Refused(ApiError),
-    /// The object that earlier runs have seen is deleted. This ends it too.
-    Deleted,
+/// What a run consists of.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Part {
+    /// Only `authorize`.
+    Verdict,
+    /// Only the method, without a caller.
+    Shared,
+    /// Both, as in a call.
+    Both,
 }
+
+/// The callers that runs serve, by their names, each with its number of subscriptions. While there
+/// is only one, the runs count for its shares.
+pub(super) type Payers = Arc<Mutex<HashMap<String, (Caller, usize)>>>;
 
 /// When the next run is due.
 #[derive(Clone, Copy)]
 enum Due {
     Now,
-    AfterChange,
+    /// Or at this time.
+    AfterChange(Option<Instant>),
     /// After transient failures.
     Retry {
         since: Instant,
@@ -104,19 +117,22 @@ enum Due {
     },
 }
 
-pub(crate) struct Runs {
+pub(super) struct Runs {
     context: Context,
     hubs: Arc<Hubs>,
-    call: LiveCall,
+    pub(super) call: Arc<LiveCall>,
+    part: Part,
+    headers: Vec<Header>,
+    /// Empty unless the runs are shared.
+    pub(super) payers: Payers,
     /// After a purge, the next class with the name is another one.
-    class_id: ClassId,
-    /// The object as the last run has seen it.
-    pub(super) seen: Tag,
+    pub(super) class_id: ClassId,
     pub(super) dependencies: Dependencies,
     watch: Watch,
-    /// The revisions of the watched classes, if they are deployed.
-    revisions: BTreeMap<String, Option<u64>>,
+    revisions: Revisions,
     due: Due,
+    /// When the last attempt has called its host.
+    begun: Instant,
 }
 
 impl Runs {
@@ -124,84 +140,163 @@ impl Runs {
     ///
     /// # Errors
     /// Those of [`Context::find_class`].
-    pub(crate) async fn new(context: &Context, hubs: Arc<Hubs>, call: LiveCall) -> Result<Self> {
+    pub(super) async fn new(
+        context: &Context,
+        hubs: Arc<Hubs>,
+        call: Arc<LiveCall>,
+        part: Part,
+        headers: Vec<Header>,
+    ) -> Result<Self> {
         let (_, deployed) = context.find_class(&call.class).await?;
-        let mut dependencies = Dependencies::default();
-        dependencies.extend(call.own_object());
+        let mut runs = Self::of_class(context.clone(), hubs, call, deployed.id);
+        runs.headers = headers;
+        runs.restart(part);
+        Ok(runs)
+    }
 
-        Ok(Self {
-            context: context.clone(),
+    /// Prepares the runs of the same call for all its subscribers.
+    pub(super) fn to_shared(&self) -> Self {
+        let state = self.context.state.clone();
+        let context = Context {
+            caller: state.authenticator.operator(),
+            deadline: self.context.deadline,
+            addresses: None,
+            renewed: None,
+            state,
+        };
+        let mut runs = Self::of_class(context, self.hubs.clone(), self.call.clone(), self.class_id);
+        runs.restart(Part::Shared);
+        runs
+    }
+
+    fn of_class(context: Context, hubs: Arc<Hubs>, call: Arc<LiveCall>, class_id: ClassId) -> Self {
+        Self {
+            payers: Payers::default(),
+            context,
             hubs,
             call,
-            class_id: deployed.id,
-            seen: Tag::default(),
-            dependencies,
+            part: Part::Both,
+            headers: Vec::new(),
+            class_id,
+            dependencies: Dependencies::default(),
             watch: Watch::default(),
-            revisions: BTreeMap::new(),
+            revisions: Revisions::default(),
             due: Due::Now,
-        })
+            begun: Instant::now(),
+        }
+    }
+
+    /// Makes the first run of `part` due.
+    pub(super) fn restart(&mut self, part: Part) {
+        self.part = part;
+        self.dependencies.extend(self.call.own_object());
+        self.due = Due::Now;
+        self.revisions = Revisions::default();
+    }
+
+    pub(super) fn context(&self) -> &Context {
+        &self.context
     }
 
     /// Whether no other object can change the outcome of the last run.
     pub(super) fn reads_only_its_object(&self) -> bool {
-        self.dependencies
-            .as_set()
-            .iter()
-            .eq(&self.call.own_object())
+        let mut reads = self.dependencies.as_set().iter();
+        reads.all(|read| self.call.is_own(read) && read.kind() != DependencyKind::Connections)
     }
 
-    /// Waits until the next run is due.
-    pub(crate) async fn due(&self) {
-        match self.due {
-            Due::Now => {}
-            Due::Retry { pause, .. } => sleep(pause).await,
-            Due::AfterChange => tokio::select! {
-                () = self.watch.changed() => {}
-                () = self.deployment() => {}
-                () = self.context.renewal(Caller::claims) => {}
-            },
+    /// Waits until the next run is due. Cancel safe.
+    pub(super) async fn due(&self) {
+        let time = match self.due {
+            Due::Now => return,
+            Due::Retry { pause, .. } => return sleep_until(self.begun + pause).await,
+            Due::AfterChange(time) => time,
+        };
+        let clock = async {
+            match time {
+                Some(time) => sleep_until(time).await,
+                None => pending().await,
+            }
+        };
+        tokio::select! {
+            () = self.watch.changed() => {}
+            () = clock => {}
+            () = self.deployment() => {}
+            () = self.context.renewal(Caller::claims) => {}
+        }
+    }
+
+    /// As [`Self::due`], with a pause after the last run.
+    pub(super) async fn due_after_pause(&self) {
+        self.due().await;
+        if !self.revisions.is_empty() {
+            sleep_until(self.begun + RUN_INTERVAL_MIN).await;
         }
     }
 
     /// Waits until a watched class has other code or another configuration.
     async fn deployment(&self) {
         let mut views = self.context.state.mesh.directory().watch_catalog();
-        let changed = views.wait_for(|view| {
-            let mut known = self.revisions.iter();
-            known.any(|(class, known)| revision(view, class) != *known)
-        });
+        let changed = views.wait_for(|view| has_changed(view, &self.revisions));
         drop(changed.await); // never closed, because the directory lives as long as the gateway
     }
 
-    /// Runs the method now, and repeats it after transient failures.
-    pub(crate) async fn run(&mut self) -> Outcome {
+    /// Runs the call now, and repeats it after transient failures.
+    pub(super) async fn run(&mut self) -> Run {
+        self.run_as(self.part).await
+    }
+
+    /// Runs `authorize` and the method once, in place of a verdict.
+    pub(super) async fn run_both(&mut self) -> Run {
+        let run = self.run_as(Part::Both).await;
+        self.watch.touch();
+        run
+    }
+
+    async fn run_as(&mut self, part: Part) -> Run {
         loop {
             // boxed, so that an idle subscription uses little memory
-            let result = Box::pin(self.attempt()).await;
+            let result = Box::pin(self.attempt(part)).await;
             let result = result.map_err(|error| error.on("subscribe to", self.call.address()));
-            match result {
-                Err(error) if error.problem().leaves_undecided() => {
-                    if self.back_off() >= OUTAGE_MIN {
-                        return Outcome::Failed(error);
-                    }
-                }
-                result => return self.conclude(result),
+            if !result
+                .as_ref()
+                .is_err_and(|it| it.problem().leaves_undecided())
+            {
+                self.due = Due::AfterChange(None);
+            } else if self.back_off() < OUTAGE_MIN {
+                self.due().await;
+                continue;
             }
-            self.due().await;
+            return Box::pin(self.conclude(result)).await;
         }
     }
 
-    async fn attempt(&mut self) -> Result<Invoked> {
-        self.renew_watch().await?;
-
+    async fn attempt(&mut self, part: Part) -> Result<Invoked> {
         let queue = self.context.state.limits.live_runs(&self.call.class);
-        let permit = queue.take_turn(self.context.caller.consumer()).await;
-        let mut call = Box::pin(self.call());
+        let payer = self.payer();
+        let LiveCall { object, method, .. } = &*self.call;
+        let subject = object.as_ref().map_or(method.as_str(), ObjectId::as_str);
+        // The one run that a crowd waits for does not wait behind the verdicts of that crowd.
+        let subject = format!("{}/{subject}", u8::from(part == Part::Shared));
+        let consumer = payer.as_ref().unwrap_or(&self.context.caller).consumer();
+        let (slot, _shares) = queue.take_turn(consumer, &subject).await;
+
+        let mut call = Box::pin(async {
+            self.renew_watch().await?;
+            self.begun = Instant::now();
+            self.call(part, payer.clone()).await
+        });
         if let Ok(result) = timeout(QUEUE_PERMIT_TIME_MAX, &mut call).await {
             return result;
         }
-        let _own = permit.into_own();
+        drop(slot);
         call.await
+    }
+
+    /// The only user or visitor that a shared run serves.
+    fn payer(&self) -> Option<Caller> {
+        let payers = self.payers.lock();
+        let (caller, _) = payers.values().next().filter(|_| payers.len() == 1)?;
+        caller.consumer().map(|_| caller.clone())
     }
 
     async fn renew_watch(&mut self) -> Result<()> {
@@ -210,18 +305,23 @@ impl Runs {
         let view = context.state.catalog();
         let wanted = self.dependencies.as_set();
         let classes = wanted.iter().map(|dependency| dependency.class.as_str());
-        self.revisions = classes
+        let revisions = classes
             .chain([self.call.class.as_str()])
-            .map(|class| (class.to_owned(), revision(&view, class)))
-            .collect();
+            .map(|class| (class.to_owned(), revision(&view, class)));
+        self.revisions = Arc::new(revisions.collect());
         self.watch.reset(context, &self.hubs, &view, wanted).await
     }
 
     /// Calls the method within the limits of the gateway and its class. The rate of a user does not
     /// apply: the writes of others cause the runs, and would use it up.
-    async fn call(&self) -> Result<Invoked> {
-        let context = self.present_context()?;
-        let Context { state, caller, .. } = &context;
+    async fn call(&self, part: Part, payer: Option<Caller>) -> Result<Invoked> {
+        let context = &self.context;
+        let payer = payer.map(|caller| Context {
+            caller,
+            ..context.clone()
+        });
+        let payer = payer.as_ref().unwrap_or(context);
+        let Context { state, caller, .. } = payer;
         let _permit = match caller.consumer() {
             Some(_) => (None, state.limits.admit_load(caller, Load::Call)?),
             None => state
@@ -231,29 +331,44 @@ impl Runs {
         };
         let request = InvocationRequest {
             address: self.call.address(),
-            payload: self.call.payload.clone().unwrap_or_default(),
+            payload: match part {
+                Part::Verdict => Bytes::new(),
+                Part::Shared | Part::Both => self.call.payload.clone(),
+            },
             form: PayloadForm::Json,
             accept: PayloadForm::Json,
             id: IdempotencyKey::generate(),
-            context: &context,
-            headers: self.call.headers.clone(),
+            context,
+            headers: self.headers.clone(),
             protocol: Protocol::Rest,
         };
-        let only_authorize = self.call.payload.is_none();
-        let result = request.run_live(self.class_id, only_authorize).await;
+        let purpose = match part {
+            Part::Verdict => Purpose::LiveAuthorization(()),
+            Part::Shared => Purpose::SharedLive(()),
+            Part::Both => Purpose::Live(()),
+        };
+        let result = request.run_live(self.class_id, purpose, payer).await;
 
         // Other objects are read after `authorize`, and so perhaps after the caller's removal.
-        if !only_authorize
-            && context.caller.admission(&self.call.class) != Admission::Trusted
-            && reads_of(&result).is_some_and(|reads| self.call.has_left_its_object(reads))
-        {
-            Box::pin(request.run_live(self.class_id, true)).await?;
+        let has_left = |reads: &ReadSet| reads.dependencies.iter().any(|it| !self.call.is_own(it));
+        if part == Part::Both && self.needs_verdict() && reads_of(&result).is_some_and(has_left) {
+            let purpose = Purpose::LiveAuthorization(());
+            Box::pin(request.run_live(self.class_id, purpose, payer)).await?;
         }
         result
     }
 
+    /// Whether the `authorize` of an object decides about the caller, if its class has one.
+    pub(super) fn needs_verdict(&self) -> bool {
+        let admission = self.context.caller.admission(&self.call.class);
+        self.call.object.is_some() && admission != Admission::Trusted
+    }
+
     /// The caller as it is now, with a new deadline.
-    fn present_context(&self) -> Result<Context> {
+    ///
+    /// # Errors
+    /// `unauthenticated`, `denied`.
+    pub(super) fn present_context(&self) -> Result<Context> {
         let caller = self.context.present_caller()?;
         caller.check(Permission::InClass(Action::Call, &self.call.class))?;
         Ok(Context {
@@ -265,46 +380,71 @@ impl Runs {
 
     /// Schedules a retry. Returns for how long runs have failed.
     fn back_off(&mut self) -> Duration {
+        self.begun = Instant::now();
         let (since, pause) = match self.due {
             Due::Retry { since, pause } => (since, RETRY_PAUSE_MAX.min(2 * pause)),
-            Due::Now | Due::AfterChange => (Instant::now(), RETRY_PAUSE_MIN),
+            Due::Now | Due::AfterChange(_) => (self.begun, RETRY_PAUSE_MIN),
         };
         self.due = Due::Retry { since, pause };
         since.elapsed()
     }
 
-    fn conclude(&mut self, result: Result<Invoked>) -> Outcome {
-        self.due = Due::AfterChange;
-        match reads_of(&result) {
-            Some(reads) if ![0, reads.incarnation].contains(&self.seen.incarnation) => {
-                return Outcome::Deleted;
-            }
-            Some(reads) => self.depend_on(reads),
+    async fn conclude(&mut self, result: Result<Invoked>) -> Run {
+        let ended = Instant::now();
+        let reads = reads_of(&result).filter(|_| !matches!(self.due, Due::Retry { .. }));
+        match reads {
+            Some(reads) => self.depend_on(reads).await,
             // The class has no `authorize` to ask.
-            None if result.is_ok() => self.dependencies = Dependencies::default(),
+            None if result.is_ok() => self.depend_on(&ReadSet::default()).await,
             // The run has failed before its guest, for example in an upgrade.
-            None => {}
+            None => {
+                self.dependencies.extend(self.call.own_object());
+                self.replace_watch().await;
+            }
         }
 
-        match result {
-            Ok(invoked) => Outcome::Returned(invoked),
-            Err(error) if is_refusal(&error) => Outcome::Refused(error),
-            Err(error) => Outcome::Failed(error),
+        let has_clock = reads.is_some_and(|reads| reads.has_clock);
+        if has_clock {
+            self.due = Due::AfterChange(Some(self.begun + CLOCK_INTERVAL));
+        }
+        Run {
+            seen: reads.map(|reads| Tag {
+                incarnation: reads.incarnation,
+                version: reads.version,
+            }),
+            result: result.map(|invoked| Arc::new(LiveResult::new(&invoked))),
+            validity: Validity {
+                begun: self.begun,
+                ended,
+                period: self.watch.period(),
+                revisions: self.revisions.clone(),
+                has_clock,
+            },
         }
     }
 
-    fn depend_on(&mut self, reads: &ReadSet) {
-        self.seen = Tag {
-            incarnation: reads.incarnation,
-            version: reads.version,
-        };
-
+    async fn depend_on(&mut self, reads: &ReadSet) {
         let read = &reads.dependencies;
         if read.iter().all(|one| self.dependencies.covers(one)) {
-            self.dependencies.retain_for(read);
+            self.dependencies.narrow_to(read);
+            self.replace_watch().await;
         } else {
-            self.dependencies.extend(read.iter().cloned());
-            self.due = Due::Now;
+            // The next run can have yet another range, for example one that begins at its time.
+            let missed = read.iter().filter(|one| !self.dependencies.covers(one));
+            let wide: Vec<_> = missed
+                .map(|one| one.widened().unwrap_or(one.clone()))
+                .collect();
+            self.dependencies.extend(wide);
+            self.watch.touch();
+        }
+    }
+
+    async fn replace_watch(&mut self) {
+        let view = self.context.state.catalog();
+        let wanted = self.dependencies.as_set();
+        let replaced = self.watch.replace(&self.context, &self.hubs, &view, wanted);
+        if replaced.await.is_err() {
+            self.watch.touch();
         }
     }
 }
@@ -314,15 +454,4 @@ fn reads_of(result: &Result<Invoked>) -> Option<&ReadSet> {
         Ok(invoked) => invoked.reads.as_deref(),
         Err(error) => error.problem().reads.as_deref(),
     }
-}
-
-fn revision(view: &CatalogView, class: &str) -> Option<u64> {
-    view.class(class).map(|class| class.revision)
-}
-
-fn is_refusal(error: &ApiError) -> bool {
-    matches!(
-        error.problem().kind(),
-        Code::Denied | Code::Unauthenticated | Code::NotFound | Code::Invalid
-    )
 }

@@ -240,16 +240,18 @@ impl InvocationRequest<'_> {
                 invoke.is_from_outside = false;
             }
         };
-        self.send(method, consistency, complete).await
+        self.send(method, consistency, self.context, complete).await
     }
 
-    /// As [`Self::run`], for a live method of the class with this number. With `only_authorize`,
-    /// the method can be [`CONNECT_METHOD`].
+    /// As [`Self::run`], for a live method of the class with this number. If only `authorize` runs,
+    /// the method can be [`CONNECT_METHOD`]. The call counts for the shares of `payer`.
     pub(crate) async fn run_live(
         &self,
         class_id: ClassId,
-        only_authorize: bool,
+        purpose: Purpose,
+        payer: &Context,
     ) -> Result<Invoked> {
+        let only_authorize = matches!(purpose, Purpose::LiveAuthorization(()));
         let method = if only_authorize && self.address.method.as_str() == CONNECT_METHOD {
             self.address.method.clone()
         } else {
@@ -258,16 +260,17 @@ impl InvocationRequest<'_> {
         // A stale replica may lack a commit whose event has passed.
         let is_stale = self.context.state.consistency(None) == Consistency::Stale;
         let complete = |invoke: &mut Invoke| {
-            invoke.purpose = Some(if only_authorize {
-                Purpose::LiveAuthorization(())
-            } else {
-                Purpose::Live(())
-            });
+            invoke.purpose = Some(purpose.clone());
             invoke.readonly = Some(true);
             invoke.class_id = class_id;
         };
-        self.send(&method, is_stale.then_some(Consistency::Lease), complete)
-            .await
+        self.send(
+            &method,
+            is_stale.then_some(Consistency::Lease),
+            payer,
+            complete,
+        )
+        .await
     }
 
     /// Sends the call, which `complete` can change, and counts it in the metrics.
@@ -275,6 +278,7 @@ impl InvocationRequest<'_> {
         &self,
         method: &MethodName,
         consistency: Option<Consistency>,
+        payer: &Context,
         complete: impl Fn(&mut Invoke),
     ) -> Result<Invoked> {
         let state = &self.context.state;
@@ -304,7 +308,7 @@ impl InvocationRequest<'_> {
         let start = Instant::now();
         let call = async {
             self.check_key()?;
-            let _permit = self.context.admit_call(class).await?;
+            let _permit = payer.admit_call(class).await?;
             let deadline = self.context.call_deadline(class);
             let answer = state.cluster.call(target, deadline, request).await;
             let answer = answer.inspect_err(|problem| {

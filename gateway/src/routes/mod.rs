@@ -42,7 +42,13 @@ pub(crate) fn router(state: &Arc<GatewayState>) -> (Router, Arc<Layers>) {
     let (rest, mut operations, document) = rest_routes().finish();
     grpc::operations().for_each(|operation| operations.add(operation));
     let grpc = grpc::router(state, &hubs);
-    let router = rest.with_state(AppState { hubs, document }).merge(grpc);
+    let router = rest
+        .with_state(AppState {
+            hubs,
+            shared_runs: Arc::default(),
+            document,
+        })
+        .merge(grpc);
     let layers = Layers::new(state, operations);
     (layers.wrap(router), layers)
 }

@@ -14,6 +14,7 @@ use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouter};
 use crate::events::Hubs;
 use crate::http::operation::{CLASS_HTTP_ROUTE, Operation, Operations, QueryParameter, Scope};
 use crate::limits::Load;
+use crate::live::SharedRuns;
 use crate::openapi::{self, Document};
 
 /// Maximum size of the body of an administrative request, unless its route has another.
@@ -23,7 +24,14 @@ const ADMIN_BODY_BYTES_MAX: usize = 64 * KIB;
 #[derive(Clone)]
 pub(super) struct AppState {
     pub(super) hubs: Arc<Hubs>,
+    pub(super) shared_runs: Arc<SharedRuns>,
     pub(super) document: Document,
+}
+
+impl FromRef<AppState> for Arc<SharedRuns> {
+    fn from_ref(state: &AppState) -> Self {
+        state.shared_runs.clone()
+    }
 }
 
 impl FromRef<AppState> for Arc<Hubs> {

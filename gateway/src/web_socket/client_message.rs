@@ -35,8 +35,9 @@ pub(super) enum ClientRequest {
     Subscribe(SubscribeRequest),
     Unsubscribe,
     Call(CallRequest),
-    /// A subscription to a read-only method.
-    Live(ParsedCall),
+    Live(LiveRequest),
+    /// A wait until the live methods of the socket have all commits so far.
+    Sync,
     Describe(DescribeRequest),
     Output(OutputRequest),
     Wait(AsyncInvocationId),
@@ -86,10 +87,25 @@ pub(super) struct CallRequest {
     pub(super) call: ParsedCall,
     pub(super) idempotency_key: Option<String>,
     pub(super) timeout_ms: Option<u64>,
+    /// The id of the call that it follows.
+    pub(super) after: Option<String>,
+    /// The reply follows the results of the socket's live methods that have the call's writes.
+    pub(super) is_synced: bool,
+}
+
+/// A subscription to a read-only method.
+#[derive(Debug)]
+pub(super) struct LiveRequest {
+    pub(super) call: ParsedCall,
+    pub(super) wants_patches: bool,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
+#[allow(
+    clippy::struct_excessive_bools,
+    reason = "they are members of the JSON"
+)]
 struct MessageDocument<'a> {
     id: String,
     subscribe: Option<SubscribeDocument>,
@@ -101,6 +117,11 @@ struct MessageDocument<'a> {
     call: Option<InvokeDocument<'a>>,
     idempotency_key: Option<String>,
     timeout_ms: Option<u64>,
+    after: Option<String>,
+    #[serde(default)]
+    sync: bool,
+    #[serde(default)]
+    patches: bool,
     describe: Option<DescribeDocument>,
     output: Option<OutputDocument>,
     wait: Option<String>,
@@ -187,11 +208,16 @@ fn malformed(detail: &str) -> ApiError {
 
 impl ClientRequest {
     fn parse(document: MessageDocument<'_>) -> Result<Self> {
-        let has_options = document.idempotency_key.is_some() || document.timeout_ms.is_some();
+        let has_options = document.idempotency_key.is_some()
+            || document.timeout_ms.is_some()
+            || document.after.is_some();
         if has_options && document.call.is_none() {
             return Err(malformed(
-                "idempotency_key and timeout_ms are only for calls",
+                "idempotency_key, timeout_ms and after are only for calls",
             ));
+        }
+        if document.patches && document.live.is_none() {
+            return Err(malformed("patches is only for live methods"));
         }
 
         let call = |call| {
@@ -199,11 +225,21 @@ impl ClientRequest {
                 call: ParsedCall::new(&call)?,
                 idempotency_key: document.idempotency_key,
                 timeout_ms: document.timeout_ms,
+                after: document.after,
+                is_synced: document.sync,
             }))
         };
+        let live = |call| {
+            Ok(Self::Live(LiveRequest {
+                call: ParsedCall::new(&call)?,
+                wants_patches: document.patches,
+            }))
+        };
+        let only_syncs = document.sync && document.call.is_none();
         let requests: &mut [Option<Result<Self>>] = &mut [
             document.call.map(call),
-            document.live.map(|it| ParsedCall::new(&it).map(Self::Live)),
+            document.live.map(live),
+            only_syncs.then_some(Ok(Self::Sync)),
             document
                 .subscribe
                 .map(|it| SubscribeRequest::parse(it).map(Self::Subscribe)),

@@ -18,6 +18,7 @@ use crate::context::Context;
 use crate::error::{ApiError, Result};
 use crate::events::Hubs;
 use crate::http::Path;
+use crate::live::SharedRuns;
 use crate::operations::guest_headers::guest_headers;
 
 /// The subprotocol that the gateway selects if the client offers it.
@@ -35,12 +36,16 @@ const BUFFER_BYTES: usize = 4 * KIB;
     get, path = "/api/v1/ws", operation_id = "openWebSocket",
     responses((status = 101, description = "The connection is a WebSocket."))
 )]
-pub(crate) async fn open(State(hubs): State<Arc<Hubs>>, handshake: Handshake) -> Result<Response> {
+pub(crate) async fn open(
+    State(hubs): State<Arc<Hubs>>,
+    State(shared_runs): State<Arc<SharedRuns>>,
+    handshake: Handshake,
+) -> Result<Response> {
     // it occupies a connection like an event stream
     let context = &handshake.client.context;
     let permit = context.state.limits.admit_stream(&context.caller)?;
     Ok(handshake.accept(|client, socket| async move {
-        Session::new(client, hubs).run(socket).await;
+        Session::new(client, hubs, shared_runs).run(socket).await;
         drop(permit);
     }))
 }

@@ -9,6 +9,7 @@
 //!
 //! See `docs/call/websockets.md` and `docs/build/object-websockets.md`.
 
+mod call_order;
 mod client_message;
 mod client_socket;
 mod connection;

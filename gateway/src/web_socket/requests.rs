@@ -13,6 +13,7 @@ use oprc_types::limits::DEADLINE_MS_MAX;
 use oprc_types::wire::{Header, PayloadForm};
 use tokio::time::Instant;
 
+use super::call_order::Position;
 use super::client_message::{CallRequest, SubscribeRequest};
 use super::server_message;
 use super::streams::{Messages, StreamMessage};
@@ -67,7 +68,15 @@ impl Client {
     }
 
     /// Runs a call, and returns the message with its result, or with the state of its workflow.
-    pub(super) async fn call(&self, id: &str, request: &CallRequest) -> Result<String> {
+    pub(super) async fn call(
+        &self,
+        id: &str,
+        request: &CallRequest,
+        mut position: Position,
+    ) -> Result<String> {
+        if !position.wait().await {
+            return Ok(server_message::skipped(id));
+        }
         let address = request.call.address();
         let payload = &request.call.payload;
         let result = async {
@@ -92,6 +101,7 @@ impl Client {
             Ok(server_message::invocation(id, &call, &state))
         };
         let result: Result<_> = result.await;
+        position.finish(result.as_ref().err());
         result.map_err(|error| self.failed(error.on("invoke", address)))
     }
 

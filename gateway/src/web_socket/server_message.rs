@@ -66,6 +66,11 @@ pub(super) fn time(id: &str) -> String {
     answer(id, &json!({ "now_ms": now_ms() }))
 }
 
+/// The reply to a call that has not run, because the one that it follows has no outcome.
+pub(super) fn skipped(id: &str) -> String {
+    to_text(&json!({ "id": id, "skipped": true }))
+}
+
 /// The state of an asynchronous call.
 pub(super) fn invocation(id: &str, call: &AsyncInvocationId, state: &Invocation) -> String {
     to_text(&InvocationMessage {

@@ -14,16 +14,20 @@ use oprc_types::future::yield_to_ready_tasks;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::sleep;
 
-use super::client_message::{ClientMessage, ClientRequest};
+use super::call_order::CallOrder;
+use super::client_message::{CallRequest, ClientMessage, ClientRequest};
 use super::client_socket::{ClientSocket, Ending};
 use super::connection_streams::ConnectionStreams;
 use super::describe::describe;
-use super::live_method;
+use super::live_method::{self, LiveValues};
 use super::requests::Client;
 use super::streams::Streams;
 use super::{output, server_message, workflows};
+use crate::context::Context;
 use crate::error::{ApiError, Result};
 use crate::events::{Hubs, heartbeat_interval};
+use crate::limits::Load;
+use crate::live::SharedRuns;
 
 /// Requests in progress, or whose replies are not sent yet. Beyond it, the gateway reads no further
 /// messages.
@@ -36,18 +40,24 @@ const REJECTION_PAUSE: Duration = Duration::from_millis(100);
 pub(super) struct Session {
     client: Arc<Client>,
     hubs: Arc<Hubs>,
+    shared_runs: Arc<SharedRuns>,
     streams: Streams,
+    live_values: Arc<LiveValues>,
+    order: CallOrder,
     connections: ConnectionStreams,
     /// Tasks, because requests must end and free their permits also while the client does not read.
     requests: JoinSet<String>,
 }
 
 impl Session {
-    pub(super) fn new(client: Arc<Client>, hubs: Arc<Hubs>) -> Self {
+    pub(super) fn new(client: Arc<Client>, hubs: Arc<Hubs>, shared_runs: Arc<SharedRuns>) -> Self {
         Self {
+            streams: Streams::new(client.context.state.limits.streams.units_max),
             client,
             hubs,
-            streams: Streams::new(),
+            shared_runs,
+            live_values: Arc::default(),
+            order: CallOrder::default(),
             connections: ConnectionStreams::default(),
             requests: JoinSet::new(),
         }
@@ -110,10 +120,11 @@ impl Session {
 
         let others = from_fn(|| self.requests.try_join_next());
         // an error means that the task has panicked
-        once(first)
-            .chain(others)
-            .map(|reply| reply.map(Message::text).map_err(|_| Ending::Disconnected))
-            .collect()
+        let replies: Result<Vec<_>, _> = once(first).chain(others).collect();
+        let replies = replies.map_err(|_| Ending::Disconnected)?;
+        // A reply can promise that the results of live methods have arrived.
+        let earlier = self.streams.waiting().into_iter();
+        Ok(earlier.chain(replies).map(Message::text).collect())
     }
 
     /// Begins the request in a message. Returns the reply if there already is one.
@@ -145,9 +156,21 @@ impl Session {
                 self.streams
                     .open(&id, client.subscribe(hubs, id.clone(), request))?;
             }
-            ClientRequest::Live(call) => {
-                self.streams
-                    .open(&id, live_method::subscribe(client, hubs, id.clone(), call))?;
+            ClientRequest::Live(request) => {
+                let sources = (hubs, self.shared_runs.clone());
+                let shown = self.live_values.add();
+                let opening = live_method::subscribe(client, sources, id.clone(), request, shown);
+                self.streams.open(&id, opening)?;
+            }
+            ClientRequest::Sync => {
+                let live_values = self.live_values.clone();
+                self.answer(id.clone(), async move {
+                    // It asks partitions for their events, so it counts like a call.
+                    let Context { state, caller, .. } = &client.context;
+                    drop(state.limits.admit_request(caller, Load::Call)?);
+                    live_values.sync(state).await;
+                    Ok(server_message::time(&id))
+                });
             }
             ClientRequest::Unsubscribe if self.streams.close(&id) => {
                 return Ok(Some(server_message::unsubscribed(&id)));
@@ -160,9 +183,7 @@ impl Session {
                 let opening = output::open(client, hubs, id.clone(), request);
                 self.streams.open(&id, opening)?;
             }
-            ClientRequest::Call(request) => {
-                self.answer(id.clone(), async move { client.call(&id, &request).await });
-            }
+            ClientRequest::Call(request) => self.call(id, request),
             ClientRequest::Describe(request) => {
                 self.answer(
                     id.clone(),
@@ -189,6 +210,19 @@ impl Session {
             ClientRequest::Ping => return Ok(Some(server_message::time(&id))),
         }
         Ok(None)
+    }
+
+    fn call(&mut self, id: String, request: CallRequest) {
+        let client = self.client.clone();
+        let position = self.order.add(&id, request.after.as_deref());
+        let live_values = request.is_synced.then(|| self.live_values.clone());
+        self.answer(id.clone(), async move {
+            let reply = client.call(&id, &request, position).await?;
+            if let Some(live_values) = live_values {
+                Box::pin(live_values.sync(&client.context.state)).await;
+            }
+            Ok(reply)
+        });
     }
 
     /// Runs a request that has a single reply.

@@ -15,8 +15,6 @@ use tokio_util::task::AbortOnDropHandle;
 use super::server_message;
 use crate::error::{ApiError, Result};
 
-/// Streams of one WebSocket; one more is `overloaded`.
-const STREAMS_MAX: usize = 256;
 /// Messages of all streams that wait for the socket.
 const WAITING_MESSAGES_MAX: usize = 8;
 
@@ -35,15 +33,19 @@ type StreamId = Arc<str>;
 
 pub(super) struct Streams {
     tasks: HashMap<StreamId, AbortOnDropHandle<()>>,
+    tasks_max: usize,
     sender: mpsc::Sender<(StreamId, StreamMessage)>,
     receiver: mpsc::Receiver<(StreamId, StreamMessage)>,
 }
 
 impl Streams {
-    pub(super) fn new() -> Self {
+    /// Each stream counts for the limits of the gateway and its caller. `tasks_max` bounds only
+    /// those that are still opening.
+    pub(super) fn new(tasks_max: usize) -> Self {
         let (sender, receiver) = mpsc::channel(WAITING_MESSAGES_MAX);
         Self {
             tasks: HashMap::new(),
+            tasks_max,
             sender,
             receiver,
         }
@@ -63,9 +65,11 @@ impl Streams {
             return Err(ApiError::new(Code::Conflict, detail)
                 .hint("choose another id, or unsubscribe first"));
         }
-        if self.tasks.len() >= STREAMS_MAX {
-            let detail =
-                format!("the WebSocket has {STREAMS_MAX} subscriptions, which is its limit");
+        if self.tasks.len() >= self.tasks_max {
+            let detail = format!(
+                "the WebSocket has {} streams, which is its limit",
+                self.tasks_max
+            );
             return Err(ApiError::overloaded(detail));
         }
 
@@ -90,19 +94,36 @@ impl Streams {
     /// Waits for the next message of any stream. Cancel safe.
     pub(super) async fn next(&mut self) -> Option<String> {
         loop {
-            let (id, message) = self.receiver.recv().await?;
-            let open = self.tasks.get_key_value(&id);
-            if !open.is_some_and(|(open, _)| Arc::ptr_eq(open, &id)) {
-                continue;
+            let message = self.receiver.recv().await?;
+            if let Some(text) = self.take(message) {
+                return Some(text);
             }
-            return Some(match message {
-                StreamMessage::Next(text) => text,
-                StreamMessage::Last(text) => {
-                    self.close(&id);
-                    text
-                }
-            });
         }
+    }
+
+    /// Returns the messages that wait already.
+    pub(super) fn waiting(&mut self) -> Vec<String> {
+        let mut texts = Vec::new();
+        for _ in 0..self.receiver.len() {
+            let message = self.receiver.try_recv().ok();
+            texts.extend(message.and_then(|message| self.take(message)));
+        }
+        texts
+    }
+
+    /// Returns `None` if the stream of the message is closed.
+    fn take(&mut self, (id, message): (StreamId, StreamMessage)) -> Option<String> {
+        let (open, _) = self.tasks.get_key_value(&id)?;
+        if !Arc::ptr_eq(open, &id) {
+            return None;
+        }
+        Some(match message {
+            StreamMessage::Next(text) => text,
+            StreamMessage::Last(text) => {
+                self.close(&id);
+                text
+            }
+        })
     }
 }
 

@@ -172,9 +172,11 @@ async fn other_errors_are_returned_unchanged() {
         .collect();
     for &code in &others {
         server.host.fail_with([not_run(code)]);
-        // only hosts know `yield`
+        // only the mesh knows these
         let expected = if code == Code::Yield {
             Code::Unavailable
+        } else if code == Code::NeedsCaller {
+            Code::Internal
         } else {
             code
         };

@@ -3,7 +3,7 @@ import { chatTransport } from "oprc-client/ai";
 import { useConnection, useLive } from "oprc-client/react";
 
 import type { Board } from "./app";
-import { CardTile, COLUMNS } from "./card";
+import { CardTile, COLUMNS, moveCard } from "./card";
 import { Avatar, TextForm } from "./controls";
 import { explain } from "./failure";
 
@@ -47,7 +47,7 @@ export function BoardPage({ board, me }: { board: Board; me: string }) {
             onDragOver={(event) =>
               event.dataTransfer.types.includes("card") && event.preventDefault()
             }
-            onDrop={(event) => board.moveCard(event.dataTransfer.getData("card"), column)}
+            onDrop={(event) => moveCard(board, event.dataTransfer.getData("card"), column)}
           >
             <h2>{name}</h2>
             {data.cards

@@ -1,3 +1,5 @@
+import { withOptimisticUpdate } from "oprc-client";
+
 import type { Card, Column } from "../src/card";
 import type { Board } from "./app";
 import { Avatar } from "./controls";
@@ -8,6 +10,17 @@ export const COLUMNS: { column: Column; name: string }[] = [
   { column: "done", name: "Done" },
 ];
 const TIME = new Intl.DateTimeFormat([], { weekday: "short", hour: "numeric", minute: "numeric" });
+
+/** Moves a card on the page at once, and back if the call fails. */
+export function moveCard(board: Board, id: string, column: Column): Promise<void> {
+  const move = withOptimisticUpdate(board.moveCard, (live) =>
+    live.update(board.view, [], (view) => ({
+      ...view,
+      cards: view.cards.map((card) => (card.id === id ? { ...card, column } : card)),
+    })),
+  );
+  return move(id, column);
+}
 
 export function CardTile({ board, card }: { board: Board; card: Card }) {
   const { id, reminder } = card;
@@ -67,7 +80,7 @@ export function CardTile({ board, card }: { board: Board; card: Card }) {
         {next && (
           <button
             aria-label={`Move to ${next.name}`}
-            onClick={() => board.moveCard(id, next.column)}
+            onClick={() => moveCard(board, id, next.column)}
           >
             →
           </button>

@@ -8,7 +8,7 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ClassName};
 use oprc_types::limits::EVENT_WAIT_MS_MAX;
 use oprc_types::wire::{Consistency, EventPage, ReadEvents};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::values::add_values;
@@ -54,6 +54,12 @@ pub(crate) async fn read_events(
             ..EventPage::default()
         });
     };
+    if read.wait_ms == 0 {
+        // The reader concludes from this page that there are no further events.
+        partition.confirm_leadership(Consistency::Lease).await?;
+        let stored = timeout_at(deadline, partition.await_stored_events());
+        stored.await.map_err(|_| no_replica(None))?;
+    }
     if after > newest && is_from_lost_history(&partition, after).await? {
         let end = *partition.follow_events().borrow();
         return Ok(EventPage {

@@ -46,7 +46,8 @@ pub(crate) async fn run_read_only(
     let source = TurnSource::Caller;
     let context = call_context(class, &MethodCall { source, ..*call }).into();
     let (result, run) = guests.attempt(class, call, context, run, |_| false).await;
-    let mut outcome = if run.has_initialized && result.is_ok() && !only_authorizes {
+    let needs_turn = run.has_initialized && result.is_ok() && !only_authorizes;
+    let mut outcome = if needs_turn {
         drop(run);
         Box::pin(run_as_turn(turns, class, object, call)).await
     } else {
@@ -61,7 +62,12 @@ pub(crate) async fn run_read_only(
     };
 
     if let Some(live) = live {
-        live.add(Dependency::on_object(&class.name, object.as_str()));
+        live.add(if needs_turn {
+            // The reads of that turn are not recorded.
+            Dependency::on_object(&class.name, object.as_str())
+        } else {
+            Dependency::on_field(&class.name, object.as_str(), "")
+        });
         live.report(tag, &mut outcome);
     }
     outcome

@@ -188,9 +188,9 @@ impl ExternalAccess {
             number: if is_function { 0 } else { self.calls },
         };
         self.calls += 1;
-        // Also a call that is rejected, or fails before it reads, may succeed after a change.
+        // A rejected call can succeed only after a deployment of the callee's class.
         if let Some((live, object)) = self.live.as_ref().zip(callee.object.as_ref()) {
-            live.add(Dependency::on_object(&callee.class, object.as_str()));
+            live.add(Dependency::on_field(&callee.class, object.as_str(), ""));
         }
 
         let durable = self
@@ -199,7 +199,11 @@ impl ExternalAccess {
         let mut plan = from.plan(callee, &client.catalog());
         plan = client.check_not_purged(call.class_id).and(plan);
         if let Ok(CallPlan::Send(outgoing)) = &mut plan {
-            outgoing.invoke.purpose = self.live.as_ref().map(|_| Purpose::Live(()));
+            outgoing.invoke.purpose = if call.is_shared {
+                Some(Purpose::SharedLive(()))
+            } else {
+                self.live.as_ref().map(|_| Purpose::Live(()))
+            };
             outgoing.live.clone_from(&self.live);
         }
         if let Ok(CallPlan::Send(outgoing)) = &mut plan

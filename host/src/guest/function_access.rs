@@ -13,6 +13,7 @@ use oprc_types::read_set::Dependency;
 use oprc_types::wire::{
     Consistency, EffectState, FieldPage, ListFields, TurnEffects, WriteMode, WriteObject,
 };
+use oprc_wasm::journal::ClockUse;
 use oprc_wasm::{
     BucketWrite, CallContext, CallOutcome, Callee, InstanceReuse, ObjectAccess, ObjectRead,
     OutgoingContext, PageRange, TaskContext, journal,
@@ -105,6 +106,10 @@ impl FunctionAccess {
 impl ObjectAccess for FunctionAccess {
     fn task(&self) -> Option<&TaskContext> {
         self.task.as_deref()
+    }
+
+    fn clock_use(&self) -> Option<&ClockUse> {
+        Some(&self.external.live.as_ref()?.clock)
     }
 
     fn read_bucket(

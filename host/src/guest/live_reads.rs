@@ -2,56 +2,106 @@
 
 use std::sync::Arc;
 
-use oprc_types::dependencies::Dependencies;
+use oprc_types::dependencies::{Dependencies, first_of_order};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, MethodName};
+use oprc_types::indexes::IndexField;
+use oprc_types::limits::QUERY_FIELDS_MAX;
 use oprc_types::read_set::{Dependency, ReadSet};
-use oprc_types::wire::{Invoked, Tag};
+use oprc_types::wire::{Invoke, Invoked, Tag};
 use oprc_wasm::ObjectRead;
-use oprc_wasm::journal::Answer;
+use oprc_wasm::journal::{Answer, ClockUse};
 use parking_lot::Mutex;
 
-/// The dependencies of one run so far.
+/// What one run has read so far.
 #[derive(Clone, Default)]
-pub(crate) struct LiveReads(Arc<Mutex<Dependencies>>);
+pub(crate) struct LiveReads {
+    dependencies: Arc<Mutex<Dependencies>>,
+    pub(super) clock: ClockUse,
+}
 
 impl LiveReads {
     pub(crate) fn add(&self, dependency: Dependency) {
-        self.0.lock().extend([dependency]);
+        self.dependencies.lock().extend([dependency]);
     }
 
-    /// Adds a read of other objects. A failed one has no `answer`.
-    pub(super) fn add_read(&self, class: &ClassName, read: &ObjectRead, answer: Option<&Answer>) {
-        let conditions = match read {
-            ObjectRead::Field(id, _) => return self.add(Dependency::on_object(class, id.as_str())),
-            ObjectRead::List(_) => return self.add(Dependency::on_class(class.as_str())),
-            ObjectRead::Find { query, .. } => &query.conditions,
-            ObjectRead::Count { conditions, .. } => conditions,
-        };
-        let page = match answer {
-            Some(Answer::Matches(page)) => Some(page),
+    /// Makes a read of other objects with `fetch`, and adds it.
+    pub(super) async fn add_read<F: Future<Output = Result<Answer, Problem>>>(
+        &self,
+        class: &ClassName,
+        mut read: ObjectRead,
+        fetch: impl FnOnce(ObjectRead) -> F,
+    ) -> Result<Answer, Problem> {
+        let added_key = request_order_field(&mut read);
+        let mut answer = fetch(read.clone()).await;
+        let mut page = match &mut answer {
+            Ok(Answer::Matches(page)) => Some(page),
             _ => None,
         };
-        self.0
-            .lock()
-            .extend(Dependency::of_query(class, conditions, page));
+
+        let dependencies = match &read {
+            ObjectRead::Field(id, key) => {
+                vec![Dependency::on_field(class, id.as_str(), key.as_str())]
+            }
+            ObjectRead::List(_) => vec![Dependency::on_class(class.as_str())],
+            ObjectRead::Find { query, .. } => {
+                Dependency::of_query(class, &query.conditions, &query.order, page.as_deref())
+            }
+            ObjectRead::Count { conditions, .. } => {
+                Dependency::of_query(class, conditions, "", None)
+            }
+        };
+        self.dependencies.lock().extend(dependencies);
+
+        if let Some((page, key)) = page.as_mut().zip(added_key) {
+            for found in &mut page.items {
+                found.fields.retain(|field| field.key != key);
+                found.omitted.retain(|omitted| *omitted != key);
+            }
+        }
+        answer
     }
 
-    /// Takes over the reads of a nested call.
-    pub(super) fn add_call(&self, outcome: &mut Result<Invoked, Problem>) {
-        if let Some(reads) = Invoked::reads_of(outcome).take() {
-            self.0.lock().extend(reads.dependencies);
+    /// Takes over the reads of a nested call. Without any, it has failed before its guest ran, and
+    /// may succeed after any change of `callee`.
+    pub(super) fn add_call(&self, callee: &Invoke, outcome: &mut Result<Invoked, Problem>) {
+        let Some(reads) = Invoked::reads_of(outcome).take() else {
+            if let Ok((class, Some(object), _)) = callee.names() {
+                self.add(Dependency::on_object(&class, object.as_str()));
+            }
+            return;
+        };
+        self.dependencies.lock().extend(reads.dependencies);
+        if reads.has_clock {
+            self.clock.keep();
         }
     }
 
     /// Adds the reads to the outcome of the run, which has seen its own object at `tag`.
     pub(crate) fn report(&self, tag: Tag, outcome: &mut Result<Invoked, Problem>) {
         *Invoked::reads_of(outcome) = Some(Box::new(ReadSet {
-            dependencies: self.0.lock().as_set().iter().cloned().collect(),
+            dependencies: self.dependencies.lock().as_set().iter().cloned().collect(),
             incarnation: tag.incarnation,
             version: tag.version,
+            has_clock: self.clock.is_read(),
         }));
     }
+}
+
+/// Lets a query return the first field of its order, which tells where its page ends. Returns the
+/// key of that field if the guest has not asked for it.
+fn request_order_field(read: &mut ObjectRead) -> Option<String> {
+    let ObjectRead::Find { query, .. } = read else {
+        return None;
+    };
+    let (path, _) = first_of_order(&query.order)?;
+    let key = IndexField::parse(path).key().to_owned();
+    let has_equality = (query.conditions.iter()).any(|it| it.operator().selects_one_value());
+    if has_equality || query.fields.contains(&key) || query.fields.len() >= QUERY_FIELDS_MAX {
+        return None;
+    }
+    query.fields.push(key.clone());
+    Some(key)
 }
 
 /// The error of a subscription to a method that may write.

@@ -13,7 +13,7 @@ use oprc_types::key_range::{KeyRange, collection_of};
 use oprc_types::limits::PAGE_ITEMS_MAX;
 use oprc_types::read_set::Dependency;
 use oprc_types::wire::{ConnectionId, ConnectionStep, Emitted, Field, Notice};
-use oprc_wasm::journal::{Answer, Journal};
+use oprc_wasm::journal::{Answer, ClockUse, Journal};
 use oprc_wasm::{
     CallContext, CallOutcome, Callee, GuestMessage, InstanceLease, InstanceReuse, ObjectAccess,
     ObjectRead, OutgoingContext, WorkflowSteps,
@@ -107,6 +107,33 @@ impl MethodAccess {
         }
     }
 
+    /// Records a read of the own object, if the run is one of a live method.
+    fn depend_on(&self, read: impl FnOnce(&ClassName, &str) -> Dependency) {
+        if let Some(live) = &self.external.live {
+            live.add(read(&self.snapshot.class, self.snapshot.object.as_str()));
+        }
+    }
+
+    /// A scan of a live method. It depends on the keys up to the last one that it returns.
+    async fn scan_live(
+        &mut self,
+        keys: KeyRange,
+        limit: usize,
+    ) -> Result<(Vec<Field>, bool), Problem> {
+        // One more, because its deletion can change whether more follow.
+        let written = &self.changes.fields;
+        let (mut fields, more) =
+            field_scans::page(&self.snapshot, written, keys.clone(), limit + 1).await?;
+        let next = (fields.len() > limit).then(|| fields.pop()).flatten();
+        let read = match &next {
+            Some(next) if keys.is_reversed() => keys.starting_at(&next.key),
+            Some(next) => keys.before(&format!("{}\0", next.key)),
+            None => keys,
+        };
+        self.depend_on(|class, id| Dependency::on_fields(class, id, &read));
+        Ok((fields, more || next.is_some()))
+    }
+
     /// Checks that the run may change `subject`, which is a key, a topic or a method.
     fn check_writable(&mut self, operation: &str, subject: &str) -> Result<(), Problem> {
         let change = || format!("{operation}({subject})");
@@ -137,6 +164,7 @@ impl ObjectAccess for MethodAccess {
     }
 
     fn version(&self) -> u64 {
+        self.depend_on(Dependency::on_object);
         self.snapshot.base().version
     }
 
@@ -161,6 +189,7 @@ impl ObjectAccess for MethodAccess {
 
     fn get(&mut self, key: &FieldKey) -> Result<Option<Bytes>, Problem> {
         self.note_read("get", key.as_str());
+        self.depend_on(|class, id| Dependency::on_field(class, id, key.as_str()));
         let fields = self.tentative.as_deref().unwrap_or(&self.changes.fields);
         match fields.get(key) {
             Lookup::Buffered(value) => Ok(value),
@@ -211,12 +240,18 @@ impl ObjectAccess for MethodAccess {
     ) -> BoxFuture<'_, Result<(Vec<Field>, bool), Problem>> {
         self.note_read("scan", keys.start());
         let limit = limit.min(PAGE_ITEMS_MAX);
+        if self.external.live.is_some() {
+            return Box::pin(self.scan_live(keys, limit));
+        }
         let written = &self.changes.fields;
         Box::pin(field_scans::page(&self.snapshot, written, keys, limit))
     }
 
     fn collection_size<'a>(&'a mut self, name: &'a str) -> BoxFuture<'a, Result<u64, Problem>> {
         self.note_read("size", name);
+        self.depend_on(|class, id| {
+            Dependency::on_fields(class, id, &KeyRange::of_collection(name))
+        });
         Box::pin(async move {
             if let Some(entries) = self.sizes.get(name) {
                 return Ok(*entries);
@@ -280,10 +315,7 @@ impl ObjectAccess for MethodAccess {
 
     fn connections(&mut self, call: &CallContext) -> Result<Vec<(ConnectionId, String)>, Problem> {
         self.note_read("connections.list", "");
-        if let Some(live) = &self.external.live {
-            let TurnSnapshot { class, object, .. } = &*self.snapshot;
-            live.add(Dependency::on_connections(class, object.as_str()));
-        }
+        self.depend_on(Dependency::on_connections);
 
         let stored = self.snapshot.connections()?.into_iter();
         let mut open: Vec<_> = stored
@@ -357,6 +389,10 @@ impl ObjectAccess for MethodAccess {
 
     fn outgoing_http(&self, call: &CallContext) -> OutgoingContext {
         self.external.outgoing_http(call, Some(&self.snapshot))
+    }
+
+    fn clock_use(&self) -> Option<&ClockUse> {
+        Some(&self.external.live.as_ref()?.clock)
     }
 
     fn journal(&self) -> Option<Arc<Journal>> {

@@ -294,11 +294,11 @@ pub(super) async fn send(
     let reads_only = outgoing.reads_only();
     let is_shortened = outgoing.caller_limit < until;
     let until = until.min(outgoing.caller_limit);
-    let live = outgoing.live.clone();
+    let live = (outgoing.live.clone()).map(|live| (live, Box::new(outgoing.invoke.clone())));
     let call = async move { send_until_accepted(&client, outgoing, until).await };
     let mut outcome = receive_until(call, until).await;
-    if let Some(live) = &live {
-        live.add_call(&mut outcome);
+    if let Some((live, callee)) = &live {
+        live.add_call(callee, &mut outcome);
     }
 
     let outcome = match outcome {
@@ -371,7 +371,7 @@ pub(super) fn failure(subject: &str, problem: Problem) -> Result<CallOutcome, Pr
 /// What ends the run instead.
 pub(super) fn guest_failure(subject: &str, problem: Problem) -> Result<Problem, Problem> {
     match problem.kind() {
-        Code::Yield => Err(problem),
+        Code::Yield | Code::NeedsCaller => Err(problem),
         _ if is_visible_to_guest(&problem) => Ok(problem),
         Code::IdempotencyMismatch => Err(different_call(subject)),
         Code::NondeterministicReplay => {

@@ -378,7 +378,9 @@ fn guest_gets_only_certain_outcomes() {
             {
                 assert_eq!(problem.kind(), Code::NondeterministicReplay);
             }
-            Err(problem) if code == Code::Yield => assert_eq!(problem.kind(), code),
+            Err(problem) if matches!(code, Code::Yield | Code::NeedsCaller) => {
+                assert_eq!(problem.kind(), code);
+            }
             Err(problem) => assert!(is_undecided(&problem), "{code:?}: it may be retried"),
         }
     }

@@ -42,7 +42,7 @@ impl ExternalAccess {
             .filter(|own| own.speculative.is_some() && own.class == *class)
             .filter(|own| !matches!(&read, ObjectRead::Field(id, _) if *id != own.object))
             .map(OutputGate::of);
-        let live = self.live.clone().map(|live| (live, read.clone()));
+        let live = self.live.clone();
         let is_query = matches!(read, ObjectRead::Find { .. } | ObjectRead::Count { .. });
         let can_retry = call.kind != MethodKind::Task && !call.is_replay && !self.effects().any();
 
@@ -65,10 +65,11 @@ impl ExternalAccess {
             if is_query {
                 check_query(&client, call, class, can_retry)?;
             }
-            let answer = fetch(&client, class, read, until).await;
-            if let Some((live, read)) = live {
-                live.add_read(class, &read, answer.as_ref().ok());
-            }
+            let fetch = |read| fetch(&client, class, read, until);
+            let answer = match live {
+                Some(live) => Box::pin(live.add_read(class, read, fetch)).await,
+                None => fetch(read).await,
+            };
             // The read has looked up the name itself, in a catalog that may be newer.
             client.check_not_purged(call.class_id)?;
             if is_query {

@@ -230,8 +230,10 @@ pub(crate) fn call_context(class: &LoadedClass, call: &MethodCall<'_>) -> CallCo
     let invoke = call.invoke;
     let attempt = call.source.attempt_number();
     let kind = call.kind(&class.class.settings);
-    let reuses =
-        kind == MethodKind::Plain && class.class.settings.instances() == InstancePolicy::Reused;
+    // An instance that has served a caller could show that caller to all subscribers.
+    let reuses = kind == MethodKind::Plain
+        && class.class.settings.instances() == InstancePolicy::Reused
+        && !invoke.is_shared();
     CallContext {
         kind,
         class: class.name.clone(),
@@ -249,6 +251,7 @@ pub(crate) fn call_context(class: &LoadedClass, call: &MethodCall<'_>) -> CallCo
         claims: invoke.claims.clone(),
         authorization: call.authorization(&class.class.settings),
         client_admission: call.client_admission(),
+        is_shared: invoke.is_shared(),
         headers: invoke.headers.clone(),
         limits: class.class.settings.limits,
         deadline: call.deadline,

@@ -563,7 +563,9 @@ fn call_of_invocation(message: &Message, invocation: &AsyncInvocation) -> Invoke
         ..call_of(message, invocation.invocation.clone())
     };
     // A workflow that has begun runs to its end, whatever its caller may do by then.
-    if message.kind() != MessageKind::ResumedWorkflow {
+    if message.kind() == MessageKind::ResumedWorkflow {
+        invoke.client_admission = Some(invocation.admission);
+    } else {
         invoke.is_from_outside = invocation.is_from_outside;
         invoke.admission = invocation.admission;
     }

@@ -9,6 +9,7 @@ use oprc_odgm::{
     Partition, PendingInvocation, StepFailure, StoredOutcome, StoredResult,
 };
 use oprc_telemetry::trace::Span;
+use oprc_types::access::SHARES;
 use oprc_types::catalog::{CATALOG_PARTITION, CallTarget, MethodKind};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ClassName, MethodName, ObjectId};
@@ -78,10 +79,12 @@ pub(crate) async fn submit(
     // block the calls of other clients and methods.
     turns.locator.catalog().check_method(&class, &method)?;
     let settings = &loaded.class.settings;
-    if invoke.admission().is_end_user() {
+    let (calls_max, bytes_max) = if invoke.admission().is_end_user() {
         settings.check_asynchronous(&class, method.as_str())?;
-        turns.locator.check_share(location.key.class, &invoke)?;
-    }
+        queue_for_user(turns.locator.check_share(&invoke)?)
+    } else {
+        (PENDING_ASYNC_CALLS_MAX, PENDING_ASYNC_BYTES_MAX)
+    };
     if let Some(object) = &object
         && invoke.admission() != Admission::Trusted
         && let Err(problem) = Box::pin(authorize(
@@ -114,7 +117,7 @@ pub(crate) async fn submit(
         .shares
         .add(location.key.class, &invoke, bytes, retention_ms);
     match partition
-        .enqueue_invocation(message, PENDING_ASYNC_CALLS_MAX, PENDING_ASYNC_BYTES_MAX)
+        .enqueue_invocation(message, calls_max, bytes_max)
         .await?
     {
         EnqueueResult::Accepted => Ok(accepted()),
@@ -123,6 +126,18 @@ pub(crate) async fn submit(
         EnqueueResult::Duplicate => Ok(earlier()?.unwrap_or_else(accepted)),
         EnqueueResult::Conflict => Err(key_mismatch(&invoke.invocation)),
     }
+}
+
+/// How far an end user may fill the queue of an object, if it has records of this number and size.
+/// Keys keep a quarter. A user that may have a tenth of the queue already leaves more to the others.
+fn queue_for_user((count, bytes): (u64, u64)) -> (u64, u64) {
+    let is_light =
+        count * SHARES < PENDING_ASYNC_CALLS_MAX && bytes * SHARES < PENDING_ASYNC_BYTES_MAX;
+    let quarters = if is_light { 3 } else { 1 };
+    (
+        PENDING_ASYNC_CALLS_MAX / 4 * quarters,
+        PENDING_ASYNC_BYTES_MAX / 4 * quarters,
+    )
 }
 
 /// Asks `authorize` before an invocation is stored, so that a refused caller fills no queue. The

@@ -108,8 +108,13 @@ async fn run(
     if invoke.is_live() && !invoke.only_authorizes() && !class.is_readonly(method) {
         return Err(cannot_be_live(method));
     }
-    if invoke.chain.is_empty() && !invoke.only_authorizes() && !class.is_readonly(method) {
-        turns.locator.check_share(class.class.id, invoke)?;
+    if invoke.chain.is_empty()
+        && !invoke.only_authorizes()
+        && !class.is_readonly(method)
+        && let Err(refusal) = turns.locator.check_share(invoke)
+        && !has_outcome(turns, &class, object, invoke)?
+    {
+        return Err(refusal);
     }
 
     // A wait for a worker says nothing about the load of this host, so it must shed no other calls.
@@ -171,4 +176,25 @@ fn not_readonly(method: &MethodName) -> Problem {
     let detail = format!("method {method} may write: it cannot run on a stale replica");
     Problem::not_run(Code::Invalid, detail).public()
         .hint("list it as `readonly` in the manifest if it only reads, or call it without consistency=stale")
+}
+
+/// Whether a call repeats one whose outcome is stored, so that it stores nothing more.
+fn has_outcome(
+    turns: &TurnExecutor,
+    class: &LoadedClass,
+    object: Option<&ObjectId>,
+    invoke: &Invoke,
+) -> Result<bool, Problem> {
+    let Some(object) = object else {
+        return Ok(false);
+    };
+    let location = turns
+        .locator
+        .locate_for(&class.class, &class.name, object)?;
+    location.partition.leader_term()?;
+    let stored =
+        location
+            .partition
+            .stored_outcome(location.class, object.as_str(), &invoke.invocation);
+    Ok(stored?.is_some())
 }

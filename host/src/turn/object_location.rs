@@ -75,13 +75,18 @@ impl ObjectLocator {
         }
     }
 
-    /// Checks that the sender of a call has not used up its share of what the class may store.
+    /// Checks that the sender of a call has not used up its share of what classes may store.
+    /// Returns the number and the bytes of its records.
     ///
     /// # Errors
     /// `overloaded`.
-    pub(crate) fn check_share(&self, class: ClassId, invoke: &Invoke) -> Result<(), Problem> {
-        self.shares
-            .check(class, invoke, || self.odgm.class_storage(&invoke.class))
+    pub(crate) fn check_share(&self, invoke: &Invoke) -> Result<(u64, u64), Problem> {
+        let storage = |name: &str, class| {
+            self.odgm
+                .class_storage(name)
+                .filter(|_| !self.is_purged(class))
+        };
+        self.shares.check(invoke, storage)
     }
 
     /// The newest catalog that this host knows.

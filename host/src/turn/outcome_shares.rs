@@ -3,6 +3,9 @@
 //! Gateways keep the shares of everything else. But only the host sees the size of an outcome, which
 //! can arrive hours after its request, and only it knows the quota of the class. The counts are in
 //! memory, so they begin anew when the host restarts.
+//!
+//! Only the call of a client is refused, because a nested one would leave its caller unfinished. So
+//! a record counts under the class that the client has called, whichever class stores it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +27,10 @@ const STEPS_PER_RETENTION: u64 = 8;
 const RETRY_AFTER_MS: u64 = 5_000;
 
 /// The ledger of one host.
-pub(crate) struct OutcomeShares(Cache<(ClassId, String), Arc<Mutex<Stored>>>);
+pub(crate) struct OutcomeShares(Cache<(String, String), Arc<Mutex<Account>>>);
+
+/// What the calls of one user to one class have stored, by the class that stores it.
+type Account = BTreeMap<String, (ClassId, Stored)>;
 
 /// The number and the bytes of one user's records, by the time at which they have expired.
 #[derive(Default)]
@@ -59,40 +65,58 @@ impl OutcomeShares {
             return;
         };
         let new = || Ok::<_, std::convert::Infallible>(Arc::default());
-        let Ok(stored) = self.0.get_or_insert_with(&(class, user), new);
+        let called = invoke
+            .chain
+            .first()
+            .map_or(&*invoke.class, |outermost| &outermost.class);
+        let Ok(account) = self.0.get_or_insert_with(&(called.to_owned(), user), new);
+        let mut account = account.lock();
+        let entry = account.entry(invoke.class.to_string()).or_default();
+        if entry.0 != class {
+            *entry = (class, Stored::default());
+        }
         let bytes = bytes() + invoke.invocation.len();
-        stored.lock().add(bytes as u64, retention_ms, now_ms());
+        entry.1.add(bytes as u64, retention_ms, now_ms());
     }
 
-    /// Checks that the sender of a call has less than its share of the class's `storage`.
+    /// Checks that the sender of a call has less than its share of each class that stores records
+    /// for its calls. `storage` returns `None` for a class that is gone. Returns the number and
+    /// the bytes of those records.
     ///
     /// # Errors
     /// `overloaded`.
     pub(crate) fn check(
         &self,
-        class: ClassId,
         invoke: &Invoke,
-        storage: impl FnOnce() -> Option<ClassStorage>,
-    ) -> Result<(), Problem> {
-        let Some(stored) = user_of(invoke).and_then(|user| self.0.get(&(class, user))) else {
-            return Ok(());
+        storage: impl Fn(&str, ClassId) -> Option<ClassStorage>,
+    ) -> Result<(u64, u64), Problem> {
+        let key = user_of(invoke).map(|user| (invoke.class.to_string(), user));
+        let Some(account) = key.and_then(|key| self.0.get(&key)) else {
+            return Ok((0, 0));
         };
-        let (count, bytes) = stored.lock().sum(now_ms());
-        let is_within = |quota: ClassStorage| {
-            count * SHARES < quota.outcomes.limit && bytes * SHARES < quota.bytes.limit
-        };
-        if storage().is_none_or(is_within) {
-            return Ok(());
+        let mut all = (0, 0);
+        for (name, (class, stored)) in &*account.lock() {
+            let (count, bytes) = stored.sum(now_ms());
+            let is_within = |quota: ClassStorage| {
+                count * SHARES < quota.outcomes.limit && bytes * SHARES < quota.bytes.limit
+            };
+            if !storage(name, *class).is_none_or(is_within) {
+                return Err(share_is_used(count, bytes));
+            }
+            all = (all.0 + count, all.1 + bytes);
         }
-
-        let detail = format!(
-            "the class stores {count} outcomes with {bytes} bytes for this caller, which is its share"
-        );
-        let hint = "wait until they expire; the owner of the class can raise `storage_mib` and \
-                    `outcomes_max`, or lower `idempotency_retention_hours`";
-        let problem = Problem::not_run(Code::Overloaded, detail).hint(hint);
-        Err(problem.retry_after_ms(RETRY_AFTER_MS).public())
+        Ok(all)
     }
+}
+
+fn share_is_used(count: u64, bytes: u64) -> Problem {
+    let detail = format!(
+        "the class stores {count} outcomes with {bytes} bytes for this caller, which is its share"
+    );
+    let hint = "wait until they expire; the owner of the class can raise `storage_mib` and \
+                    `outcomes_max`, or lower `idempotency_retention_hours`";
+    let problem = Problem::not_run(Code::Overloaded, detail).hint(hint);
+    problem.retry_after_ms(RETRY_AFTER_MS).public()
 }
 
 impl Stored {

@@ -69,6 +69,7 @@ impl EventWriter {
         }
 
         self.open.add(last, count, &record);
+        state.event_notify.announce(last);
         let key = space.event(last);
         batch.put_cf(state.db().family_of(&key), key, record);
         if self.open.is_full() {

@@ -285,6 +285,12 @@ impl Partition {
         self.state.event_notify.follow()
     }
 
+    /// Waits until [`Self::read_events`] has the events of all commits that readers of objects can
+    /// see now.
+    pub async fn await_stored_events(&self) {
+        self.state.event_notify.await_announced().await;
+    }
+
     /// Begins to wait for the next event of `class`. Call this before [`Self::read_events`], so
     /// that no event falls between the two. Unlike with [`Self::follow_events`], events of other
     /// classes cost the reader nothing.

@@ -1,18 +1,23 @@
-// A call: it waits for the earlier calls of its object, and is sent until it has an outcome.
+// A call: it follows the earlier calls of its object, and is sent until it has an outcome. It ends
+// when the live values of its client have its writes.
 import { keyOf, type MethodTarget } from "./core.js";
 import { amended, CallError, problemError, toCallError } from "./errors.js";
 import { post } from "./http.js";
 import { randomKey, stringify } from "./json.js";
+import type { Position } from "./order.js";
 import type { Message, Returned } from "./protocol.js";
 import type { Link, Session } from "./session.js";
 import { decodeResult, describe, prepare, withPayload, type Prepared } from "./signature.js";
 import { fitsSocket } from "./socket.js";
-import type { Throttle } from "./throttle.js";
 import type { Workflow } from "./types.js";
 import { snapshot } from "./values.js";
-import { onAbort, startTimer, until } from "./waits.js";
+import { onAbort, sleep, startTimer, until } from "./waits.js";
 
 const TIMEOUT_MS = 30_000;
+/** How long a call waits for a live value whose stream is still opening. */
+const SETTLE_MS_MAX = 3_000;
+/** Calls behind others of their objects. The other permits keep stuck objects from blocking all. */
+const FOLLOWERS_MAX = 24;
 const DAY_MS = 86_400_000;
 
 export class Call {
@@ -40,38 +45,98 @@ export class Call {
   /** Returns the result of the method, or the handle of its workflow. */
   async run(): Promise<unknown> {
     const { core, address, options } = this.target;
+    const position = core.enter(address);
     try {
-      return await this.#withTimeout(options?.signal, (limit) =>
-        core.inOrder(address, limit, async () => {
-          const session = await until(this.session, limit);
-          return session.run(limit, (signal) => this.#complete(session, signal));
-        }),
-      );
+      return await this.#withTimeout(options?.signal, async (limit) => {
+        const session = await until(this.session, limit);
+        return session.run(limit, (signal) => this.#complete(session, position, signal));
+      });
     } catch (error) {
       const mayHaveTakenEffect = this.#mayHaveRun && !this.#prepared?.method?.readonly;
       throw amended(toCallError(error), { mayHaveTakenEffect });
+    } finally {
+      position.leave();
     }
   }
 
-  async #complete(session: Session, signal: AbortSignal): Promise<unknown> {
-    const throttle = session.throttle(this.target.address.class);
-    const reply = await session.calls.run(signal, () =>
-      session.retry(signal, (link) => this.#attempt(link, throttle, signal)),
-    );
+  async #complete(session: Session, position: Position, signal: AbortSignal): Promise<unknown> {
+    // A call must not take the permit that an earlier one needs.
+    const canFollow = () => position.earlier && session.followers < FOLLOWERS_MAX;
+    while (!position.isFirst && !canFollow()) await position.changed(signal);
+
+    const followers = position.isFirst ? 0 : 1;
+    session.followers += followers;
+    const attempt = (link: Link) => this.#attempt(session, link, position, signal);
+    const reply = await session.calls
+      .run(signal, () => session.retry(signal, attempt))
+      .finally(() => (session.followers -= followers));
     this.#mayHaveRun = true;
     if (reply.invocation) return this.#workflow(session, reply.invocation.id);
     return this.#result(session, reply, signal);
   }
 
-  async #attempt(link: Link, throttle: Throttle, signal: AbortSignal): Promise<Message> {
+  /** Sends the call once, when it is its turn. */
+  async #send(session: Session, link: Link, position: Position, signal: AbortSignal) {
+    const { socket } = link;
+    const request = { call: this.#prepared!.call, idempotency_key: this.key };
+    const fits = fitsSocket(request);
+    const throttle = session.throttle(this.target.address.class);
+    const isRetry = this.#lastFailure !== undefined;
+
+    for (let skippedAfter; ;) {
+      const { earlier } = position;
+      const canFollow = fits && earlier?.socket === socket && earlier !== skippedAfter;
+      if (!position.isFirst && !canFollow && !(fits && socket.isClosed)) {
+        await position.changed(signal);
+        continue;
+      }
+
+      const sync = this.#needsSync() || undefined;
+      const reply = await throttle.run(isRetry, async () => {
+        if (!fits) return post(link, request, signal);
+        const replied = socket.request({ ...request, after: earlier?.id, sync }, signal);
+        if (!socket.isClosed) position.setSent({ socket, id: socket.lastId });
+        return replied.catch((error) => {
+          if (!signal.aborted) position.setSent(undefined);
+          throw error;
+        });
+      });
+      if (!reply.skipped) {
+        await this.#awaitLiveValues(link, fits && sync, signal);
+        return reply;
+      }
+      position.setSent(undefined);
+      skippedAfter = earlier;
+    }
+  }
+
+  #needsSync(): boolean {
+    return this.target.core.liveValues.size > 0 && !this.#prepared?.method?.readonly;
+  }
+
+  /** `hasSynced` says that the gateway has sent their results before its reply. It never fails. */
+  async #awaitLiveValues({ socket }: Link, hasSynced: boolean | undefined, outer: AbortSignal) {
+    if (!this.#needsSync()) return;
+    const wait = async ({ signal }: AbortController) => {
+      if (!hasSynced) await socket.request({ sync: true }, signal);
+      const { core, options } = this.target;
+      const values = [...core.liveValues].map((it) => it.settled(socket, options?.isOptimistic));
+      await Promise.race([Promise.all(values), sleep(SETTLE_MS_MAX, signal)]);
+    };
+    await abortable(outer, (it) => wait(it).finally(() => it.abort())).catch(() => {});
+  }
+
+  async #attempt(
+    session: Session,
+    link: Link,
+    position: Position,
+    signal: AbortSignal,
+  ): Promise<Message> {
     const { target } = this;
     const prepared = (this.#prepared ??= await prepare(link, target, this.#args, signal));
-    const request = { call: prepared.call, idempotency_key: this.key };
     let error: CallError;
     try {
-      return await throttle.run(this.#lastFailure !== undefined, () =>
-        fitsSocket(request) ? link.socket.request(request, signal) : post(link, request, signal),
-      );
+      return await this.#send(session, link, position, signal);
     } catch (thrown) {
       error = this.#lastFailure = toCallError(thrown);
     }
@@ -84,14 +149,14 @@ export class Call {
     const isOwnKey = target.options?.idempotencyKey === undefined && this.key.startsWith("until-");
     if (error.code === "key-expired" && isOwnKey && !this.#mayHaveRun) {
       this.key = randomKey();
-      return this.#attempt(link, throttle, signal);
+      return this.#attempt(session, link, position, signal);
     }
 
     // A deployment may have changed how the same arguments are written.
     if (error.code === "invalid" && !this.#mayHaveRun) {
       this.#prepared = await prepare(link, target, this.#args, signal, "fresh");
       const hasChanged = stringify(this.#prepared.call) !== stringify(prepared.call);
-      if (hasChanged) return this.#attempt(link, throttle, signal);
+      if (hasChanged) return this.#attempt(session, link, position, signal);
     }
 
     // The server stores no outcomes of functions, so the key does not keep one from running twice.
@@ -103,6 +168,7 @@ export class Call {
   async #result(session: Session, returned: Returned, signal: AbortSignal): Promise<unknown> {
     const { core, address } = this.target;
     const prepared = this.#prepared!;
+    core.noteVersion(address.class, returned.class_version);
     if (!prepared.method?.readonly) {
       core.announce({ kind: "write", object: keyOf(address), exists: returned.version !== 0 });
     }
@@ -138,6 +204,7 @@ export class Call {
         const error = problemError(problem, { replayed: true });
         throw await withPayload(link, this.target, this.#prepared!, error, signal);
       }
+      await this.#awaitLiveValues(link, false, signal);
       return { result, version, class_version: reply.class_version };
     }
   }

@@ -104,6 +104,16 @@ export function onStatus(client: object, listener: (status: Status) => void): ()
   return () => void listeners.delete(listener);
 }
 
+/**
+ * Calls `listener` when a class answers with a newer version than before, so that a page can offer
+ * to reload. A live method does so at once. Returns a function that ends this.
+ */
+export function onDeployment(client: object, listener: (className: string) => void): () => void {
+  const listeners = coreOf(client).deploymentListeners;
+  listeners.add(listener);
+  return () => void listeners.delete(listener);
+}
+
 /** Asks for the token now, so that open subscriptions follow a sign-in or sign-out at once. */
 export function refreshToken(client: object): Promise<void> {
   return coreOf(client).refresh();

@@ -1,12 +1,22 @@
 // The state of a client that outlives its users' sessions.
 import { CallError, notify } from "./errors.js";
+import { CallQueue, type Position } from "./order.js";
 import type { Address } from "./protocol.js";
 import { Session, type Owner, type Status } from "./session.js";
 import { userOf } from "./token.js";
-import { Semaphore } from "./waits.js";
+import { keepAlive, startTimer } from "./waits.js";
+
+/** After this time without an answer, `token` is asked again. It doubles each time. */
+const TOKEN_PATIENCE_MS = 10_000;
 
 /** A JWT or an API key. Nothing stands for a user who is not signed in. */
 export type Token = string | null | undefined;
+
+/** What a client tells its function `token`. */
+export interface TokenRequest {
+  /** The server has refused the last token, so get a new one even if it seems to be fresh. */
+  wasRefused: boolean;
+}
 
 export interface ClientOptions {
   /** The gateway, or several of one cluster. By default the origin of the page. */
@@ -15,7 +25,7 @@ export interface ClientOptions {
    * A function is asked for each call and subscription, for each reconnect, and before its last
    * token expires. So it should keep a token while that is fresh, as OIDC libraries do.
    */
-  token?: Token | (() => Token | PromiseLike<Token>);
+  token?: Token | ((request: TokenRequest) => Token | PromiseLike<Token>);
   /** The time for a call with all its retries; 30 seconds by default. */
   timeoutMs?: number;
 }
@@ -29,6 +39,8 @@ export interface CallOptions {
   idempotencyKey?: string;
   /** Stops waiting for the call, which may still take effect. */
   signal?: AbortSignal;
+  /** @internal Its optimistic update is shown until it has ended. */
+  isOptimistic?: boolean;
 }
 
 export interface ObjectTarget {
@@ -46,6 +58,12 @@ export type Change = { kind: "credentials" } | { kind: "write"; object: string; 
 
 export const keyOf = (address: Address): string => `${address.class}/${address.object ?? ""}`;
 
+/** A subscription, as far as calls need it. */
+export interface LiveValue {
+  /** Resolves when it has an outcome from this socket, and its listeners have the last one. */
+  settled(socket: object, isOptimistic?: boolean): Promise<void>;
+}
+
 interface Question {
   session: Promise<Session>;
   isOpen: boolean;
@@ -55,8 +73,14 @@ export class Core implements Owner {
   readonly options: ClientOptions;
   readonly statusListeners: Set<(status: Status) => void> = new Set();
   readonly changeListeners: Set<(change: Change) => void> = new Set();
+  readonly deploymentListeners: Set<(className: string) => void> = new Set();
+  readonly liveValues: Set<LiveValue> = new Set();
   status: Status = "idle";
-  readonly #queues = new Map<string, Semaphore>();
+  readonly #queues = new Map<string, CallQueue>();
+  /** The newest version of each class that has answered. */
+  readonly #versions = new Map<string, number>();
+  /** Until the application has given another one. */
+  #refusedToken?: string;
   #current?: { user: string; session: Session };
   /** The newest question to the application's `token`. */
   #question?: Question;
@@ -97,17 +121,35 @@ export class Core implements Owner {
     }
   }
 
-  /** Runs the jobs for one object one after the other. A retry could otherwise be overtaken. */
-  async inOrder<T>(address: Address, signal: AbortSignal, job: () => Promise<T>): Promise<T> {
-    if (address.object === undefined) return job();
+  /** Adds a call to those of its object. Functions have no order. */
+  enter(address: Address): Position {
+    if (address.object === undefined) return new CallQueue(() => {}).enter();
     const key = keyOf(address);
-    const queue = this.#queues.get(key) ?? new Semaphore(1);
+    const queue = this.#queues.get(key) ?? new CallQueue(() => this.#queues.delete(key));
     this.#queues.set(key, queue);
+    return queue.enter();
+  }
+
+  /** Waits until the calls of an object so far have ended. */
+  async afterCalls(address: Address, signal: AbortSignal): Promise<void> {
+    const position = this.enter(address);
     try {
-      return await queue.run(signal, job);
+      while (!position.isFirst) await position.changed(signal);
     } finally {
-      if (this.#queues.get(key)?.isIdle) this.#queues.delete(key);
+      position.leave();
     }
+  }
+
+  noteRefusal(token: string): void {
+    this.#refusedToken = token;
+  }
+
+  noteVersion(className: string, version: number | undefined): void {
+    const known = this.#versions.get(className);
+    if (version === undefined || (known !== undefined && version <= known)) return;
+    this.#versions.set(className, version);
+    if (known === undefined) return;
+    for (const listener of this.deploymentListeners) notify(listener, className);
   }
 
   setStatus(status: Status): void {
@@ -129,23 +171,39 @@ export class Core implements Owner {
     this.announce({ kind: "credentials" });
   }
 
-  async #ask(): Promise<Session> {
+  async #ask(patienceMs = TOKEN_PATIENCE_MS): Promise<Session> {
     if (this.#closed) throw this.#closed;
     this.#question = undefined;
     const { token: source } = this.options;
     let answer;
     try {
-      answer = typeof source === "function" ? source() : source;
+      const request = { wasRefused: this.#refusedToken !== undefined };
+      answer = typeof source === "function" ? source(request) : source;
     } catch (cause) {
       noToken(cause);
     }
     if (typeof answer !== "object" || answer === null) return this.#sessionOf(answer);
 
-    const session = Promise.resolve(answer)
-      .finally(() => (question.isOpen = false))
-      .then((token) => {
-        return this.#question === question ? this.#sessionOf(token) : this.#overtaken(token);
-      }, noToken);
+    const user = this.#current?.user;
+    const session = new Promise<Session>((resolve, reject) => {
+      const timer = startTimer(patienceMs, () => {
+        const isNewest = this.#question === question;
+        const next = isNewest ? this.#ask(2 * patienceMs) : this.session();
+        // What waits for this answer must not go on as a user who has signed in meanwhile.
+        const isSameUser = () => user === undefined || user === this.#current?.user;
+        next.then((it) => (isSameUser() ? resolve(it) : reject(userChanged())), reject);
+      });
+      keepAlive(timer, false);
+      Promise.resolve(answer)
+        .finally(() => {
+          question.isOpen = false;
+          clearTimeout(timer);
+        })
+        .then((token) => {
+          return this.#question === question ? this.#sessionOf(token) : this.#overtaken(token);
+        }, noToken)
+        .then(resolve, reject);
+    });
     const question: Question = { session, isOpen: true };
     this.#question = question;
     return session;
@@ -161,6 +219,7 @@ export class Core implements Owner {
   #sessionOf(answer: Token): Session {
     if (this.#closed) throw this.#closed;
     const token = checked(answer);
+    if (token !== this.#refusedToken) this.#refusedToken = undefined;
     const user = userOf(token);
     const previous = this.#current;
     if (previous?.user === user) {

@@ -124,7 +124,8 @@ export class Follower {
   async #wasRefusedTooEarly({ code }: CallError, signal: AbortSignal): Promise<boolean> {
     if (code !== "denied" || this.#wasOpen || this.#failures > 0) return false;
     const { core, address } = this.#target;
-    return core.inOrder(address, signal, async () => this.#hasChanged);
+    await core.afterCalls(address, signal);
+    return this.#hasChanged;
   }
 
   #report(error: CallError): void {

@@ -1,4 +1,5 @@
 // What the client reads of the gateway's messages. docs/call/websockets.md describes them.
+import type { Operation } from "./patch.js";
 
 /** The part of JSON Schema that decides which value a piece of JSON stands for. */
 export interface Schema {
@@ -69,11 +70,22 @@ export interface Returned {
   class_version?: number;
 }
 
+/** The data of the events `result` and `patch`. */
+export interface LiveData extends Returned {
+  /** Names the result. */
+  tag?: string;
+  /** The tag of the result that `patch` changes. */
+  base?: string;
+  patch?: Operation[];
+}
+
 export interface Message extends Returned {
   id?: string | null;
   invocation?: Invocation;
   error?: Problem;
   replayed?: boolean;
+  /** The call has not run, because the one in its `after` must be repeated. */
+  skipped?: boolean;
   retry_after_ms?: number;
   event?: string;
   position?: string;

@@ -7,10 +7,11 @@
 
 import { useCallback, useEffect, useMemo, useRef, useSyncExternalStore } from "react";
 
-import { methodTarget, objectTarget, onStatus, status } from "./client.js";
+import { methodTarget, objectTarget, onDeployment, onStatus, status } from "./client.js";
 import { connect, type Connection, type ConnectionHandlers } from "./connection.js";
 import { keyOf } from "./core.js";
 import { CallError } from "./errors.js";
+import { subscribeList, type ListData, type ListResult } from "./list.js";
 import { subscribe, subscriptionKey } from "./live.js";
 import type { Status } from "./session.js";
 import type { Method } from "./types.js";
@@ -23,6 +24,14 @@ export type Live<T> =
   | { data: undefined; error: undefined; isLoading: boolean }
   | { data: T; error: undefined; isLoading: false }
   | { data: undefined; error: CallError; isLoading: false };
+
+/** The loaded items of a list. */
+export interface LiveList<T> extends ListData<T> {
+  /** The first page or a further one is on its way. */
+  isLoading: boolean;
+  error?: CallError;
+  loadMore(): void;
+}
 
 export interface ConnectionState extends Pick<Connection, "send"> {
   isOpen: boolean;
@@ -78,6 +87,36 @@ export function useLive<A extends unknown[], R>(
   };
   const keys = [target?.core, target && subscriptionKey(target, args)];
   return useSource<Live<R>>(method ? LOADING : SKIPPED, start, keys);
+}
+
+/**
+ * Watches the first items of a list, and loads more: `useLiveList(app.Chat(id).latest, 50)`. The
+ * method gets the other arguments, and then the number of items to return.
+ */
+export function useLiveList<A extends unknown[], T>(
+  method: Method<[...A, number], ListResult<T>> | Skip,
+  pageSize: number,
+  ...args: NoInfer<A>
+): LiveList<T> {
+  const target = method ? methodTarget(method) : undefined;
+  const empty: LiveList<T> = { items: [], hasMore: false, isLoading: !!method, loadMore() {} };
+  const start = (set: (state: LiveList<T>) => void) => {
+    if (!method) return undefined;
+    let shown = empty;
+    const loadMore = () => list.loadMore() && set({ ...shown, isLoading: true });
+    const list = subscribeList<A, T>(method, args, pageSize, {
+      onData: (data) => set((shown = { ...data, isLoading: false, loadMore })),
+      onError: (error) =>
+        set(error.code === "user-changed" ? empty : { ...empty, isLoading: false, error }),
+    });
+    return list.stop;
+  };
+  return useSource(empty, start, [target?.core, target && subscriptionKey(target, args), pageSize]);
+}
+
+/** Whether a class was deployed anew while the component was mounted, so that a reload is due. */
+export function useIsOutdated(client: object): boolean {
+  return useSource<boolean>(false, (set) => onDeployment(client, () => set(true)), [client]);
 }
 
 /** Stays connected to an object while the component is mounted, so that it knows who is there. */

@@ -13,7 +13,7 @@ import { findRefusal, type Endpoint } from "./http.js";
 import type { ClassDescription } from "./protocol.js";
 import { handshake, Socket, type Ending } from "./socket.js";
 import { Throttle } from "./throttle.js";
-import { renewalInMs } from "./token.js";
+import { isOfVisitor, renewalInMs } from "./token.js";
 import {
   backOffMs,
   keepAlive,
@@ -30,7 +30,7 @@ const HANDSHAKE_MS = 10_000;
 const PATIENCE_MS_MIN = 5_000;
 const PATIENCE_MS_MAX = 40_000;
 /** With 64 requests in progress, the gateway would read no pings and tokens. */
-const CALLS_MAX = 32;
+const CALLS_MAX = 48;
 
 /** `idle`: nothing needs a connection. `offline`: it has failed, and the client tries again. */
 export type Status = "idle" | "connecting" | "connected" | "offline";
@@ -41,6 +41,8 @@ export interface Owner {
   /** Asks the application for its token, and passes that to the session or ends it. */
   session(): Promise<unknown>;
   setStatus(status: Status): void;
+  /** Lets the application know, when it is next asked, that this token will not do. */
+  noteRefusal(token: string): void;
 }
 
 /** An open socket, with what is valid only as long as it is. */
@@ -54,6 +56,8 @@ export interface Link extends Endpoint {
 
 export class Session {
   readonly calls: Semaphore = new Semaphore(CALLS_MAX);
+  /** Those of `calls` that have begun behind another call of their object. */
+  followers = 0;
   readonly #owner: Owner;
   readonly #operations = new Set<AbortController>();
   readonly #throttles = new Map<string, Throttle>();
@@ -157,7 +161,7 @@ export class Session {
   /** Tries the URLs in turn, until a gateway accepts the token or refuses it. */
   async #connect(signal: AbortSignal): Promise<Link> {
     const urls = this.#owner.urls();
-    for (;;) {
+    for (let refusals = 0; ;) {
       this.#owner.setStatus(this.#failures === 0 ? "connecting" : "offline");
       if (this.#failures > 0) {
         await sleep(backOffMs(Math.floor(this.#failures / urls.length)), signal);
@@ -171,9 +175,12 @@ export class Session {
         signal.throwIfAborted();
         this.#failures += 1;
         this.#urlIndex += 1;
-        if (toCallError(error).code !== "unreachable" && endpoint.token === this.#token) {
-          throw error;
+        const { code } = toCallError(error);
+        if (code === "unauthenticated" && refusals++ === 0) {
+          this.#owner.noteRefusal(endpoint.token);
+          await until(this.#askForToken(), signal);
         }
+        if (code !== "unreachable" && (endpoint.token === this.#token || refusals > 2)) throw error;
       }
     }
   }
@@ -197,8 +204,16 @@ export class Session {
   }
 
   #adopt(endpoint: Endpoint, webSocket: WebSocket): Link {
-    const socket = new Socket(webSocket, this.#patienceMs, (ending) => this.#closed(ending));
-    const link = { ...endpoint, socket, renewal: Promise.resolve(), descriptions: new Map() };
+    const socket = new Socket(webSocket, this.#patienceMs, {
+      onClose: (ending) => this.#closed(ending),
+      onRefusal: () => {
+        // A visitor has called what needs a token, which says nothing about the socket.
+        if (isOfVisitor(link.token)) return false;
+        this.#owner.noteRefusal(link.token);
+        return true;
+      },
+    });
+    const link: Link = { ...endpoint, socket, renewal: Promise.resolve(), descriptions: new Map() };
     this.#link = link;
     this.#failures = 0;
     void this.#synchronize(link, { ping: true });

@@ -4,7 +4,7 @@ import type { MethodTarget } from "./core.js";
 import { amended, CallError, toCallError } from "./errors.js";
 import type { ClassDescription, MethodDescription, Returned } from "./protocol.js";
 import type { Link } from "./session.js";
-import { ANY, Decoder, Encoder, Misfit } from "./values.js";
+import { ANY, Decoder, Encoder, Misfit, type Decoded } from "./values.js";
 import { until } from "./waits.js";
 
 export interface Signature {
@@ -97,9 +97,10 @@ export async function decodeResult(
   known: Signature,
   { result = null, class_version = known.version }: Returned,
   learn: (wanted: Wanted) => Promise<Signature>,
+  parts?: Decoded,
 ): Promise<unknown> {
   const signature = class_version === known.version ? known : await learn(class_version);
-  let decoded = decode(signature, result);
+  let decoded = decode(signature, result, "result", parts);
   // A class that is deleted and deployed again counts its versions anew.
   if (!decoded.isExact) decoded = decode(await learn("fresh"), result);
 
@@ -107,10 +108,16 @@ export async function decodeResult(
   throw new CallError("unexpected-response", `${decoded.misfit.path}: ${decoded.misfit.reason}`);
 }
 
-function decode({ method }: Signature, json: unknown, part: "result" | "error" = "result") {
+function decode(
+  { method }: Signature,
+  json: unknown,
+  part: "result" | "error" = "result",
+  parts?: Decoded,
+) {
   const schema = method ? method.schema[part] : ANY;
   if (!schema) return { value: undefined, isExact: json === null };
   const decoder = new Decoder(method?.schema.$defs);
+  decoder.decoded = parts;
   try {
     return { value: decoder.part(part, schema, json), isExact: decoder.undeclared === 0 };
   } catch (misfit) {

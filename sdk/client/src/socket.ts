@@ -9,8 +9,8 @@ import { parse, stringify } from "./json.js";
 import type { Message } from "./protocol.js";
 import { keepAlive, until, type Timer } from "./waits.js";
 
-/** The gateway closes the socket at 64 KiB. The rest is for the id. */
-const REQUEST_BYTES_MAX = 65_500;
+/** The gateway closes the socket at 64 KiB. The rest is for the id and the options. */
+const REQUEST_BYTES_MAX = 65_450;
 const IDLE_TICKS_MAX = 6;
 
 export type Ending = "lost" | "silent" | "unused";
@@ -65,11 +65,20 @@ export interface Exchange {
   next(): Promise<Message>;
   /** Sends another message with the same id, unless the gateway has ended the exchange. */
   send(message: object): void;
+  /** The number of messages that have arrived so far. */
+  received(): number;
+}
+
+/** What a socket tells its session. */
+export interface SocketOwner {
+  onClose(ending: Ending): void;
+  /** The gateway has refused the token. Returns whether the next handshake may have another. */
+  onRefusal(): boolean;
 }
 
 export class Socket {
   readonly #socket: WebSocket;
-  readonly #onClose: (ending: Ending) => void;
+  readonly #owner: SocketOwner;
   readonly #receivers = new Map<unknown, (item: Message | CallError) => void>();
   readonly #ticks: Timer;
   #lastId = 0;
@@ -77,16 +86,25 @@ export class Socket {
   #idleTicks = 0;
   #isClosed = false;
 
-  constructor(socket: WebSocket, tickMs: number, onClose: (ending: Ending) => void) {
+  constructor(socket: WebSocket, tickMs: number, owner: SocketOwner) {
     this.#socket = socket;
-    this.#onClose = onClose;
+    this.#owner = owner;
     this.#ticks = setInterval(() => this.#tick(), tickMs);
     keepAlive(this.#ticks, false);
     socket.addEventListener("message", ({ data }) => this.#receive(data));
     socket.addEventListener("close", () => this.close("lost"));
   }
 
-  /** Sends a request that has a single reply. */
+  get isClosed(): boolean {
+    return this.#isClosed;
+  }
+
+  /** The id of the request that was sent last. */
+  get lastId(): string {
+    return String(this.#lastId);
+  }
+
+  /** Sends a request that has a single reply, before it returns. */
   request(request: object, signal?: AbortSignal): Promise<Message> {
     return this.#exchange(request, signal, (exchange) => exchange.next());
   }
@@ -104,7 +122,7 @@ export class Socket {
     this.#isClosed = true;
     clearInterval(this.#ticks);
     this.#socket.close();
-    this.#onClose(ending);
+    this.#owner.onClose(ending);
     for (const receive of this.#receivers.values()) {
       receive(unreachable("the connection was lost before the reply", true));
     }
@@ -122,6 +140,7 @@ export class Socket {
     const inbox: (Message | CallError)[] = [];
     let wake: (() => void) | undefined;
     let hasEnded = false;
+    let received = 0;
     const send = (message: object) => {
       if (!hasEnded) this.#send({ id, ...message });
     };
@@ -138,13 +157,14 @@ export class Socket {
     this.#receivers.set(id, (item) => {
       hasEnded = item instanceof CallError || !item.event || item.event === "end";
       inbox.push(item);
+      received += 1;
       wake?.();
     });
     this.#idleTicks = 0;
     keepAlive(this.#ticks, true);
     try {
       send(request);
-      return await read({ next, send });
+      return await read({ next, send, received: () => received });
     } finally {
       this.#receivers.delete(id);
       keepAlive(this.#ticks, this.#receivers.size > 0);
@@ -166,7 +186,9 @@ export class Socket {
 
     const receive = this.#receivers.get(message.id);
     const error = message.error && problemError(message.error, message);
-    if (error?.code !== "unauthenticated") return receive?.(error ?? message);
+    if (error?.code !== "unauthenticated" || !this.#owner.onRefusal()) {
+      return receive?.(error ?? message);
+    }
     // The next handshake has a new token. Only its refusal is final.
     receive?.(amended(error, { retryAfterMs: 0 }));
     this.close("lost");

@@ -26,3 +26,6 @@ export function renewalInMs(token: string, nowMs: number): number {
   const left = typeof exp === "number" ? exp * 1_000 - nowMs : Infinity;
   return Math.max(left - MARGIN_MS, left / 2, RENEWAL_MS_MIN);
 }
+
+/** Whether a token stands for none. Under `oprc dev`, `dev.` does too. */
+export const isOfVisitor = (token: string): boolean => token === "" || token === "dev.";

@@ -8,6 +8,9 @@ import type { Schema } from "./protocol.js";
 
 type Members = Record<string, unknown>;
 
+/** The values of parts of JSON, by their identity. */
+export type Decoded = WeakMap<object, { schema: Schema; value: unknown }>;
+
 export const ANY: Schema = {};
 /** The tags of the types that JavaScript tells apart by itself, with their schemas in `any`. */
 const NATIVE = new Map<unknown, Schema>([
@@ -240,6 +243,22 @@ function nativeType(value: unknown): string {
 
 /** Converts JSON to values. */
 export class Decoder extends Conversion {
+  /** With it, a part that was decoded before keeps its value. */
+  decoded?: Decoded;
+
+  protected override convert(schema: Schema, json: unknown): unknown {
+    if (!this.decoded || typeof json !== "object" || json === null) {
+      return super.convert(schema, json);
+    }
+    const known = this.decoded.get(json);
+    if (known?.schema === schema) return known.value;
+
+    const undeclared = this.undeclared;
+    const value = super.convert(schema, json);
+    if (this.undeclared === undeclared) this.decoded.set(json, { schema, value });
+    return value;
+  }
+
   protected single(schema: Schema, json: unknown): unknown {
     const type = typeOf(schema);
     if (type === "any") return this.#any(json);

@@ -15,14 +15,20 @@ test("a retry has the same key and arguments, and no later call overtakes it", a
   draft.n = 2;
   const second = app.Room("a").post(draft);
 
-  const lost = await gateway.next("call");
+  const both = async () => {
+    const [one, other] = [await gateway.next("call"), await gateway.next("call")];
+    assert.deepEqual([one.message.after, other.message.after], [undefined, one.message.id]);
+    return [one, other] as const;
+  };
+  const [lost] = await both();
   lost.disconnect();
-  (await gateway.next("call")).fail("overloaded");
-  for (const isRetry of [true, false]) {
-    const { message, reply } = await gateway.next("call");
-    assert.equal(message.idempotency_key === lost.message.idempotency_key, isRetry);
-    reply({ result: message.call?.payload });
-  }
+  const [rejected, skipped] = await both();
+  skipped.reply({ skipped: true });
+  rejected.fail("overloaded");
+
+  const retries = await both();
+  assert.equal(retries[0].message.idempotency_key, lost.message.idempotency_key);
+  for (const { message, reply } of retries) reply({ result: message.call?.payload });
   assert.deepEqual([await first, await second], [{ value: { n: 1 } }, { value: { n: 2 } }]);
 });
 
@@ -60,11 +66,13 @@ for (const code of ["aborted", "closed", "user-changed"]) {
     const { gateway, app } = await setUp(t, { token: async () => user });
     const controller = new AbortController();
     const post = withOptions(app.Room("a").post, { signal: controller.signal });
-    const checks = [true, false].map((mayHaveTakenEffect) =>
-      assert.rejects(post("x"), { code, mayHaveTakenEffect }),
+    // Only the first calls of an object are on their way.
+    const checks = Array.from({ length: 17 }, (_, index) =>
+      assert.rejects(post("x"), { code, mayHaveTakenEffect: index < 16 }),
     );
 
     const sent = await gateway.next("call");
+    for (let index = 1; index < 16; index++) await gateway.next("call");
     if (code === "aborted") controller.abort();
     if (code === "closed") close(app);
     user = "bob";

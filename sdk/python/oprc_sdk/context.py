@@ -33,14 +33,21 @@ class Context:
     """The id of this object; None in a function."""
     invocation_id: str
     """The id of the call, which is the same in each retry."""
-    has_user: bool
-    """Whether an authenticated client made this call. False does not mean that it is trusted."""
     calling_class: str | None
     """The class that made this call, if a class did."""
     remaining: timedelta
     """The remaining time of this call."""
-    headers: dict[str, str]
-    """The request headers that the gateway passes on, with names in lower case."""
+
+    # Properties, because subscribers share the run of a live method only if it reads none of them.
+    @property
+    def has_user(self) -> bool:
+        """Whether an authenticated client made this call. False does not mean it is trusted."""
+        return imports().context.user() is not None
+
+    @property
+    def headers(self) -> dict[str, str]:
+        """The request headers that the gateway passes on, with names in lower case."""
+        return dict(imports().context.headers())
 
     @property
     def user(self) -> User:
@@ -49,7 +56,8 @@ class Context:
         if identity is None:
             raise RuntimeError(
                 "this call has no user: send a token, such as `dev.ann` under `oprc dev`, or test "
-                "with oprc.as_user; to a timer, message or task, pass the user's id as an argument"
+                "with oprc.as_user; where visitors call, check has_user; to a timer, message or "
+                "task, pass the user's id as an argument"
             )
         return user_of(identity)
 
@@ -61,10 +69,8 @@ def context() -> Context:
     return Context(
         id=this.id if this else None,
         invocation_id=host.invocation_id(),
-        has_user=host.user() is not None,
         calling_class=host.calling_class(),
         remaining=timedelta(milliseconds=host.deadline()),
-        headers=dict(host.headers()),
     )
 
 

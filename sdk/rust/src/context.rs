@@ -33,8 +33,8 @@ pub fn has_user() -> bool {
 #[track_caller]
 pub fn user() -> User {
     let advice = if cfg!(target_family = "wasm") {
-        "this call has no user: send a token, such as `dev.ann` under `oprc dev`; to a timer, \
-         message or task, pass the user's id as an argument"
+        "this call has no user: send a token, such as `dev.ann` under `oprc dev`; where visitors \
+         call, check `has_user`; to a timer, message or task, pass the user's id as an argument"
     } else {
         "this call has no user: a unit test sets one with `oprc::testing::set_user`; to a timer or \
          message, pass the user's id as an argument"

@@ -36,7 +36,8 @@ export function hasAuthorize(
   return false;
 }
 
-const isAccess = (type: TS.Type) => ["Access", "VisitorAccess"].includes(sdkName(type.symbol) ?? "");
+const isAccess = (type: TS.Type) =>
+  ["Access", "VisitorAccess"].includes(sdkName(type.symbol) ?? "");
 
 /** Checks that the rule of a class expects no user, because `method` is open to visitors. */
 export function checkRuleForVisitors(

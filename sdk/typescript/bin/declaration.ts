@@ -20,7 +20,12 @@ import { kebab, letters } from "../src/names.js";
 import type { MethodTypes, ParamType } from "../src/passed.js";
 import type { StateSchema } from "../src/state.js";
 import type { Schema } from "../src/values.js";
-import { AUTHORIZE, checkRuleForVisitors, hasAuthorize, rejectUserAsInitialValue } from "./authorize.js";
+import {
+  AUTHORIZE,
+  checkRuleForVisitors,
+  hasAuthorize,
+  rejectUserAsInitialValue,
+} from "./authorize.js";
 import { cacheCompiledCode, createProgram, place, ts } from "./compiler.js";
 import { declaredErrors, descriptionOf, hasTag, resultDescription } from "./doc_comments.js";
 import { exportsApplication, hasHandlerTypes, isStaticHandler } from "./handlers.js";

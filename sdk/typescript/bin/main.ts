@@ -10,6 +10,7 @@ import type { Declared, DeclaredMethod } from "../src/declaration.js";
 import { camel, kebab } from "../src/names.js";
 import { sdkModule } from "./platform.js";
 import { BUILD_FOLDER, readManifest, writeFile, type Manifest } from "./project.js";
+import { printPublicTypes } from "./public_types.js";
 import { publishedSchema } from "./published_schema.js";
 import { interfaceName, printWorld } from "./world.js";
 
@@ -62,6 +63,7 @@ async function compile(source: string, manifest: Manifest) {
   }
   const world = printWorld(classes);
   writeFile(join(BUILD_FOLDER, "world.wit"), world);
+  writeFile(join(BUILD_FOLDER, "public.d.ts"), printPublicTypes(source, classes));
   const hasWorkflows = Object.values(classes).some(({ methods }) =>
     Object.values(methods).some((method) => method.workflow),
   );

@@ -12,6 +12,8 @@ const TAG = /^(.*?)(?<![^\s*,.])@public\b(.*)$/im;
 const BEFORE_TAG = /(^|[*.!?]|@\w+,?)\s*$/;
 /** What follows the tag is meant as options, and not as a description. */
 const LIKE_OPTIONS = /^\W*((users?|visitors?|async\w*|cancel\w*able)\b|\w+\W*$)/i;
+/** An option as a tag of its own, or after another tag. */
+const MISPLACED = new RegExp(`\\s@(?:(?:readonly|atomic) +)?(${PUBLIC_OPTIONS.join("|")})\\b`);
 const CONTRADICTIONS = ["internal", "private", "protected"];
 
 /** The mark of a member, if it has one. */
@@ -19,6 +21,14 @@ export function publicMark(member: TS.Symbol, isStatic: boolean): PublicMark | u
   // In the declarations of a package, the tag is that of TSDoc for a stable API.
   const nodes = member.declarations?.filter((it) => !it.getSourceFile().isDeclarationFile) ?? [];
   const argument = nodes.flatMap((node) => argumentsOfTags(member, node)).at(0);
+  const misplaced = nodes.map(misplacedOption).find(Boolean);
+  if (misplaced) {
+    throw memberError(
+      member,
+      `${member.name}: ${misplaced} has no effect there`,
+      `write it directly after @public, as in /** @public ${misplaced} */`,
+    );
+  }
   if (argument === undefined) return undefined;
 
   const contradiction = CONTRADICTIONS.find((tag) => hasTag(member, tag));
@@ -47,6 +57,11 @@ export function publicMark(member: TS.Symbol, isStatic: boolean): PublicMark | u
     mark[option] = true;
   }
   return mark;
+}
+
+function misplacedOption(node: TS.Declaration): string | undefined {
+  const trivia = node.getSourceFile().text.slice(node.pos, node.getStart());
+  return MISPLACED.exec(trivia.match(/\/\*\*[^]*?\*\//g)?.join("") ?? "")?.[1];
 }
 
 /** For each `@public` before a declaration, the text up to the next tag or the end of its line. */

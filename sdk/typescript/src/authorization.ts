@@ -42,7 +42,9 @@ export function authorizationOf(
 /** Runs `authorize` on an instance of its own, which shares no value with that of the method. */
 function admits(model: StateModel, access: VisitorAccess): boolean {
   const state = model.begin(readOnly(host("fields")));
-  const answer = (state.instance as { authorize(access: VisitorAccess): unknown }).authorize(access);
+  const answer = (state.instance as { authorize(access: VisitorAccess): unknown }).authorize(
+    access,
+  );
   if (answer instanceof Promise) throw new TypeError("it must return a boolean, not a promise");
   // This throws after a change, which would otherwise be lost unnoticed.
   state.save();

@@ -53,7 +53,8 @@ export const context: {
     if (identity) return userOf(identity);
     throw new Error(
       "this call has no user. A client needs a token, such as dev.ann under `oprc dev`, and a " +
-        'test needs server.as("ann"). Pass the id to a timer, message or task as an argument',
+        'test needs server.as("ann"). Where visitors call, check context.hasUser. Pass the id to ' +
+        "a timer, message or task as an argument",
     );
   },
   get callingClass() {

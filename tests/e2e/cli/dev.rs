@@ -342,7 +342,7 @@ fn class_with_an_http_table_gets_a_site() {
         http.get("/plain").host(&host).send().await.expect(200);
         http.get("/echo").host(&host).send().await.expect(401);
         let api = http.get("/api/v1/classes").host("removed.localhost");
-        api.send().await.expect(404);
+        api.send().await.expect(401);
     });
 }
 

@@ -82,7 +82,8 @@ async fn refusal_stores_nothing_and_hides_whether_the_object_exists(kind: Kind) 
         {
             assert_eq!(refusal(call).await, expected, "{setting}");
         }
-        room.invoke("post", json!([1])).await.problem(Code::Invalid);
+        // `authorize` comes before the check of the arguments.
+        room.invoke("post", json!([1])).await.problem(Code::Denied);
         assert_eq!(commits(&app).await, before, "{setting}");
         assert_eq!(rooms.work("kind=call").await, Vec::<Value>::new());
 

@@ -75,13 +75,13 @@ async fn greedy_user_fails_no_call_of_a_user_a_visitor_or_a_key(kind: Kind) {
 /// Sends the heads of requests from another address, until the gateway refuses one.
 async fn hold_requests(site: &Class) -> Vec<TcpStream> {
     let path = at(site, "/echo");
-    let head = format!("POST {path} HTTP/1.1\r\nhost: localhost\r\ncontent-length: 1\r\n\r\n");
+    let request = format!("POST {path} HTTP/1.1\r\nhost: localhost\r\ncontent-length: 1\r\n\r\n");
     let mut held = Vec::new();
     for _ in 0..300 {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind(SocketAddr::from(([127, 0, 0, 2], 0))).unwrap();
         let mut stream = socket.connect(site.http.address()).await.unwrap();
-        stream.write_all(head.as_bytes()).await.unwrap();
+        stream.write_all(request.as_bytes()).await.unwrap();
         held.push(stream);
     }
 

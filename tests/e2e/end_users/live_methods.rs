@@ -32,7 +32,7 @@ allow.http = ['http://127.0.0.1:9']
 ";
 
 /// A server with rooms, and the room `r` of Ann.
-async fn start(kind: Kind) -> (App, Class, Object) {
+pub(super) async fn start(kind: Kind) -> (App, Class, Object) {
     let app = App::start(kind).await;
     let manifest = MANIFEST.to_owned() + &index("by-tag", &["tags"]);
     let rooms = Class::deploy(&app.root, "Room", guests::private_room(), &manifest).await;
@@ -41,10 +41,10 @@ async fn start(kind: Kind) -> (App, Class, Object) {
 }
 
 /// One subscription on a socket of its own.
-struct Live(Socket);
+pub(super) struct Live(pub(super) Socket);
 
 impl Live {
-    async fn open(app: &App, user: &str, call: Value) -> Self {
+    pub(super) async fn open(app: &App, user: &str, call: Value) -> Self {
         Self::with_token(app, &app.token(user), call).await
     }
 
@@ -56,14 +56,14 @@ impl Live {
         Self(socket)
     }
 
-    async fn result(&mut self) -> Value {
+    pub(super) async fn result(&mut self) -> Value {
         let message = self.0.next().await;
         assert_eq!(message["event"], "result", "{message}");
         message["data"]["result"].clone()
     }
 
     /// Reads lists until one has this length. Each must be longer than the one before.
-    async fn grows_to(&mut self, length: usize) {
+    pub(super) async fn grows_to(&mut self, length: usize) {
         let mut last = None;
         while last != Some(length) {
             let next = self.result().await.as_array().map(Vec::len);
@@ -72,27 +72,27 @@ impl Live {
         }
     }
 
-    async fn error(&mut self, code: &str) -> Value {
+    pub(super) async fn error(&mut self, code: &str) -> Value {
         let message = self.0.next().await;
         assert_eq!(message["error"]["code"], code, "{message}");
         message["error"].clone()
     }
 }
 
-fn notes(rooms: &Class) -> Value {
+pub(super) fn notes(rooms: &Class) -> Value {
     json!({ "class": rooms.name, "object": "r", "method": "notes" })
 }
 
 /// A call of the function `look`.
-fn look(rooms: &Class, what: &str) -> Value {
+pub(super) fn look(rooms: &Class, what: &str) -> Value {
     json!({ "class": rooms.name, "method": "look", "payload": [rooms.name, what] })
 }
 
-async fn post(room: &Object) {
+pub(super) async fn post(room: &Object) {
     room.invoke("post", json!(["a"])).await.expect(200);
 }
 
-async fn set(room: Object, fields: Value) {
+pub(super) async fn set(room: Object, fields: Value) {
     room.patch(&fields).send().await.ok();
 }
 

@@ -13,6 +13,8 @@ mod greedy_user;
 mod identity;
 mod issuers;
 mod live_benchmark;
+mod live_crowds;
+mod live_faults;
 mod live_methods;
 mod plain_components;
 mod reach;

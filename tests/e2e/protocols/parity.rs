@@ -16,7 +16,7 @@ payload_kib = 64
 write_keys = 100";
 
 /// Error codes without a case, each with the reason.
-const REASONS: [(Code, &str); 15] = [
+const REASONS: [(Code, &str); 16] = [
     (
         Code::NoWorker,
         "only external functions have it: see `workers`",
@@ -60,6 +60,10 @@ const REASONS: [(Code, &str); 15] = [
     (
         Code::KeyExpired,
         "the host refuses it like `idempotency-mismatch`: see `durable_turns`",
+    ),
+    (
+        Code::NeedsCaller,
+        "only a gateway gets it, and runs the live method for each",
     ),
     (Code::Yield, "only a calling turn gets it, and restarts"),
 ];

@@ -18,11 +18,9 @@ use crate::processes::shutdown::assert_drained;
 both!(subscriptions_and_calls_share_a_socket);
 embedded!(
     subscriptions_are_resumed,
-    limits_end_nothing_but_the_request
+    message_beyond_the_limit_ends_the_socket
 );
 
-/// The gateway's limits.
-const SUBSCRIPTIONS_MAX: usize = 256;
 const MESSAGE_BYTES_MAX: usize = 64 * 1024;
 
 pub(crate) struct Socket(WebSocketStream<TcpStream>);
@@ -216,27 +214,8 @@ async fn subscriptions_are_resumed(server: Server) {
     assert_eq!(events.event().await["version"], 2);
 }
 
-async fn limits_end_nothing_but_the_request(server: Server) {
+async fn message_beyond_the_limit_ends_the_socket(server: Server) {
     let class = Class::deploy(&server, "Socket", guests::counter(), "").await;
-    let mut socket = Socket::open(&class.http).await;
-    for number in 0..SUBSCRIPTIONS_MAX {
-        socket
-            .subscribe(
-                &number.to_string(),
-                json!({ "class": class.name, "object": "a" }),
-            )
-            .await;
-    }
-    let one_more = json!({ "id": "x", "subscribe": { "class": class.name } });
-    socket.send(&one_more).await;
-    assert_eq!(socket.next().await["error"]["code"], "overloaded");
-    socket
-        .send(&json!({ "id": "0", "unsubscribe": true }))
-        .await;
-    assert_eq!(socket.next().await["event"], "end");
-    socket.subscribe("x", json!({ "class": class.name })).await;
-
-    // a larger message ends the socket
     let mut socket = Socket::open(&class.http).await;
     let padded = |bytes: usize| {
         let text = call("1", &class, "b", 1).to_string();

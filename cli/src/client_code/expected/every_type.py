@@ -17,14 +17,16 @@ import decimal
 import enum
 import http.client
 import json
+import math
 import random
 import socket
+import threading
 import time
 import urllib.error
 import urllib.parse
 import urllib.request
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import (  # noqa: F401 (for the class's types)
     Any,
     Generic,
@@ -260,6 +262,7 @@ class EveryTypeClient:
         """
         self._urls = [one.strip().rstrip("/") for one in url.split(",")]
         self._current = 0
+        self._throttle = _Throttle()
         self._api_key = api_key
         self._timeout = timeout
 
@@ -394,6 +397,7 @@ class EveryType:
         end = time.monotonic() + self._timeout
         pause = 0.1
         is_uncertain = False
+        is_retry = False
         while True:
             left = max(end - time.monotonic(), 0.001)
             headers["X-Request-Timeout-Ms"] = str(min(max(int(left * 1000), 1), 120_000))
@@ -403,7 +407,8 @@ class EveryType:
             if self._client._api_key is not None:
                 request.add_unredirected_header("Authorization", f"Bearer {self._client._api_key}")
             try:
-                value, is_led_elsewhere = _send(request, left + 1)
+                with self._client._throttle.attempt(is_retry):
+                    value, is_led_elsewhere = _send(request, left + 1)
                 if is_led_elsewhere:
                     self._client._pass_over(server)
                 return value
@@ -423,6 +428,7 @@ class EveryType:
                 if not (failure._can_retry and is_safe and time.monotonic() + wait < end):
                     raise _with_declared_error(failure, error) from failure.__cause__
             time.sleep(wait)
+            is_retry = True
             pause = min(pause * 2, 2.0)
 
 
@@ -455,6 +461,69 @@ class WorkflowCall(Generic[_T]):
     def cancel(self) -> None:
         """Cancels it. It runs on while it compensates, and decides its result itself."""
         self._target._request("POST", f"invocations/{self.id}/cancel")
+
+
+class _Throttle:
+    """Holds back attempts while the server rejects many, because a rejection costs it time as well.
+
+    Attempts are sent at `SURPLUS` times the rate of those that the server accepts. Rejected
+    retries have a budget of a tenth of these. See "Handling Overload" in "Site Reliability
+    Engineering" (Beyer et al., 2016).
+    """
+
+    SURPLUS = 1.5
+    # So many rejections have no effect, so that a client with few calls is never held back.
+    ALLOWANCE = 10
+    # It is shared, so that a client can be pickled.
+    _LOCK = threading.Lock()
+
+    def __init__(self) -> None:
+        # Attempts that have ended or were held back. All counts decay, and span about a second.
+        self._attempts = 0.0
+        self._accepted = 0.0
+        self._rejected_retries = 0.0
+        self._counted_at = time.monotonic()
+
+    @contextlib.contextmanager
+    def attempt(self, is_retry: bool) -> Iterator[None]:
+        """Counts the outcome of its block. Raises `CallError` instead if it is held back."""
+        if not self._admits(is_retry):
+            detail = "the client has held the call back, because the server is overloaded"
+            held_back = CallError("overloaded", detail)
+            held_back._can_retry = True
+            raise held_back
+
+        is_rejected = False
+        try:
+            yield
+        except CallError as failure:
+            is_rejected = failure.code in ("overloaded", "deadline")
+            raise
+        finally:
+            with self._LOCK:
+                self._decay()
+                self._attempts += 1
+                self._accepted += not is_rejected
+                self._rejected_retries += is_retry and is_rejected
+
+    def _admits(self, is_retry: bool) -> bool:
+        with self._LOCK:
+            self._decay()
+            if is_retry and self._rejected_retries >= 0.1 * self._accepted + self.ALLOWANCE:
+                return False
+
+            wanted = self.SURPLUS * self._accepted + self.ALLOWANCE
+            is_admitted = random.random() * self._attempts < wanted
+            self._attempts += not is_admitted
+            return is_admitted
+
+    def _decay(self) -> None:
+        now = time.monotonic()
+        factor = math.exp(-abs(now - self._counted_at))
+        self._counted_at = now
+        self._attempts *= factor
+        self._accepted *= factor
+        self._rejected_retries *= factor
 
 
 def _send(request: urllib.request.Request, timeout: float) -> tuple[Any, bool]:

@@ -569,6 +569,7 @@ pub struct EveryTypeClient {
     urls: std::sync::Arc<[String]>,
     /// The index of the server that gets the next request.
     current: std::sync::Arc<std::sync::atomic::AtomicUsize>,
+    throttle: std::sync::Arc<std::sync::Mutex<Throttle>>,
     api_key: Option<String>,
     timeout: Duration,
 }
@@ -585,13 +586,17 @@ impl EveryTypeClient {
     /// that fails or says that another host leads, and then takes the next one.
     pub fn new(url: &str) -> Self {
         let urls = url.split(',').map(|one| one.trim().trim_end_matches('/').to_owned()).collect();
-        let current = std::sync::Arc::default();
-        Self { http: reqwest::Client::new(), urls, current, api_key: None, timeout: Duration::from_secs(10) }
+        let (current, throttle) = Default::default();
+        Self { http: reqwest::Client::new(), urls, current, throttle, api_key: None, timeout: Duration::from_secs(10) }
     }
 
     /// Takes the next server, unless another call has done that already.
     fn pass_over(&self, server: usize) {
         let _ = self.current.compare_exchange(server, (server + 1) % self.urls.len(), Relaxed, Relaxed);
+    }
+
+    fn throttle(&self) -> std::sync::MutexGuard<'_, Throttle> {
+        self.throttle.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
     pub fn with_api_key(self, api_key: &str) -> Self {
@@ -737,10 +742,11 @@ impl EveryType {
         let end = Instant::now() + self.client.timeout;
         let mut pause = Duration::from_millis(100);
         let mut is_uncertain = false;
+        let mut is_retry = false;
         loop {
             let left = end.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
             let server = self.client.current.load(Relaxed);
-            let mut failure = match self.send_once(server, path, key, body, left).await {
+            let mut failure = match self.throttled(is_retry, self.send_once(server, path, key, body, left)).await {
                 Ok(result) => {
                     let unexpected = |error: serde_json::Error| {
                         CallError::new("unexpected-response", format!("result of {path}: {error}"), true, None)
@@ -766,8 +772,21 @@ impl EveryType {
                 return Err(failure);
             }
             tokio::time::sleep(wait).await;
+            is_retry = true;
             pause = (2 * pause).min(Duration::from_secs(2));
         }
+    }
+
+    /// Makes an attempt, unless the server has rejected too many.
+    async fn throttled<T>(&self, is_retry: bool, attempt: impl std::future::Future<Output = Result<T, CallError>>) -> Result<T, CallError> {
+        if !self.client.throttle().admits(is_retry, (random() % 10_000) as f64 / 10_000.0) {
+            let detail = "the client has held the call back, because the server is overloaded".to_owned();
+            return Err(CallError::new("overloaded", detail, false, Some(Duration::ZERO)));
+        }
+        let result = attempt.await;
+        let is_rejected = result.as_ref().is_err_and(|failure| ["overloaded", "deadline"].contains(&failure.code.as_str()));
+        self.client.throttle().record(is_retry, is_rejected);
+        result
     }
 
     /// Sends a request once. Returns the JSON text of the result.
@@ -827,4 +846,55 @@ fn path_character(byte: u8) -> String {
 /// A random number; the standard library seeds its hash maps with these.
 fn random() -> u64 {
     RandomState::new().build_hasher().finish()
+}
+
+/// Holds back attempts while the server rejects many, because a rejection costs it time as well.
+///
+/// Attempts are sent at `SURPLUS` times the rate of those that the server accepts. Rejected
+/// retries have a budget of a tenth of these. See "Handling Overload" in *Site Reliability
+/// Engineering* (Beyer et al., 2016).
+#[derive(Debug, Default)]
+pub(crate) struct Throttle {
+    /// Attempts that have ended or were held back. All counts decay, and span about a second.
+    attempts: f64,
+    accepted: f64,
+    rejected_retries: f64,
+    counted_at: Option<std::time::Instant>,
+}
+
+impl Throttle {
+    const SURPLUS: f64 = 1.5;
+    /// So many rejections have no effect, so that a client with few calls is never held back.
+    const ALLOWANCE: f64 = 10.0;
+
+    /// Whether an attempt may be sent. `chance` is a random number from 0 to 1.
+    pub(crate) fn admits(&mut self, is_retry: bool, chance: f64) -> bool {
+        self.decay();
+        let has_budget = self.rejected_retries < 0.1 * self.accepted + Self::ALLOWANCE;
+        if is_retry && !has_budget {
+            return false;
+        }
+
+        let wanted = Self::SURPLUS * self.accepted + Self::ALLOWANCE;
+        let is_admitted = chance * self.attempts < wanted;
+        self.attempts += f64::from(!is_admitted);
+        is_admitted
+    }
+
+    /// Counts an attempt that was sent. It is rejected if the server had no capacity for it.
+    pub(crate) fn record(&mut self, is_retry: bool, is_rejected: bool) {
+        self.decay();
+        self.attempts += 1.0;
+        self.accepted += f64::from(!is_rejected);
+        self.rejected_retries += f64::from(is_retry && is_rejected);
+    }
+
+    fn decay(&mut self) {
+        let now = std::time::Instant::now();
+        let before = self.counted_at.replace(now).unwrap_or(now);
+        let factor = (-(now - before).as_secs_f64()).exp();
+        self.attempts *= factor;
+        self.accepted *= factor;
+        self.rejected_retries *= factor;
+    }
 }

@@ -63,6 +63,10 @@ pub enum Purpose {
     /// As [`Self::Authorization`], and the outcome has a [`ReadSet`].
     #[prost(message, tag = "27")]
     LiveAuthorization(()),
+    /// As [`Self::Live`], for any number of subscribers. The call has no caller, and fails with
+    /// `needs-caller` if its code asks for one.
+    #[prost(message, tag = "29")]
+    SharedLive(()),
     /// A method of `[class.socket]`. A class without `on_connect` admits a connection by a call of
     /// [`crate::access::CONNECT_METHOD`].
     #[prost(message, tag = "26")]
@@ -116,7 +120,7 @@ pub struct Invoke {
     #[prost(bool, tag = "13")]
     pub keyed: bool,
     /// Absent for an ordinary call.
-    #[prost(oneof = "Purpose", tags = "23, 25, 26, 27")]
+    #[prost(oneof = "Purpose", tags = "23, 25, 26, 27, 29")]
     pub purpose: Option<Purpose>,
     /// The callers that wait for this call, the outermost first; empty if a client made the call.
     #[prost(message, repeated, tag = "16")]
@@ -169,8 +173,13 @@ impl Invoke {
     pub const fn is_live(&self) -> bool {
         matches!(
             self.purpose,
-            Some(Purpose::Live(()) | Purpose::LiveAuthorization(()))
+            Some(Purpose::Live(()) | Purpose::LiveAuthorization(()) | Purpose::SharedLive(()))
         )
+    }
+
+    /// Whether the call is [`Purpose::SharedLive`].
+    pub const fn is_shared(&self) -> bool {
+        matches!(self.purpose, Some(Purpose::SharedLive(())))
     }
 
     /// Whether `authorize` runs without the method.

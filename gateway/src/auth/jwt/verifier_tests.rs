@@ -99,7 +99,10 @@ fn unsigned_and_symmetric_tokens_are_rejected() {
                 algorithm,
                 secret: EncodingKey::from_secret(&secret).unwrap(),
             };
-            assert_eq!(rejection(&forger.sign(&claims())), JwtRejection::UnknownKey);
+            assert_eq!(
+                rejection(&forger.sign(&claims())),
+                JwtRejection::SharedSecret
+            );
         }
     }
     // an algorithm that the key does not support, for another or the same type of key
@@ -236,6 +239,7 @@ fn forged_parts_are_rejected() {
 #[test]
 fn invalid_claims_are_rejected() {
     let now = get_current_timestamp();
+    let audience = |json: &str| Some(JwtRejection::Audience(json.into()));
     let missing = |claim: &str| Some(invalid(ErrorKind::MissingRequiredClaim(claim.into())));
     for (name, value, expected) in [
         ("iss", Value::Null, missing("iss")),
@@ -244,14 +248,10 @@ fn invalid_claims_are_rejected() {
             json!("https://issuer.example/"),
             Some(invalid(ErrorKind::InvalidIssuer)),
         ),
-        ("aud", Value::Null, missing("aud")),
+        ("aud", Value::Null, audience("null")),
         ("aud", json!("oprc"), None),
-        (
-            "aud",
-            json!("OPRC"),
-            Some(invalid(ErrorKind::InvalidAudience)),
-        ),
-        ("aud", json!([]), Some(invalid(ErrorKind::InvalidAudience))),
+        ("aud", json!("OPRC"), audience("\"OPRC\"")),
+        ("aud", json!([]), audience("[]")),
         ("exp", Value::Null, missing("exp")),
         ("exp", json!(4_000_000_000.5), None),
         ("exp", json!(now - 31), Some(JwtRejection::Expired)),

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use oprc_mesh::cluster_client::{Idempotency, Target};
+use oprc_types::error::{Code, Execution};
 use oprc_types::id::{ClassName, NodeId};
 use oprc_types::wire::{HttpResponse, Operation, ReadResponse, ResponseRest};
 use tokio::runtime::Handle;
@@ -63,7 +64,12 @@ impl HandlerGuard {
 
         // The rest of an asset counts only for its caller.
         let rest = answer.as_ref().ok().and_then(|head| head.rest);
-        self.share.take_if(|_| rest.is_none());
+        // The handler runs on after the timeout of its client.
+        let may_run = answer.as_ref().is_err_and(|error| {
+            let problem = error.problem();
+            problem.kind() == Code::Deadline && problem.execution() != Execution::NotRun
+        });
+        self.share.take_if(|_| rest.is_none() && !may_run);
         self.rest = rest;
         answer
     }

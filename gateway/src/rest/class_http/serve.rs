@@ -225,18 +225,19 @@ fn forwarded_headers(headers: &HeaderMap, authenticated: bool) -> Result<Vec<Htt
     let mut forwarded = Vec::new();
     let mut bytes = 0;
     for (name, value) in headers.iter().filter(|(name, _)| !is_withheld(name)) {
-        bytes += name.as_str().len() + value.len();
+        if name != ADDRESS_HEADER {
+            bytes += name.as_str().len() + value.len();
+        }
         let value = Bytes::copy_from_slice(value.as_bytes());
         forwarded.push(HttpHeader {
             name: name.as_str().to_owned(),
             value,
         });
     }
-    if forwarded.len() > CLASS_HTTP_HEADERS_MAX || bytes > CLASS_HTTP_HEADERS_BYTES_MAX {
-        let detail = format!(
-            "the request has {} headers with {bytes} bytes",
-            forwarded.len()
-        );
+    // The gateway has added the address.
+    let count = forwarded.len() - usize::from(headers.contains_key(ADDRESS_HEADER));
+    if count > CLASS_HTTP_HEADERS_MAX || bytes > CLASS_HTTP_HEADERS_BYTES_MAX {
+        let detail = format!("the request has {count} headers with {bytes} bytes");
         return Err(ApiError::invalid(detail)
             .hint(format!(
                 "send up to {CLASS_HTTP_HEADERS_MAX} headers with {CLASS_HTTP_HEADERS_BYTES_MAX} bytes in total"

@@ -17,13 +17,17 @@ pub(super) fn is_hashed(path: &str) -> bool {
     let Some((_, extension)) = name.rsplit_once('.') else {
         return false;
     };
-    let is_of_bundler = CODE_EXTENSIONS.contains(&extension)
-        || folders.split('/').any(|it| BUNDLER_FOLDERS.contains(&it));
-    let mut stems = name.split('.').rev().skip(1);
-    is_of_bundler && extension != "html" && stems.any(ends_with_hash)
+    let is_code = CODE_EXTENSIONS.contains(&extension);
+    let is_of_bundler = is_code || folders.split('/').any(|it| BUNDLER_FOLDERS.contains(&it));
+    let mut stems = name[..name.len() - extension.len() - 1]
+        .split('.')
+        .enumerate();
+    let has_hash = stems.any(|(index, stem)| ends_with_hash(stem, index == 0 && !is_code));
+    is_of_bundler && extension != "html" && has_hash
 }
 
-fn ends_with_hash(stem: &str) -> bool {
+/// A first part of a name is no hash by itself, because cameras name their files alike.
+fn ends_with_hash(stem: &str, is_first: bool) -> bool {
     let word = stem.rsplit('-').next().unwrap_or_default().as_bytes();
     let is_hexadecimal = word.len() >= HASH_CHARS
         && word.iter().all(u8::is_ascii_hexdigit)
@@ -35,7 +39,7 @@ fn ends_with_hash(stem: &str) -> bool {
         let inner = || last.iter().skip(1);
         let capitals = inner().filter(|it| it.is_ascii_uppercase()).count();
         let digits = inner().filter(|it| it.is_ascii_digit()).count();
-        matches!(before.last(), None | Some(b'-')) && capitals >= 1 && capitals + digits >= 2
+        before.last().map_or(!is_first, |it| *it == b'-') && capitals >= 1 && capitals + digits >= 2
     };
     let start = stem.len().checked_sub(HASH_CHARS);
     is_hexadecimal || start.is_some_and(|start| looks_random(stem.as_bytes().split_at(start)))
@@ -60,6 +64,8 @@ mod tests {
         for path in [
             "assets/user-settings.js",
             "assets/app-UserList.js",
+            "assets/IMG_1234.jpg",
+            "assets/Logo_RGB.png",
             "assets/photo-20240101.jpg",
             "assets/report-2024v001.pdf",
             "assets/page-Cx1A_b3c.html",

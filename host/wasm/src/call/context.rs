@@ -7,7 +7,7 @@ use bytes::Bytes;
 use oprc_types::access::Team;
 use oprc_types::catalog::{ClassAccess, ClassLimits, MethodKind};
 use oprc_types::egress::EgressPolicy;
-use oprc_types::error::Problem;
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ClassName, MethodName};
 use oprc_types::limits::{LIMIT_SETTINGS, NESTED_CALL_MS_MAX, WORKFLOW_CPU_FACTOR};
 use oprc_types::text::SharedText;
@@ -27,6 +27,7 @@ const REPLAY_EXTRA_MIN: Duration = Duration::from_millis(250);
 
 /// One call of a method or function.
 #[derive(Debug, Clone)]
+#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct CallContext {
     /// The class.
     pub class: ClassName,
@@ -63,6 +64,8 @@ pub struct CallContext {
     /// That of the client that the outermost call came from. A run without a client has the least
     /// rights, which are those of a visitor.
     pub client_admission: Admission,
+    /// Subscribers of a live method share the run, so it has neither a caller nor headers.
+    pub is_shared: bool,
     /// Request headers that the guest may read.
     pub headers: Vec<Header>,
     /// The limits of the class.
@@ -145,6 +148,7 @@ impl CallContext {
             claims: Bytes::new(),
             authorization: None,
             client_admission: Admission::Visitor,
+            is_shared: false,
             headers: Vec::new(),
             limits: ClassLimits::from_values(LIMIT_SETTINGS.map(|setting| setting.default)),
             deadline: Instant::now(),
@@ -175,6 +179,20 @@ impl CallContext {
     /// Returns whether the run asks `authorize`, and runs no method.
     pub fn only_authorizes(&self) -> bool {
         self.authorization.is_some_and(|asked| !asked.runs_method)
+    }
+
+    /// Precedes each use of the caller.
+    ///
+    /// # Errors
+    /// `needs-caller` if the run is shared.
+    pub(crate) fn check_has_caller(&self) -> Result<(), Problem> {
+        if self.is_shared {
+            return Err(Problem::not_run(
+                Code::NeedsCaller,
+                "a shared run has read its caller",
+            ));
+        }
+        Ok(())
     }
 
     /// Returns how much processor time the run may use.

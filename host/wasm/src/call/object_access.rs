@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use super::context::CallContext;
 use super::jobs::{TaskContext, WorkflowSteps};
 use super::messages::{Callee, GuestMessage};
-use crate::journal::{Answer, EffectList, Journal};
+use crate::journal::{Answer, ClockUse, EffectList, Journal};
 
 /// The grid as one run of a guest sees it: its own object with the run's buffered writes, other
 /// objects, messages and HTTP.
@@ -179,6 +179,11 @@ pub trait ObjectAccess: Any + Send {
             may_be_replayed: false,
             gate: Box::new(|_, _| no_access()),
         }
+    }
+
+    /// Where the run of a live method notes its readings of the clock.
+    fn clock_use(&self) -> Option<&ClockUse> {
+        None
     }
 
     /// Records what the run is given from outside its object. `None` if the run is never repeated.

@@ -53,6 +53,7 @@ impl context::Host for StoreData {
     }
 
     fn user(&mut self) -> wasmtime::Result<Option<Identity>> {
+        self.call.check_has_caller()?;
         Ok(identity(&self.call))
     }
 
@@ -62,6 +63,11 @@ impl context::Host for StoreData {
 
     fn has_client_left(&mut self) -> wasmtime::Result<bool> {
         Ok((self.client_left.as_ref()).is_some_and(CancellationToken::is_cancelled))
+    }
+
+    fn forget_clock(&mut self) -> wasmtime::Result<()> {
+        self.access.clock_use().inspect(|clock| clock.forget());
+        Ok(())
     }
 
     fn deadline(&mut self) -> wasmtime::Result<u64> {
@@ -77,6 +83,7 @@ impl context::Host for StoreData {
     }
 
     fn headers(&mut self) -> wasmtime::Result<Vec<(String, String)>> {
+        self.call.check_has_caller()?;
         Ok(self
             .call
             .headers

@@ -117,6 +117,7 @@ impl objects::Host for StoreData {
         payload: Vec<u8>,
     ) -> CallResult {
         let operation = "objects.invoke-as-caller";
+        self.call.check_has_caller()?;
         let callee = Callee {
             is_as_caller: true,
             ..callee(&to.class, Some(&to.id), &method, payload, operation)?

@@ -27,7 +27,7 @@ use crate::call::{CallContext, Callee, NoAccess, ObjectAccess, TurnOver};
 use crate::http::{
     AsyncRequests, GeneratedUuids, HttpClient, HttpState, OpenRequest, OutgoingRequests,
 };
-use crate::journal::{EventOrder, MonotonicClock, WallClock, WorkflowEnvironment};
+use crate::journal::{EventOrder, MonotonicClock, UnrecordedClock, WallClock, WorkflowEnvironment};
 use crate::limits::{CallPermit, ExecutionTime, MemoryLimiter, Scheduler, TICK, mark_preempted};
 use crate::sockets::Sockets;
 
@@ -453,6 +453,8 @@ fn wasi_ctx(
             })))
             .wall_clock(WallClock(journal.clone()))
             .monotonic_clock(MonotonicClock::new(journal));
+    } else {
+        wasi.wall_clock(UnrecordedClock(access.clock_use().cloned()));
     }
     wasi.build()
 }

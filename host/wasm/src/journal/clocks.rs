@@ -6,6 +6,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use oprc_types::clock;
 use wasmtime_wasi::{HostMonotonicClock, HostWallClock};
 
+use super::clock_use::ClockUse;
 use super::turn_journal::{Clock, Journal};
 
 /// The resolution of both clocks, which is that of Linux.
@@ -13,6 +14,9 @@ const RESOLUTION_NS: u64 = 1;
 
 /// The system's time.
 pub(crate) struct WallClock(pub Arc<Journal>);
+
+/// The same for a run without a journal. That of a live method notes each reading.
+pub(crate) struct UnrecordedClock(pub Option<ClockUse>);
 
 /// Time since the turn began.
 pub(crate) struct MonotonicClock {
@@ -39,14 +43,25 @@ impl HostWallClock for WallClock {
     }
 
     fn now(&self) -> Duration {
-        let now = || {
-            let time = SystemTime::now()
-                .duration_since(UNIX_EPOCH)
-                .unwrap_or_default();
-            (time + Duration::from_millis(clock::advanced_ms())).as_nanos() as u64
-        };
+        let now = || system_time().as_nanos() as u64;
         Duration::from_nanos(self.0.read_clock(Clock::Wall, now))
     }
+}
+
+impl HostWallClock for UnrecordedClock {
+    fn resolution(&self) -> Duration {
+        Duration::from_nanos(RESOLUTION_NS)
+    }
+
+    fn now(&self) -> Duration {
+        self.0.as_ref().inspect(|clock| clock.note());
+        system_time()
+    }
+}
+
+fn system_time() -> Duration {
+    let time = SystemTime::now().duration_since(UNIX_EPOCH);
+    time.unwrap_or_default() + Duration::from_millis(clock::advanced_ms())
 }
 
 impl HostMonotonicClock for MonotonicClock {

@@ -6,6 +6,7 @@
 //! others, HTTP responses, and the order in which these became ready. The replays of a workflow
 //! need less: a [`WorkflowEnvironment`].
 
+mod clock_use;
 mod clocks;
 mod effect_list;
 mod event_order;
@@ -18,7 +19,8 @@ mod response_record;
 mod turn_journal;
 mod workflow_environment;
 
-pub(crate) use self::clocks::{MonotonicClock, WallClock};
+pub use self::clock_use::ClockUse;
+pub(crate) use self::clocks::{MonotonicClock, UnrecordedClock, WallClock};
 pub use self::effect_list::{EffectList, PendingEffect, without_secrets};
 pub use self::record::{Answer, OptionalBytes};
 pub(crate) use self::response_journal::{NextRequest, ResponseJournal, ResponseRecorder};

@@ -10,6 +10,7 @@
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use oprc_types::id::ClassId;
 use parking_lot::Mutex;
@@ -21,6 +22,9 @@ pub(crate) struct EventNotify {
     /// The number of the newest event that readers may see. It changes only while `waiting` is
     /// locked.
     newest: watch::Sender<u64>,
+    /// The same for the events that are being stored. Readers of objects can see their commits
+    /// before `newest` changes.
+    announced: AtomicU64,
     /// By class. A class is removed when its readers are woken, or when the last one leaves.
     waiting: Mutex<HashMap<ClassId, ClassWaiters>>,
 }
@@ -51,12 +55,25 @@ impl EventNotify {
         self.newest.subscribe()
     }
 
+    /// Says that the events up to number `last` are about to be stored.
+    pub(crate) fn announce(&self, last: u64) {
+        self.announced.store(last, Ordering::SeqCst);
+    }
+
+    /// Waits until the events of all commits that are visible now are published.
+    pub(crate) async fn await_announced(&self) {
+        let announced = self.announced.load(Ordering::SeqCst);
+        // the sender is a part of `self`
+        drop(self.follow().wait_for(|newest| *newest >= announced).await);
+    }
+
     /// Publishes the events up to number `last`. `classes` has the class of each new event. If it
     /// does not account for all new numbers, as after a snapshot or a recovery, the readers of all
     /// classes are woken.
     pub(crate) fn publish(&self, last: u64, classes: &[ClassId]) {
         let mut waiting = self.waiting.lock();
         let before = self.newest();
+        self.announce(last);
         if last == before {
             return;
         }

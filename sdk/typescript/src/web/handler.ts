@@ -5,7 +5,7 @@
 // 2. The body is written, while the code that produces it goes on.
 // 3. The instance exits. Otherwise the host would wait for its timers and connections.
 //
-// If the client leaves, the handler goes on: `request.signal` is aborted, and a stream is cancelled.
+// If the client leaves, the handler goes on: `request.signal` is aborted, and a stream ends.
 //
 // An exception in any stage ends the run, so a client cannot take a part of a body for all of it.
 import { exit } from "wasi:cli/exit@0.2.12";
@@ -122,10 +122,14 @@ async function serve(
     failOnRejections();
     const write = async (chunk: Uint8Array) => {
       if (chunk.length > 0) await body.writable.writeAll(chunk);
-      // Writes without a client do not wait, so they would keep the timer of the signal from running.
+      // Writes without a client do not wait, so they would keep the signal's timer from running.
       if (host("context").hasClientLeft()) await pause(POLL_MS);
     };
-    await forEachChunk(content, write, content instanceof ReadableStream ? clientLeft() : undefined);
+    await forEachChunk(
+      content,
+      write,
+      content instanceof ReadableStream ? clientLeft() : undefined,
+    );
     body.writable.drop();
   }
   await isSent;
@@ -153,9 +157,12 @@ function toRequest(
 ): Request {
   const { tag, val } = incoming.getMethod();
   const method = tag === "other" ? String(val) : tag.toUpperCase();
-  const host = incoming.getAuthority();
-  const url = `${incoming.getScheme().tag.toLowerCase()}://${host}${incoming.getPathWithQuery()}`;
-  const headers = [["host", host], ...received.filter(([name]) => !ROUTE_HEADERS.includes(name))];
+  const authority = incoming.getAuthority();
+  const url = `${incoming.getScheme().tag.toLowerCase()}://${authority}${incoming.getPathWithQuery()}`;
+  const headers = [
+    ["host", authority],
+    ...received.filter(([name]) => !ROUTE_HEADERS.includes(name)),
+  ];
   const body = METHODS_WITHOUT_BODY.includes(method) ? null : requestBody(incoming);
   return new Request(new RequestLine(method, url, signal), { headers, body });
 }

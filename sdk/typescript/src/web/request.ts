@@ -151,8 +151,8 @@ export class Request extends Message {
   }
 
   get signal(): AbortSignal {
-    if (typeof this.#signal === "function") this.#signal = this.#signal();
-    return (this.#signal ??= new AbortSignal());
+    const signal = typeof this.#signal === "function" ? this.#signal() : this.#signal;
+    return (this.#signal = signal ?? new AbortSignal());
   }
 
   get destination() {

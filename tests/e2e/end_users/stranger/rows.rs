@@ -177,6 +177,7 @@ fn web_socket(at: &Attempt<'_>) -> Vec<Row> {
     vec![
         Row::new("GET /api/v1/ws", Request::Messages(Vec::new())).gives(Open),
         one("Ping", json!(true), "").gives(Open),
+        one("Sync", json!(true), "").gives(Open),
         one("Describe", object, "recall")
             .gives(Open)
             .by(Admin)

@@ -8,6 +8,7 @@ mod deployment;
 
 use std::future::ready;
 use std::path::Path;
+use std::time::Duration;
 use std::{env, fs};
 
 use oprc_tests::page_steps::steps;
@@ -40,6 +41,7 @@ fn two_users_share_a_board_through_a_crash() {
         let _logs_on_panic = deployment.cluster.show_logs_on_panic();
         let mut team = Team::meet(deployment).await;
         team.share_cards().await;
+        team.drag_over_a_slow_link().await;
         team.attach_a_file().await;
         team.receive_a_webhook().await;
         team.summarize().await;
@@ -114,6 +116,49 @@ impl Team {
         submit(bob, "Add a card", &"long".repeat(100)).await;
         bob.see("[role=alert]", "Please write 1 to 200").await;
         bob.click("button", "Dismiss").await;
+    }
+
+    /// Bob's page notes each column in which it shows the card.
+    async fn drag_over_a_slow_link(&mut self) {
+        let Self {
+            ann,
+            bob,
+            deployment,
+            ..
+        } = self;
+        deployment.balancer.delay(Duration::from_millis(150));
+        let drag = "(async () => {
+            const card = () => [...document.querySelectorAll('article')]
+                .find((it) => it.textContent.includes('Choose a name'));
+            const columns = (window.columns ??= ['done']);
+            new MutationObserver(() => {
+                const column = card().closest('section').className;
+                if (columns.at(-1) !== column) columns.push(column);
+            }).observe(document.body, { childList: true, subtree: true });
+
+            for (const column of ['todo', 'doing', 'done']) {
+                const options = { bubbles: true, dataTransfer: new DataTransfer() };
+                card().dispatchEvent(new DragEvent('dragstart', options));
+                document.querySelector(`section.${column}`).dispatchEvent(new DragEvent('drop', options));
+                await new Promise((later) => setTimeout(later));
+                if (!card().closest(`.${column}`)) return `it is not in ${column} at once`;
+                await new Promise((later) => setTimeout(later, 100));
+            }
+            return 'moved';
+        })()";
+        assert_eq!(bob.evaluate(drag), "moved");
+
+        // His next call ends after the moves.
+        submit(bob, "Add a card", "Temporary").await;
+        bob.see("h3", "Temporary").await;
+        ann.see("h3", "Temporary").await;
+        ann.click(".todo article:last-of-type button", "×").await;
+        bob.see_no("h3", "Temporary").await;
+        assert_eq!(
+            bob.evaluate("columns"),
+            json!(["done", "todo", "doing", "done"])
+        );
+        deployment.balancer.delay(Duration::ZERO);
     }
 
     /// The file is larger than a call can be.

@@ -40,6 +40,11 @@ pub(crate) fn look(class: &str, what: &str) -> Result<String, String> {
             Err(objects::Error::Problem(problem)) => Ok(problem.code),
             Err(objects::Error::Failed(error)) => Err(error),
         },
+        "before" => {
+            let now = std::time::UNIX_EPOCH.elapsed().expect("a time");
+            Ok((now.as_millis() < subject.parse().expect("milliseconds")).to_string())
+        }
+        "me" => Ok(context::user().map(|user| user.id).unwrap_or_default()),
         "pass" => {
             context::propagate(subject);
             unreachable!("the turn has ended")

@@ -19,6 +19,12 @@ impl authorization::Guest for Room {
             ["write"] => fields::set_text("asked", "true"),
             ["initialize"] => fields::initialize("asked", b"true"),
             ["http"] => drop(wasip2::http::types::Fields::new()),
+            ["until", time] => {
+                let now = std::time::UNIX_EPOCH.elapsed().expect("a time");
+                if now.as_millis() >= time.parse().expect("milliseconds") {
+                    return false;
+                }
+            }
             ["call", deciding, room] => {
                 let answer = call(room, deciding, &format!("[{:?}]", user.id));
                 return answer.is_ok_and(|answer| answer == "true");

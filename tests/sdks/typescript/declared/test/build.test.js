@@ -67,6 +67,8 @@ test.each([
   ["\n/** @public */\n// old() {}\nsecret() {}", "may belong to other code"],
   ["/** @public @internal */ run() {}", "both @public and @internal"],
   ["/** @public users */ run() {}", "@public alone admits signed-in users"],
+  ["/** @public @readonly visitors */ run() {}", "directly after @public"],
+  ["/** @public @cancellable */ run() {}", "directly after @public"],
   ["/** @public admins */ static run() {}", "cannot be marked with @public admins"],
   ["/** @public */ title = ''; run() {}", "it is no method"],
   ["/** @public */ private run() {}", "it is private"],

@@ -22,8 +22,8 @@ const BLOCK_CACHE_DIVISOR: usize = 32;
 /// The largest default. It has capacity for the index rows of a few million objects.
 const BLOCK_CACHE_MIB_MAX: usize = 128;
 
-/// An open stream needs up to 20 KiB, so these can take a quarter of the memory.
-const STREAMS_PER_MIB: usize = 12;
+/// An open stream needs about 40 KiB after a large result, so these take a quarter of the memory.
+const STREAMS_PER_MIB: usize = 6;
 /// An address may send the requests of this many seconds at once, as for the files of a page.
 const VISITOR_BURST_SECONDS: u64 = 10;
 

@@ -83,7 +83,8 @@ impl Dependency {
         all
     }
 
-    /// The range of one field in which an object must be to enter the result. `None` without bounds.
+    /// The range of one field in which an object must be to enter the result. `None` without
+    /// bounds.
     fn on_range(
         class: &ClassName,
         conditions: &[Condition],

@@ -22,7 +22,8 @@ pub(crate) struct Caller {
     /// `None` if the gateway requires no credentials.
     pub(super) principal: Option<Principal>,
     pub(super) scopes: Arc<Scopes>,
-    /// The path of an HTTP handler that an end user or a visitor has requested. It must stay public.
+    /// The path of an HTTP handler that an end user or a visitor has requested. It must stay
+    /// public.
     pub(super) user_path: Option<Arc<PublicPath>>,
 }
 

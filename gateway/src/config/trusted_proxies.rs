@@ -1,5 +1,6 @@
-//! The address of a client, for its limits, the logs and handlers. A reverse proxy names it in `X-Forwarded-For`. Clients
-//! can send this header too, so it counts only if it comes from a configured proxy.
+//! The address of a client, for its limits, the logs and handlers. A reverse proxy names it in
+//! `X-Forwarded-For`. Clients can send this header too, so it counts only if it comes from a
+//! configured proxy.
 
 use std::net::{IpAddr, SocketAddr};
 

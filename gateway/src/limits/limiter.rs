@@ -24,7 +24,8 @@ const CLEANUP_CALLS: u64 = 1_024;
 const CEILING_TIME: Duration = Duration::from_secs(1);
 /// Calls that are shed within this time lower the ceiling once.
 const CEILING_STEP_TIME: Duration = Duration::from_millis(100);
-/// A class may always have this many calls in progress, which keeps the batches of its commits full.
+/// A class may always have this many calls in progress, which keeps the batches of its commits
+/// full.
 pub(super) const CEILING_MIN: usize = 64;
 /// For how long a consumer gets fewer calls after that. It outlasts the pause of a retry.
 const SHED_SHARE_TIME: Duration = Duration::from_secs(5);

@@ -172,8 +172,8 @@ impl Limits {
         self.body_memory.take_for(consumer, bytes / KIB)
     }
 
-    /// Admits a call of `class`, which has the limits `rates`. A consumer that has used up its share
-    /// waits for its own calls.
+    /// Admits a call of `class`, which has the limits `rates`. A consumer that has used up its
+    /// share waits for its own calls.
     ///
     /// # Errors
     /// `overloaded`.

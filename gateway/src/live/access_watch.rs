@@ -2,8 +2,8 @@
 //! stay open.
 //!
 //! A refusal arrives some time after the commit that causes it. So the messages of a commit wait
-//! until an agreement is known to hold for it: its run has seen the commit, or has read nothing that
-//! has changed up to the commit.
+//! until an agreement is known to hold for it: its run has seen the commit, or has read nothing
+//! that has changed up to the commit.
 
 use std::future::pending;
 use std::sync::Arc;

@@ -326,8 +326,8 @@ impl InvocationRequest<'_> {
         })
     }
 
-    /// Checks that another visitor cannot guess the idempotency key. Visitors have no name that would
-    /// keep their keys apart.
+    /// Checks that another visitor cannot guess the idempotency key. Visitors have no name that
+    /// would keep their keys apart.
     ///
     /// # Errors
     /// `invalid`.

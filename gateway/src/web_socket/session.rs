@@ -32,8 +32,8 @@ use crate::live::SharedRuns;
 /// Requests in progress, or whose replies are not sent yet. Beyond it, the gateway reads no further
 /// messages.
 const REQUESTS_MAX: usize = 64;
-/// A rejected request counts among those for this long. So a client that sends too much is no longer
-/// read, which costs less than rejecting all of it.
+/// A rejected request counts among those for this long. So a client that sends too much is no
+/// longer read, which costs less than rejecting all of it.
 const REJECTION_PAUSE: Duration = Duration::from_millis(100);
 
 /// The state of one WebSocket.

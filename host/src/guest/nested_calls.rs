@@ -134,8 +134,8 @@ impl CallingRun<'_> {
         Ok(CallPlan::Send(self.outgoing(callee, class, readonly)))
     }
 
-    /// How the callee admits the call. The scope `call` of a client may not cover its class, so such
-    /// a client counts as a user there.
+    /// How the callee admits the call. The scope `call` of a client may not cover its class, so
+    /// such a client counts as a user there.
     fn admission(&self, callee: &Callee) -> Admission {
         match self.call.client_admission {
             _ if !callee.is_as_caller => Admission::Trusted,

@@ -129,7 +129,8 @@ pub(crate) async fn submit(
 }
 
 /// How far an end user may fill the queue of an object, if it has records of this number and size.
-/// Keys keep a quarter. A user that may have a tenth of the queue already leaves more to the others.
+/// Keys keep a quarter. A user that may have a tenth of the queue already leaves more to the
+/// others.
 fn queue_for_user((count, bytes): (u64, u64)) -> (u64, u64) {
     let is_light =
         count * SHARES < PENDING_ASYNC_CALLS_MAX && bytes * SHARES < PENDING_ASYNC_BYTES_MAX;

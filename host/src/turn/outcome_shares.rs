@@ -1,8 +1,8 @@
 //! What each end user, and each address without a token, has made a class store for its calls.
 //!
-//! Gateways keep the shares of everything else. But only the host sees the size of an outcome, which
-//! can arrive hours after its request, and only it knows the quota of the class. The counts are in
-//! memory, so they begin anew when the host restarts.
+//! Gateways keep the shares of everything else. But only the host sees the size of an outcome,
+//! which can arrive hours after its request, and only it knows the quota of the class. The counts
+//! are in memory, so they begin anew when the host restarts.
 //!
 //! Only the call of a client is refused, because a nested one would leave its caller unfinished. So
 //! a record counts under the class that the client has called, whichever class stores it.

@@ -1,20 +1,21 @@
 // Holds back attempts while the server rejects many, because a rejection costs it time as well.
 //
-// Attempts are sent at `SURPLUS` times the rate of those that the server accepts. Rejected retries
-// have a budget of a tenth of these. See "Handling Overload" in "Site Reliability Engineering"
-// (Beyer et al., 2016).
+// Attempts are then sent at `SURPLUS` times the rate of those that the server accepts. Rejected
+// retries have a budget of a tenth of these. See "Handling Overload" in "Site Reliability
+// Engineering" (Beyer et al., 2016).
 import { CallError, toCallError } from "./errors.js";
 
-const SURPLUS = 1.5;
+const SURPLUS = 1.4;
 /** So many rejections have no effect, so that a client with few calls is never held back. */
 const ALLOWANCE = 10;
 /** Error codes that say that the server had no capacity for an attempt. */
 const REJECTIONS = ["overloaded", "deadline"];
 
 export class Throttle {
-  /** Attempts that have ended or were held back. All counts decay, and span about a second. */
-  #attempts = 0;
+  /** Numbers of attempts. All decay, and span about a second. */
+  #sent = 0;
   #accepted = 0;
+  #rejected = 0;
   #rejectedRetries = 0;
   #countedAtMs = 0;
 
@@ -33,9 +34,9 @@ export class Throttle {
       throw thrown;
     } finally {
       this.#decay();
-      this.#attempts += 1;
-      if (!isRejected) this.#accepted += 1;
-      else if (isRetry) this.#rejectedRetries += 1;
+      if (isRejected) this.#rejected += 1;
+      else this.#accepted += 1;
+      if (isRejected && isRetry) this.#rejectedRetries += 1;
     }
   }
 
@@ -43,8 +44,9 @@ export class Throttle {
     this.#decay();
     if (isRetry && this.#rejectedRetries >= 0.1 * this.#accepted + ALLOWANCE) return false;
 
-    const isAdmitted = Math.random() * this.#attempts < SURPLUS * this.#accepted + ALLOWANCE;
-    if (!isAdmitted) this.#attempts += 1;
+    const isAdmitted =
+      this.#rejected < ALLOWANCE || this.#sent < SURPLUS * this.#accepted + ALLOWANCE;
+    if (isAdmitted) this.#sent += 1;
     return isAdmitted;
   }
 
@@ -52,8 +54,9 @@ export class Throttle {
     const nowMs = performance.now();
     const factor = Math.exp((this.#countedAtMs - nowMs) / 1_000);
     this.#countedAtMs = nowMs;
-    this.#attempts *= factor;
+    this.#sent *= factor;
     this.#accepted *= factor;
+    this.#rejected *= factor;
     this.#rejectedRetries *= factor;
   }
 }

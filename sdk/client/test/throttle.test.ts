@@ -33,8 +33,6 @@ test("attempts follow the capacity of the server, during an overload and after i
   const during = await offer(2_000, 200);
   assert.ok(during.sent < 400 && during.accepted > 180, JSON.stringify(during));
 
-  assert.ok((await offer(100, 200)).sent > 30);
-  await offer(100, 200);
   assert.deepEqual(await offer(100, 200), { sent: 100, accepted: 100 });
 });
 

@@ -94,7 +94,7 @@ impl Clients {
             if is_retry {
                 sleep(Duration::from_secs_f64(self.args.retry_pause)).await;
             }
-            if !self.args.eager && !self.throttle.lock().admits(is_retry, rand::random()) {
+            if !self.args.eager && !self.throttle.lock().admits(is_retry) {
                 call.held_back += 1;
                 continue;
             }

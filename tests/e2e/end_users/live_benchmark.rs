@@ -1,5 +1,5 @@
-//! The time from a commit to its subscribers, and their memory: the figures of
-//! `docs/internals/benchmarks.md`. Each user has a WebSocket, and each run asks `authorize`.
+//! The time from a commit to its subscribers, and their memory. Each user has a WebSocket,
+//! and `authorize` decides about each.
 //!
 //! `OPRC_BENCH_COMPONENT` names another component with the methods `invite`, `post` and `notes` of
 //! the private room.

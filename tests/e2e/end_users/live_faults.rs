@@ -1,7 +1,7 @@
 //! Pages come and go while notes and members change, and hosts are killed.
 //!
-//! One writer makes all changes, so it knows each state of the room. The number of notes in a result
-//! says which of these states it can be from, and its user must be a member in one of them.
+//! One writer makes all changes, so it knows each state of the room. The number of notes in a
+//! result says which of these states it can be from, and its user must be a member in one of them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -253,21 +253,22 @@ class WorkflowCall(Generic[_T]):
 class _Throttle:
     """Holds back attempts while the server rejects many, because a rejection costs it time as well.
 
-    Attempts are sent at `SURPLUS` times the rate of those that the server accepts. Rejected
+    Attempts are then sent at `SURPLUS` times the rate of those that the server accepts. Rejected
     retries have a budget of a tenth of these. See "Handling Overload" in "Site Reliability
     Engineering" (Beyer et al., 2016).
     """
 
-    SURPLUS = 1.5
+    SURPLUS = 1.4
     # So many rejections have no effect, so that a client with few calls is never held back.
     ALLOWANCE = 10
     # It is shared, so that a client can be pickled.
     _LOCK = threading.Lock()
 
     def __init__(self) -> None:
-        # Attempts that have ended or were held back. All counts decay, and span about a second.
-        self._attempts = 0.0
+        # Numbers of attempts. All decay, and span about a second.
+        self._sent = 0.0
         self._accepted = 0.0
+        self._rejected = 0.0
         self._rejected_retries = 0.0
         self._counted_at = time.monotonic()
 
@@ -289,8 +290,8 @@ class _Throttle:
         finally:
             with self._LOCK:
                 self._decay()
-                self._attempts += 1
                 self._accepted += not is_rejected
+                self._rejected += is_rejected
                 self._rejected_retries += is_retry and is_rejected
 
     def _admits(self, is_retry: bool) -> bool:
@@ -300,16 +301,17 @@ class _Throttle:
                 return False
 
             wanted = self.SURPLUS * self._accepted + self.ALLOWANCE
-            is_admitted = random.random() * self._attempts < wanted
-            self._attempts += not is_admitted
+            is_admitted = self._rejected < self.ALLOWANCE or self._sent < wanted
+            self._sent += is_admitted
             return is_admitted
 
     def _decay(self) -> None:
         now = time.monotonic()
         factor = math.exp(-abs(now - self._counted_at))
         self._counted_at = now
-        self._attempts *= factor
+        self._sent *= factor
         self._accepted *= factor
+        self._rejected *= factor
         self._rejected_retries *= factor
 
 

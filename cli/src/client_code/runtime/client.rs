@@ -437,7 +437,7 @@ impl MyClass {
 
     /// Makes an attempt, unless the server has rejected too many.
     async fn throttled<T>(&self, is_retry: bool, attempt: impl std::future::Future<Output = Result<T, CallError>>) -> Result<T, CallError> {
-        if !self.client.throttle().admits(is_retry, (random() % 10_000) as f64 / 10_000.0) {
+        if !self.client.throttle().admits(is_retry) {
             let detail = "the client has held the call back, because the server is overloaded".to_owned();
             return Err(CallError::new("overloaded", detail, false, Some(Duration::ZERO)));
         }

@@ -1,41 +1,39 @@
 /// Holds back attempts while the server rejects many, because a rejection costs it time as well.
 ///
-/// Attempts are sent at `SURPLUS` times the rate of those that the server accepts. Rejected
+/// Attempts are then sent at `SURPLUS` times the rate of those that the server accepts. Rejected
 /// retries have a budget of a tenth of these. See "Handling Overload" in *Site Reliability
 /// Engineering* (Beyer et al., 2016).
 #[derive(Debug, Default)]
 pub(crate) struct Throttle {
-    /// Attempts that have ended or were held back. All counts decay, and span about a second.
-    attempts: f64,
+    /// Numbers of attempts. All decay, and span about a second.
+    sent: f64,
     accepted: f64,
+    rejected: f64,
     rejected_retries: f64,
     counted_at: Option<std::time::Instant>,
 }
 
 impl Throttle {
-    const SURPLUS: f64 = 1.5;
+    const SURPLUS: f64 = 1.4;
     /// So many rejections have no effect, so that a client with few calls is never held back.
     const ALLOWANCE: f64 = 10.0;
 
-    /// Whether an attempt may be sent. `chance` is a random number from 0 to 1.
-    pub(crate) fn admits(&mut self, is_retry: bool, chance: f64) -> bool {
+    /// Whether an attempt may be sent.
+    pub(crate) fn admits(&mut self, is_retry: bool) -> bool {
         self.decay();
         let has_budget = self.rejected_retries < 0.1 * self.accepted + Self::ALLOWANCE;
-        if is_retry && !has_budget {
-            return false;
-        }
-
-        let wanted = Self::SURPLUS * self.accepted + Self::ALLOWANCE;
-        let is_admitted = chance * self.attempts < wanted;
-        self.attempts += f64::from(!is_admitted);
+        let is_wanted = self.rejected < Self::ALLOWANCE
+            || self.sent < Self::SURPLUS * self.accepted + Self::ALLOWANCE;
+        let is_admitted = is_wanted && (has_budget || !is_retry);
+        self.sent += f64::from(is_admitted);
         is_admitted
     }
 
     /// Counts an attempt that was sent. It is rejected if the server had no capacity for it.
     pub(crate) fn record(&mut self, is_retry: bool, is_rejected: bool) {
         self.decay();
-        self.attempts += 1.0;
         self.accepted += f64::from(!is_rejected);
+        self.rejected += f64::from(is_rejected);
         self.rejected_retries += f64::from(is_retry && is_rejected);
     }
 
@@ -43,8 +41,9 @@ impl Throttle {
         let now = std::time::Instant::now();
         let before = self.counted_at.replace(now).unwrap_or(now);
         let factor = (-(now - before).as_secs_f64()).exp();
-        self.attempts *= factor;
+        self.sent *= factor;
         self.accepted *= factor;
+        self.rejected *= factor;
         self.rejected_retries *= factor;
     }
 }

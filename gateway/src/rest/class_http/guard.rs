@@ -16,12 +16,12 @@ use crate::context::Context;
 use crate::error::Result;
 use crate::limits::{CallerSlot, Share};
 
-/// How long the gateway tries at least to tell a handler that its client has left. Otherwise the host
-/// notices that the response is not read.
+/// How long the gateway tries at least to tell a handler that its client has left. Otherwise the
+/// host notices that the response is not read.
 const NOTICE_TIME_MIN: Duration = Duration::from_secs(5);
 
-/// Counts a handler for its caller and its class, and reads its response. Dropping it before the end
-/// of the response tells the handler that its client has left.
+/// Counts a handler for its caller and its class, and reads its response. Dropping it before the
+/// end of the response tells the handler that its client has left.
 pub(super) struct HandlerGuard {
     /// Its deadline is that of the handler.
     pub(super) context: Context,

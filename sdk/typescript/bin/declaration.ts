@@ -240,17 +240,20 @@ class Reader {
   }
 
   methods(className: string, type: TS.Type, statics: TS.Type): DeclaredClass["methods"] {
-    // Static methods other than tasks and public functions are helpers, which can have any types.
+    // Static methods other than tasks and marked functions are helpers, which can have any types.
     const tasks = statics.getProperties().filter((it) => this.#isTask(it));
     const replies = this.#replyMethods(type);
     const opened = this.#publicMarks(className, type, statics, replies);
-    const functions = statics.getProperties().filter((it) => opened.has(it));
+    const isFunction = (it: TS.Symbol) =>
+      opened.has(it) || (hasTag(it, "function") && this.#isCallable(it) && !tasks.includes(it));
+    const functions = statics.getProperties().filter(isFunction);
     const marks = (member: TS.Symbol): MethodMarks => ({
       doc: this.doc(member),
       readonly: hasTag(member, "readonly"),
       atomic: hasTag(member, "atomic"),
       task: tasks.includes(member),
       workflow: takesFlow(this.#checker, this.#firstSignature(member)),
+      ...(functions.includes(member) && { isFunction: true }),
       ...opened.get(member),
       ...(replies.includes(member) && { reply: true }),
       ...(!isVisible(member) && !tasks.includes(member) && { private: true }),

@@ -154,7 +154,7 @@ function authorizationExport({ classes }: Declared): string[] {
 function describeClasses(classes: Declared["classes"]): object {
   const method = ([name, { types, ...marks }]: [string, DeclaredMethod]) => [
     kebab(name),
-    { ...marks, schema: publishedSchema(name, types) },
+    { ...marks, isFunction: undefined, schema: publishedSchema(name, types) },
   ];
   const servesHttp = Object.values(classes).some(({ handler }) => handler);
   const admitsUsers = Object.values(classes).some(({ authorize }) => authorize);

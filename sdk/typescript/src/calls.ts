@@ -125,7 +125,7 @@ export function callOf(className: string, name: string, args: unknown[]): Call {
   // The host would accept a message or timer, and fail only when it is due.
   if (exported && !own(exported, name)) {
     throw new TypeError(
-      `${className}.${name} cannot be called: a private method needs timer<${declared}> or message<${declared}>; an external function needs external<T>()`,
+      `${className}.${name} cannot be called: a static method needs the tag @function; a private method needs timer<${declared}> or message<${declared}>; an external function needs external<T>()`,
     );
   }
   return new Call(project, declared, name, args);
@@ -183,7 +183,7 @@ export function remote<T>(
 }
 
 /**
- * The functions of a class, which run without an object. For static ones, which need `@public`,
+ * The functions of a class, which run without an object. For static ones, which need a tag,
  * write `functions<typeof Board>("Board")`.
  */
 export function functions<T>(className: string): Remote<T> {

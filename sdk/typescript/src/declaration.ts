@@ -24,6 +24,8 @@ export interface MethodMarks extends Partial<PublicMark> {
   atomic?: boolean;
   task?: boolean;
   workflow?: boolean;
+  /** It is static, and no task. Only the component needs that. */
+  isFunction?: boolean;
   /** It gets replies, so it cannot be public. */
   reply?: boolean;
   /** No client can call it. */

@@ -24,12 +24,12 @@ export function exportOf(
   model: StateModel,
   name: string,
   types: PassedMethod,
-  { task, workflow = false, public: kind = "method" }: MethodMarks,
+  { task, workflow = false, isFunction = false }: MethodMarks,
 ): (...args: unknown[]) => unknown {
   const { self } = host("context");
   const { complete } = host("runtime");
   const fields = workflow ? watchedFields(host("fields")) : host("fields");
-  const isStatic = task || kind !== "method";
+  const isStatic = task || isFunction;
   const areArgumentsPlain = types.params.every(
     ({ type, isOptional }) => type.isValidAsIs && !isOptional,
   );

@@ -97,6 +97,7 @@ export class Club {
     return { id: context.user.id, email: context.user.claims.email };
   }
 
+  /** @function */
   static motto() {
     return "welcome";
   }

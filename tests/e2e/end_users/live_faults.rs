@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use oprc_tests::{
-    Class, Cli, Cluster, Http, Object, Party, Plan, eventually, guests, run, seed, write_secret,
+    Class, Cli, Cluster, Http, Object, PATIENCE, Party, Plan, eventually, guests, run, seed,
+    write_secret,
 };
 use rand::Rng as _;
 use rand::rngs::StdRng;
 use serde_json::{Value, json};
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::access::authorization::key;
 use crate::streams::web_sockets::Socket;
@@ -257,8 +258,10 @@ impl Page {
             });
             let fresh = fresh.await;
             // An earlier refusal ends a subscription, even if its user is a member again.
+            let deadline = Instant::now() + PATIENCE;
             while self.last[id] != fresh && self.last[id] != "denied" {
-                self.note(&socket.next().await);
+                let message = timeout_at(deadline, socket.next()).await;
+                self.note(&message.unwrap_or_else(|_| panic!("{call} stays at {}", self.last[id])));
             }
         }
     }

@@ -13,9 +13,6 @@ mod pipeline;
 mod processor_time;
 mod random_requests;
 mod report;
-// the policy of the generated clients
-#[path = "../../../cli/src/client_code/runtime/throttle.rs"]
-mod throttle;
 
 use std::process::ExitCode;
 

@@ -4,6 +4,10 @@
 //! timeout. After any failure it pauses, and tries again. An attempt that the throttle holds
 //! back counts as a failed one.
 
+// the policy of the generated clients
+#[path = "../../../cli/src/client_code/runtime/throttle.rs"]
+mod throttle;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,10 +16,10 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use self::throttle::Throttle;
 use crate::args::OverloadArgs;
 use crate::connection::Connections;
 use crate::load::{Target, is_success};
-use crate::throttle::Throttle;
 
 /// Attempts in progress, each with a connection. One more fails without being sent.
 const CONNECTIONS_MAX: usize = 8_192;

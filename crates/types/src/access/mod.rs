@@ -2,6 +2,7 @@
 //!
 //! The catalog stores the keys. Gateways check credentials and scopes for each request.
 
+mod admission;
 mod api_key;
 mod class_pattern;
 mod class_reach;
@@ -10,6 +11,7 @@ mod team;
 mod token;
 mod user;
 
+pub use admission::Admission;
 pub use api_key::{
     API_KEYS_MAX, ApiKey, ChangeKey, JWT_CALLER_PREFIX, KEY_CALLER_PREFIX, KeyChange, ROOT_KEY,
     RotateKey, TOKENS_PER_KEY_MAX,

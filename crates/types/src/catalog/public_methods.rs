@@ -11,10 +11,9 @@ use super::class_access::ClassAccess;
 use super::settings::ClassSettings;
 use super::state_shape::UPGRADE_METHOD;
 use super::view::CatalogView;
-use crate::access::{CONNECT_METHOD, admits_no_users};
+use crate::access::{Admission, CONNECT_METHOD, admits_no_users};
 use crate::error::{Code, Problem};
 use crate::id::{ClassName, MethodName, ObjectId};
-use crate::wire::Admission;
 
 /// The function of the export `oprc:odgm/authorization`.
 pub(super) const AUTHORIZE: &str = "authorize";

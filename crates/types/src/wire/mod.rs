@@ -5,6 +5,7 @@
 //!
 //! The type of a request names the type of its answer: see [`Operation`].
 
+mod activity;
 mod audit;
 mod backup;
 mod calls;
@@ -37,6 +38,8 @@ mod turn_effects;
 mod verification;
 mod work;
 
+pub use crate::access::Admission;
+pub use activity::{HostActivity, ReadActivity, RecentCalls, StoppedWork};
 pub use audit::{AuditPage, AuditRecord, AuditedOperation, Initiator, ReadAuditLog};
 pub use backup::{
     BackupRequest, BackupResult, BackupStep, BackupStepResult, EntriesRead, KeepStates,
@@ -44,8 +47,8 @@ pub use backup::{
     PinEntries, ReadEntries, ReadPiece, ReportStates, StatePiece,
 };
 pub use calls::{
-    Admission, AwaitObject, CancelCall, CancelledCall, CancelledState, Header, Invoke, Invoked,
-    PayloadForm, Purpose, TaskOwner, TurnAge, WaitingCaller,
+    AwaitObject, CancelCall, CancelledCall, CancelledState, Header, Invoke, Invoked, PayloadForm,
+    Purpose, TaskOwner, TurnAge, WaitingCaller,
 };
 pub use class_config::{ChangeConfig, ConfigRead, ReadConfig};
 pub use class_storage::{ClassStorage, Quota, StorageLimit};

@@ -66,7 +66,11 @@ impl stored_state::Guest for Component {
 impl authorization::Guest for Component {
     fn authorize(user: Option<authorization::Identity>, method: String) -> bool {
         let user = user.map(User::from);
-        on_object(|class| class.authorize.is_some_and(|rule| rule(user.as_ref(), &method)))
+        on_object(|class| {
+            class
+                .authorize
+                .is_some_and(|rule| rule(user.as_ref(), &method))
+        })
     }
 }
 

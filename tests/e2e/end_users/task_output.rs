@@ -76,8 +76,10 @@ fn users_get_only_their_own_output_and_learn_how_it_ends() {
         let id = end["data"]["problem"]["invocation_id"].as_str().unwrap();
         app.server.logged(&[id, "a secret accident"]).await;
 
-        act(&ann, "last", "start:wait").await;
-        let last = Output::open(&ann, "last").await;
+        // The first piece shows that the stream is open. After the deletion it would be refused.
+        act(&ann, "last", "start:first,wait").await;
+        let mut last = Output::open(&ann, "last").await;
+        assert_eq!(last.next().await["data"]["payload"], "first");
         act(&bob, "end", "clear").await;
         assert_eq!(last.rest().await, ["deleted"]);
     });

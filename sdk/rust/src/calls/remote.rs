@@ -38,8 +38,8 @@ impl<A: Answer> Target<A> for Remote {
         self.call::<A>(method, &payload).unwrap_or_else(|error| {
             error.end_caller(&match self {
                 Self::Object(object) | Self::ObjectAsCaller(object) => {
- format!("{}/{}.{method}", object.class, object.id)
-}
+                    format!("{}/{}.{method}", object.class, object.id)
+                }
                 Self::Functions(class) => format!("{class}.{method}"),
             })
         })

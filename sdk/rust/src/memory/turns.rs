@@ -171,7 +171,10 @@ fn admit(
 ) -> Result<(), Error> {
     let name = method.name;
     if user.is_none() && !method.public_options.contains(&"visitors") {
-        return Err(problem("unauthenticated", &format!("{name} is not open to visitors")));
+        return Err(problem(
+            "unauthenticated",
+            &format!("{name} is not open to visitors"),
+        ));
     }
     let rule = match (method.public, class.authorize) {
         (Some(Public::Function), _) => return Ok(()),

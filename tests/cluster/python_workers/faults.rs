@@ -59,6 +59,38 @@ fn each_task_has_one_reply_when_workers_are_killed_and_frozen() {
     });
 }
 
+#[test]
+#[ignore = "needs Python"]
+fn job_survives_a_restart_of_its_host() {
+    run(async {
+        let plan = Plan::of(1).host_args(&["--bootstrap-expect", "1"]);
+        let cluster = plan.start().await;
+        let _logs_on_panic = cluster.show_logs_on_panic();
+        let class = Class::deploy(&cluster, "Web", guests::web(), MANIFEST).await;
+        let worker = Worker::start(&cluster, Party::Host(0), &class, "one").await;
+        let owner = class.object("film");
+        worker.hold();
+        saga::call(&owner, "start", json!(["encode", "[]", 1])).await;
+        worker.printed("holding", 1).await;
+
+        cluster.kill(Party::Host(0));
+        cluster.start_host(0).await;
+        cluster.ready().await;
+        eventually("the next attempt waits in the worker", || async {
+            let logs = class.http.get(format!("{}/logs", class.path()));
+            let logs = logs.send().await.json().to_string();
+            let is_waiting = logs.contains("waiting for an earlier attempt");
+            is_waiting.then_some(())
+        })
+        .await;
+        worker.release();
+
+        let fields = fields_after_reply(&owner).await;
+        assert_eq!(fields["reply"]["value"], 1, "{fields}");
+        assert_eq!(worker.process.log().matches("encoding").count(), 1);
+    });
+}
+
 async fn start_tasks(owners: &[Object]) {
     stream::iter(owners)
         .for_each_concurrent(16, |owner| async move {

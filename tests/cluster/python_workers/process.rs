@@ -9,7 +9,7 @@ use tempfile::TempDir;
 /// Declares all functions of the worker but `misspelled`.
 pub(super) const MANIFEST: &str = "
 external.functions = ['repeat-text', 'scaled', 'summarise', 'who']
-external.tasks = ['endless', 'endless-wait', 'flaky', 'work']";
+external.tasks = ['encode', 'endless', 'endless-wait', 'flaky', 'work']";
 
 /// The runs that a worker has at once.
 pub(super) const CAPACITY: usize = 4;
@@ -62,7 +62,7 @@ impl Worker {
         .await;
     }
 
-    /// From now on, `who` and `work` print `holding`, and wait for [`Self::release`].
+    /// From now on, `who`, `work` and `encode` print `holding`, and wait for [`Self::release`].
     pub(super) fn hold(&self) {
         fs::write(&self.hold_file, "").unwrap();
     }

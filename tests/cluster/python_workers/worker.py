@@ -117,6 +117,14 @@ def work() -> str:
 
 
 @serve
+def encode() -> int:
+    logging.warning("encoding")
+    hold()
+    logging.warning("encoded")
+    return current_task().attempt
+
+
+@serve
 def misspelled() -> None:
     pass
 

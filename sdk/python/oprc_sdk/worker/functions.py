@@ -123,7 +123,9 @@ def _awaited(awaitable: Awaitable[Any], run: Run, loop: asyncio.AbstractEventLoo
         run.interrupt = lambda: loop.call_soon_threadsafe(task.cancel)
         try:
             run.lease.check()
-            return await awaitable, None
+            result = await awaitable
+            run.lease.check()  # it may have caught its cancellation
+            return result, None
         except BaseException as error:  # `SystemExit` would end the loop of all runs
             return None, error
         finally:

@@ -11,6 +11,7 @@ import time
 import uuid
 from collections import Counter
 from collections.abc import Callable
+from concurrent.futures import Future
 from contextlib import suppress
 from contextvars import ContextVar
 from typing import Any
@@ -44,6 +45,8 @@ class Lease:
         self._prefix = f"oprc/runs/{host}/{worker_id}/{self.id}"
         self._last_reply = time.monotonic()
         self._why_ended: str | None = None
+        #: whether the function has got `RunEnded`, which it may have caught
+        self.has_stopped_function = False
 
     def request(self, verb: str, payload: bytes = b"") -> Any:
         """Repeats a request until the host answers it. Returns its JSON, or raises `RunEnded`."""
@@ -65,9 +68,14 @@ class Lease:
     def end(self, why: str) -> None:
         self._why_ended = self._why_ended or why
 
+    @property
+    def is_over(self) -> bool:
+        return self._why_ended is not None
+
     def check(self) -> None:
         """Raises `RunEnded` if the run is known to be over."""
-        if self._why_ended is not None:
+        if self.is_over:
+            self.has_stopped_function |= active_run.get() is not None
             raise RunEnded(self._why_ended)
 
 
@@ -85,6 +93,9 @@ class Run:
         self.read_fields: set[str] = set()
         #: the fields that this attempt itself has set or deleted
         self.replaced_fields: set[str] = set()
+        #: what a coroutine has passed to threads, until it is done
+        self.thread_work: set[Future[Any]] = set()
+        self.has_output = False
 
         # Held from taking a number for a report until its reply.
         self._reporting = threading.RLock()
@@ -127,6 +138,9 @@ class Run:
 
     def log(self, stream: str, text: str) -> None:
         """Adds printed text. It never raises, because code that cleans up prints too."""
+        if self.lease.is_over:
+            return
+
         with self._lock:
             *lines, rest = (self._partial_lines[stream] + text).split("\n")
             self._partial_lines[stream] = rest[:_LINE_CHARACTERS_MAX]
@@ -137,6 +151,7 @@ class Run:
 
     def publish(self, topic: str, payload: Any) -> None:
         """Adds a piece of a task's output."""
+        self.has_output = True
         self._add("output", {"topic": topic, "payload": payload})
         self._wake.set()
 

@@ -113,7 +113,7 @@ class Worker:
             raise SettingsError(f"a worker needs the module {error.name}; {remedy}") from None
 
         functions = dict(self._functions)
-        slots = Slots(functions)
+        slots = Slots(functions, self._capacity)
         connection = Connection(settings, slots.notice)
         membership = Membership(connection, functions, self._capacity)
 
@@ -123,7 +123,7 @@ class Worker:
         stop = threading.Event()
         maintainer = started(lambda: membership.maintain(stop))
         try:
-            with connected_to_runs(), slots.serving(self._capacity, new_lease):
+            with connected_to_runs(), slots.serving(new_lease):
                 yield membership
         finally:
             stop.set()

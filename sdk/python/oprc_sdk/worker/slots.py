@@ -5,9 +5,12 @@ import contextvars
 import sys
 import threading
 from collections.abc import Callable, Iterator, Mapping
+from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import contextmanager, suppress
+from typing import Any
 
 from ..names import letters
+from .attempts import Attempts
 from .functions import Function
 from .runs import Lease, Run, RunEnded, active_run
 
@@ -24,8 +27,10 @@ def say(message: str) -> None:
 class Slots:
     """Serves the hosts that have sent a notice, in turn."""
 
-    def __init__(self, functions: Functions) -> None:
+    def __init__(self, functions: Functions, capacity: int) -> None:
         self._functions = functions
+        self._capacity = capacity
+        self._attempts = Attempts(kept_max=capacity)
         self._changed = threading.Condition()
         self._hosts: list[str] = []
         self._is_draining = False
@@ -38,10 +43,10 @@ class Slots:
                 self._changed.notify()
 
     @contextmanager
-    def serving(self, capacity: int, new_lease: Callable[[str], Lease]) -> Iterator[None]:
+    def serving(self, new_lease: Callable[[str], Lease]) -> Iterator[None]:
         """Takes runs during the block, and then waits for those that have begun."""
         with _event_loop() as loop:
-            threads = [started(lambda: self._serve(new_lease, loop)) for _ in range(capacity)]
+            threads = [started(lambda: self._serve(new_lease, loop)) for _ in range(self._capacity)]
             try:
                 yield
             finally:
@@ -78,15 +83,25 @@ class Slots:
         # A new context, so that no variable of one run reaches the next.
         context = contextvars.Context()
         context.run(active_run.set, run)
-        end = context.run(function.run, run, loop)
 
         try:
-            run.finish(end)
+            with self._attempts.alone(run):
+                end = self._attempts.take_kept(run) or context.run(function.run, run, loop)
+                self._finish(run, end)
         except RunEnded as reason:
             say(f"{class_name}.{function.name} has ended without a result: {reason}")
             return
         if crash := end.get("crash"):
             say(f"{class_name}.{function.name} has failed: {crash['message']}")
+
+    def _finish(self, run: Run, end: dict[str, Any]) -> None:
+        try:
+            run.finish(end)
+        except RunEnded:
+            # A cancelled coroutine does not wait for the threads that it has started.
+            wait(run.thread_work.copy())
+            self._attempts.keep(run, end)
+            raise
 
 
 def started(function: Callable[[], object]) -> threading.Thread:
@@ -95,10 +110,22 @@ def started(function: Callable[[], object]) -> threading.Thread:
     return thread
 
 
+class _RunThreads(ThreadPoolExecutor):
+    """The threads of `asyncio.to_thread`. Each run knows its unfinished work in them."""
+
+    def submit(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
+        work = super().submit(function, *args, **kwargs)
+        if run := active_run.get():
+            run.thread_work.add(work)
+            work.add_done_callback(run.thread_work.discard)
+        return work
+
+
 @contextmanager
 def _event_loop() -> Iterator[asyncio.AbstractEventLoop]:
     """All `async` functions have one loop, so that they can share clients and locks."""
     loop = asyncio.new_event_loop()
+    loop.set_default_executor(_RunThreads())
     stop = asyncio.Event()
 
     def run() -> None:

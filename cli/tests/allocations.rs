@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Mutex};
 
 use oprc_gateway::{Gateway, GatewayConfig};
-use oprc_host::{CompilerConfig, CompilerProgram, Host, HostConfig, SecretKeys};
+use oprc_host::{CompilerConfig, CompilerProgram, Host, HostConfig, Retention, SecretKeys};
 use oprc_mesh::{Mesh, MeshConfig};
 use oprc_odgm::{Odgm, OdgmConfig};
 use oprc_types::access::ClassPatterns;
@@ -151,6 +151,7 @@ async fn start(dir: &Path) -> (SocketAddr, Arc<Odgm>, Host) {
         allow_team_async: false,
         paused_classes: ClassPatterns::default(),
         always_replays: false,
+        retention: Retention::default(),
     };
     let host = Host::start(config, mesh.clone(), odgm.clone()).await;
     let config = GatewayConfig {

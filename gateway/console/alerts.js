@@ -1,11 +1,11 @@
 // What an operator should look at, from the state of the cluster.
 
-import { h, link } from "./dom.js";
+import { h } from "./dom.js";
 
 /** Replicas that are further behind do not catch up by themselves soon. */
 const LAG_MAX = 10_000;
 
-/** A list of the alerts, most urgent first. */
+/** A list of the alerts, most urgent first; null if there are none. */
 export function alerts(cluster) {
   const found = [...ofHosts(cluster.hosts), ...ofGroups(cluster)];
   const warnings = [
@@ -17,19 +17,8 @@ export function alerts(cluster) {
     ...cluster.worker_warnings,
   ];
   found.push(...warnings.map((text) => ["warning", text]));
-  if (!found.length) {
-    return h(
-      "p",
-      { class: "answer good" },
-      h(
-        "span",
-        {},
-        "No alerts about hosts and replicas. For calls, see ",
-        link("Failures", "failures"),
-        ".",
-      ),
-    );
-  }
+  if (!found.length) return null;
+
   const tones = ["bad", "warning"];
   found.sort(([one], [other]) => tones.indexOf(one) - tones.indexOf(other));
   return h(

@@ -3,8 +3,8 @@
 import { NoResponse, connection, key } from "./api.js";
 import { audit } from "./audit.js";
 import { classPage, classes } from "./classes.js";
+import { clusterPage } from "./cluster.js";
 import { failure, h } from "./dom.js";
-import { failures } from "./failures.js";
 import { gridPage, grids } from "./grids.js";
 import { keys } from "./keys.js";
 import { object } from "./object.js";
@@ -22,7 +22,7 @@ let awaitsGateway = false;
 const SECTIONS = new Map([
   ["", overview],
   ["classes", classes],
-  ["failures", failures],
+  ["cluster", clusterPage],
   ["grids", grids],
   ["keys", keys],
   ["audit", audit],

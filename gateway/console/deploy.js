@@ -1,7 +1,7 @@
 // Deploys a project that is dropped into the page, after it has shown what changes.
 
 import { ApiError, parse, path, send } from "./api.js";
-import { failure, h, href, notify, table } from "./dom.js";
+import { badge, failure, h, href, notify, table } from "./dom.js";
 import { entryPoints } from "./exposure.js";
 
 /** A form that takes files also if they are dropped anywhere in the page, until `signal` aborts. */
@@ -15,6 +15,7 @@ export function deployForm({ signal }) {
   const name = textInput();
   const loseState = textInput();
   const force = h("input", { type: "checkbox", onchange: clear });
+  const pauseWorkflows = h("input", { type: "checkbox", onchange: clear });
   const canary = h("input", { type: "number", min: 1, max: 99, oninput: clear });
 
   const add = async (added) => {
@@ -58,12 +59,14 @@ export function deployForm({ signal }) {
       const query = {
         class: name.value.trim(),
         force: force.checked || undefined,
+        pause_workflows: pauseWorkflows.checked || undefined,
         lose_state: loseState.value.split(",").map((field) => field.trim()),
         canary: canary.value,
       };
       const plan = await upload({ ...query, dry_run: true });
       result.replaceChildren(
         ...plan.classes.flatMap((it) => [...changes(it), ...entryPoints(it)]),
+        ...(plan.warnings ?? []).map((text) => h("p", {}, badge("warning", "warning"), " ", text)),
         ...verdict(plan, () => deploy(query)),
       );
     });
@@ -107,6 +110,7 @@ export function deployForm({ signal }) {
       canary,
     ),
     h("label", { class: "check" }, force, "Allow changes that break callers"),
+    h("label", { class: "check" }, pauseWorkflows, "Allow changes that pause waiting workflows"),
     h(
       "label",
       {},

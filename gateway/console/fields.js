@@ -1,8 +1,15 @@
 // The fields of an object, with an editor for each.
 
-import { parse, path, send } from "./api.js";
-import { badge, block, button, confirmed, failure, h, json, sequential } from "./dom.js";
-import { InvalidInput, jsonInput } from "./form.js";
+import { badge, block, button, confirmed, field, h, json, sequential } from "./dom.js";
+import {
+  changedMeanwhile,
+  editor,
+  fieldInput,
+  focusInput,
+  readFields,
+  writeField,
+} from "./editor.js";
+import { typeName } from "./schema.js";
 
 /** Fields that the page shows. */
 const FIELDS_MAX = 1000;
@@ -11,6 +18,8 @@ const FIELDS_MAX = 1000;
 export class FieldTable {
   /** The object's ETag when it was read last; null if it does not exist. */
   tag = null;
+  /** What the class declares. */
+  state;
   element;
   version = h("p");
   #names;
@@ -20,7 +29,8 @@ export class FieldTable {
   /** By key. */
   #rows = new Map();
 
-  constructor(names, signal) {
+  constructor(state, names, signal) {
+    this.state = state;
     this.#names = names;
     this.#signal = signal;
     this.element = h("div", {}, this.#list, this.#note, this.#newField());
@@ -30,9 +40,13 @@ export class FieldTable {
   refresh = sequential(() => this.#refresh());
 
   async #refresh() {
-    const { items, next, tag } = await this.#read();
+    const { items, next, tag } = await readFields(this.#names, { limit: FIELDS_MAX }, this.#signal);
     this.tag = tag;
-    const rows = items.map(({ key, value }) => {
+    // The declared fields come first, also those without a value. Beyond the first fields, that is
+    // not known.
+    const values = new Map(next ? [] : this.state.keys.map((key) => [key, undefined]));
+    for (const { key, value } of items) values.set(key, value);
+    const rows = [...values].map(([key, value]) => {
       const row = this.#rows.get(key) ?? fieldRow(this, key);
       row.show(value);
       return [key, row];
@@ -49,27 +63,15 @@ export class FieldTable {
     this.version.textContent = tag ? `Version ${tag.match(/\d+(?="$)/)}` : missing;
     this.#note.textContent = next
       ? `These are the first ${FIELDS_MAX} fields.`
-      : items.length
+      : rows.length
         ? ""
         : "No fields";
   }
 
-  async #read() {
+  /** See `writeField`. */
+  async write(key, value, options) {
     try {
-      const url = path([...this.#names, "fields"], { limit: FIELDS_MAX });
-      const response = await send("GET", url, { signal: this.#signal });
-      return { ...parse(await response.text()), tag: response.headers.get("etag") };
-    } catch (error) {
-      if (error.status !== 404) throw error;
-      return { items: [], next: null, tag: null };
-    }
-  }
-
-  /** Writes a field, if the object still has the ETag `tag`, or does not exist for null. */
-  async write(key, value, tag) {
-    const headers = tag ? { "if-match": tag } : { "if-none-match": "*" };
-    try {
-      await send("PATCH", path(this.#names), { body: { fields: { [key]: value } }, headers });
+      await writeField(this.#names, key, value, options);
     } finally {
       await this.refresh();
     }
@@ -77,45 +79,37 @@ export class FieldTable {
 
   #newField() {
     const key = h("input", { required: true, autocomplete: "off", spellcheck: "false" });
-    const save = async (value) => {
-      if (this.#rows.has(key.value)) throw new Error("The object has this field already.");
-      await this.write(key.value, value, this.tag);
+    const slot = h("div");
+    let value;
+    const reset = () => {
+      value = {
+        ...fieldInput(this.state, key.value, "Value"),
+        schema: this.state.schemaOf(key.value),
+      };
+      slot.replaceChildren(value.element);
+    };
+    key.addEventListener("input", () => this.state.schemaOf(key.value) === value.schema || reset());
+    reset();
+
+    const save = async (entered, force) => {
+      if (this.#rows.has(key.value)) throw new Error("This field is in the list above.");
+      await this.write(key.value, entered, { tag: this.tag, force });
       details.open = false;
       details.firstChild.focus();
-      form.reset();
+      key.value = "";
+      reset();
     };
-    const form = editor("Value", "", save, { before: h("label", {}, h("span", {}, "Key"), key) });
-    const details = h("details", {}, h("summary", {}, "Add a field"), form);
+    const hint = this.state.collections.map((name) => `${name}/…`).join(", ");
+    const input = { element: [field("Key", hint, key), slot], read: () => value.read() };
+    const details = h("details", {}, h("summary", {}, "Add a field"), editor(input, save));
     return details;
   }
 }
 
-/** A form for a JSON value. `save` gets the value. */
-function editor(label, text, save, { before, buttons } = {}) {
-  const input = jsonInput(label, "JSON", text);
-  const result = h("div");
-  const submit = async (event) => {
-    event.preventDefault();
-    result.replaceChildren();
-    try {
-      await save(input.read());
-    } catch (error) {
-      if (!(error instanceof InvalidInput)) result.replaceChildren(failure(error));
-    }
-  };
-  return h(
-    "form",
-    { onsubmit: submit },
-    before,
-    input.element,
-    h("div", { class: "row" }, h("button", { class: "primary" }, "Save"), buttons),
-    result,
-  );
-}
-
 /** A field with its buttons. `show` changes the displayed value. */
 function fieldRow(table, key) {
-  let text;
+  let stored;
+  let text = null;
   const value = h("div");
   const edit = () => {
     let { tag } = table;
@@ -123,30 +117,25 @@ function fieldRow(table, key) {
       form.replaceWith(actions);
       actions.firstChild.focus();
     };
-    const save = async (changed) => {
+    const save = async (changed, force) => {
       try {
-        await table.write(key, changed, tag);
+        await table.write(key, changed, { tag, force });
         close();
       } catch (error) {
         if (error.status !== 412) throw error;
         tag = table.tag;
-        throw new Error(
-          "Not saved: the object has changed meanwhile. The current value is shown above. " +
-            "Save again to replace it.",
-          { cause: error },
-        );
+        throw changedMeanwhile("The current value is shown above.", error);
       }
     };
-    const cancel = h("button", { type: "button", onclick: close }, "Cancel");
-    const form = editor(`New value of ${key}`, text, save, { buttons: cancel });
+    const form = editor(fieldInput(table.state, key, `New value of ${key}`, stored), save, close);
     form.addEventListener("keydown", (event) => event.key === "Escape" && close());
     actions.replaceWith(form);
-    form.querySelector("textarea").focus();
+    focusInput(form);
   };
   const remove = async () => {
     const { tag } = table;
     if (await confirmed(`Delete the field ${key}?`, "Delete")) {
-      await table.write(key, { $delete: true }, tag);
+      await table.write(key, { $delete: true }, { tag });
     }
   };
   const actions = h(
@@ -159,14 +148,19 @@ function fieldRow(table, key) {
     const changed = JSON.stringify(current, null, 2);
     if (changed === text) return;
     value.replaceChildren(display(current));
-    value.classList.toggle("changed", text !== undefined);
+    value.classList.toggle("changed", text !== null);
+    actions.lastChild.hidden = current === undefined;
+    stored = current;
     text = changed;
   };
-  return { element: h("li", {}, h("code", {}, key), value, actions), show };
+  const schema = table.state.schemaOf(key);
+  const name = h("code", { title: schema && typeName(schema) }, key);
+  return { element: h("li", {}, name, value, actions), show };
 }
 
 /** Values that are not JSON come as `{"$text": ...}` or `{"$base64": ...}`. */
 function display(value) {
+  if (value === undefined) return h("span", { class: "empty" }, "not set");
   if (typeof value?.$text === "string") return block(value.$text);
   if (typeof value?.$base64 === "string") {
     return h("div", {}, h("p", {}, badge("base64")), block(value.$base64));

@@ -3,10 +3,11 @@
 // member that does not fit.
 //
 // A `scope` has the named types (`defs`), and the names of those that contain the input (`within`).
+// The last parameter of an input is its initial value, if it has one.
 
 import { parse } from "./api.js";
 import { h } from "./dom.js";
-import { alternatives, constants, referred, referredName, typeName } from "./schema.js";
+import { alternatives, constants, referred, referredName, typeName, uniform } from "./schema.js";
 
 const INPUTS = { boolean, integer, number, string, array, object };
 
@@ -20,21 +21,52 @@ const EXAMPLES = new Map([
 /** Creates the inputs for the parameters in a method's schema. `read` returns them by name. */
 export const parameterInputs = ({ params, $defs: defs }) => members(params, { defs, within: [] });
 
-function input(schema, label, scope) {
-  if (schema.$ref) return named(schema, label, scope);
-  if (schema.anyOf) return union(schema, label, scope);
-  if (constants(schema)) return choice(schema, label);
-  return (INPUTS[schema.type] ?? anyJson)(schema, label, scope);
+/** Creates an empty input for a value. */
+export const emptyInput = (schema, label, defs) => input(schema, label, { defs, within: [] });
+
+/**
+ * Creates an input that shows a value. Returns null unless it reads back the same value, so that
+ * saving changes nothing but what the user has changed.
+ */
+export const filledInput = (schema, label, defs, value) =>
+  fitting(schema, label, { defs, within: [] }, value);
+
+function fitting(schema, label, scope, value) {
+  const filled = input(schema, label, scope, value);
+  try {
+    return sortedJson(filled.read()) === sortedJson(value) ? filled : null;
+  } catch (error) {
+    if (error instanceof InvalidInput) return null;
+    throw error;
+  }
+}
+
+const isRecord = (value) =>
+  typeof value === "object" && value !== null && !Array.isArray(value) && !JSON.isRawJSON(value);
+
+const byName = ([one], [other]) => (one < other ? -1 : 1);
+
+/** JSON that does not depend on the order of members. */
+const sortedJson = (value) =>
+  JSON.stringify(value, (_, inner) =>
+    isRecord(inner) ? Object.fromEntries(Object.entries(inner).sort(byName)) : inner,
+  );
+
+function input(given, label, scope, value) {
+  const schema = uniform(given);
+  if (schema.$ref) return named(schema, label, scope, value);
+  if (schema.anyOf) return union(schema, label, scope, value);
+  if (constants(schema)) return choice(schema, label, value);
+  return (INPUTS[schema.type] ?? anyJson)(schema, label, scope, value);
 }
 
 /** Where a type contains itself, it is entered as JSON: its form would have no end. */
-function named(schema, label, { defs, within }) {
+function named(schema, label, scope, value) {
+  const { defs, within } = scope;
   const name = referredName(schema);
-  if (within.includes(name)) return anyJson(schema, label);
-  return input({ title: name, ...referred(schema, defs) }, label, {
-    defs,
-    within: [...within, name],
-  });
+  if (within.includes(name)) return anyJson(schema, label, scope, value);
+  const inner = { defs, within: [...within, name] };
+  return input({ title: name, ...referred(schema, defs) }, label, inner, value);
 }
 
 /** The name of an input, with its type and description. */
@@ -83,19 +115,20 @@ function select(texts, attributes = {}) {
   return h("select", attributes, options);
 }
 
-function checkbox(...heading) {
-  const box = h("input", { type: "checkbox" });
+function checkbox(heading, checked) {
+  const box = h("input", { type: "checkbox", checked });
   return { element: h("label", { class: "check" }, box, heading), read: () => box.checked };
 }
 
-function boolean({ description }, label) {
-  return checkbox(caption(label, "", description));
+function boolean({ description }, label, _scope, value) {
+  return checkbox(caption(label, "", description), value === true);
 }
 
-function integer(schema, label) {
+function integer(schema, label, _scope, initial) {
   // A bound that is no exact `number` is raw JSON.
   const [min, max] = [schema.minimum, schema.maximum].map((bound) => JSON.stringify(bound));
-  return field(captionOf(schema, label), line({ inputmode: "numeric" }), (text) => {
+  const control = line({ inputmode: "numeric", value: JSON.stringify(initial) });
+  return field(captionOf(schema, label), control, (text) => {
     if (!/^-?\d+$/.test(text.trim())) throw new Error("Enter a whole number.");
     const value = BigInt(text);
     if (min && value < BigInt(min)) throw new Error(`Enter at least ${min}.`);
@@ -105,17 +138,21 @@ function integer(schema, label) {
 }
 
 /** The number is sent with the digits that were entered, which matter for a decimal. */
-function number(schema, label) {
-  return field(captionOf(schema, label), line({ inputmode: "decimal" }), (text) => {
+function number(schema, label, _scope, value) {
+  const control = line({ inputmode: "decimal", value: JSON.stringify(value) });
+  return field(captionOf(schema, label), control, (text) => {
     const isValid = /^-?(0|[1-9]\d*)(\.\d+)?(e[+-]?\d+)?$/i.test(text.trim());
     if (!isValid) throw new Error("Enter a number, such as 0.5.");
     return JSON.rawJSON(text.trim());
   });
 }
 
-function string(schema, label) {
+function string(schema, label, _scope, value) {
   if (schema.contentEncoding) return bytes(schema, label);
-  const control = line({ placeholder: EXAMPLES.get(schema.format) });
+  const initial = typeof value === "string" ? value : "";
+  const control = initial.includes("\n")
+    ? textArea(initial)
+    : line({ placeholder: EXAMPLES.get(schema.format), value: initial });
   return field(captionOf(schema, label), control, (text) => text);
 }
 
@@ -130,10 +167,12 @@ function bytes({ description }, label) {
 const constantText = (value) => (typeof value === "string" ? value : JSON.stringify(value));
 
 /** One of some constants. A single one needs no control. */
-function choice(schema, label) {
+function choice(schema, label, value) {
   const all = constants(schema);
   if (all.length === 1) return { element: [], read: () => all[0] };
   const control = select(all.map(constantText));
+  const at = all.findIndex((constant) => sortedJson(constant) === sortedJson(value));
+  control.selectedIndex = Math.max(0, at);
   return field(
     caption(label, schema.title, schema.description),
     control,
@@ -141,31 +180,42 @@ function choice(schema, label) {
   );
 }
 
-function union(schema, label, scope) {
+function union(schema, label, scope, value) {
   const { anyOf: _, ...own } = schema;
   const cases = alternatives(schema);
-  if (cases.length === 1) return input({ ...cases[0], ...own }, label, scope);
-  if (cases.every(constants)) return choice({ ...own, enum: cases.flatMap(constants) }, label);
+  if (cases.length === 1) return input({ ...cases[0], ...own }, label, scope, value);
+  if (cases.every(constants)) {
+    return choice({ ...own, enum: cases.flatMap(constants) }, label, value);
+  }
+  // A state stores such a case inside of a wrapper, which its schema does not describe.
+  if (cases.some(({ tag }) => tag)) return anyJson(schema, label, scope, value);
 
   const control = select(cases.map(typeName), { "aria-label": `Case of ${label}` });
   const content = h("div");
-  let chosen;
+  const inputs = cases.map((one) =>
+    value === undefined ? null : fitting(one, label, scope, value),
+  );
   const show = () => {
-    chosen = input(cases[control.selectedIndex], label, scope);
-    content.replaceChildren(...[chosen.element].flat());
+    const at = control.selectedIndex;
+    inputs[at] ??= input(cases[at], label, scope);
+    content.replaceChildren(...[inputs[at].element].flat());
   };
+  control.selectedIndex = Math.max(0, inputs.findIndex(Boolean));
   control.addEventListener("change", show);
   show();
-  return { element: group(schema, label, control, content), read: () => chosen.read() };
+  const read = () => inputs[control.selectedIndex].read();
+  return { element: group(schema, label, control, content), read };
 }
 
-function array(schema, label, scope) {
+function array(schema, label, scope, value) {
   const { prefixItems = [], items = {}, maxItems, uniqueItems } = schema;
-  if (uniqueItems && items.enum) return flags(schema, label);
+  const initial = Array.isArray(value) ? value : [];
+  if (uniqueItems && items.enum) return flags(schema, label, initial);
 
-  const fixed = prefixItems.map((item, index) => input(item, `${index + 1}`, scope));
+  const fixed = prefixItems.map((item, at) => input(item, `${at + 1}`, scope, initial[at]));
   const canGrow = items !== false && maxItems !== fixed.length;
-  const rest = repeated("Add item", () => input(items, "item", scope));
+  const item = (one) => input(items, "item", scope, one);
+  const rest = repeated("Add item", item, initial.slice(fixed.length));
   return {
     element: group(schema, label, elements(fixed), canGrow && rest.element),
     read: () => [...values(fixed), ...rest.read()],
@@ -173,53 +223,66 @@ function array(schema, label, scope) {
 }
 
 /** A set of constants. */
-function flags(schema, label) {
+function flags(schema, label, initial) {
   const all = schema.items.enum;
-  const boxes = all.map((value) => checkbox(constantText(value)));
+  const boxes = all.map((value) => checkbox(constantText(value), initial.includes(value)));
   return {
     element: group(schema, label, elements(boxes)),
     read: () => all.filter((_, index) => boxes[index].read()),
   };
 }
 
-function object(schema, label, scope) {
+function object(schema, label, scope, value) {
   const { properties = {}, required = [], additionalProperties: others = {} } = schema;
+  const initial = new Map(isRecord(value) ? Object.entries(value) : []);
   const described = ([name, member]) => ({
     name,
     required: required.includes(name),
-    schema: member,
+    schema: uniform(member),
+    value: initial.get(name),
   });
   const declared = members(Object.entries(properties).map(described), scope);
-  const entries = repeated("Add entry", () => {
-    const pair = [string({ type: "string" }, "key"), input(others, "value", scope)];
+
+  const entry = ([key, one] = []) => {
+    const pair = [
+      string({ type: "string" }, "key", scope, key),
+      input(others, "value", scope, one),
+    ];
     return { element: elements(pair), read: () => values(pair) };
-  });
+  };
+  const undeclared = [...initial].filter(([name]) => others && !Object.hasOwn(properties, name));
+  const entries = repeated("Add entry", entry, undeclared);
   return {
     element: group(schema, label, declared.element, others && entries.element),
     read: () => ({ ...Object.fromEntries(entries.read()), ...declared.read() }),
   };
 }
 
-/** Parameters, or the members of an object: each is `{name, required, schema}`. */
+/** Parameters, or the members of an object: each is `{name, required, schema, value}`. */
 function members(all, scope) {
-  const inputs = all.map(({ name, required, schema }) =>
-    (required ? input : optional)(schema, name, scope),
+  const inputs = all.map(({ name, required, schema, value }) =>
+    (required ? input : optional)(schema, name, scope, value),
   );
   const read = () => Object.fromEntries(all.map(({ name }, index) => [name, inputs[index].read()]));
   return { element: elements(inputs), read };
 }
 
 /** A value that can be absent. It is `undefined` then, which JSON leaves out, unlike null. */
-function optional(schema, label, scope) {
+function optional(schema, label, scope, initial) {
   const hint = schema.default != null && `otherwise ${JSON.stringify(schema.default)}`;
-  const given = checkbox(caption(`Set ${label}`, hint, schema.description));
+  const given = checkbox(caption(`Set ${label}`, hint, schema.description), initial !== undefined);
   const content = h("div");
+  const present = initial === null ? schema : withoutDefaultNull(schema);
   let value;
-  given.element.addEventListener("change", () => {
-    value ??= input({ ...withoutDefaultNull(schema), description: undefined }, label, scope);
+  const show = () => {
+    if (given.read()) {
+      value ??= input({ ...present, description: undefined }, label, scope, initial);
+    }
     // A hidden control that is invalid would keep the browser from submitting the form.
     content.replaceChildren(...(given.read() ? [value.element].flat() : []));
-  });
+  };
+  given.element.addEventListener("change", show);
+  show();
   return {
     element: h("div", { class: "option" }, given.element, content),
     read: () => (given.read() ? value.read() : undefined),
@@ -232,12 +295,12 @@ function withoutDefaultNull(schema) {
   return { ...schema, anyOf: schema.anyOf.filter(({ type }) => type !== "null") };
 }
 
-/** Any number of the inputs that `create` returns. */
-function repeated(action, create) {
+/** Any number of the inputs that `create` returns, at first one for each of `initial`. */
+function repeated(action, create, initial) {
   const inputs = new Set();
   const rows = h("div");
-  const add = () => {
-    const entry = create();
+  const add = (value) => {
+    const entry = create(value);
     const remove = () => {
       inputs.delete(entry);
       row.remove();
@@ -251,17 +314,22 @@ function repeated(action, create) {
     inputs.add(entry);
     rows.append(row);
   };
+  for (const value of initial) add(value);
   return {
-    element: [rows, h("button", { type: "button", onclick: add }, action)],
+    element: [rows, h("button", { type: "button", onclick: () => add() }, action)],
     read: () => values([...inputs]),
   };
 }
 
 const textArea = (text) => h("textarea", { rows: 3, spellcheck: "false" }, text);
 
-function anyJson(schema, label) {
+function anyJson(schema, label, _scope, value) {
   const hint = schema.$ref ? `${referredName(schema)}, as JSON` : "JSON";
-  return field(caption(label, hint, schema.description), textArea(""), parse);
+  return field(
+    caption(label, hint, schema.description),
+    textArea(JSON.stringify(value, null, 2)),
+    parse,
+  );
 }
 
 /** A JSON text. */

@@ -4,6 +4,7 @@ import { follow, get, path, send } from "./api.js";
 import { button, confirmed, failure, h, href, link, sequential } from "./dom.js";
 import { FieldTable } from "./fields.js";
 import { methodForms } from "./methods.js";
+import { DeclaredState } from "./schema.js";
 import { objectWork } from "./work.js";
 
 /** Events that the page shows. */
@@ -14,7 +15,8 @@ const CHANGES = { create: "added", update: "changed", delete: "deleted" };
 
 export async function object({ name, id, signal }) {
   const names = ["classes", name, "objects", id];
-  const fields = new FieldTable(names, signal);
+  const document = await get(path(["classes", name]), signal);
+  const fields = new FieldTable(new DeclaredState(document), names, signal);
   const deletion = h("div", { role: "status" });
   const refresh = sequential(() => fields.refresh());
   const changed = () => refresh().catch(() => {}); // the next event causes another read
@@ -46,7 +48,7 @@ export async function object({ name, id, signal }) {
         "section",
         {},
         h("h2", {}, "Methods"),
-        methodForms(await get(path(["classes", name]), signal), () => id, changed),
+        methodForms(document, () => id, changed),
       ),
       h(
         "section",

@@ -1,144 +1,174 @@
-// The state of the cluster, refreshed while the page is visible.
+// The first page: stopped work, failing methods, and the calls of the busiest classes.
 
 import { alerts } from "./alerts.js";
-import { get, path } from "./api.js";
-import { badge, count, facts, h, refresh, table, update } from "./dom.js";
-import { workers } from "./workers.js";
+import { ApiError, get, path } from "./api.js";
+import { badge, button, count, facts, h, link, refresh, sequential, table, update } from "./dom.js";
+import { minute, plots } from "./plots.js";
+import { readWork, workHref } from "./work.js";
 
-const REFRESH_MS = 2000;
-const HOST_TONES = {
-  alive: "good",
-  draining: "warning",
-  stopping: "warning",
-  lost: "bad",
-  down: "bad",
-  failed: "bad",
-};
+const REFRESH_MS = 5000;
+/** Each class with plots costs a request, so the page begins with this number of them. */
+const PLOTTED_CLASSES = 8;
+/** The same for the rows of stopped work that show one of their items. */
+const EXAMPLES_MAX = 10;
+/** The kinds of stopped work: their member in the API, their name, and the filter that lists them. */
+const STOPPED = [
+  ["paused_workflows", "paused workflow", { kind: "workflow", state: "paused" }],
+  ["paused_locks", "paused lock", { kind: "lock", state: "paused" }],
+  ["dead_letters", "dead letter", { state: "dead-letter" }],
+];
 
 export async function overview({ signal }) {
   const content = h("div");
   const updated = h("p", { class: "state" });
-  const read = async () => {
-    update(content, describe(await get(path(["cluster"]), signal)));
+  let plotted = PLOTTED_CLASSES;
+  let stopped = [];
+
+  const read = sequential(async () => {
+    const [activity, cluster] = await Promise.all([
+      get(path(["activity"]), signal),
+      optional(get(path(["cluster"]), signal)),
+    ]);
+    const called = activity.items.filter(({ calls }) => calls > 0);
+    const busiest = called.toSorted((one, other) => other.calls - one.calls).slice(0, plotted);
+    // By name, because rows that change places are hard to follow.
+    const classes = await Promise.all(
+      called.filter((item) => busiest.includes(item)).map((item) => withStatistics(item, signal)),
+    );
+    stopped = await stoppedWork(activity.items, stopped, signal);
+
+    update(content, describe(activity, cluster, stopped, classes));
+    more.hidden = called.length <= plotted;
     updated.textContent = `Updated at ${new Date().toLocaleTimeString()}`;
-  };
+  });
+  const more = button("Show more classes", () => {
+    plotted += PLOTTED_CLASSES;
+    return read();
+  });
+
   await read();
-  return [h("h1", {}, "Overview"), updated, refresh(signal, REFRESH_MS, read), content];
+  const heading = h("div", { class: "row heading" }, h("h1", {}, "Overview"), updated);
+  return [heading, refresh(signal, REFRESH_MS, read), content, more];
 }
 
-function describe(cluster) {
-  const { hosts, groups, partitions, catalog } = cluster;
-  // the partitions of a group have the same replicas
-  const statuses = new Map(partitions.map((partition) => [partition.group, partition]));
-  const alive = hosts.filter(({ state }) => state === "alive").length;
-  const zones = [...new Set(hosts.map(({ zone }) => zone))].sort();
-  const commits = groups.reduce((sum, group) => sum + group.commits_per_minute, 0);
-  const lags = [catalog, ...statuses.values()].flatMap((group) =>
-    group.replicas.map(({ lag }) => lag ?? 0),
+/** Null if the gateway refuses: the user may lack a scope, or a class may have been removed. */
+const optional = (request) =>
+  request.catch((error) => {
+    if (error instanceof ApiError && error.status !== 401) return null;
+    throw error;
+  });
+
+const withStatistics = async ({ class: name }, signal) => ({
+  name,
+  statistics: await optional(get(path(["classes", name, "statistics"]), signal)),
+});
+
+/**
+ * A row for each class and kind of stopped work. Its example is read again only if its number
+ * differs from that in `earlier`: a listing asks all partitions.
+ */
+function stoppedWork(classes, earlier, signal) {
+  const rows = STOPPED.flatMap(([member, noun, filter]) =>
+    classes
+      .filter((item) => item[member] > 0)
+      .map((item) => ({ name: item.class, number: item[member], more: item.more, noun, filter })),
   );
+  const withExample = async (row, at) => {
+    const known = earlier.find(
+      ({ name, noun, number }) => name === row.name && noun === row.noun && number === row.number,
+    );
+    if (known?.example || at >= EXAMPLES_MAX) return { ...row, example: known?.example };
+    const listing = await optional(readWork(row.name, row.filter, 1, signal));
+    return { ...row, example: listing?.items[0] };
+  };
+  return Promise.all(rows.map(withExample));
+}
+
+function describe({ items, is_complete: isComplete }, cluster, stopped, classes) {
+  const failing = items
+    .flatMap((item) => item.failing_methods.map((method) => ({ name: item.class, ...method })))
+    .sort((one, other) => other.last_fault_ms - one.last_fault_ms);
+  const isWell = !stopped.length && !failing.length;
   return [
-    alerts(cluster),
-    h(
-      "div",
-      { class: "numbers" },
-      facts([
-        ["Hosts alive", `${alive} of ${hosts.length}`],
-        ["Hosts that may be lost", cluster.spare_hosts],
-        ["Partitions", `${partitions.length} in ${count(groups.length, "group")}`],
-        ["Commits per second", perSecond(commits)],
-        ["Largest lag, in entries", Math.max(0, ...lags).toLocaleString()],
-      ]),
-    ),
-    h("h2", {}, "Hosts"),
-    h(
-      "div",
-      { class: "zones" },
-      zones.map((zone) =>
-        h(
-          "section",
-          {},
-          zone && h("h3", {}, `Zone ${zone}`),
-          h("ul", { class: "cards" }, hosts.filter((host) => host.zone === zone).map(hostCard)),
-        ),
+    numbers(items, failing),
+    !isComplete &&
+      h(
+        "p",
+        { class: "answer warning" },
+        "Work and calls may be missing here, because some hosts or partitions do not respond.",
       ),
-    ),
-    h("h2", {}, "Raft groups"),
-    table(
-      "Raft groups",
-      ["Group", "Partitions", "Leader", "Lag of each replica", "Commits per second"],
-      [
-        ["–", "catalog", leader(catalog), replicas(catalog), "–"],
-        ...groups.map((group) => [
-          group.group,
-          `${group.grid} ${ranges(group.partitions)}`,
-          leader(group),
-          replicas(statuses.get(group.group)),
-          perSecond(group.commits_per_minute),
-        ]),
-      ],
-    ),
-    ...workers(cluster),
+    isComplete &&
+      isWell &&
+      h("p", { class: "answer good" }, "No work is stopped, and no method fails."),
+    cluster && alerts(cluster),
+    stopped.length > 0 && [h("h2", {}, "Stopped work"), stoppedTable(stopped)],
+    failing.length > 0 && [h("h2", {}, "Failing methods"), failingTable(failing)],
+    h("h2", {}, "Classes ", h("small", {}, "by minute, in the last hour")),
+    classes.length > 0
+      ? h("ul", { class: "plotted" }, classes.map(classPlots))
+      : h(
+          "p",
+          { class: "empty" },
+          "No method was called in the last hour. See all ",
+          link("classes", "classes"),
+          ".",
+        ),
   ];
 }
 
-const perSecond = (perMinute) =>
-  (perMinute / 60).toLocaleString(undefined, { maximumFractionDigits: 1 });
+const sum = (values) => values.reduce((total, value) => total + value, 0);
 
-/** The beginning of a host's id, as in `oprc status`. */
-const short = (host) => h("code", { title: host }, host.slice(0, 4));
-
-const leader = (group) => (group.leader ? short(group.leader) : badge("none", "bad"));
-
-function hostLabels({ labels, reserved_for: reserved }) {
-  const item = (label) =>
-    label === reserved ? badge(`reserved for ${label}`, "active") : badge(label);
-  return labels && h("p", { class: "labels" }, labels.map(item));
+function numbers(classes, failing) {
+  const total = (member) => sum(classes.map((item) => item[member]));
+  const trouble = (number, more) =>
+    h("span", { class: number > 0 && "bad" }, number.toLocaleString(), more && "+");
+  const stopped = (member) =>
+    trouble(
+      total(member),
+      classes.some((item) => item.more && item[member] > 0),
+    );
+  return h(
+    "div",
+    { class: "numbers" },
+    facts([
+      ["Paused workflows", stopped("paused_workflows")],
+      total("paused_locks") > 0 && ["Paused locks", stopped("paused_locks")],
+      ["Dead letters", stopped("dead_letters")],
+      ["Failing methods", trouble(failing.length)],
+      ["Calls in the last hour", total("calls").toLocaleString()],
+    ]),
+  );
 }
 
-function hostCard(host) {
-  const { id, state, leads, holds, processor_percent: processor, reason, conditions = [] } = host;
-  return h(
+function stoppedTable(rows) {
+  const cells = ({ name, number, more, noun, filter, example }) => [
+    h("strong", {}, name),
+    h("a", { href: workHref(name, filter) }, count(number, noun).replace(" ", more ? "+ " : " ")),
+    example && [
+      h("code", {}, example.method),
+      example.step && [" at ", h("code", {}, example.step)],
+    ],
+    h("span", { class: "reason" }, example?.problem?.detail),
+  ];
+  return table("Stopped work", ["Class", "Work", "For example", "Why"], rows.map(cells));
+}
+
+function failingTable(methods) {
+  const cells = ({ name, method, calls, faults, last_fault_ms: last }) => [
+    h("strong", {}, name),
+    link(h("code", {}, method), "classes", name, "failed-calls"),
+    `${sum(Object.values(faults)).toLocaleString()} of ${count(calls, "call")}`,
+    Object.keys(faults).map((code) => badge(code, "bad")),
+    minute(last),
+  ];
+  const columns = ["Class", "Method", "Faults in the last hour", "Errors", "Last"];
+  return table("Failing methods", columns, methods.map(cells));
+}
+
+const classPlots = ({ name, statistics }) =>
+  h(
     "li",
     {},
-    h(
-      "div",
-      { class: "row" },
-      h("code", {}, id),
-      badge(state, HOST_TONES[state]),
-      conditions.filter((name) => name !== state).map((name) => badge(name, "bad")),
-    ),
-    hostLabels(host),
-    reason && h("p", {}, reason),
-    leads != null && h("p", {}, `leads ${leads} of ${count(holds, "replica")}`),
-    processor != null &&
-      h(
-        "label",
-        {},
-        `Processor ${processor} %`,
-        h("meter", { max: 100, high: 85, value: processor }),
-      ),
+    h("strong", {}, link(name, "classes", name, "calls")),
+    statistics ? plots(name, statistics) : h("p", { class: "empty" }, "No statistics"),
   );
-}
-
-function replicas(group) {
-  const state = ({ lag, halted, quarantined }) => {
-    if (halted) return badge(`halted: ${halted}`, "bad");
-    return quarantined ? badge("being rebuilt", "warning") : (lag ?? "?");
-  };
-  return h(
-    "ul",
-    { class: "replicas" },
-    group.replicas.map((replica) => h("li", {}, short(replica.host), ": ", state(replica))),
-  );
-}
-
-/** `0–3, 5` for 0, 1, 2, 3 and 5. */
-function ranges(numbers) {
-  const found = [];
-  for (const number of numbers) {
-    const last = found.at(-1);
-    if (last && last[1] === number - 1) last[1] = number;
-    else found.push([number, number]);
-  }
-  return found.map(([first, last]) => (first === last ? first : `${first}–${last}`)).join(", ");
-}

@@ -15,7 +15,7 @@ const TONES = {
 };
 /** What a cancellation does to each kind. */
 const CANCELLATIONS = {
-  workflow: "It runs on while it compensates.",
+  workflow: "Its calls and tasks go on, and its next sleep or signal fails.",
   task: "It is stopped, and its reply is a failure.",
   call: "It fails and takes no effect.",
   timer: "Its message is not sent.",
@@ -67,6 +67,7 @@ export const status = ({
   kind,
   state,
   cancelled,
+  cancelled_too_late: isTooLate,
   step,
   attempts,
   due_at_ms: due,
@@ -75,6 +76,7 @@ export const status = ({
   badge(kind),
   badge(state, tone(state)),
   cancelled && ended === null && badge("cancelling", "warning"),
+  isTooLate && badge("cancelled too late", "warning"),
   step && h("span", {}, "at ", h("code", {}, step)),
   attempts > 0 && h("span", {}, count(attempts, "attempt")),
   due !== null && h("span", {}, state === "retrying" ? "next attempt " : "due ", time(due)),

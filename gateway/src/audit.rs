@@ -1,10 +1,13 @@
 //! Adds the operations of a request to the audit log.
 
 use oprc_mesh::cluster_client::{Idempotency, Target};
-use oprc_types::audit::{check_size, describe};
+use oprc_types::audit::{check_size, describe, describe_unlisted_writes, describe_write};
 use oprc_types::error::Execution;
-use oprc_types::wire::{Audited, AuditedOperation, Empty, Initiator, Operation};
+use oprc_types::id::ClassName;
+use oprc_types::wire::{Audited, AuditedOperation, Empty, Initiator, Operation, WriteObject};
+use tokio::time::Instant;
 
+use crate::audit_budget::{Record, Writer};
 use crate::context::Context;
 use crate::error::Result;
 
@@ -40,9 +43,52 @@ pub(crate) fn audited<O: Operation>(context: &Context, operation: O) -> Result<A
 /// # Errors
 /// `unavailable` or `no-quorum`, always with execution `not-run`.
 pub(crate) async fn record(context: &Context, op: &impl Operation) -> Result<()> {
-    let Some(description) = descriptions(context, op)?.pop() else {
+    match descriptions(context, op)?.pop() {
+        Some(description) => append(context, description).await,
+        None => Ok(()),
+    }
+}
+
+/// Records a client's write of an object before it begins, if it is an edit: the class declares its
+/// state, an administrator writes, or the write belongs to a `batch`. Any other write is the
+/// ordinary traffic of a class that serves as a store.
+///
+/// # Errors
+/// Those of [`Context::find_class`] and [`record`].
+pub(crate) async fn record_write(
+    context: &Context,
+    class: &ClassName,
+    write: &WriteObject,
+    batch: Option<&str>,
+) -> Result<()> {
+    let (_, deployed) = context.find_class(class).await?;
+    let caller = &context.caller;
+    let is_by_administrator = caller.is_authenticated() && caller.is_admin();
+    if deployed.state.is_none() && !is_by_administrator && batch.is_none() {
         return Ok(());
+    }
+
+    let writer = Writer {
+        caller: caller.name().to_owned(),
+        class: write.class.clone(),
+        has_batch: batch.is_some(),
+        is_forced: write.force,
     };
+    let needed = (context.state.audit_budget).count(&writer, batch, Instant::now());
+    let (Record::Listed(cell) | Record::Summary(cell)) = &needed;
+    let append = || {
+        let mut description = match needed {
+            Record::Listed(_) => describe_write(write, batch),
+            Record::Summary(_) => describe_unlisted_writes(write),
+        };
+        description.initiator = initiator(context);
+        // boxed, so that the futures of other writes stay small
+        Box::pin(append(context, description))
+    };
+    cell.get_or_try_init(append).await.copied()
+}
+
+async fn append(context: &Context, description: AuditedOperation) -> Result<()> {
     let request = |_| description.clone();
     let recorded = context.call(Target::Catalog, Idempotency::Safe, request);
     match recorded.await {

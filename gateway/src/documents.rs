@@ -4,6 +4,9 @@
 
 pub use crate::admin::api_keys::{CreateKeyRequest, KeyDocument, LimitsDocument, TokenDocument};
 pub use crate::admin::audit_log::AuditRecordDocument;
+pub use crate::admin::classes::activity::{
+    ActivityDocument, ClassActivityDocument, FailingMethodDocument,
+};
 pub use crate::admin::classes::config::{SecretDocument, ValueDocument};
 pub use crate::admin::classes::documents::{
     CanaryDocument, ClassDocument, ClassSummary, McpDocument, MethodDocument, ParamDocument,

@@ -21,6 +21,7 @@
 
 mod admin;
 mod audit;
+mod audit_budget;
 mod auth;
 mod config;
 mod context;

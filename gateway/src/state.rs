@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::audit_budget::AuditBudget;
 use crate::auth::{Authenticator, Caller, RejectionLog, Visitor};
 use crate::config::GatewayConfig;
 use crate::error::{ApiError, Result};
@@ -31,6 +32,7 @@ pub(crate) struct GatewayState {
     pub(crate) limits: Arc<Limits>,
     pub(crate) authenticator: Authenticator,
     pub(crate) rejections: RejectionLog,
+    pub(crate) audit_budget: AuditBudget,
     pub(crate) metrics: Arc<Metrics>,
     /// Metrics page of the whole process.
     pub(crate) metrics_page: MetricsPage,
@@ -58,6 +60,7 @@ impl GatewayState {
             limits,
             metrics,
             rejections: RejectionLog::default(),
+            audit_budget: AuditBudget::default(),
             shutdown: CancellationToken::new(),
             tasks: TaskTracker::new(),
             abort: CancellationToken::new(),

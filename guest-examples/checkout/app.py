@@ -117,9 +117,7 @@ class Order:
             flow.set("paid", state=Status.PAID, receipt=receipt)
             return await flow.signal("shipped", str, timeout=SHIPPING_TIME)
         except CallError as error:  # also `Declined`, `TimeoutError` and `Cancelled`
-            # A cancellation does not stop the steps of an `except` block.
             await flow.call("release", stock.release, count)
-            # A charge that was cancelled may have reached the service.
             if not isinstance(error, Declined):
                 await flow.task("refund", refund)
             raise

@@ -35,6 +35,7 @@ mod turn;
 mod workers;
 mod workflows;
 
+pub use components::maintenance::Retention;
 pub use oprc_wasm::configuration::{SecretKeyError, SecretKeys};
 pub use oprc_wasm::{
     AssetFile, CompilerConfig, CompilerProgram, restore_component, run_as_compiler, with_assets,

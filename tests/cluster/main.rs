@@ -7,6 +7,7 @@
     reason = "tests fail by panicking"
 )]
 
+mod activity;
 mod async_invocations;
 mod atomic_purge;
 mod audit;

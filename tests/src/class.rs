@@ -66,16 +66,20 @@ impl Class {
         reply.is_ok_and(|reply| reply.status == 200)
     }
 
-    /// Deploys again, even if that breaks callers or loses state, and returns the response.
+    /// Deploys again, even if that breaks callers or workflows or loses state, and returns the
+    /// response.
     #[must_use]
     pub async fn redeploy(&self, component: Bytes, manifest: &str) -> Reply {
-        self.put(
-            &format!("{}?force=true&lose_state={}.*", self.path(), self.name),
-            component,
-            Some(&self.manifest(manifest)),
-        )
-        .send()
-        .await
+        let query = format!("force=true&pause_workflows=true&lose_state={}.*", self.name);
+        self.redeploy_with(&query, component, manifest).await
+    }
+
+    /// Deploys again with the options in `query`, and returns the response.
+    #[must_use]
+    pub async fn redeploy_with(&self, query: &str, component: Bytes, manifest: &str) -> Reply {
+        let path = format!("{}?{query}", self.path());
+        let manifest = self.manifest(manifest);
+        self.put(&path, component, Some(&manifest)).send().await
     }
 
     /// Deploys again, unless callers would break, and returns the response.
@@ -308,6 +312,14 @@ impl Object {
         self.class
             .http
             .put(self.path())
+            .json(&json!({ "fields": fields }))
+    }
+
+    /// PUT of values that need not fit the state that the class declares.
+    pub fn force_put(&self, fields: &Value) -> Call {
+        self.class
+            .http
+            .put(format!("{}?force=true", self.path()))
             .json(&json!({ "fields": fields }))
     }
 

@@ -91,6 +91,11 @@ pub fn purse() -> Bytes {
     built("tests/guests/purse")
 }
 
+/// From `tests/guests`: the four classes of [`crate::box_office`].
+pub fn box_office() -> Bytes {
+    built("tests/guests/box_office")
+}
+
 /// From `tests/guests`: tasks, requests and workflows with the Rust SDK, in the edition `v1`.
 pub fn saga() -> Bytes {
     built("tests/guests/saga")

@@ -23,6 +23,7 @@
 
 mod bank;
 mod binary;
+pub mod box_office;
 mod browser;
 mod class;
 mod cluster;

@@ -108,9 +108,9 @@ enum Command {
     Rm(Remote<RmArgs>),
     /// Follow the events of an object or a class
     Watch(Remote<WatchArgs>),
-    /// Show the output of a class's methods
+    /// Show the output and the failures of a class or a project
     Logs(Remote<LogsArgs>),
-    /// Show hosts, partitions, leaders and replication lag
+    /// Show hosts, partitions, leaders, replication lag, and stopped work
     Status(ClientArgs),
     /// Inspect, configure, upgrade and roll back the deployed classes
     Class(RemoteGroup<ClassCommand>),

@@ -10,5 +10,6 @@ pub(crate) mod dev;
 pub(crate) mod key;
 pub(crate) mod new;
 pub(crate) mod objects;
+mod project_classes;
 pub(crate) mod test_server;
 pub(crate) mod work;

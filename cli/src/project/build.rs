@@ -1,6 +1,7 @@
-//! Runs the build command of a project. Its processes never outlive the command.
+//! Runs the build command of a project. Its process group never outlives the command.
 
 use std::collections::HashSet;
+use std::ffi::OsStr;
 use std::path::Path;
 use std::process::Stdio;
 use std::{fs, io};
@@ -10,6 +11,7 @@ use oprc_types::manifest::Manifest;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::Command;
 
+use super::dev_session::DevSession;
 use super::source_files::SourceFiles;
 use crate::failure::{Failure, Result};
 use crate::terminal::message;
@@ -40,14 +42,23 @@ pub(crate) async fn build_if_changed(dir: &Path, classes: &[Manifest]) -> Result
 }
 
 /// Builds all components of the project in `dir`. `OPRC_DEV=1` tells the commands to prefer a quick
-/// build.
+/// build, and with a `session` they can keep their builders running.
 ///
 /// # Errors
 /// A build command fails.
-pub(crate) async fn build_for_dev(dir: &Path, classes: &[Manifest]) -> Result<()> {
+pub(crate) async fn build_for_dev(
+    dir: &Path,
+    classes: &[Manifest],
+    session: Option<&DevSession>,
+) -> Result<()> {
+    let socket = session.map(DevSession::socket).unwrap_or_default();
+    let env = [
+        ("OPRC_DEV", OsStr::new("1")),
+        ("OPRC_DEV_SESSION", socket.as_os_str()),
+    ];
     for command in build_commands(classes.iter()) {
-        message::print("building the component");
-        run_build_command(command, dir, &[("OPRC_DEV", "1")]).await?;
+        message::print("building the project");
+        run_build_command(command, dir, &env).await?;
     }
     Ok(())
 }
@@ -93,7 +104,7 @@ fn is_current(dir: &Path, manifest: &Manifest) -> bool {
 ///
 /// # Errors
 /// The command cannot be started, or it fails.
-async fn run_build_command(command: &str, dir: &Path, env: &[(&str, &str)]) -> Result<()> {
+async fn run_build_command(command: &str, dir: &Path, env: &[(&str, &OsStr)]) -> Result<()> {
     let failed = |error: io::Error| Failure::operation("running the build command", error);
     let mut shell = Command::new("sh");
     shell

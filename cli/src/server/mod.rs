@@ -13,7 +13,7 @@ pub(crate) mod panic_hook;
 mod raft_threads;
 mod roles;
 mod secret_file;
-mod secret_keys;
+pub(crate) mod secret_keys;
 pub(crate) mod settings_check;
 mod shutdown;
 pub(crate) mod signals;

@@ -176,6 +176,7 @@ impl NodeConfig {
             allow_team_async: args.allow_team_async,
             paused_classes: ClassPatterns::new(args.pause_classes),
             always_replays: tuning.always_replays,
+            retention: tuning.retention,
         };
         let store = OpenFiles::raise_limit()?.limit_databases(OdgmConfig {
             data_dir: args.data_dir,

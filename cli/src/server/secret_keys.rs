@@ -1,8 +1,11 @@
 //! The keys that encrypt the secrets of classes, from a file outside the data directory.
 
-use std::path::{Path, absolute};
+use std::io::{self, ErrorKind, Write as _};
+use std::path::{Path, PathBuf, absolute};
+use std::{env, fs};
 
 use oprc_host::SecretKeys;
+use tempfile::NamedTempFile;
 
 use super::secret_file;
 use crate::failure::{Failure, Result};
@@ -26,10 +29,53 @@ pub(super) fn read(file: Option<&Path>, data_dir: &Path) -> Result<SecretKeys> {
     keys.map_err(|error| Failure::Usage(format!("{}: {error}", file.display())))
 }
 
+/// Returns the user's file with the key for `oprc dev`, and creates it at its first use. It is not
+/// in the project, which others may get a copy of. `None` without a home directory.
+///
+/// # Errors
+/// The file cannot be created.
+pub(crate) fn for_development() -> Result<Option<PathBuf>> {
+    let dir = |name| {
+        env::var_os(name)
+            .map(PathBuf::from)
+            .filter(|dir| dir.is_absolute())
+    };
+    let state = dir("XDG_STATE_HOME").or_else(|| Some(dir("HOME")?.join(".local/state")));
+    let Some(file) = state.map(|state| state.join("oprc/dev-secrets-key")) else {
+        return Ok(None);
+    };
+
+    create(&file).map_err(|error| {
+        Failure::Usage(format!(
+            "cannot create {}, the key for secrets: {error}; set XDG_STATE_HOME to a writable directory",
+            file.display()
+        ))
+    })?;
+    Ok(Some(file))
+}
+
+/// Creates a private file with a new key, unless it exists. Of several processes, one wins.
+pub(crate) fn create(file: &Path) -> io::Result<()> {
+    if file.exists() {
+        return Ok(());
+    }
+    let dir = file.parent().ok_or(ErrorKind::InvalidInput)?;
+    fs::create_dir_all(dir)?;
+
+    let mut new = NamedTempFile::new_in(dir)?;
+    let [high, low]: [u128; 2] = rand::random();
+    writeln!(new, "{high:032x}{low:032x}")?;
+    new.as_file().sync_all()?;
+    match new.persist_noclobber(file) {
+        Err(failed) if failed.error.kind() != ErrorKind::AlreadyExists => Err(failed.error),
+        _ => Ok(()),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use std::fs::{self, Permissions};
+    use std::fs::Permissions;
     use std::os::unix::fs::PermissionsExt as _;
 
     use super::*;

@@ -5,7 +5,7 @@
 use std::path::PathBuf;
 
 use oprc_gateway::GatewayConfig;
-use oprc_host::{CompilerConfig, CompilerProgram};
+use oprc_host::{CompilerConfig, CompilerProgram, Retention};
 use oprc_odgm::OdgmConfig;
 use oprc_system::linux::memory_bytes;
 use oprc_types::limits::{BURST, CONCURRENCY, LimitSetting, MIB, MIB_U64, RATE};
@@ -34,6 +34,8 @@ pub(crate) struct Tuning {
     pub(crate) host_memory_mib: Option<u32>,
     /// Set by the servers for development and tests; it has no key.
     pub(crate) always_replays: bool,
+    /// Set by `oprc dev`; it has no key.
+    pub(crate) retention: Retention,
     pub(crate) gateway: GatewayConfig,
     /// The limits of each subject of JWTs.
     pub(crate) jwt: RateLimits,
@@ -92,6 +94,7 @@ impl Reader {
             compiler,
             host_memory_mib,
             always_replays: false,
+            retention: Retention::default(),
             gateway: self.gateway(memory_mib),
             jwt: self.jwt(),
         }

@@ -13,11 +13,14 @@ use crate::limits::AUDIT_DETAILS_BYTES_MAX;
 use crate::wire::{
     AuditedOperation, BackupRequest, BackupStep, ChangeConfig, ChangeGrid, ChangeSuspension,
     ChangeWork, ClassDeployment, Deploy, GridChange, Initiator, Op, RemoveClass, SetHost,
-    TrustedReplica, WorkKind, WorkState,
+    TrustedReplica, WorkKind, WorkState, WriteMode, WriteObject,
 };
 
+/// The fields that the description of a write names.
+const NAMED_FIELDS_MAX: usize = 32;
+
 /// Describes an operation, once for each class if it has several. Returns nothing if the audit log
-/// does not record it, because it reads, or calls or writes objects.
+/// does not record it, because it reads or calls. For writes, see [`describe_write`].
 pub fn describe(op: &Op, initiator: &Initiator) -> Vec<AuditedOperation> {
     let of_classes = |name: &str, classes: &[String], details: Value| {
         let one = |class: &String| of_class(name, class, details.clone());
@@ -102,6 +105,47 @@ fn of_one_subject(op: &Op) -> Option<AuditedOperation> {
     })
 }
 
+/// Describes a client's write of an object, or the `batch` that it belongs to. Values and the keys
+/// inside maps are left out, because the erasure of an object does not reach the audit log.
+pub fn describe_write(write: &WriteObject, batch: Option<&str>) -> AuditedOperation {
+    if let Some(batch) = batch {
+        let details = json!({ "batch": batch, "force": write.force });
+        return of_class("write-batch", &write.class, details);
+    }
+
+    let names = |has_value: bool| {
+        let fields = write.fields.iter();
+        let fields = fields.filter(|field| field.value.is_some() == has_value);
+        let names = fields.map(|field| match field.key.split_once('/') {
+            Some((collection, _)) => format!("{collection}/*"),
+            None => field.key.clone(),
+        });
+        let mut names = Vec::from_iter(names.collect::<BTreeSet<_>>());
+        if names.len() > NAMED_FIELDS_MAX {
+            names.truncate(NAMED_FIELDS_MAX);
+            names.push("...".to_owned());
+        }
+        names
+    };
+    let name = match write.mode() {
+        WriteMode::Merge | WriteMode::DeleteField => "change-object",
+        WriteMode::Replace => "replace-object",
+        WriteMode::Delete => "delete-object",
+        WriteMode::Erase => "erase-object",
+    };
+    let details = json!({ "set": names(true), "removed": names(false), "force": write.force });
+    AuditedOperation {
+        object: write.object.clone(),
+        ..of_class(name, &write.class, details)
+    }
+}
+
+/// Describes writes like this one that are too many for a record each.
+pub fn describe_unlisted_writes(write: &WriteObject) -> AuditedOperation {
+    let details = json!({ "force": write.force });
+    of_class("write-unlisted", &write.class, details)
+}
+
 /// Checks that a record has space for the description of an operation. A shortened one would hide
 /// what was changed.
 ///
@@ -154,6 +198,7 @@ fn deployment(deploy: &Deploy, class: &ClassDeployment) -> Value {
         "percent": deploy.canary_percent,
         "force": deploy.force,
         "lose_state": class.lose_state,
+        "pause_workflows": deploy.pause_workflows,
         "grid": settings.grid,
         "http": settings.http_origins,
         "tcp": settings.tcp_addresses,

@@ -70,7 +70,7 @@ fn class_changes() -> Vec<Case> {
         (
             Op::Promote(Promotion {
                 classes: vec!["A".into()],
-                scopes: Vec::new(),
+                ..Promotion::default()
             }),
             "promote-canary",
             "A",

@@ -90,7 +90,7 @@ pub const INDEXED_VALUE_BYTES_MAX: usize = 64 * KIB;
 /// Conditions of a query; more is `invalid`.
 pub const QUERY_CONDITIONS_MAX: usize = 16;
 /// Fields that a query returns with each object; more is `invalid`.
-pub const QUERY_FIELDS_MAX: usize = 8;
+pub const QUERY_FIELDS_MAX: usize = 32;
 /// Size of the values that a query returns with one object. It names the fields that do not fit. A
 /// host ends a page when it has read this much for each partition, or [`PAGE_BYTES_MAX`].
 pub const QUERY_VALUES_BYTES_MAX: usize = 64 * KIB;
@@ -221,9 +221,9 @@ pub const LOG_WAIT_MS_MAX: u64 = 30_000;
 
 /// Length of the intervals for which hosts keep the number, errors and durations of each method's
 /// calls.
-pub const STATISTICS_INTERVAL_MS: u64 = 5 * 60_000;
+pub const STATISTICS_INTERVAL_MS: u64 = 60_000;
 /// The number of these intervals: those of one hour.
-pub const STATISTICS_INTERVALS: usize = 12;
+pub const STATISTICS_INTERVALS: usize = 60;
 
 /// Classes of a cluster, including removed ones; one more is `conflict`.
 pub const CLASSES_MAX: usize = 20_000;

@@ -313,6 +313,7 @@ impl WriteRequest {
             let id = idempotency_key(&options.idempotency_key, &headers, &context.caller)?;
             let conditions = precondition_headers(options.precondition.as_ref())?;
             let write = ObjectWrite::new(self.mode, field_writes(self.set, self.delete)?)
+                .forced(options.force)
                 .only_if(etag::for_write(&conditions)?);
             let written = objects::apply_write(context, &class, &object, write, &id).await?;
             let deferred = objects::DeferredDeletion::of(&class, &object, &written);

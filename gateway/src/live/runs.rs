@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use oprc_telemetry::trace::{Span, SpanKind, TraceParent};
 use oprc_types::access::Action;
 use oprc_types::dependencies::Dependencies;
 use oprc_types::id::{ClassId, ClassName, MethodName, ObjectId};
@@ -36,6 +37,7 @@ use crate::http::IdempotencyKey;
 use crate::limits::Load;
 use crate::metrics::Protocol;
 use crate::operations::call::{InvocationRequest, MethodAddress};
+use crate::spans::{sampled_span, traced};
 
 /// The pause after a transient failure. It doubles up to [`RETRY_PAUSE_MAX`].
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(50);
@@ -98,6 +100,22 @@ pub(super) enum Part {
     Shared,
     /// Both, as in a call.
     Both,
+}
+
+impl Part {
+    /// Starts the span of a run. It begins a trace, unless a traced request waits for it: a run can
+    /// have many subscribers, and many commits as its cause.
+    fn span(self) -> Span {
+        let name = match self {
+            Self::Verdict => "live authorize",
+            Self::Shared | Self::Both => "live run",
+        };
+        let request = Span::current();
+        if request.is_none() {
+            return sampled_span(TraceParent::Absent, || name.into());
+        }
+        request.child(SpanKind::Internal, || name.into())
+    }
 }
 
 /// The callers that runs serve, by their names, each with its number of subscriptions. While there
@@ -255,7 +273,7 @@ impl Runs {
     async fn run_as(&mut self, part: Part) -> Run {
         loop {
             // boxed, so that an idle subscription uses little memory
-            let result = Box::pin(self.attempt(part)).await;
+            let result = Box::pin(traced(part.span(), self.attempt(part))).await;
             let result = result.map_err(|error| error.on("subscribe to", self.call.address()));
             if !result
                 .as_ref()

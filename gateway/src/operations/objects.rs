@@ -15,13 +15,17 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::object_json::{WriteKind, read_object};
+use crate::audit::record_write;
 use crate::context::Context;
-use crate::error::Result;
+use crate::error::{ApiError, Result};
 use crate::http::IdempotencyKey;
 
 /// The values of a write up to this size are copied out of their request. The caches of a host keep
 /// no larger ones.
 const DETACHED_BYTES_MAX: usize = 256 * KIB;
+
+/// The name of a batch.
+const BATCH_BYTES_MAX: usize = KIB;
 
 /// Reads an object with all its fields from the cluster, by default with the gateway's consistency.
 pub(crate) async fn fetch(
@@ -49,6 +53,10 @@ pub(crate) struct ObjectWrite {
     pub(crate) expires_at_ms: BTreeMap<String, u64>,
     pub(crate) object_expires_at_ms: Option<u64>,
     pub(crate) precondition: Option<Precondition>,
+    /// The values are not checked against the declared state.
+    force: bool,
+    /// What the audit log records in place of this write.
+    batch: Option<String>,
 }
 
 impl ObjectWrite {
@@ -60,6 +68,8 @@ impl ObjectWrite {
             expires_at_ms: BTreeMap::new(),
             object_expires_at_ms: None,
             precondition: None,
+            force: false,
+            batch: None,
         }
     }
 
@@ -106,6 +116,23 @@ impl ObjectWrite {
             ..self
         }
     }
+
+    /// The same write, which with `force` is not checked against the declared state.
+    pub(crate) fn forced(self, force: bool) -> Self {
+        Self { force, ..self }
+    }
+
+    /// The same write as a part of the batch with this name.
+    ///
+    /// # Errors
+    /// `invalid` for a name that is empty or too long.
+    pub(crate) fn in_batch(self, batch: Option<String>) -> Result<Self> {
+        if (batch.as_ref()).is_some_and(|name| !(1..=BATCH_BYTES_MAX).contains(&name.len())) {
+            let detail = format!("the name of a batch has 1 to {BATCH_BYTES_MAX} bytes");
+            return Err(ApiError::invalid(detail));
+        }
+        Ok(Self { batch, ..self })
+    }
 }
 
 /// Copies the values of a small write out of their request. A host in this process may keep them in
@@ -123,7 +150,7 @@ fn with_detached_values(mut fields: Vec<FieldWrite>) -> Vec<FieldWrite> {
 /// Writes an object. Writes with the same `id` take effect once.
 ///
 /// # Errors
-/// Those of [`Context::call`].
+/// Those of [`record_write`] and [`Context::call`].
 pub(crate) async fn apply_write(
     context: &Context,
     class: &ClassName,
@@ -131,20 +158,26 @@ pub(crate) async fn apply_write(
     write: ObjectWrite,
     id: &IdempotencyKey,
 ) -> Result<Written> {
-    let fields = with_detached_values(write.fields);
-    let operation = |revision| WriteObject {
+    let request = WriteObject {
         class: class.to_string(),
         object: object.to_string(),
-        precondition: write.precondition.clone(),
+        precondition: write.precondition,
         mode: write.mode as i32,
-        fields: fields.clone(),
-        expires_at_ms: write.expires_at_ms.clone(),
+        fields: with_detached_values(write.fields),
+        expires_at_ms: write.expires_at_ms,
         object_expires_at_ms: write.object_expires_at_ms,
-        revision,
+        force: write.force,
+        revision: 0,
         invocation: id.invocation.clone(),
         keyed: id.from_client,
         consistency: context.state.consistency(None) as i32,
         class_id: ClassId::NONE,
+    };
+    record_write(context, class, &request, write.batch.as_deref()).await?;
+
+    let operation = |revision| WriteObject {
+        revision,
+        ..request.clone()
     };
     let target = Target::Object(class, object);
     context

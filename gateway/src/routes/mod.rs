@@ -14,7 +14,7 @@ use oprc_types::limits::FIELD_VALUE_BYTES_MAX;
 use utoipa_axum::routes;
 
 use self::table::{AppState, Table};
-use crate::admin::classes::{catalog, config, statistics, suspension};
+use crate::admin::classes::{activity, catalog, config, statistics, suspension};
 use crate::admin::cluster::{archive, backup, grids, hosts, resize, status, verify};
 use crate::admin::deploy::{self, project};
 use crate::admin::work::handlers as work;
@@ -141,7 +141,8 @@ fn streams(table: Table) -> Table {
 fn classes(table: Table) -> Table {
     table
         .group("classes", Load::Admin)
-        // the listing has only the classes that the caller may see
+        // these two have only the classes that the caller may see
+        .route("read activity of", Authenticated, routes!(activity::read))
         .route("list classes of", Authenticated, routes!(catalog::list))
         .route("describe", AnyInClass, routes!(catalog::describe))
         .route("list versions", AnyInClass, routes!(catalog::versions))

@@ -3,6 +3,7 @@
 use axum::http::HeaderValue;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use oprc_telemetry::trace::TraceParent;
 use oprc_types::id::{ClassName, ObjectId};
 use serde::Deserialize;
 
@@ -27,6 +28,7 @@ struct OnlyId {
 pub(super) struct ClientMessage {
     pub(super) id: Option<String>,
     pub(super) request: Result<ClientRequest>,
+    pub(super) parent: TraceParent,
 }
 
 /// What a client wants.
@@ -108,6 +110,8 @@ pub(super) struct LiveRequest {
 )]
 struct MessageDocument<'a> {
     id: String,
+    traceparent: Option<String>,
+    tracestate: Option<String>,
     subscribe: Option<SubscribeDocument>,
     #[serde(borrow)]
     live: Option<InvokeDocument<'a>>,
@@ -178,6 +182,10 @@ impl ClientMessage {
         match serde_json::from_slice::<MessageDocument<'_>>(text) {
             Ok(document) if is_valid(&document.id) => Self {
                 id: Some(document.id.clone()),
+                parent: TraceParent::parse(
+                    document.traceparent.iter().map(String::as_bytes),
+                    document.tracestate.iter().map(String::as_bytes),
+                ),
                 request: ClientRequest::parse(document),
             },
             Ok(_) => Self::invalid(
@@ -195,6 +203,7 @@ impl ClientMessage {
         Self {
             id,
             request: Err(malformed(detail)),
+            parent: TraceParent::Absent,
         }
     }
 }
@@ -207,6 +216,22 @@ fn malformed(detail: &str) -> ApiError {
 }
 
 impl ClientRequest {
+    /// The name of the request in traces. `None` if it only concerns the socket itself.
+    pub(super) fn traced_name(&self) -> Option<&'static str> {
+        Some(match self {
+            Self::Subscribe(_) => "subscribe",
+            Self::Call(_) => "call",
+            Self::Live(_) => "live",
+            Self::Describe(_) => "describe",
+            Self::Output(_) => "output",
+            Self::Wait(_) => "wait",
+            Self::Cancel(_) => "cancel",
+            Self::Connect(_) => "connect",
+            Self::Send(_) => "send",
+            Self::Unsubscribe | Self::Sync | Self::Token(_) | Self::Ping => return None,
+        })
+    }
+
     fn parse(document: MessageDocument<'_>) -> Result<Self> {
         let has_options = document.idempotency_key.is_some()
             || document.timeout_ms.is_some()

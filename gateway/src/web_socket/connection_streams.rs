@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use futures::stream::{self, FuturesUnordered, StreamExt as _};
+use oprc_telemetry::trace::Span;
 use oprc_types::access::Action;
 use oprc_types::error::Code;
 use serde_json::{Value, json};
@@ -18,6 +19,7 @@ use crate::deadline::Deadline;
 use crate::error::{ApiError, Result};
 use crate::events::Hubs;
 use crate::limits::Load;
+use crate::spans::traced;
 
 /// The sending sides of the connections of one WebSocket, by the ids of their streams.
 #[derive(Default)]
@@ -39,9 +41,11 @@ impl ConnectionStreams {
         hubs: Arc<Hubs>,
         id: String,
         request: ConnectRequest,
+        span: Span,
     ) -> Result<()> {
         let (input, inbox) = connection::channel();
-        streams.open(&id, open(client, hubs, id.clone(), request, inbox))?;
+        let opening = open(client, hubs, id.clone(), request, inbox);
+        streams.open(&id, traced(span, opening))?;
         self.inputs.retain(|id, _| streams.contains(id));
         self.inputs.insert(id, input);
         Ok(())
@@ -51,15 +55,22 @@ impl ConnectionStreams {
     ///
     /// # Errors
     /// `not-found` if none of `streams` is a connection with this id.
-    pub(super) fn send(&mut self, streams: &Streams, id: &str, request: SendRequest) -> Result<()> {
+    pub(super) fn send(
+        &mut self,
+        streams: &Streams,
+        id: &str,
+        request: SendRequest,
+        span: Span,
+    ) -> Result<()> {
         let Some(input) = self.inputs.get(id).filter(|_| streams.contains(id)) else {
             let detail = format!("there is no open connection {id:?}");
             return Err(ApiError::new(Code::NotFound, detail).hint("use the id of a `connect`"));
         };
-        self.pending.push(input.send(match request {
+        let data = match request {
             SendRequest::Text(text) => Data::Text(text.into()),
             SendRequest::Bytes(bytes) => Data::Binary(bytes.into()),
-        }));
+        };
+        self.pending.push(input.send(data, span));
         Ok(())
     }
 }

@@ -40,7 +40,7 @@ fn message() -> impl Strategy<Value = Vec<u8>> {
 proptest! {
     #[test]
     fn accepted_message_has_an_id_and_valid_arguments(message in message()) {
-        let ClientMessage { id, request } = ClientMessage::parse(&message);
+        let ClientMessage { id, request, .. } = ClientMessage::parse(&message);
         prop_assert!(id.as_ref().is_none_or(|id| (1..=ID_BYTES_MAX).contains(&id.len())));
         prop_assert!(id.is_some() || request.is_err());
         if let Ok(ClientRequest::Call(request)) = request {

@@ -7,6 +7,7 @@ use axum::extract::ws::WebSocketUpgrade;
 use axum::extract::{FromRequestParts, State};
 use axum::http::request::Parts;
 use axum::response::Response;
+use oprc_telemetry::trace::{TRACEPARENT, TRACESTATE};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::limits::KIB;
 
@@ -98,7 +99,9 @@ impl<S: Sync> FromRequestParts<S> for Handshake {
             .hint("use a WebSocket client, for example new WebSocket(url) in a browser")
         })?;
         let context = Context::of(&parts.extensions)?.renewable();
-        let headers = guest_headers(&parts.headers)?;
+        let mut headers = guest_headers(&parts.headers)?;
+        // Each request on the socket has a trace of its own.
+        headers.retain(|header| ![TRACEPARENT, TRACESTATE].contains(&header.name.as_str()));
         let client = Arc::new(Client { context, headers });
         Ok(Self { upgrade, client })
     }

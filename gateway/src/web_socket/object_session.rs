@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::extract::ws::{Message, close_code};
 use futures::StreamExt as _;
 use futures::future::OptionFuture;
+use oprc_telemetry::trace::TraceParent;
 use oprc_types::error::{Code, Problem};
 
 use super::client_socket::{ClientSocket, Ending};
@@ -13,6 +14,7 @@ use super::connection::{Data, End, Handled, Input, Output, Outputs};
 use super::requests::Client;
 use crate::error::public;
 use crate::events::heartbeat_interval;
+use crate::spans::socket_span;
 
 /// Size of the reason in a close frame (RFC 6455, 5.5).
 const REASON_BYTES_MAX: usize = 123;
@@ -42,10 +44,11 @@ async fn exchange(
         let is_reading = current.is_none();
         tokio::select! {
             message = socket.receive(), if is_reading => {
-                current = Some(input.send(match message? {
+                let data = match message? {
                     Message::Text(text) => Data::Text(text),
                     binary => Data::Binary(binary.into_data()),
-                }));
+                };
+                current = Some(input.send(data, socket_span(TraceParent::Absent, "send")));
             }
             Some(_) = OptionFuture::from(current.as_mut()) => current = None,
             Some(batch) = outputs.next() => forward(client, batch, socket).await?,

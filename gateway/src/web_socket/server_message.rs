@@ -1,6 +1,7 @@
 //! Writes the messages of the gateway: events, results and errors, each with the id of the client's
 //! message.
 
+use oprc_telemetry::trace::Span;
 use oprc_types::clock::now_ms;
 use oprc_types::wire::{Invocation, Invoked};
 use serde::Serialize;
@@ -101,6 +102,17 @@ pub(super) fn error(id: Option<&str>, error: &ApiError) -> String {
         retry_after_ms: retry_after_ms(error.problem()),
         replayed: error.problem().replayed,
     })
+}
+
+/// Adds the member `traceparent` to a reply, if this gateway records the `span` of its request.
+pub(super) fn with_span(mut reply: String, span: &Span) -> String {
+    if span.is_recorded()
+        && let Some(traceparent) = span.traceparent()
+        && let Some(end) = reply.rfind('}')
+    {
+        reply.insert_str(end, &format!(r#","traceparent":"{traceparent}""#));
+    }
+    reply
 }
 
 /// The documents have only strings, numbers and JSON texts, so this cannot fail.

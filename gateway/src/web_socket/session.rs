@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use axum::extract::ws::{Message, close_code};
 use futures::StreamExt as _;
+use oprc_telemetry::trace::{Span, TraceParent};
 use oprc_types::error::Code;
 use oprc_types::future::yield_to_ready_tasks;
 use tokio::task::{JoinError, JoinSet};
@@ -28,6 +29,7 @@ use crate::error::{ApiError, Result};
 use crate::events::{Hubs, heartbeat_interval};
 use crate::limits::Load;
 use crate::live::SharedRuns;
+use crate::spans::{socket_span, traced};
 
 /// Requests in progress, or whose replies are not sent yet. Beyond it, the gateway reads no further
 /// messages.
@@ -129,17 +131,28 @@ impl Session {
 
     /// Begins the request in a message. Returns the reply if there already is one.
     fn begin(&mut self, message: &Message) -> Option<String> {
-        let ClientMessage { id, request } = if let Message::Text(text) = message {
+        let ClientMessage {
+            id,
+            request,
+            parent,
+        } = if let Message::Text(text) = message {
             ClientMessage::parse(text.as_bytes())
         } else {
             let error = ApiError::invalid("binary messages are not supported");
             ClientMessage {
                 id: None,
                 request: Err(error.hint("send JSON as text")),
+                parent: TraceParent::Absent,
             }
         };
-        let started =
-            request.and_then(|request| self.start(id.clone().unwrap_or_default(), request));
+        let started = request.and_then(|request| {
+            let span = request.traced_name().map(|name| socket_span(parent, name));
+            self.start(
+                id.clone().unwrap_or_default(),
+                request,
+                span.unwrap_or_default(),
+            )
+        });
         started.unwrap_or_else(|error| {
             Some(server_message::error(
                 id.as_deref(),
@@ -148,23 +161,24 @@ impl Session {
         })
     }
 
-    fn start(&mut self, id: String, request: ClientRequest) -> Result<Option<String>> {
+    /// The `span` of a stream ends when the stream is open.
+    fn start(&mut self, id: String, request: ClientRequest, span: Span) -> Result<Option<String>> {
         let client = self.client.clone();
         let hubs = self.hubs.clone();
         match request {
             ClientRequest::Subscribe(request) => {
-                self.streams
-                    .open(&id, client.subscribe(hubs, id.clone(), request))?;
+                let opening = client.subscribe(hubs, id.clone(), request);
+                self.streams.open(&id, traced(span, opening))?;
             }
             ClientRequest::Live(request) => {
                 let sources = (hubs, self.shared_runs.clone());
                 let shown = self.live_values.add();
                 let opening = live_method::subscribe(client, sources, id.clone(), request, shown);
-                self.streams.open(&id, opening)?;
+                self.streams.open(&id, traced(span, opening))?;
             }
             ClientRequest::Sync => {
                 let live_values = self.live_values.clone();
-                self.answer(id.clone(), async move {
+                self.answer(id.clone(), span, async move {
                     // It asks partitions for their events, so it counts like a call.
                     let Context { state, caller, .. } = &client.context;
                     drop(state.limits.admit_request(caller, Load::Call)?);
@@ -181,42 +195,47 @@ impl Session {
             }
             ClientRequest::Output(request) => {
                 let opening = output::open(client, hubs, id.clone(), request);
-                self.streams.open(&id, opening)?;
+                self.streams.open(&id, traced(span, opening))?;
             }
-            ClientRequest::Call(request) => self.call(id, request),
+            ClientRequest::Call(request) => self.call(id, request, span),
             ClientRequest::Describe(request) => {
-                self.answer(
-                    id.clone(),
-                    async move { describe(&client, &id, &request).await },
-                );
+                self.answer(id.clone(), span, async move {
+                    describe(&client, &id, &request).await
+                });
             }
             ClientRequest::Wait(call) => {
-                self.streams
-                    .open(&id, workflows::wait(client, id.clone(), call))?;
+                let waiting = workflows::wait(client, id.clone(), call);
+                self.streams.open(&id, traced(span, waiting))?;
             }
             ClientRequest::Cancel(call) => {
-                self.answer(id.clone(), async move {
+                self.answer(id.clone(), span, async move {
                     workflows::cancel(&client, &id, &call).await
                 });
             }
             ClientRequest::Connect(request) => {
                 self.connections
-                    .connect(&mut self.streams, client, hubs, id, request)?;
+                    .connect(&mut self.streams, client, hubs, id, request, span)?;
             }
-            ClientRequest::Send(request) => self.connections.send(&self.streams, &id, request)?,
+            ClientRequest::Send(request) => {
+                self.connections.send(&self.streams, &id, request, span)?;
+            }
             ClientRequest::Token(token) => {
-                self.answer(id.clone(), async move { client.renew(&id, token).await });
+                self.answer(
+                    id.clone(),
+                    span,
+                    async move { client.renew(&id, token).await },
+                );
             }
             ClientRequest::Ping => return Ok(Some(server_message::time(&id))),
         }
         Ok(None)
     }
 
-    fn call(&mut self, id: String, request: CallRequest) {
+    fn call(&mut self, id: String, request: CallRequest, span: Span) {
         let client = self.client.clone();
         let position = self.order.add(&id, request.after.as_deref());
         let live_values = request.is_synced.then(|| self.live_values.clone());
-        self.answer(id.clone(), async move {
+        self.answer(id.clone(), span, async move {
             let reply = client.call(&id, &request, position).await?;
             if let Some(live_values) = live_values {
                 Box::pin(live_values.sync(&client.context.state)).await;
@@ -226,18 +245,25 @@ impl Session {
     }
 
     /// Runs a request that has a single reply.
-    fn answer(&mut self, id: String, reply: impl Future<Output = Result<String>> + Send + 'static) {
+    fn answer(
+        &mut self,
+        id: String,
+        span: Span,
+        reply: impl Future<Output = Result<String>> + Send + 'static,
+    ) {
         // boxed, because the task would contain the future twice, and be copied several times
         let reply = Box::pin(reply);
         self.requests.spawn(async move {
-            let error = match reply.await {
-                Ok(reply) => return reply,
-                Err(error) => error,
+            let reply = match traced(span.clone(), reply).await {
+                Ok(reply) => reply,
+                Err(error) => {
+                    if error.problem().kind() == Code::Overloaded {
+                        Box::pin(sleep(REJECTION_PAUSE)).await;
+                    }
+                    server_message::error(Some(&id), &error)
+                }
             };
-            if error.problem().kind() == Code::Overloaded {
-                Box::pin(sleep(REJECTION_PAUSE)).await;
-            }
-            server_message::error(Some(&id), &error)
+            server_message::with_span(reply, &span)
         });
     }
 }

@@ -77,7 +77,7 @@ impl Operation {
             action: Some(Action::Write),
             load: Load::Call,
             payload_bytes_max,
-            options: &["idempotency-key", "if-match", "if-none-match"],
+            options: &["idempotency-key", "if-match", "if-none-match", "force"],
         };
         let call = |options: &'static [&'static str]| Rules {
             name: "invoke",

@@ -103,6 +103,7 @@ impl AdmittedQuery<'_> {
     }
 
     async fn write(&self, object: &ObjectId, write: ObjectWrite) -> Result<ClientReply> {
+        let write = write.forced(self.options.force);
         let write = write.only_if(etag::for_write(&self.options.headers)?);
         let id = self.idempotency_key()?;
 

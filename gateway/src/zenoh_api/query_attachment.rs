@@ -34,6 +34,7 @@ struct AttachmentDocument {
     if_match: Option<String>,
     if_none_match: Option<String>,
     erase: Option<bool>,
+    force: Option<bool>,
     wait_ms: Option<u64>,
     prefix: Option<String>,
     limit: Option<usize>,
@@ -48,6 +49,8 @@ pub(super) struct QueryAttachment {
     pub(super) consistency: Option<Consistency>,
     /// A deletion also makes the history of its object unreadable.
     pub(super) erase: bool,
+    /// A write is not checked against the declared state.
+    pub(super) force: bool,
     /// How long to wait for the end of an asynchronous call.
     pub(super) wait: Duration,
     /// A listing has only the keys that begin with this text.
@@ -68,6 +71,7 @@ impl QueryAttachment {
         let mut given = Vec::new();
         given.extend(attachment.consistency.is_some().then_some("consistency"));
         given.extend(attachment.erase.is_some().then_some("erase"));
+        given.extend(attachment.force.is_some().then_some("force"));
         given.extend(attachment.wait_ms.is_some().then_some("wait-ms"));
         given.extend(attachment.prefix.is_some().then_some("prefix"));
         given.extend(attachment.limit.is_some().then_some("limit"));
@@ -134,6 +138,7 @@ impl QueryAttachment {
             headers,
             consistency,
             erase: attachment.erase.unwrap_or(false),
+            force: attachment.force.unwrap_or(false),
             wait: Duration::from_millis(wait_ms),
             prefix: attachment.prefix.unwrap_or_default(),
             page: PageParams::new(attachment.limit, attachment.cursor),
@@ -187,7 +192,7 @@ fn malformed(reason: &str) -> ApiError {
     ApiError::invalid(format!("invalid attachment: {reason}")).hint(
         "send a JSON object with any of the texts key, idempotency-key, traceparent, consistency, \
          accept, if-match (the etag of a reply), if-none-match, prefix and cursor, the numbers \
-         timeout-ms, wait-ms and limit, and the boolean erase",
+         timeout-ms, wait-ms and limit, and the booleans erase and force",
     )
 }
 

@@ -26,7 +26,7 @@ use crate::http::operation::SHOWN_BYTES_MAX;
 use crate::http::too_large;
 use crate::log_budget::{LineBudget, log_if_internal};
 use crate::metrics::Protocol;
-use crate::spans::{record_error, server_span};
+use crate::spans::{server_span, traced};
 use crate::state::GatewayState;
 
 /// The key expression of all queries; [`key_expressions`] distinguishes them.
@@ -122,12 +122,7 @@ async fn trace(
             KeyValue::new("rpc.method", name),
         ]
     });
-    let result = span.within(identify(state, query, request, &options)).await;
-    if let Err(error) = &result {
-        record_error(&span, error.problem().kind());
-    }
-    span.end();
-    result
+    traced(span, identify(state, query, request, &options)).await
 }
 
 /// Identifies the caller and runs the query. The caller learns as much of an error as in REST.

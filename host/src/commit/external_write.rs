@@ -15,6 +15,7 @@ use super::expiry_timer::requested_timer;
 use super::write_set::{WriteSet, WriteSetBuilder, consume};
 use crate::changes::buffered_changes::FieldExpirations;
 use crate::changes::write_buffer::{ObjectChange, check_value, writes_bytes};
+use crate::components::field_checks::FieldChecks;
 use crate::turn::request::TurnSource;
 use crate::turn::snapshot::TurnSnapshot;
 
@@ -229,12 +230,13 @@ fn change(write: &WriteObject, snapshot: &TurnSnapshot) -> Result<Option<ObjectC
 ///
 /// # Errors
 /// `version-mismatch` if the precondition fails; `not-found` if there is nothing to delete or to
-/// merge into; `write-limit`; those of [`check_state_version`], [`requested_timer`],
-/// [`WriteSetBuilder::of_write`] and [`deletion::check_client_turn`].
+/// merge into; `write-limit`; those of [`check_state_version`], [`FieldChecks::check`],
+/// [`requested_timer`], [`WriteSetBuilder::of_write`] and [`deletion::check_client_turn`].
 pub(crate) fn write_set_of_write(
     builder: WriteSetBuilder<'_>,
     write: &WriteObject,
     source: TurnSource,
+    checks: &FieldChecks,
 ) -> Result<Option<WriteSet>, Problem> {
     if source.delivery().is_some() {
         return write_set_of_deletion(builder, source).map(Some);
@@ -263,6 +265,9 @@ pub(crate) fn write_set_of_write(
     };
     detach(&mut change.writes, write.encoded_len());
     check_state_version(builder.class, snapshot, &change)?;
+    if !write.force {
+        checks.check(builder.class, &change.writes)?;
+    }
     let expirations = expirations(write, snapshot, &mut change)?;
     let mut write_set = builder.of_write(change, expirations)?;
     write_set.erases = erases;

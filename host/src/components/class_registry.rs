@@ -23,6 +23,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::time::{Instant, timeout_at};
 
 use super::fetch::ComponentFetcher;
+use super::field_checks::FieldChecks;
 
 /// How long a call waits until the catalog here is as new as the caller's. After that the caller
 /// retries.
@@ -78,6 +79,7 @@ pub(crate) struct ClassRegistry {
     pub(crate) runtime: Runtime,
     pub(crate) fetcher: ComponentFetcher,
     pub(crate) secret_keys: SecretKeys,
+    pub(crate) field_checks: FieldChecks,
     /// The classes that this host does not load.
     paused: ClassPatterns,
     loaded: RwLock<HashMap<ClassName, Vec<Arc<ClassDefinition>>>>,
@@ -99,6 +101,7 @@ impl ClassRegistry {
             runtime,
             fetcher,
             secret_keys,
+            field_checks: FieldChecks::default(),
             paused,
             loaded: RwLock::default(),
             deployed: Mutex::default(),

@@ -20,12 +20,36 @@ const BACKFILL_INTERVAL: Duration = Duration::from_secs(5);
 /// The pause doubles up to this time while components are missing. It is also the longest wait for
 /// a change of the catalog.
 const BACKFILL_INTERVAL_MAX: Duration = Duration::from_mins(5);
-/// The interval between two runs.
-const REMOVAL_INTERVAL: Duration = Duration::from_mins(10);
 /// Replaced code is unloaded between one and two of these after its last use.
 const UNLOAD_INTERVAL: Duration = Duration::from_secs(30);
 /// The interval between two runs while the catalog does not change.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
+
+/// When a host deletes components and compiled code that it no longer needs.
+#[derive(Debug, Clone, Copy)]
+pub struct Retention {
+    /// The time between two passes.
+    interval: Duration,
+    /// How long a component stays after its last use or upload. Every deployment must end sooner.
+    unused: Duration,
+}
+
+impl Retention {
+    /// For a server that gets a new version with each save, and has little data to index for it.
+    pub const DEVELOPMENT: Self = Self {
+        interval: Duration::from_secs(5),
+        unused: Duration::from_mins(5),
+    };
+}
+
+impl Default for Retention {
+    fn default() -> Self {
+        Self {
+            interval: Duration::from_mins(10),
+            unused: Duration::from_hours(1),
+        }
+    }
+}
 
 /// Fetches the components of earlier versions and removed classes, which rollbacks and backups
 /// need.
@@ -68,8 +92,8 @@ pub(crate) async fn backfill(odgm: Arc<Odgm>, fetcher: ComponentFetcher) {
 /// replayed with the code that began it.
 ///
 /// A component is stored before the catalog refers to it, so an unused one may be about to be
-/// deployed. It stays for an hour after its last use or upload. The hour counts only up to the time
-/// at which the catalog here was current.
+/// deployed. It stays for the time of the `retention`, which counts only up to the moment at which
+/// the catalog here was current.
 ///
 /// Also deletes the compiled code of old versions, which is most of their size. That of the
 /// previous version stays, so that the usual rollback needs no compiler.
@@ -77,9 +101,10 @@ pub(crate) async fn remove_unused(
     odgm: Arc<Odgm>,
     runtime: Runtime,
     locked: fn(&Odgm) -> Result<BTreeSet<Digest>, Problem>,
+    retention: Retention,
 ) {
     loop {
-        tokio::time::sleep(REMOVAL_INTERVAL).await;
+        sleep(retention.interval).await;
         // read before the components, which are then at least as new as `as_of`
         let staleness = odgm.catalog().stale_ms().map(Duration::from_millis);
         let Some(as_of) = staleness.and_then(|staleness| Instant::now().checked_sub(staleness))
@@ -97,7 +122,7 @@ pub(crate) async fn remove_unused(
             continue;
         };
         used.extend(locked);
-        for digest in runtime.remove_unused(used, as_of).await {
+        for digest in runtime.remove_unused(used, as_of, retention.unused).await {
             tracing::info!(%digest, "removed a component that no class uses");
         }
 

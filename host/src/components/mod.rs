@@ -2,5 +2,6 @@
 
 pub(crate) mod class_registry;
 pub(crate) mod fetch;
+pub(crate) mod field_checks;
 pub(crate) mod maintenance;
 pub(crate) mod preload;

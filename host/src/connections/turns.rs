@@ -1,5 +1,6 @@
 //! Runs the steps of a connection as turns of its object, also if their methods are read-only.
 
+use oprc_telemetry::trace::{Span, SpanKind};
 use oprc_types::access::CONNECT_METHOD;
 use oprc_types::catalog::CallTarget;
 use oprc_types::error::{Code, Problem};
@@ -13,6 +14,7 @@ use crate::metrics::CallSource;
 use crate::problems::is_unfinished;
 use crate::turn::request::{MethodCall, TurnBody, TurnRequest, TurnSource};
 use crate::turn::retry_policy::attempt_deadline;
+use crate::turn::span_attributes::{describe, run_name};
 
 /// Runs a gateway's call that opens a connection, or has a message of it.
 ///
@@ -95,7 +97,21 @@ pub(crate) async fn close(turns: &TurnExecutor, request: &CloseConnection) -> Re
 
     if on_close.is_some() {
         let begun = Instant::now();
-        let result = turns.execute(&turn, None).await.map(drop);
+        let span = Span::current().child(SpanKind::Internal, || {
+            run_name(name.as_str(), method.as_str())
+        });
+        let id = Some(object.as_str());
+        describe(
+            &span,
+            name.as_str(),
+            id,
+            method.as_str(),
+            &invoke.invocation,
+        );
+        let result = span
+            .run(Box::pin(turns.execute(&turn, None)))
+            .await
+            .map(drop);
         let failed = result.as_ref().err().map(Problem::kind);
         turns.record_call(
             name.as_str(),

@@ -13,6 +13,7 @@ use oprc_types::wire::{ClassDeployment, Deploy, Deployed};
 use oprc_wasm::{Assets, LoadPurpose, LoadedComponent};
 use tokio::time::{Instant, timeout_at};
 
+use super::callees::check_callees;
 use super::context::DeployContext;
 use crate::components::class_registry::{component_missing, egress_policy};
 
@@ -20,7 +21,7 @@ use crate::components::class_registry::{component_missing, egress_policy};
 pub(super) struct Checked {
     /// The classes that fit their components.
     pub(super) revisions: Vec<NewRevision>,
-    /// For each class, the warnings about its component.
+    /// For each class, the warnings about its component and its state.
     pub(super) warnings: Vec<Vec<String>>,
     /// What the catalog would deploy, or all reasons against the deployment.
     pub(super) verdict: Result<Vec<Deployed>, Problem>,
@@ -40,7 +41,12 @@ pub(super) async fn check_deployment(
     let mut warnings = Vec::new();
     for part in &deploy.classes {
         let component = load_uploaded(host, part, deploy.force, deadline).await?;
-        warnings.push(warnings_about(host, &component, deploy, part));
+        let mut own_warnings = warnings_about(host, &component, deploy, part);
+        match check_callees(&host.odgm.catalog().view(), deploy, part, &component) {
+            Ok(unknown) => own_warnings.extend(unknown),
+            Err(problem) => refusals.push(problem),
+        }
+        warnings.push(own_warnings);
         let checked = check_revision(host, &component, deploy, part.clone()).await;
         match checked.map_err(|problem| explain_kept_settings(host, part, problem)) {
             Ok(revision) => revisions.push(revision),
@@ -56,11 +62,39 @@ pub(super) async fn check_deployment(
     let changes = revisions.iter().cloned().map(ClassChange::from).collect();
     let planned = host.odgm.catalog().preview(changes, now_ms());
     refusals.extend(planned.as_ref().err().cloned());
+    for (part, warnings) in deploy.classes.iter().zip(&mut warnings) {
+        let revision = revisions.iter().find(|it| it.class.as_str() == part.class);
+        let Some(reason) = revision.and_then(|it| why_irreversible(host, it)) else {
+            continue;
+        };
+        if deploy.reversible {
+            let detail = format!("class {}: {reason}", part.class);
+            let hint = "take a backup if you may need the old state, and deploy with --yes \
+                        (without reversible=true)";
+            refusals.push(Problem::not_run(Code::Conflict, detail).hint(hint));
+        }
+        warnings.push(reason);
+    }
+
     let verdict = Problem::combine(&refusals).map_or(planned, Err);
     Ok(Checked {
         revisions,
         warnings,
         verdict,
+    })
+}
+
+/// Why no rollback could undo a revision, and what would.
+fn why_irreversible(host: &DeployContext, revision: &NewRevision) -> Option<String> {
+    let view = host.odgm.catalog().view();
+    let stored = view.class(revision.class.as_str())?.state_version().max(1);
+    let next = revision.state.as_ref()?.version;
+    (next > stored).then(|| {
+        format!(
+            "this deployment cannot be rolled back, because the state version {stored} becomes \
+             {next}; the way back is a state version {} whose upgrade hook converts the fields again",
+            next.saturating_add(1)
+        )
     })
 }
 

@@ -4,11 +4,13 @@
 //!    would do. A refusal has the reasons of all classes.
 //! 2. **Distribute.** The catalog's voters store the components, and the hosts of the classes'
 //!    grids compile them.
-//! 3. **Index.** The partitions build the indexes that the new versions add.
-//! 4. **Commit.** One entry of the catalog checks the change again, and switches all classes.
+//! 3. **Replay.** The partitions try their waiting workflows in the new code.
+//! 4. **Index.** They build the indexes that the new versions add, and try the upgrade hooks.
+//! 5. **Commit.** One entry of the catalog checks the change again, and switches all classes.
 //!
 //! The old versions serve all calls until the last step, so a failure before it needs no repair.
 
+mod callees;
 mod checks;
 mod context;
 mod deployments;
@@ -16,6 +18,7 @@ mod distribution;
 mod indexes;
 mod operations;
 mod upgrade_trial;
+mod workflow_trial;
 
 pub(crate) use self::context::DeployContext;
 pub(crate) use self::deployments::Deployments;

@@ -22,6 +22,7 @@ use super::deployments::{NewDeployment, Progress};
 use super::distribution::distribute;
 use super::indexes::build_indexes;
 use super::upgrade_trial::try_upgrades;
+use super::workflow_trial::{judge, may_pause_workflows, try_workflows};
 
 /// Time before the deadline for the response that the work is not done yet.
 const RESPONSE_MARGIN: Duration = Duration::from_millis(100);
@@ -66,11 +67,7 @@ pub(crate) async fn deploy(
             let deployed = commit(&host, changes, &operations).await;
             failpoint("after-revision");
 
-            let mut deployed = deployed?;
-            for (class, warnings) in deployed.items.iter_mut().zip(warnings) {
-                class.warnings = warnings;
-            }
-            Ok(deployed)
+            Ok(with_warnings(deployed?, warnings))
         })
     })?;
     let until = deadline - RESPONSE_MARGIN;
@@ -100,7 +97,7 @@ async fn prepare(
     let deadline = Instant::now() + DEPLOYMENT_TIME_MAX;
     let Checked {
         mut revisions,
-        warnings,
+        mut warnings,
         verdict,
     } = check_deployment(host, deploy, deadline).await?;
     let planned = verdict?;
@@ -108,6 +105,15 @@ async fn prepare(
     progress.begin(DeploymentState::Distributing);
     failpoint("before-spread");
     distribute(host, &planned, deadline).await?;
+
+    progress.begin(DeploymentState::TryingWorkflows);
+    let pauses = Box::pin(try_workflows(host, &planned, deadline)).await?;
+    for (all, more) in warnings
+        .iter_mut()
+        .zip(judge(pauses, deploy.pause_workflows)?)
+    {
+        all.extend(more);
+    }
 
     progress.begin(DeploymentState::Indexing);
     build_indexes(host, &planned, deadline).await?;
@@ -139,6 +145,13 @@ async fn commit(
     Ok(DeployedClasses { items })
 }
 
+fn with_warnings(mut deployed: DeployedClasses, warnings: Vec<Vec<String>>) -> DeployedClasses {
+    for (class, warnings) in deployed.items.iter_mut().zip(warnings) {
+        class.warnings = warnings;
+    }
+    deployed
+}
+
 fn still_running() -> Problem {
     Problem::new(Code::Deadline, "the deployment has not ended yet, and continues")
         .with_execution(Execution::Unknown)
@@ -162,14 +175,15 @@ pub(crate) fn status(
 /// Checks a deployment like [`deploy`], without deploying anything.
 ///
 /// # Errors
-/// Those of [`check_deployment`].
+/// Those of [`check_deployment`] and [`try_workflows`].
 pub(crate) async fn preview(
     host: &DeployContext,
     deploy: &Deploy,
     deadline: Instant,
 ) -> Result<Box<DeploymentPlan>, Problem> {
     host.odgm.catalog().catch_up().await;
-    let checked = check_deployment(host, deploy, deadline - RESPONSE_MARGIN).await?;
+    let deadline = deadline - RESPONSE_MARGIN;
+    let checked = check_deployment(host, deploy, deadline).await?;
     // The plan also shows the changes that still need a consent.
     let with_consent = |revision| {
         let revision = NewRevision {
@@ -178,17 +192,39 @@ pub(crate) async fn preview(
             ..revision
         };
         let planned = host.odgm.catalog().preview(vec![revision.into()], now_ms());
-        Some(planned.ok()?.pop()?.class)
+        planned.ok()?.pop()
     };
-    let refusal = checked.verdict.err();
+    let revisions = checked.revisions.into_iter();
+    let planned: Vec<_> = revisions.filter_map(with_consent).collect();
+    let mut refusals = Vec::from_iter(checked.verdict.err());
+    let names = deploy.classes.iter().map(|part| &part.class);
+    let mut warnings = named_warnings(names, checked.warnings);
+
+    if planned.iter().any(|next| may_pause_workflows(host, next)) {
+        distribute(host, &planned, deadline).await?;
+        let pauses = Box::pin(try_workflows(host, &planned, deadline)).await?;
+        let names = planned.iter().map(|next| &next.class.name);
+        match judge(pauses, deploy.pause_workflows) {
+            Ok(accepted) => warnings.extend(named_warnings(names, accepted)),
+            Err(refusal) => refusals.push(refusal),
+        }
+    }
     Ok(Box::new(DeploymentPlan {
-        classes: checked
-            .revisions
-            .into_iter()
-            .filter_map(with_consent)
-            .collect(),
-        refusal: refusal.map(|problem| problem.on("deploy", deploy.subject())),
+        classes: planned.into_iter().map(|next| next.class).collect(),
+        refusal: Problem::combine(&refusals).map(|problem| problem.on("deploy", deploy.subject())),
+        warnings,
     }))
+}
+
+fn named_warnings<'a>(
+    classes: impl Iterator<Item = &'a String>,
+    warnings: Vec<Vec<String>>,
+) -> Vec<String> {
+    let named = classes.zip(warnings).flat_map(|(class, warnings)| {
+        let name = move |warning| format!("{class}: {warning}");
+        warnings.into_iter().map(name)
+    });
+    named.collect()
 }
 
 /// Deploys earlier versions of classes again.
@@ -215,7 +251,14 @@ pub(crate) async fn roll_back(
         to: target.version,
     };
     let changes = targets.into_iter().map(change).collect();
-    Box::pin(redeploy(host, changes, operations, deadline)).await
+    Box::pin(redeploy(
+        host,
+        changes,
+        request.pause_workflows,
+        operations,
+        deadline,
+    ))
+    .await
 }
 
 /// Deploys the canaries of classes for all their objects.
@@ -232,6 +275,7 @@ pub(crate) async fn promote(
     let Promotion {
         mut classes,
         scopes,
+        pause_workflows,
     } = request;
     let has_canary = |name: &String| {
         let view = host.odgm.catalog().view();
@@ -246,17 +290,26 @@ pub(crate) async fn promote(
         scopes: scopes.clone(),
     };
     let changes = classes.into_iter().map(change).collect();
-    Box::pin(redeploy(host, changes, operations, deadline)).await
+    Box::pin(redeploy(
+        host,
+        changes,
+        pause_workflows,
+        operations,
+        deadline,
+    ))
+    .await
 }
 
 /// Switches classes to versions that the catalog has stored, and ends their running deployments.
 ///
 /// # Errors
-/// `conflict` if a class is removed meanwhile, `invalid-component` if a component no longer loads,
-/// `deadline`, `unavailable`, `no-quorum`.
+/// `conflict` if a class is removed meanwhile, or if workflows would pause without
+/// `pause_workflows`; `invalid-component` if a component no longer loads; `deadline`,
+/// `unavailable`, `no-quorum`.
 async fn redeploy(
     host: &DeployContext,
     changes: Vec<ClassChange>,
+    pause_workflows: bool,
     operations: &[AuditedOperation],
     deadline: Instant,
 ) -> Result<DeployedClasses, Problem> {
@@ -267,6 +320,8 @@ async fn redeploy(
         check_loads(host, &next.class, deadline).await?;
     }
     distribute(host, &planned, deadline).await?;
+    let pauses = Box::pin(try_workflows(host, &planned, deadline)).await?;
+    let warnings = judge(pauses, pause_workflows)?;
     build_indexes(host, &planned, deadline).await?;
     // Objects that are not upgraded yet have the rows of the present hook.
     Box::pin(try_upgrades(host, &planned, true, None, deadline)).await?;
@@ -285,5 +340,5 @@ async fn redeploy(
         host.deployments
             .replace(&ClassName::parse(&next.class.name)?);
     }
-    Ok(deployed)
+    Ok(with_warnings(deployed, warnings))
 }

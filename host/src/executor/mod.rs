@@ -17,8 +17,9 @@ mod read_only;
 pub(crate) mod reservation;
 pub(crate) mod run_outcome;
 pub(crate) mod state_upgrade;
+mod step_failures;
 mod turn_executor;
-mod workflow_turn;
+pub(crate) mod workflow_turn;
 
 pub(crate) use read_only::run_read_only;
 pub(crate) use turn_executor::TurnExecutor;

@@ -96,9 +96,26 @@ pub(crate) struct HookRun {
 pub(crate) async fn run_hook(
     guests: &GuestRunner,
     class: &LoadedClass,
-    mut snapshot: Box<TurnSnapshot>,
+    snapshot: Box<TurnSnapshot>,
     client: Option<&Arc<ClientCall>>,
 ) -> Result<HookRun, Problem> {
+    let access = call_hook(guests, class, snapshot, client).await?;
+    let builder = WriteSetBuilder::new(&class.class, &access.snapshot, TurnSource::Caller);
+    let write_set = builder.of_upgrade(access.changes)?;
+    Ok(HookRun {
+        snapshot: access.snapshot,
+        write_set,
+        has_read_others: access.external.has_read_others(),
+    })
+}
+
+/// Like [`run_hook`], but returns the changes in their buffer.
+pub(super) async fn call_hook(
+    guests: &GuestRunner,
+    class: &LoadedClass,
+    mut snapshot: Box<TurnSnapshot>,
+    client: Option<&Arc<ClientCall>>,
+) -> Result<Box<MethodAccess>, Problem> {
     let limits = upgrade_limits(&snapshot.location.limits);
     snapshot.location.limits = limits;
     // An upgrade is no use of the object, so it does not postpone the object's expiry.
@@ -123,15 +140,7 @@ pub(crate) async fn run_hook(
 
     let access = MethodAccess::new(Arc::clone(&guests.objects), snapshot, RunMode::Plain, true);
     let (result, access) = guests.call(class, context.into(), access).await;
-    result?;
-
-    let builder = WriteSetBuilder::new(&class.class, &access.snapshot, TurnSource::Caller);
-    let write_set = builder.of_upgrade(access.changes)?;
-    Ok(HookRun {
-        snapshot: access.snapshot,
-        write_set,
-        has_read_others: access.external.has_read_others(),
-    })
+    result.map(|_| access)
 }
 
 /// The limits of an upgrade in a class with these limits.

@@ -505,7 +505,8 @@ impl TurnExecutor {
                 return self.run_method(class, request, call, snapshot, mode).await;
             }
             ResolvedBody::Write(class, write) => {
-                write_set_of_write(builder(class.serving(target)), write, request.source)
+                let builder = builder(class.serving(target));
+                write_set_of_write(builder, write, request.source, &self.classes.field_checks)
             }
             ResolvedBody::Connection(invoke) => {
                 return connection_turn::without_method(request, snapshot, invoke);

@@ -5,16 +5,19 @@
 //! the next turn reads only the new entries. These also show whether this turn has committed.
 
 use bytes::Bytes;
-use oprc_odgm::{MessageKind, Progress, StoredResult};
+use oprc_odgm::{Message, MessageKind, Progress, StoredResult};
 use oprc_telemetry::failpoint::failpoint;
 use oprc_types::catalog::{ClassLimits, MethodKind};
 use oprc_types::error::{Code, Problem};
+use oprc_types::id::MethodName;
 use oprc_types::limits::{MEMORY_MIB, WORKFLOW_EXTRA_MEMORY_MIB, WORKFLOW_STEPS_MAX};
 use oprc_wasm::{
     Authorization, CallContext, CallOutput, Callee, SuspendedGuest, WorkflowSteps as _,
 };
 
 use super::run_outcome::{CompletedRun, RunOutcome};
+use super::state_upgrade::{call_hook, explain};
+use super::step_failures::new_step_failures;
 use crate::changes::buffered_changes::BufferedChanges;
 use crate::commit::write_set::{WriteSet, WriteSetBuilder};
 use crate::components::class_registry::LoadedClass;
@@ -109,9 +112,12 @@ pub(super) async fn run_workflow(
     let is_logged = result.is_err();
     let changes = std::mem::take(&mut run.changes);
     let builder = WriteSetBuilder::new(&class.class, &run.snapshot, call.source);
-    let plan = replay
-        .finish(result.map_err(as_committed))
-        .and_then(|end| plan_commit(builder, call, changes, end));
+    let plan = replay.finish(result.map_err(as_committed)).and_then(|end| {
+        for text in new_step_failures(&replay, &end.progress, &run.snapshot) {
+            guests.log_step_failure(&text, call_context(class, call), &*run);
+        }
+        plan_commit(builder, call, changes, end)
+    });
     let has_failed = plan.is_err();
     let (mut write_set, result) =
         plan.unwrap_or_else(|problem| plan_failure(builder, call, problem));
@@ -154,25 +160,11 @@ fn read_workflow(
 ) -> Result<(Replay, Option<SuspendedGuest>), Problem> {
     let messages = snapshot.location.partition.messages();
     let ready = messages.ready_message(call.source.delivery().unwrap_or_default().ready)?;
-    let id = ready.ok_or_else(already_settled)?.message.id;
-    let context = || TurnContext {
-        id: id.clone(),
-        own: Callee {
-            class: class.name.clone(),
-            object: Some(snapshot.object.clone()),
-            method: call.method.clone(),
-            payload: Bytes::new(),
-            is_as_caller: false,
-        },
-        class: class.class.id,
-        now_ms: snapshot.now_ms(),
-        entropy: random_seed(),
-        attempts: workflow_attempts(&class.class.settings),
-        backoff,
-        retention_ms: client_retention_ms(&snapshot.location.limits),
-    };
+    let message = ready.ok_or_else(already_settled)?.message;
+    let id = &message.id;
+    let context = || turn_context(class, call.method, &message, snapshot);
 
-    let kept = class.component.take_workflow(&class.revision, &id);
+    let kept = class.component.take_workflow(&class.revision, id);
     if let Some(KeptWorkflow {
         term,
         replay,
@@ -180,12 +172,77 @@ fn read_workflow(
     }) = kept
         && term == snapshot.term
     {
-        let stored = messages.journal_from(&id, replay.first_added())?;
+        let stored = messages.journal_from(id, replay.first_added())?;
         if let Some(replay) = replay.into_next_turn(context(), stored) {
             return Ok((replay, Some(guest)));
         }
     }
-    Ok((Replay::new(context(), messages.journal(&id)?), None))
+    Ok((Replay::new(context(), messages.journal(id)?), None))
+}
+
+/// What the next turn of the workflow with this `message` depends on.
+pub(crate) fn turn_context(
+    class: &LoadedClass,
+    method: &MethodName,
+    message: &Message,
+    snapshot: &TurnSnapshot,
+) -> TurnContext {
+    let parent = message
+        .reply_to
+        .as_ref()
+        .and_then(|to| to.workflow.as_ref());
+    TurnContext {
+        id: message.id.clone(),
+        own: Callee {
+            class: class.name.clone(),
+            object: Some(snapshot.object.clone()),
+            method: method.clone(),
+            payload: Bytes::new(),
+            is_as_caller: false,
+        },
+        class: class.class.id,
+        is_child: parent.is_some(),
+        now_ms: snapshot.now_ms(),
+        entropy: random_seed(),
+        attempts: workflow_attempts(&class.class.settings),
+        backoff,
+        retention_ms: client_retention_ms(&snapshot.location.limits),
+    }
+}
+
+/// Runs the next turn of a workflow in a version that is not deployed, and commits nothing.
+///
+/// # Errors
+/// What that turn would fail with.
+pub(crate) async fn try_workflow(
+    guests: &GuestRunner,
+    class: &LoadedClass,
+    call: &MethodCall<'_>,
+    replay: Replay,
+    snapshot: Box<TurnSnapshot>,
+) -> Result<(), Problem> {
+    if replay.is_over() {
+        return Ok(());
+    }
+
+    // New local steps expect the state that the upgrade will have made.
+    let (snapshot, changes) = if snapshot.is_outdated(&class.class)? {
+        let upgraded = call_hook(guests, class, snapshot, None).await;
+        let upgraded = upgraded.map_err(explain)?;
+        (upgraded.snapshot, upgraded.changes)
+    } else {
+        (snapshot, BufferedChanges::default())
+    };
+
+    let context = guest_context(class, call, &replay);
+    let mut run = MethodAccess::new(guests.objects.clone(), snapshot, RunMode::Plain, false);
+    run.changes = changes;
+    run.workflow = Some(Box::new(replay));
+    let (result, mut run) = guests.call(class, context.into(), run).await;
+    match &mut run.workflow {
+        Some(replay) => replay.finish(result).map(drop),
+        None => result.map(drop),
+    }
 }
 
 fn guest_context(class: &LoadedClass, call: &MethodCall<'_>, replay: &Replay) -> CallContext {

@@ -176,6 +176,8 @@ impl ObjectAccess for FunctionAccess {
                 // All attempts have this id, so the write takes effect once.
                 invocation: Uuid::now_v7().to_string(),
                 consistency: Consistency::Lease as i32,
+                // The class itself writes, as in a turn.
+                force: true,
                 ..WriteObject::default()
             };
 

@@ -154,6 +154,17 @@ impl GuestRunner {
         oprc_wasm::log_failure(problem, &context, access);
     }
 
+    /// Adds the failure of a workflow's step to the logs of its class.
+    pub(crate) fn log_step_failure(
+        &self,
+        text: &str,
+        mut context: CallContext,
+        access: &dyn ObjectAccess,
+    ) {
+        context.log.logs = Some(self.logs.clone());
+        oprc_wasm::log_step_failure(text, &context, access);
+    }
+
     /// Drives a run to its end, with its span and the host's logs.
     async fn schedule<T: Send + 'static, A: ObjectAccess, F>(
         &self,

@@ -551,6 +551,17 @@ async fn until_decided(
     }
 }
 
+/// The call with which a workflow that has begun is replayed.
+pub(crate) fn call_of_workflow(message: &Message) -> Invoke {
+    match &message.async_invocation {
+        Some(invocation) => call_of_invocation(message, invocation),
+        None => Invoke {
+            sending_class: message.from_class.clone(),
+            ..call_of(message, message.invocation_id())
+        },
+    }
+}
+
 /// The call of an asynchronous invocation, with its caller.
 fn call_of_invocation(message: &Message, invocation: &AsyncInvocation) -> Invoke {
     let mut invoke = Invoke {

@@ -5,7 +5,7 @@
 //! bounds, and [`delivery`] runs it. Waiting messages stay in the database; memory holds only the
 //! keys of those that run.
 
-mod delivery;
+pub(crate) mod delivery;
 pub(crate) mod delivery_loop;
 mod delivery_tasks;
 mod delivery_window;

@@ -1,6 +1,7 @@
 //! Requests for classes and objects, as they come over the mesh: checked here, then run by
 //! [`crate::executor`] or read from a snapshot.
 
+pub(crate) mod activity;
 pub(crate) mod administration;
 mod assets;
 pub(crate) mod async_calls;
@@ -13,6 +14,7 @@ pub(crate) mod query_objects;
 pub(crate) mod read_object;
 pub(crate) mod response_streams;
 pub(crate) mod try_upgrade;
+pub(crate) mod try_workflows;
 pub(crate) mod uploads;
 pub(crate) mod work;
 pub(crate) mod write_object;

@@ -94,13 +94,7 @@ async fn try_on(
     indexes: &[Index],
     skips_failures: bool,
 ) -> Result<Option<TriedUpgrade>, Problem> {
-    let name = &class.name;
-    let mut location = turns.locator.locate(name, object)?;
-    check_class(class.class.id, location.class)?;
-    location.limits = class.class.settings.limits;
-    let term = location.partition.leader_term()?;
-    let reader = location.partition.object_snapshot(location.class, object)?;
-    let snapshot = TurnSnapshot::new(name, object, location, term, reader, None)?;
+    let snapshot = planned_snapshot(turns, class, object)?;
     if snapshot.head.is_none() {
         return Ok(None);
     }
@@ -117,7 +111,7 @@ async fn try_on(
         Err(problem) if problem.kind() == Code::Suspended => return Ok(Some(unknown)),
         Err(problem) if is_unfinished(&problem) => return Err(problem),
         Err(_) if skips_failures => return Ok(Some(unknown)),
-        Err(problem) => return Err(refusal(name, object, &explain(problem))),
+        Err(problem) => return Err(refusal(&class.name, object, &explain(problem))),
     };
     // They can change before the upgrade, and nothing would tell this object's rows.
     if run.has_read_others {
@@ -136,6 +130,20 @@ async fn try_on(
         is_unknown: false,
         ..unknown
     }))
+}
+
+/// An object as a version that is not deployed yet would find it.
+pub(super) fn planned_snapshot(
+    turns: &TurnExecutor,
+    class: &LoadedClass,
+    object: &ObjectId,
+) -> Result<Box<TurnSnapshot>, Problem> {
+    let mut location = turns.locator.locate(&class.name, object)?;
+    check_class(class.class.id, location.class)?;
+    location.limits = class.class.settings.limits;
+    let term = location.partition.leader_term()?;
+    let reader = location.partition.object_snapshot(location.class, object)?;
+    TurnSnapshot::new(&class.name, object, location, term, reader, None)
 }
 
 /// The failure of a deployment whose hook has failed on an object.

@@ -60,6 +60,8 @@ pub struct HostConfig {
     /// Each turn of a workflow replays it, so that code which cannot be replayed fails early.
     /// Otherwise a long workflow can stay in its instance between turns.
     pub always_replays: bool,
+    /// When the host deletes components and compiled code that it no longer needs.
+    pub retention: maintenance::Retention,
 }
 
 /// Why a host does not start.
@@ -166,12 +168,17 @@ impl Host {
             host.serve_health(address, &mesh).await?;
         }
         mesh.serve(server.clone()).await?;
-        host.start_tasks(&server, mesh).await?;
+        host.start_tasks(&server, mesh, config.retention).await?;
         Ok(host)
     }
 
     /// Starts the work that no request causes.
-    async fn start_tasks(&self, server: &Server, mesh: Mesh) -> Result<(), HostError> {
+    async fn start_tasks(
+        &self,
+        server: &Server,
+        mesh: Mesh,
+        retention: maintenance::Retention,
+    ) -> Result<(), HostError> {
         let odgm = || self.odgm.clone();
         let turns = || server.turns.clone();
         let stop = || self.stop.clone();
@@ -192,6 +199,7 @@ impl Host {
             odgm(),
             self.runtime.clone(),
             locked_components,
+            retention,
         ));
         self.spawn(maintenance::unload_replaced(odgm(), self.runtime.clone()));
         self.spawn(maintenance::expire_instances(odgm(), self.runtime.clone()));

@@ -26,6 +26,7 @@ use crate::executor::TurnExecutor;
 use crate::executor::participant::run_step;
 use crate::executor::reservation::await_object;
 use crate::invocations::RunningInvocations;
+use crate::requests::activity::read_activity;
 use crate::requests::administration::{change_catalog, read_config, unknown_change};
 use crate::requests::async_calls::{read_invocation, submit};
 use crate::requests::cancel_call::cancel_call;
@@ -36,6 +37,7 @@ use crate::requests::query_objects::{count_objects, query_objects};
 use crate::requests::read_object::{list_fields, list_objects, read_field, read_object};
 use crate::requests::response_streams::ResponseStreams;
 use crate::requests::try_upgrade::try_upgrade;
+use crate::requests::try_workflows::try_workflows;
 use crate::requests::uploads::Uploads;
 use crate::requests::work;
 use crate::requests::write_object::write_object;
@@ -117,6 +119,9 @@ impl Server {
                 let detail = "this host has not caught up with the catalog since its start";
                 return Err(Problem::not_run(Code::Unavailable, detail));
             }
+            Op::ReadActivity(read) => {
+                answer_to(&read)(read_activity(turns, odgm.partitions()).await?)
+            }
             Op::ReadStatistics(read) => answer_to(&read)(self.read_statistics(&read)),
             Op::PreviewDeployment(request) => {
                 answer_to(&request)(deploy::preview(deployer, &request.deploy, deadline).await?)
@@ -192,6 +197,9 @@ impl Server {
             }
             Op::TryUpgrade(request) => {
                 answer_to(&*request)(try_upgrade(turns, *request, deadline).await?)
+            }
+            Op::TryWorkflows(request) => {
+                answer_to(&*request)(Box::pin(try_workflows(turns, &request, deadline)).await?)
             }
             Op::CloseConnection(request) => {
                 connections::close(turns, &request).await?;
@@ -308,6 +316,7 @@ fn subject_of(op: &Op) -> (&'static str, String) {
         Op::ReadResponse(_) => ("read", "the response of an HTTP handler".to_owned()),
         Op::AwaitObject(request) => ("wait for", object(&request.class, &request.object)),
         Op::TryUpgrade(request) => ("deploy", request.class.name.clone()),
+        Op::TryWorkflows(request) => ("deploy", request.class.name.clone()),
         Op::PruneVersions(prune) => ("delete versions of", prune.class.clone()),
         Op::CloseConnection(close) => ("disconnect from", object(&close.class, &close.object)),
         Op::ReportConnections(_) => ("report", "connections".to_owned()),
@@ -326,6 +335,7 @@ fn subject_of(op: &Op) -> (&'static str, String) {
         Op::PutChunk(_) => ("upload", "a component".to_owned()),
         Op::ReadChunk(_) | Op::FetchComponent(_) => ("fetch", "a component".to_owned()),
         Op::ReadDeployment(read) => ("read deployment", read.class.clone()),
+        Op::ReadActivity(_) => ("read", "the activity of the classes".to_owned()),
         Op::ReadStatistics(read) => ("read the statistics of", read.class.clone()),
         Op::Deploy(deploy) => ("deploy", deploy.subject()),
         Op::PreviewDeployment(request) => ("deploy", request.deploy.subject()),

@@ -1,6 +1,7 @@
 //! Reads the entries of a journal as steps, and as the inputs that no step has taken yet.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 use oprc_odgm::{JournalEntry, JournalEvent, RunStart, SentAttempt, StepEnd, StepStart};
 use oprc_types::error::{Code, Problem};
@@ -21,7 +22,7 @@ pub(super) struct Journal {
     pub(super) patches: HashMap<String, bool>,
     /// The signals that no step has taken.
     pub(super) signals: BTreeSet<Position>,
-    pub(super) is_cancelled: bool,
+    is_cancelled: bool,
     /// The cancellation, until a step has failed with it.
     pub(super) cancellation: Option<Position>,
     /// The workflow is to end without another run of its code.
@@ -230,9 +231,36 @@ impl Journal {
         }
     }
 
+    /// Whether a step has failed with the cancellation.
+    pub(super) const fn has_got_cancellation(&self) -> bool {
+        self.is_cancelled && self.cancellation.is_none()
+    }
+
+    /// The names of the signals that any step has waited for, in order.
+    pub(super) fn awaited_signals(&self) -> Vec<String> {
+        let starts = self.steps.iter().map(|step| &step.start);
+        let signals = starts.filter(|start| start.kind() == StepKind::Signal);
+        let names: BTreeSet<_> = signals.map(|start| &start.target).collect();
+        names.into_iter().cloned().collect()
+    }
+
     /// The index of the step with this name.
     pub(super) fn find(&self, name: &str) -> Option<usize> {
         self.by_name.get(name).copied()
+    }
+
+    /// A hash that is equal for workflows which have taken the same path through `method`. It
+    /// ignores the words of names that have digits, which count the rounds of loops or are ids.
+    pub(super) fn path(&self, method: &str) -> u64 {
+        let describe = |step: &Step| {
+            let words = step.name.split(|c: char| !c.is_alphanumeric());
+            let words = words.filter(|word| !word.contains(|c: char| c.is_ascii_digit()));
+            let end = step.end.map(|end| self.outcome_at(end).kind() as i32);
+            (words.collect::<String>(), step.start.kind, end)
+        };
+        let steps: BTreeSet<_> = self.steps.iter().map(describe).collect();
+        let patches: BTreeMap<_, _> = self.patches.iter().collect();
+        BuildHasherDefault::<DefaultHasher>::default().hash_one((method, steps, patches))
     }
 
     /// The number by which entries and messages refer to the step with this index.

@@ -20,7 +20,7 @@ use sha2::Digest as _;
 
 use super::arguments;
 use super::journal::{AttemptState, Journal};
-use super::scheduler::{Scheduler, TurnContext, with_outcome};
+use super::scheduler::{Scheduler, Setback, TurnContext, with_outcome};
 use crate::invocations::cancelled;
 
 /// After this number of new waits, a turn ends even if further steps could. So a backlog of signals
@@ -51,6 +51,8 @@ pub(crate) struct Replay {
     new_waits: usize,
     /// The size of the arguments that are kept for attempts.
     argument_bytes: usize,
+    /// The gravest failure that the guest has got.
+    setback: Setback,
     phase: Phase,
 }
 
@@ -96,8 +98,9 @@ impl Replay {
             WorkflowEnvironment::new(start.seed, started_ms, &seed(context, "steps"), now_ms);
         environment.set_replaying(!journal.steps.is_empty());
 
-        // Before its first run there is nothing to compensate.
-        let is_over = journal.is_terminated || (journal.cancellation.is_some() && !has_run);
+        // Before its first run there is nothing to undo, unless it is a part of its parent's work.
+        let is_unbegun = !has_run && !context.is_child;
+        let is_over = journal.is_terminated || (journal.cancellation.is_some() && is_unbegun);
         Self {
             unreached: (0..journal.steps.len()).filter(|_| !is_over).collect(),
             scheduler,
@@ -109,6 +112,7 @@ impl Replay {
             has_loose_change: false,
             new_waits: 0,
             argument_bytes: 0,
+            setback: Setback::None,
             phase: if is_over {
                 Phase::Failed(OutcomeKind::Cancelled, cancelled().into())
             } else {
@@ -120,6 +124,19 @@ impl Replay {
     /// The number of steps that have begun.
     pub(crate) fn steps(&self) -> usize {
         self.scheduler.journal.steps.len()
+    }
+
+    /// The calls and tasks that have failed for good in this turn: their names, and the reasons.
+    pub(crate) fn failed_steps(&self) -> Vec<(String, String)> {
+        super::timeline::failed_steps(&self.scheduler.journal, self.scheduler.read_until)
+    }
+
+    /// Identifies the method, and the path that the workflow has taken through it.
+    pub(crate) fn path(&self) -> u64 {
+        let Scheduler {
+            journal, context, ..
+        } = &self.scheduler;
+        journal.path(context.own.method.as_str())
     }
 
     /// The position of the first entry that this turn adds to the journal.
@@ -190,7 +207,7 @@ impl Replay {
         if result.is_ok() {
             self.check_all_awaited()?;
         }
-        if !self.finish_compensation()? {
+        if !self.finish_undoing()? {
             return self.suspend();
         }
         for at in 0..self.scheduler.journal.steps.len() {
@@ -218,6 +235,8 @@ impl Replay {
                 .chain(journal.cancellation)
                 .collect(),
             retention_ms: self.scheduler.context.retention_ms,
+            awaited_signals: journal.awaited_signals(),
+            has_got_cancellation: kind == OutcomeKind::Cancelled || journal.has_got_cancellation(),
         };
         Ok(TurnEnd {
             progress: Progress {
@@ -278,12 +297,15 @@ impl Replay {
         }
     }
 
-    /// Waits only for the shielded calls and tasks of a guest that has ended. Returns whether none
-    /// is left. Otherwise a later turn replays the guest to the same end.
-    fn finish_compensation(&mut self) -> Result<bool, Problem> {
+    /// For a guest that has ended, waits only for the calls and tasks that may undo something.
+    /// Returns whether none is left. Otherwise a later turn replays the guest to the same end.
+    fn finish_undoing(&mut self) -> Result<bool, Problem> {
+        self.scheduler.is_ending = true;
         for (at, open) in &mut self.scheduler.open {
             let has_attempts = self.scheduler.journal.steps[*at].has_attempts();
-            open.is_set_aside = !(has_attempts && self.scheduler.shielded.contains(at));
+            let may_undo = has_attempts && open.follows > Setback::None;
+            open.is_set_aside = !(may_undo && open.is_wanted() && !open.allows_interruption);
+            open.is_left = false;
         }
         for _ in 0..self.scheduler.awaited().count() {
             self.scheduler.decide();
@@ -502,6 +524,12 @@ impl WorkflowSteps for Replay {
     fn begin_wait(&mut self, name: &FieldKey, wait: Wait) -> Result<(), Problem> {
         let at = self.reach(name, start_of_wait(&wait))?;
         self.scheduler.set_awaited(at, true);
+        if let Some(open) = self.scheduler.open.get_mut(&at) {
+            open.follows = match self.scheduler.compensations {
+                0 => self.setback,
+                _ => Setback::Failure,
+            };
+        }
 
         let state = self.scheduler.journal.steps[at].state;
         if let Wait::Call(callee) | Wait::Task(callee) = wait
@@ -539,9 +567,22 @@ impl WorkflowSteps for Replay {
         Ok(())
     }
 
-    fn shield(&mut self, name: &FieldKey) -> Result<(), Problem> {
+    fn allow_interruption(&mut self, name: &FieldKey) -> Result<(), Problem> {
         let at = self.reached_step(name)?;
-        self.scheduler.shielded.insert(at);
+        if let Some(open) = self.scheduler.open.get_mut(&at) {
+            open.allows_interruption = true;
+        }
+        Ok(())
+    }
+
+    fn begin_compensation(&mut self) {
+        self.scheduler.compensations += 1;
+    }
+
+    fn end_compensation(&mut self) -> Result<(), Problem> {
+        let unbegun = || invalid("the workflow has ended a compensation that it had not begun");
+        let open = self.scheduler.compensations.checked_sub(1);
+        self.scheduler.compensations = open.ok_or_else(unbegun)?;
         Ok(())
     }
 
@@ -570,13 +611,28 @@ impl WorkflowSteps for Replay {
             return Ok(None);
         };
         self.pass(at);
-        let outcome = self.scheduler.journal.outcome_at(end);
+        let journal = &self.scheduler.journal;
+        let outcome = journal.outcome_at(end);
+        self.setback = self.setback.max(match outcome.kind() {
+            OutcomeKind::Returned => Setback::None,
+            OutcomeKind::TimedOut if !journal.steps[at].has_attempts() => Setback::Silence,
+            _ => Setback::Failure,
+        });
         Ok(Some((self.name_of(at).to_owned(), outcome)))
     }
 
     fn set_awaited(&mut self, name: &FieldKey, is_awaited: bool) -> Result<(), Problem> {
         let at = self.reached_step(name)?;
         self.scheduler.set_awaited(at, is_awaited);
+        Ok(())
+    }
+
+    fn leave(&mut self, name: &FieldKey) -> Result<(), Problem> {
+        let at = self.reached_step(name)?;
+        self.scheduler.set_awaited(at, false);
+        if let Some(open) = self.scheduler.open.get_mut(&at) {
+            open.is_left = true;
+        }
         Ok(())
     }
 
@@ -626,8 +682,7 @@ impl WorkflowSteps for Replay {
         self.check_between_steps()?;
 
         // A workflow is cancelled only once, so nothing could stop a loop that has caught that.
-        let journal = &self.scheduler.journal;
-        self.phase = if journal.is_cancelled && journal.cancellation.is_none() {
+        self.phase = if self.scheduler.journal.has_got_cancellation() {
             Phase::Failed(OutcomeKind::Cancelled, cancelled().into())
         } else {
             Phase::Continued(payload)

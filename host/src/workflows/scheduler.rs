@@ -10,9 +10,13 @@
 //! Each attempt is a message of its own, and has exactly one reply. After an accident the next one
 //! follows with back-off, and after the last one the step is *paused* until an operator retries it.
 //!
-//! A timeout or a cancellation stops an attempt that runs, and then waits for its reply. A result
-//! still wins. So a call that fails has not succeeded, and compensation knows what to undo. A
-//! cancellation also waits for shielded steps. Deadlines keep firing meanwhile.
+//! A timeout stops an attempt that runs, and then waits for its reply. A result still wins, so a
+//! call that fails has not succeeded.
+//!
+//! **A cancellation interrupts waiting, and never work.** Nothing tells whether a call or task
+//! charges a card or refunds it, so it goes on to its answer, and a child follows this rule itself.
+//! Once the workflow waits only for [interruptible](Scheduler::is_interruptible) steps, they all
+//! fail. Deadlines keep firing until then.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -38,6 +42,8 @@ pub(crate) struct TurnContext {
     /// Its own object and method.
     pub(crate) own: Callee,
     pub(crate) class: ClassId,
+    /// It is a step of another workflow.
+    pub(crate) is_child: bool,
     /// The partition's time.
     pub(crate) now_ms: u64,
     /// Random, and different in each turn.
@@ -58,6 +64,28 @@ pub(super) struct OpenStep {
     pub(super) attempts: Option<u32>,
     pub(super) timeout_ms: Option<u64>,
     pub(super) is_set_aside: bool,
+    /// It is set aside because of a failure, and has not lost a race.
+    pub(super) is_left: bool,
+    pub(super) allows_interruption: bool,
+    /// The gravest failure that the code had got when it began the step.
+    pub(super) follows: Setback,
+}
+
+impl OpenStep {
+    /// Whether the code waits for it, or would without a failure.
+    pub(super) const fn is_wanted(&self) -> bool {
+        !self.is_set_aside || self.is_left
+    }
+}
+
+/// What has gone wrong in a workflow. A step that follows anything may undo something.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Setback {
+    #[default]
+    None,
+    /// A signal has not come in time, which is often no failure of the work beside it.
+    Silence,
+    Failure,
 }
 
 /// Orders inputs and times: milliseconds since the Unix epoch, and then the position.
@@ -73,8 +101,10 @@ pub(super) struct Scheduler {
     pub(super) new_bytes: u64,
     /// The steps without an end that the guest has reached.
     pub(super) open: BTreeMap<usize, OpenStep>,
-    /// The steps that a cancellation waits for.
-    pub(super) shielded: BTreeSet<usize>,
+    /// The compensations that the guest has begun and not ended.
+    pub(super) compensations: usize,
+    /// The guest has ended, and only the steps that may undo something go on.
+    pub(super) is_ending: bool,
     /// The ends that the guest waits for and has not got yet, with their steps.
     pub(super) undelivered: BTreeSet<(Position, usize)>,
     pub(super) messages: Vec<GuestMessage>,
@@ -88,7 +118,8 @@ impl Scheduler {
             journal,
             new_bytes: 0,
             open: BTreeMap::new(),
-            shielded: BTreeSet::new(),
+            compensations: 0,
+            is_ending: false,
             undelivered: BTreeSet::new(),
             messages: Vec::new(),
         }
@@ -104,7 +135,7 @@ impl Scheduler {
         let journal = self.journal.catch_up(self.read_until, stored)?;
         Some(Self {
             open: self.open,
-            shielded: self.shielded,
+            compensations: self.compensations,
             ..Self::new(context, journal)
         })
     }
@@ -148,7 +179,11 @@ impl Scheduler {
             Some(end) => {
                 self.undelivered.remove(&(end, at));
             }
-            None => self.open.entry(at).or_default().is_set_aside = !is_awaited,
+            None => {
+                let open = self.open.entry(at).or_default();
+                open.is_set_aside = !is_awaited;
+                open.is_left = false;
+            }
         }
     }
 
@@ -174,7 +209,7 @@ impl Scheduler {
 
     /// Records the next ends of awaited steps, if any can end now.
     pub(super) fn decide(&mut self) {
-        let cancellation = self.journal.cancellation;
+        let cancellation = self.cancellation();
         let is_delayed = cancellation.is_some() && self.delays_cancellation();
         let first = self
             .awaited()
@@ -194,13 +229,38 @@ impl Scheduler {
         }
     }
 
-    /// Whether a cancellation has to wait for compensation, or for the reply to an attempt.
+    /// The cancellation that no step has failed with, unless a compensation holds it back.
+    fn cancellation(&self) -> Option<Position> {
+        let cancellation = self.journal.cancellation;
+        cancellation.filter(|_| self.compensations == 0)
+    }
+
+    /// Whether the cancellation at this position can end a step.
+    fn is_interruptible(&self, at: usize, cancellation: Position) -> bool {
+        let step = &self.journal.steps[at];
+        let open = &self.open[&at];
+        match step.state {
+            _ if !step.has_attempts() || open.allows_interruption => true,
+            // The cancellation has ended the child.
+            AttemptState::Answered(reply) => {
+                step.is_stopping && self.journal.outcome_at(reply).kind() == OutcomeKind::Cancelled
+            }
+            // A paused step waits for an operator. Whoever cancels it then has seen the pause.
+            AttemptState::Failed(reply) => {
+                let is_paused = !step.is_retry_requested && self.retry_time(at).is_none();
+                is_paused && reply < cancellation && open.follows == Setback::None
+            }
+            AttemptState::Unsent | AttemptState::Running => false,
+        }
+    }
+
+    /// Whether a cancellation has to wait for work, or for the reply to an attempt that it stops.
     fn delays_cancellation(&self) -> bool {
         self.open.iter().any(|(at, open)| {
-            if self.shielded.contains(at) {
-                !open.is_set_aside
-            } else {
+            if self.cancellation_of(*at).is_some() {
                 self.journal.steps[*at].state == AttemptState::Running
+            } else {
+                !open.is_set_aside
             }
         })
     }
@@ -209,16 +269,19 @@ impl Scheduler {
     fn ends_with_cancellation(&self, at: usize) -> bool {
         let open = &self.open[&at];
         let could_run = self.journal.steps[at].has_attempts() && self.end_by_reply(at).is_none();
-        !self.shielded.contains(&at) && (!open.is_set_aside || could_run)
+        self.cancellation_of(at).is_some() && (!open.is_set_aside || could_run)
     }
 
     /// The cancellation that is about to end a step.
     fn cancellation_of(&self, at: usize) -> Option<Moment> {
-        let cancellation = self
-            .journal
-            .cancellation
-            .filter(|_| !self.shielded.contains(&at));
-        cancellation.map(|position| self.moment(position))
+        let position = self.cancellation()?;
+        self.is_interruptible(at, position)
+            .then(|| self.moment(position))
+    }
+
+    /// Whether children must stop waiting, because their parent is cancelled or has ended.
+    fn cancels_children(&self) -> bool {
+        self.cancellation().is_some() || (self.is_ending && self.compensations == 0)
     }
 
     fn moment(&self, position: Position) -> Moment {
@@ -315,26 +378,30 @@ impl Scheduler {
             AttemptState::Running | AttemptState::Answered(_) => None,
             AttemptState::Failed(_) if open.is_set_aside => None,
             AttemptState::Failed(_) if step.is_retry_requested => Some(self.context.now_ms),
-            AttemptState::Failed(reply) => {
-                let failures = step.attempt.number - step.attempt.uncounted;
-                let has_more = failures < open.attempts.unwrap_or(self.context.attempts);
-                let pause = (self.context.backoff)(failures.saturating_sub(1));
-                let due_ms = self.journal.time_of(reply) + pause.as_millis() as u64;
-                // Each attempt would do all its work again, only to have its result refused.
-                let is_too_large = self.journal.last_problem(step)?.kind() == Code::PayloadTooLarge;
-                (has_more && !is_too_large && !self.is_stuck(at)).then_some(due_ms)
-            }
+            AttemptState::Failed(_) => self.retry_time(at),
         }
+    }
+
+    /// When a failed step is repeated without an operator. `None` if it is paused.
+    fn retry_time(&self, at: usize) -> Option<u64> {
+        let step = &self.journal.steps[at];
+        let failures = step.attempt.number - step.attempt.uncounted;
+        let has_more = failures < self.open[&at].attempts.unwrap_or(self.context.attempts);
+        let pause = (self.context.backoff)(failures.saturating_sub(1));
+        let due_ms = self.journal.time_of(step.accident?) + pause.as_millis() as u64;
+        // Each attempt would do all its work again, only to have its result refused.
+        let is_too_large = self.journal.last_problem(step)?.kind() == Code::PayloadTooLarge;
+        (has_more && !is_too_large && !self.is_stuck(at)).then_some(due_ms)
     }
 
     /// Whether a step may undo a task that still runs, as after the failure of a parallel branch.
     fn could_overtake(&self, at: usize) -> bool {
-        let may_be_undone = |other: usize| {
-            let step = &self.journal.steps[other];
+        let may_be_undone = |(other, open): (&usize, &OpenStep)| {
+            let step = &self.journal.steps[*other];
             let runs = step.start.kind() == StepKind::Task && step.state == AttemptState::Running;
-            other < at && runs && !self.shielded.contains(&other)
+            runs && open.is_wanted() && open.follows < Setback::Failure
         };
-        self.shielded.contains(&at) && self.awaited().any(may_be_undone)
+        self.open[&at].follows == Setback::Failure && self.open.range(..at).any(may_be_undone)
     }
 
     /// Whether another attempt could repeat effects of the last one.
@@ -409,10 +476,12 @@ impl Scheduler {
         let mut sent_bytes = 0;
         for &at in &open {
             let is_due = self.next_attempt(at).is_some_and(|due_ms| due_ms <= now_ms);
-            if self.must_stop(at) {
-                self.stop_attempt(at);
-            } else if is_due && sent_bytes < SENT_BYTES_MAX {
+            if is_due && sent_bytes < SENT_BYTES_MAX {
                 sent_bytes += self.send_attempt(at);
+            }
+            let may_be_child = self.journal.steps[at].start.kind() == StepKind::Call;
+            if self.must_stop(at) || (may_be_child && self.cancels_children()) {
+                self.stop_attempt(at);
             }
         }
 

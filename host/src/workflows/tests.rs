@@ -26,6 +26,7 @@ struct Workflow {
     /// That of the last turn.
     progress: Progress,
     now_ms: u64,
+    is_child: bool,
 }
 
 impl Workflow {
@@ -44,6 +45,7 @@ impl Workflow {
             id: "w".into(),
             own: callee(),
             class: ClassId(1),
+            is_child: self.is_child,
             now_ms: self.now_ms,
             entropy: [0; 32],
             attempts: 3,
@@ -260,28 +262,122 @@ fn timeout_stops_the_attempt_and_yields_to_its_result() {
 }
 
 #[test]
-fn cancellation_waits_for_a_call_and_fails_one_that_has_no_effect() {
+fn cancellation_lets_work_go_on_and_fails_the_next_wait() {
     let guest = |flow: &mut Replay| {
-        let first = wait(flow, "a", Wait::Call(callee()))?;
-        Some([first, wait(flow, "b", Wait::Call(callee()))?])
+        let charge = wait(flow, "charge", task(""))?;
+        let ship = wait(flow, "ship", task(""))?;
+        Some([charge, ship, wait(flow, "go", signal(None))?])
     };
-    let after = |reply| {
+    let mut workflow = Workflow::default();
+    workflow.turn(guest);
+    workflow.cancel();
+    workflow.reply(1, accident());
+    workflow.now_ms = 50;
+    for step in [1, 2] {
+        assert_eq!(workflow.turn(guest), None);
+        workflow.reply(step, success());
+    }
+    let ends = workflow.turn(guest).unwrap();
+    assert_eq!(ends, ["charge=ok", "ship=ok", "go=cancelled"]);
+    assert_eq!((workflow.sent_attempts(), workflow.sent.len()), (3, 3));
+    assert!(workflow.progress.end.unwrap().has_got_cancellation);
+}
+
+#[test]
+fn cancellation_is_too_late_without_a_wait() {
+    let guest = |flow: &mut Replay| wait(flow, "ship", task(""));
+    let mut workflow = Workflow::default();
+    workflow.turn(guest);
+    workflow.cancel();
+    workflow.reply(1, success());
+    assert_eq!(workflow.turn(guest).unwrap(), "ship=ok");
+    assert!(!workflow.progress.end.unwrap().has_got_cancellation);
+}
+
+#[test]
+fn cancellation_stops_an_interruptible_task_and_yields_to_its_result() {
+    let guest = |flow: &mut Replay| {
+        flow.begin_wait(&key("a"), task("")).unwrap();
+        flow.allow_interruption(&key("a")).unwrap();
+        next(flow)
+    };
+    for (reply, expected) in [(stopped(), "a=cancelled"), (success(), "a=ok")] {
+        let mut workflow = Workflow::default();
+        workflow.turn(guest);
+        workflow.cancel();
+        assert_eq!(workflow.turn(guest), None);
+        assert_eq!(workflow.sent[1..], [Purpose::CancelTask("w/a".into())]);
+        workflow.reply(1, reply);
+        assert_eq!(workflow.turn(guest).unwrap(), expected);
+    }
+}
+
+#[test]
+fn cancellation_that_has_ended_a_child_fails_no_further_step() {
+    let guest = |flow: &mut Replay| {
+        let child = wait(flow, "child", Wait::Call(callee()))?;
+        Some([child, wait(flow, "rest", Wait::Sleep(0))?])
+    };
+    for (reply, expected) in [
+        (stopped(), ["child=cancelled", "rest="]),
+        (success(), ["child=ok", "rest="]),
+    ] {
         let mut workflow = Workflow::default();
         workflow.turn(guest);
         workflow.cancel();
         assert_eq!(workflow.turn(guest), None);
         assert_eq!(workflow.sent[1..], [Purpose::CancelChild("w".into(), 1)]);
+        let is_stopped = reply == stopped();
         workflow.reply(1, reply);
-        workflow
-    };
-    let mut workflow = after(success());
-    assert_eq!(workflow.turn(guest).unwrap(), ["a=ok", "b=cancelled"]);
-    assert_eq!(workflow.sent_attempts(), 1);
+        assert_eq!(workflow.turn(guest).unwrap(), expected);
+        assert_eq!(
+            workflow.progress.end.unwrap().has_got_cancellation,
+            is_stopped
+        );
+    }
+}
 
-    let mut workflow = after(accident());
-    workflow.turn(guest);
-    workflow.reply(2, success());
-    assert_eq!(workflow.turn(guest).unwrap(), ["a=cancelled", "b=ok"]);
+#[test]
+fn only_a_child_runs_after_a_cancellation_before_its_first_turn() {
+    for is_child in [false, true] {
+        let mut workflow = Workflow {
+            is_child,
+            ..Workflow::default()
+        };
+        workflow.cancel();
+        assert_eq!(workflow.replay().is_over(), !is_child);
+    }
+}
+
+#[test]
+fn cancellation_ends_a_pause_that_it_has_seen_unless_the_step_may_undo() {
+    let refused = Outcome::failed(Problem::new(Code::FunctionError, "no"));
+    for (first, is_early, expected) in [
+        (success(), false, Some("b=cancelled")),
+        (success(), true, None),
+        (refused, false, None),
+    ] {
+        let guest = |flow: &mut Replay| {
+            wait(flow, "a", task(""))?;
+            flow.begin_wait(&key("b"), task("")).unwrap();
+            flow.limit(&key("b"), Some(1), None).unwrap();
+            next(flow)
+        };
+        let mut workflow = Workflow::default();
+        workflow.turn(guest);
+        workflow.reply(1, first);
+        workflow.turn(guest);
+        if is_early {
+            workflow.cancel();
+        }
+        workflow.reply(2, accident());
+        if !is_early {
+            workflow.cancel();
+        }
+        assert_eq!(workflow.turn(guest).as_deref(), expected);
+        let is_paused = workflow.progress.failure.is_some();
+        assert_eq!(is_paused, expected.is_none());
+    }
 }
 
 #[test]
@@ -302,48 +398,48 @@ fn deadline_fires_while_a_cancellation_waits_for_a_child() {
 }
 
 #[test]
-fn step_in_the_background_does_not_use_up_the_cancellation() {
+fn sleep_beside_work_is_cancelled_only_after_that_work() {
     let guest = |flow: &mut Replay| {
         flow.begin_wait(&key("limit"), Wait::Sleep(99)).unwrap();
-        let first = wait(flow, "a", Wait::Call(callee()))?;
-        Some([first, wait(flow, "b", task(""))?, next(flow)?])
+        Some([wait(flow, "refund", task(""))?, next(flow)?])
     };
     let mut workflow = Workflow::default();
     workflow.turn(guest);
     workflow.cancel();
-    workflow.turn(guest);
+    assert_eq!(workflow.turn(guest), None);
     workflow.reply(2, success());
-    assert_eq!(
-        workflow.turn(guest).unwrap(),
-        ["a=ok", "limit=cancelled", "b=cancelled"]
-    );
+    let ends = workflow.turn(guest).unwrap();
+    assert_eq!(ends, ["refund=ok", "limit=cancelled"]);
 }
 
 #[test]
-fn shielded_step_is_retried_during_a_cancellation_which_hits_the_next_wait() {
+fn compensation_holds_a_cancellation_back_from_waits_and_children() {
     let guest = |flow: &mut Replay| {
-        flow.begin_wait(&key("refund"), task("")).unwrap();
-        flow.shield(&key("refund")).unwrap();
-        Some([next(flow)?, wait(flow, "b", task(""))?])
+        flow.begin_compensation();
+        let child = wait(flow, "child", Wait::Call(callee()))?;
+        let confirmed = wait(flow, "a", signal(None))?;
+        flow.end_compensation().unwrap();
+        Some([child, confirmed, wait(flow, "b", signal(None))?])
     };
     let mut workflow = Workflow::default();
     workflow.turn(guest);
-    workflow.reply(1, accident());
-    workflow.now_ms = 50;
     workflow.cancel();
-    assert_eq!(workflow.turn(guest), None);
+    workflow.turn(guest);
     workflow.reply(1, success());
-    assert_eq!(workflow.turn(guest).unwrap(), ["refund=ok", "b=cancelled"]);
-    assert_eq!(workflow.sent.len(), 2);
+    assert_eq!(workflow.turn(guest), None);
+    workflow.input(9, "go", JournalEvent::Signal("x".into()));
+    let ends = workflow.turn(guest).unwrap();
+    assert_eq!(ends, ["child=ok", "a=x", "b=cancelled"]);
+    assert_eq!(workflow.sent.len(), 1);
 }
 
 #[test]
 fn compensation_does_not_overtake_a_task_of_another_branch() {
     let guest = |flow: &mut Replay| {
         flow.begin_wait(&key("book"), task("")).unwrap();
-        flow.begin_wait(&key("unbook"), task("")).unwrap();
-        flow.shield(&key("unbook")).unwrap();
-        Some([next(flow)?, next(flow)?])
+        flow.leave(&key("book")).unwrap();
+        flow.begin_compensation();
+        wait(flow, "unbook", task(""))
     };
     let mut workflow = Workflow::default();
     workflow.turn(guest);
@@ -358,22 +454,32 @@ fn compensation_does_not_overtake_a_task_of_another_branch() {
 }
 
 #[test]
-fn end_finishes_compensation_that_is_set_aside_and_refuses_forgotten_steps() {
-    let guest = |flow: &mut Replay| {
-        flow.begin_wait(&key("refund"), task("")).unwrap();
-        flow.shield(&key("refund")).unwrap();
-        flow.set_awaited(&key("refund"), false).ok()
-    };
-    let mut workflow = Workflow::default();
-    workflow.turn(guest);
-    assert!(workflow.progress.end.is_none());
-    workflow.reply(1, success());
-    workflow.turn(guest);
-    assert!(workflow.progress.end.is_some());
+fn end_finishes_work_that_is_left_after_a_failure_and_abandons_a_loser() {
+    for is_left in [true, false] {
+        let guest = |flow: &mut Replay| {
+            wait(flow, "late", signal(Some(0)))?;
+            flow.begin_wait(&key("refund"), task("")).unwrap();
+            if is_left {
+                flow.leave(&key("refund")).ok()
+            } else {
+                flow.set_awaited(&key("refund"), false).ok()
+            }
+        };
+        let mut workflow = Workflow::default();
+        workflow.turn(guest);
+        assert_eq!(workflow.progress.end.is_none(), is_left);
+        if is_left {
+            workflow.reply(2, success());
+            workflow.turn(guest);
+            assert!(workflow.progress.end.is_some());
+        }
+    }
+}
 
+#[test]
+fn end_refuses_a_forgotten_step() {
     let mut replay = Workflow::default().replay();
     replay.begin_wait(&key("mail"), task("")).unwrap();
-    replay.shield(&key("mail")).unwrap();
     let problem = replay.finish(Ok(CallOutput::NONE)).err().unwrap();
     assert!(
         problem
@@ -393,6 +499,22 @@ fn charged() -> Workflow {
     workflow.reply(1, success());
     workflow.turn(guest);
     workflow
+}
+
+#[test]
+fn path_ignores_the_rounds_of_a_loop_and_tells_other_steps_apart() {
+    let path = |steps: &[&str]| {
+        let mut workflow = Workflow::default();
+        workflow.turn(|flow| {
+            for step in steps {
+                wait(flow, step, Wait::Sleep(0))?;
+            }
+            wait(flow, "go", signal(None))
+        });
+        workflow.replay().path()
+    };
+    assert_eq!(path(&["nap 1"]), path(&["nap 1", "nap 2", "nap a3f"]));
+    assert_ne!(path(&["nap 1"]), path(&["nap 1", "rest"]));
 }
 
 #[test]

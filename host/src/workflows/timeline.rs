@@ -1,8 +1,8 @@
 //! A journal as operators see it.
 
-use oprc_odgm::JournalEntry;
+use oprc_odgm::{JournalEntry, JournalEvent};
 use oprc_types::error::Problem;
-use oprc_types::wire::{Outcome, StepKind};
+use oprc_types::wire::{Outcome, OutcomeKind, StepKind};
 
 use super::journal::{AttemptState, Journal, Position, Step};
 
@@ -48,6 +48,25 @@ pub(crate) fn history(entries: Vec<(u64, JournalEntry)>) -> History {
         steps: journal.steps.iter().map(summary).collect(),
         signals: signals.map(|at| journal.entries[at].clone()).collect(),
     }
+}
+
+/// The calls and tasks that have ended with an error or a timeout, in the entries from `first` on:
+/// their names, and the reasons.
+pub(super) fn failed_steps(journal: &Journal, first: Position) -> Vec<(String, String)> {
+    let failure = |(position, entry): (&Position, &JournalEntry)| {
+        let Some(JournalEvent::Ended(end)) = &entry.event else {
+            return None;
+        };
+        let outcome = journal.outcome_of(end);
+        let is_cancelled = outcome.kind() == OutcomeKind::Cancelled;
+        let failure = outcome.failure().filter(|_| !is_cancelled)?;
+
+        let step = journal.steps.iter().rfind(|it| it.end == Some(*position))?;
+        let reason = failure.error.unwrap_or(failure.detail);
+        step.has_attempts()
+            .then(|| (step.name.clone(), reason.to_owned()))
+    };
+    journal.entries.range(first..).filter_map(failure).collect()
 }
 
 /// An answer counts before a turn has taken it, because that turn can keep failing.

@@ -53,6 +53,7 @@ pub use compiler::{
 pub use imports::output_piece;
 pub use instance::{
     GuestOutput, check_result_size, is_queue_timeout, is_slow_request, log_failure,
+    log_step_failure,
 };
 pub use limits::ScheduledCall;
 pub use runtime::{

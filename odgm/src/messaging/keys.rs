@@ -179,6 +179,12 @@ pub(crate) fn job(job: JobAddress<'_>) -> Vec<u8> {
     jobs(job.class, job.kind).text(job.object).raw(job.name)
 }
 
+/// The entry that marks a workflow as paused. `job` is its key, or a prefix of such keys, so the
+/// paused workflows have the order of all workflows.
+pub(super) fn paused_workflow(job: &[u8]) -> Vec<u8> {
+    PAUSED_WORKFLOW.raw(&job[JOB.0.len()..])
+}
+
 /// An entry in the journal of a workflow.
 pub(super) fn journal_entry(workflow: &str, position: u64) -> Vec<u8> {
     JOURNAL.text(workflow).number(position)

@@ -22,6 +22,7 @@ mod backlog_tests;
 pub(crate) mod keys;
 mod queue_depths;
 mod reads;
+mod stopped_work;
 
 pub use self::apply::*;
 pub(crate) use self::queue_depths::QueueDepths;

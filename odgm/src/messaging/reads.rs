@@ -73,7 +73,7 @@ pub struct Messages<'s>(pub(crate) &'s ReplicaState);
 
 impl<'s> Messages<'s> {
     /// The key in the database for one of [`keys`].
-    fn stored_key(self, key: &[u8]) -> Vec<u8> {
+    pub(super) fn stored_key(self, key: &[u8]) -> Vec<u8> {
         self.0.space().message_record(key)
     }
 

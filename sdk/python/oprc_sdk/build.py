@@ -24,9 +24,11 @@ from pathlib import Path
 
 from . import development, hash_seed, host, immortal, json_text, packages
 from .access import check_access, has_authorize
+from .callees import called_classes
 from .classes import exported_methods, marks_of, with_module_tasks
 from .declarations import DeclarationError, Interface, interfaces_of
 from .environment import unreadable_for
+from .frozen_randomness import undrawable_for
 from .handlers import handlers
 from .lazy_table import with_lazy_table
 from .wasm import custom_section
@@ -118,7 +120,8 @@ def _import_classes(names: list[str]) -> dict[str, type]:
     # same second.
     sys.dont_write_bytecode = True
     try:
-        with host.importing(), unreadable_for(development.project_files()):
+        files = development.project_files()
+        with host.importing(), unreadable_for(files), undrawable_for(files):
             app = importlib.import_module("app")
     except Exception as error:
         sys.exit(_import_failure(error))
@@ -293,6 +296,8 @@ def _build(component: Path, names: list[str], folder: Path) -> bytes:
         entries = {name: interface.entry() for name, interface in interfaces.items()}
     except DeclarationError as error:
         sys.exit(f"error: {error}")
+    if others := sorted(called_classes(files) - {cls.__name__ for cls in classes.values()}):
+        entries = {name: entry | {"calls": others} for name, entry in entries.items()}
     section = custom_section("oprc:classes", json_text.write(entries))
     if any(map(_has_workflow, classes.values())):
         hash_seed.fix(folder)

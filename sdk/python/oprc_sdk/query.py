@@ -4,7 +4,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Literal
 
+from .classes import exported
 from .codec import Codec
+from .defaults import computed_attributes
 from .field_map import value_of
 from .hints import hints_of
 from .host import imports
@@ -31,8 +33,8 @@ class FoundObject:
     id: str
     version: int
     fields: dict[str, Any]
-    """The requested fields with the types that the class declares, without those that are missing
-    or have more than 64 KiB.
+    """The requested fields with the types that the class declares. One that the object has not
+    stored yet has its default, as in a method. For a class of another project, it is absent.
     """
 
 
@@ -124,4 +126,22 @@ def _found(cls: type, item: Any, codecs: dict[str, Codec]) -> FoundObject:
             return from_json(text)
         return value_of(f"{key} of {cls.__name__}/{item.id}", codecs[key], text)
 
-    return FoundObject(item.id, item.version, {key: value(key, text) for key, text in item.fields})
+    texts = dict(item.fields)
+    for key in item.omitted:
+        texts[key] = imports().objects.get(imports().types.ObjectRef(cls.__name__, item.id), key)
+    values = {key: value(key, text) for key, text in texts.items() if text is not None}
+    if cls in exported:
+        values |= {key: _default(cls, item.id, key) for key in codecs if key not in values}
+    return FoundObject(item.id, item.version, values)
+
+
+def _default(cls: type, id: str, key: str) -> Any:
+    """Returns what a method sees in place of a missing field, unless only the object can tell."""
+    default = getattr(cls(), key)
+    # No computation is likely to give an empty value only sometimes.
+    if default and key in computed_attributes(cls):
+        raise RuntimeError(
+            f"{cls.__name__}/{id} has not stored {key} yet, whose default only the object can "
+            f"compute; run `oprc class upgrade {cls.__name__}`"
+        )
+    return default

@@ -133,7 +133,11 @@ def _parser(pattern: str, parse: Callable[[str], Any]) -> Callable[[str], Any]:
 def _text_type(
     cls: type, name: str, write: Callable[[Any], Any], read: Callable[[str], Any]
 ) -> _Scalar:
-    return _Scalar(name, {"type": "string", "format": name}, (cls,), (str,), write, read)
+    schema: Schema = {"type": "string", "format": name}
+    if cls in (datetime, time):
+        # These formats require an offset from UTC, which a value in Python can lack.
+        schema["localTime"] = True
+    return _Scalar(name, schema, (cls,), (str,), write, read)
 
 
 def base64_text(value: bytes | bytearray) -> str:

@@ -94,6 +94,8 @@ class StateModel:
         self._check_class(hints)
         #: the attributes whose defaults can differ between calls
         self.computed = computed_attributes(cls)
+        #: whether code of the class sees the defaults while an instance is constructed
+        self.may_have_helpers = hasattr(cls, "__post_init__")
         #: the state of the latest call
         self.current: ObjectState | None = None
         self._intercept_attributes()
@@ -129,16 +131,11 @@ class StateModel:
             )
         for base in self.cls.__mro__:
             for attribute, value in vars(base).items():
-                is_mutable = isinstance(
-                    value, list | dict | set | bytearray | collections.deque | FieldMap | FieldList
-                )
-                is_instance = (
-                    dataclasses.is_dataclass(type(value)) and not value.__dataclass_params__.frozen
-                )
+                is_mutable = _is_mutable(value) or isinstance(value, FieldMap | FieldList)
                 is_constant = (
                     attribute.isupper() or attribute.startswith("__") or attribute in hints
                 )
-                if (is_mutable or is_instance) and not is_constant:
+                if is_mutable and not is_constant:
                     raise TypeError(
                         f"{name}.{attribute} has no annotation, so it would not be stored; "
                         "if it is a constant, declare a ClassVar"
@@ -309,6 +306,34 @@ def _summary(value: object) -> object:
     return len(value) if isinstance(value, (list, dict, set)) else None
 
 
+def _release_initial_values(instance: Any, model: StateModel) -> None:
+    """Makes sure that no helper keeps a default that `__post_init__` has given it.
+
+    The stored value replaces that default, so a change through the helper would be lost. A
+    `cached_property` is computed again. For any other helper, it raises `ValueMismatch`.
+    """
+    attributes = _raw(instance, "__dict__") if model.cls.__dictoffset__ else {}
+    for name in [name for name in attributes if is_cache(model.cls, name)]:
+        del attributes[name]
+
+    values = {name: _raw(instance, name) for name in model.values}
+    owners = {id(value): name for name, value in values.items() if _is_mutable(value)}
+    for name, value in values.items():
+        members = dataclasses.fields(value) if dataclasses.is_dataclass(value) else ()
+        for kept in (value, *(getattr(value, member.name, None) for member in members)):
+            if (owner := owners.get(id(kept), name)) != name:
+                raise ValueMismatch(
+                    f"it would have its own copy of {owner}, which a change of one would not "
+                    "reach; make it a @property"
+                ).within(f"cannot store {name}")
+
+
+def _is_mutable(value: Any) -> bool:
+    if dataclasses.is_dataclass(type(value)):
+        return not value.__dataclass_params__.frozen
+    return isinstance(value, list | dict | set | bytearray | collections.deque)
+
+
 class ObjectState:
     """An instance of a class with the stored values of an object.
 
@@ -319,6 +344,8 @@ class ObjectState:
         self._model = model
         self._fields = _NotingFields(fields, self)
         self.instance = model.cls()
+        if model.may_have_helpers:
+            _release_initial_values(self.instance, model)
         if model.computed:
             imports().context.forget_clock()
         self.is_written = False

@@ -18,6 +18,7 @@ import functools
 import warnings
 import weakref
 from collections.abc import Callable, Coroutine, Generator
+from contextvars import ContextVar
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
@@ -25,12 +26,14 @@ from .calls import milliseconds
 from .errors import CallError, Cancelled
 from .host import imports
 from .runtime import place, refuse
-from .runtime.call_stack import is_compensating
 
 if TYPE_CHECKING:
     from .runtime.workflow_loop import Branch, Wait, WorkflowLoop
 
 T_co = TypeVar("T_co", covariant=True)
+
+#: Whether the running code is in `Flow.compensate`, or was started there.
+is_compensating = ContextVar("is_compensating", default=False)
 
 
 class Kind(enum.Enum):
@@ -74,7 +77,7 @@ class Step(Coroutine[Any, Any, T_co]):
         self._created_at = scheduler.loop.tick()
         self._ended_at = 0
         self._limits: tuple[int | None, int | None] = (None, None)
-        self._is_shielded = False
+        self._is_interruptible = False
         self._waits: list[Wait] = []
         #: for each branch that consists of this step alone, the wait that it runs
         self._runs: dict[object, Generator[Any, None, T_co]] = {}
@@ -95,6 +98,16 @@ class Step(Coroutine[Any, Any, T_co]):
             attempts or self._limits[0],
             self._limits[1] if timeout is None else milliseconds(timeout),
         )
+        return self
+
+    def interruptible(self) -> Self:
+        """Lets a cancellation of the workflow stop a call or task, as it ends a sleep.
+
+        A task may then have had a part of its effects.
+        """
+        if self._kind is not Kind.WORK or self._state is not _State.CREATED:
+            refuse(f"the step `{self.name}`: interruptible is for a new call or task{place()}")
+        self._is_interruptible = True
         return self
 
     def abandon(self) -> None:
@@ -120,13 +133,14 @@ class Step(Coroutine[Any, Any, T_co]):
                 yield from wait
             except asyncio.CancelledError:
                 # A sleep or signal is only set aside, so that it stays usable.
-                if self._kind is Kind.WORK and not self._is_shielded and self._waits == [wait]:
-                    self.abandon()
+                if self._kind is Kind.WORK and self._waits == [wait]:
+                    self._give_up()
                 raise
             finally:
                 self._remove_wait(wait)
 
         if isinstance(self._outcome, CallError):
+            self._scheduler.loop.note_setback()
             # The timeout of a signal is an ordinary event, which excuses no forgotten step.
             if self._kind is Kind.WORK or isinstance(self._outcome, Cancelled):
                 self._scheduler.note_failure()
@@ -166,15 +180,11 @@ class Step(Coroutine[Any, Any, T_co]):
             )
         if self._state is _State.CREATED:
             self._scheduler.note_use(self)
-            self._is_shielded = is_compensating.get() or (
-                self._kind is Kind.WORK and loop.is_undoing()
-            )
-        if not self._is_shielded:
-            loop.raise_due_cancel()
+        is_work = self._kind is Kind.WORK and not self._is_interruptible
+        wait = loop.wait_for_step(self.name, is_work, is_compensating.get())
         if self._state is _State.CREATED:
             self._begin()
 
-        wait = loop.wait_for_step(self.name, self._is_shielded)
         if self._state is _State.ENDED:
             loop.ended_at[wait] = self._ended_at
             wait.set_result(None)
@@ -190,15 +200,23 @@ class Step(Coroutine[Any, Any, T_co]):
         self._begin_in_host()
         if self._limits != (None, None):
             imports().workflows.limit(self.name, *self._limits)
-        if self._is_shielded:
-            imports().workflows.shield(self.name)
+        if self._is_interruptible:
+            imports().workflows.allow_interruption(self.name)
         self._state = _State.WAITING
         self._scheduler.unfinished[self.name] = self
 
+    def _give_up(self) -> None:
+        """Its branch is cancelled. After a failure, the host decides whether the step goes on."""
+        if self._state is _State.WAITING and self._scheduler.loop.has_setback:
+            imports().workflows.leave(self.name)
+            self._state = _State.SET_ASIDE
+        else:
+            self.abandon()
+
     def _update(self, unwanted: "dict[Wait, str]") -> None:
-        """Sets the step aside or resumes it. Work that undoes something always goes on."""
-        is_wanted = (self._is_shielded and self._kind is Kind.WORK) or any(
-            wait not in unwanted for wait in self._waits
+        """Sets the step aside or resumes it. Work that may undo something always goes on."""
+        is_wanted = any(
+            wait not in unwanted or (wait.is_shielded and wait.is_work) for wait in self._waits
         )
         if self._state is _State.WAITING and not is_wanted:
             imports().workflows.set_aside(self.name)
@@ -316,6 +334,7 @@ class Scheduler:
 
     def finish(self) -> None:
         """Cancels the remaining branches, and runs their `except` and `finally` blocks."""
+        self._update_steps()
         # Parents go first, because their blocks may still need their children.
         while remaining := self.loop.orphans():
             self.loop.losers.clear()
@@ -328,7 +347,6 @@ class Scheduler:
         self.run(self.loop.create_task(self.loop.shutdown_asyncgens()))
         self._refuse_dropped()
 
-        # The host still finishes the shielded calls and tasks among them.
         for step in self.unfinished.values():
             if step._state is _State.WAITING:
                 imports().workflows.set_aside(step.name)
@@ -340,7 +358,7 @@ class Scheduler:
         """
         for step in self.unfinished.values():
             for wait in step._waits:
-                if step._state is _State.WAITING and not (wait.is_shielded or wait.on_cancel):
+                if step._state is _State.WAITING and not (wait.is_work or wait.on_cancel):
                     wait.on_cancel = functools.partial(step._cancel, outcome)
 
     def _update_steps(self) -> None:

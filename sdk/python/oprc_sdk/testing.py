@@ -239,6 +239,17 @@ class TestServer(TestClient):
         """Waits until no message, timer or schedule is due, no task runs and all workflows wait."""
         self._control("wait-until-idle", {})
 
+    def set_secret(self, cls: type, name: str, value: str) -> None:
+        """Sets a secret of a class, which `config(name)` returns in each later call.
+
+        Tests that share the server also share it.
+        """
+        self._configure(cls, "secrets", {name: value})
+
+    def set_config(self, cls: type, name: str, value: str) -> None:
+        """Like `set_secret`, for a setting. It replaces the default of the manifest."""
+        self._configure(cls, "config", {name: value})
+
     def restart(self) -> None:
         """Kills the server and starts it again. The objects keep their state."""
         self._control("restart", {})
@@ -256,6 +267,12 @@ class TestServer(TestClient):
             if pipe:
                 pipe.close()
         self._process.wait()
+
+    def _configure(self, cls: type, kind: str, values: dict[str, str]) -> None:
+        url = f"{self.url}/api/v1/classes/{cls.__name__}/{kind}"
+        status, result = _request(url, json.dumps(values).encode(), {}, "PATCH")
+        if status >= 300:
+            raise RuntimeError(f"cannot change the {kind} of {cls.__name__}: {result.decode()}")
 
     def _control(self, path: str, body: dict[str, Any]) -> None:
         status, result = _request(f"{self._control_url}/{path}", json.dumps(body).encode(), {})
@@ -338,13 +355,15 @@ def _unsecured_jwt(claims: dict[str, Any]) -> str:
     return "".join(base64.urlsafe_b64encode(part).decode().rstrip("=") + "." for part in parts)
 
 
-def _request(url: str, body: bytes | None, headers: dict[str, str]) -> tuple[int, bytes]:
+def _request(
+    url: str, body: bytes | None, headers: dict[str, str], method: str = "POST"
+) -> tuple[int, bytes]:
     """Sends JSON, never through a proxy. Returns the status and the body of the response."""
     parts = urllib.parse.urlsplit(url)
     connection = http.client.HTTPConnection(parts.netloc)
     try:
         connection.request(
-            "GET" if body is None else "POST",
+            "GET" if body is None else method,
             url.partition(parts.netloc)[2],
             body,
             {"Content-Type": "application/json", **headers},

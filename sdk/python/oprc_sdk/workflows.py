@@ -25,9 +25,9 @@ from .errors import CallError, MethodError, members_of
 from .field_map import Released, text_of
 from .host import imports
 from .outcomes import Workflow
-from .runtime import call_stack, randomness
+from .runtime import randomness
 from .state import ObjectState
-from .steps import Kind, Scheduler, Step
+from .steps import Kind, Scheduler, Step, is_compensating
 from .tasks import task_call
 
 P = ParamSpec("P")
@@ -79,7 +79,11 @@ class Flow:
                 recorded = step_values.record(body)
             _flush_output()
             self._host.end_step(recorded)
-        return cast(T, step_values.replay(name, recorded, function))
+        try:
+            return cast(T, step_values.replay(name, recorded, function))
+        except MethodError:
+            self._scheduler.loop.note_setback()
+            raise
 
     def set(self, name: str, /, **attributes: object) -> None:
         """A step that assigns attributes of the object: `flow.set("paid", status=Status.PAID)`.
@@ -210,15 +214,17 @@ class Flow:
 
     @contextmanager
     def compensate(self) -> Iterator[None]:
-        """Shields all steps that begin in a `with` block, also sleeps and signals.
+        """Holds a cancellation back until the end of a `with` block.
 
-        A cancellation of the workflow takes effect at the first wait after them.
+        Only sleeps, signals and children need that, because a cancellation stops no call or task.
         """
-        before = call_stack.is_compensating.set(True)
+        self._host.begin_compensation()
+        before = is_compensating.set(True)
         try:
             yield
         finally:
-            call_stack.is_compensating.reset(before)
+            is_compensating.reset(before)
+            self._host.end_compensation()
 
     def patched(self, name: str) -> bool:
         """Whether this workflow takes the new path of the change with this name.
@@ -337,8 +343,6 @@ def workflow(
             f"a workflow has the form `async def {method.__name__}(self, flow: Flow, ...)`"
         )
 
-    call_stack.handler_lines(method.__code__.co_filename)  # fills its cache for the snapshot
-
     # Without the check, a direct call would only create a coroutine that never runs.
     @functools.wraps(method)
     def checked(self: Any, flow: Any = None, /, *args: Any, **kwargs: Any) -> Any:
@@ -355,7 +359,7 @@ def workflow(
 def signal(name: str, value: object = None, *, workflow: str | None = None) -> None:
     """Sends a signal to all workflows of this object, or to the one with this id.
 
-    Without a workflow, it is dropped.
+    Without a workflow, it becomes a dead letter.
     """
     imports().workflows.signal(name, step_values.text_of(f"the signal {name}", value), workflow)
 
@@ -363,8 +367,8 @@ def signal(name: str, value: object = None, *, workflow: str | None = None) -> N
 def cancel_workflow(id: str | None = None) -> None:
     """Cancels all workflows of this object, or the one with this id.
 
-    Its current wait raises `Cancelled`, and later steps work. Its tasks and child workflows are
-    cancelled too, unless they undo something.
+    Its calls and tasks go on, and its children are cancelled too. Its next sleep, signal or
+    interruptible step raises `Cancelled`, and later steps work.
     """
     imports().workflows.cancel(id)
 

@@ -1,20 +1,39 @@
 """Errors of the build."""
 
 import os
+import random
 import subprocess
 import sys
 import tempfile
 import unittest
 from pathlib import Path
+from types import ModuleType
+from unittest.mock import patch
 
 from oprc_sdk.build import failure_message
+from oprc_sdk.callees import called_classes
 from oprc_sdk.environment import unreadable_for
+from oprc_sdk.frozen_randomness import undrawable_for
 
 TOOL = (
     "Traceback (most recent call last):\n"
     '  File "componentize-py", line 8, in <module>\n'
     "AssertionError: "
 )
+
+
+def errors_of_build(source: str) -> str:
+    with tempfile.TemporaryDirectory() as folder:
+        Path(folder, "oprc.toml").write_text('[class]\nname = "A"\ncomponent = "a.wasm"\n')
+        Path(folder, "app.py").write_text(source)
+        return subprocess.run(
+            [sys.executable, "-m", "oprc_sdk.build"],
+            cwd=folder,
+            env={**os.environ, "PYTHONPATH": str(Path(__file__).parent.parent)},
+            capture_output=True,
+            text=True,
+            check=False,
+        ).stderr
 
 
 class FailureMessageTest(unittest.TestCase):
@@ -35,18 +54,8 @@ class EnvironmentTest(unittest.TestCase):
             exec(compile(code, os.path.abspath("app.py"), "exec"), {"os": os})
 
     def test_default_of_a_secret_fails_the_build(self) -> None:
-        with tempfile.TemporaryDirectory() as folder:
-            Path(folder, "oprc.toml").write_text('[class]\nname = "A"\ncomponent = "a.wasm"\n')
-            Path(folder, "app.py").write_text('import os\nKEY = os.getenv("KEY", "dev")\n')
-            build = subprocess.run(
-                [sys.executable, "-m", "oprc_sdk.build"],
-                cwd=folder,
-                env={**os.environ, "PYTHONPATH": str(Path(__file__).parent.parent)},
-                capture_output=True,
-                text=True,
-                check=False,
-            )
-        self.assertRegex(build.stderr, r"read os.environ in a method.*\n  app.py:2: KEY")
+        errors = errors_of_build('import os\nKEY = os.getenv("KEY", "dev")\n')
+        self.assertRegex(errors, r"read os.environ in a method.*\n  app.py:2: KEY")
 
     def test_each_way_to_read_is_refused(self) -> None:
         for code in (
@@ -62,3 +71,59 @@ class EnvironmentTest(unittest.TestCase):
         self.addCleanup(os.environ.pop, "OPTION", None)
         self.run_as_project("os.environ.setdefault('OPTION', 'on')")
         self.run_as_project("assert os.path.expandvars('$OPTION') == 'on'")
+
+
+class RandomnessTest(unittest.TestCase):
+    def run_as_project(self, code: str) -> None:
+        source = f"import contextlib, os, random, secrets, uuid\n{code}"
+        with undrawable_for([Path("app.py")]):
+            exec(compile(source, os.path.abspath("app.py"), "exec"), {})
+
+    def test_random_key_fails_the_build(self) -> None:
+        errors = errors_of_build("from os import urandom\nKEY = urandom(32)\n")
+        self.assertRegex(errors, r"draw random values in a method.*\n  app.py:2: KEY")
+
+    def test_each_way_to_draw_is_refused(self) -> None:
+        for code in (
+            "secrets.token_hex()",
+            "random.random()",
+            "random.choice('ab')",
+            "random.Random().randint(1, 6)",
+            "random.SystemRandom().random()",
+            "random.seed(1); random.seed(); random.getrandbits(8)",
+            "class Order:\n  id = uuid.uuid4()",
+            "with contextlib.suppress(Exception): os.urandom(1)",
+        ):
+            with self.subTest(code), self.assertRaisesRegex(RuntimeError, "draw random values"):
+                self.run_as_project(code)
+
+    def test_seeded_generator_and_top_of_a_package_can_draw(self) -> None:
+        self.addCleanup(random.seed)
+        for code in (
+            "random.Random()",
+            "random.Random(1).shuffle([1, 2, 3])",
+            "random.seed(1); random.random(); random.randint(1, 6)",
+            "exec(compile('uuid.uuid4()', 'package.py', 'exec'))",
+        ):
+            with self.subTest(code):
+                self.run_as_project(code)
+
+
+class CalleesTest(unittest.TestCase):
+    def test_classes_in_calls_and_queries_are_found(self) -> None:
+        source = (
+            "import oprc_sdk\n"
+            "from oprc_sdk import message as send\n"
+            "class Tikcet: ...\n"
+            "class Stock: ...\n"
+            "class Line: ...\n"
+            "def pay(): send(Tikcet, '1'); oprc_sdk.find(Stock); print(Line)\n"
+        )
+        with tempfile.TemporaryDirectory() as folder:
+            file = Path(folder, "shop.py")
+            file.write_text(source)
+            module = ModuleType("shop")
+            module.__file__ = str(file)
+            exec(source, vars(module))
+            with patch.dict(sys.modules, shop=module):
+                self.assertEqual(called_classes([file]), {"Stock", "Tikcet"})

@@ -1,9 +1,11 @@
 import unittest
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import patch
+from uuid import uuid4
 
 from oprc_sdk import (
     CallError,
@@ -21,6 +23,7 @@ from oprc_sdk import (
     remote,
     timer,
 )
+from oprc_sdk.classes import exported
 
 
 @dataclass
@@ -167,6 +170,22 @@ class CallsTest(unittest.TestCase):
             self.calls,
             [("Stock", ("query", [("status", "=", '"open"')], "-due", ["due"], b"a", False), 9)],
         )
+
+    def test_requested_field_is_there_even_if_the_page_lacks_it(self) -> None:
+        @dataclass
+        class Show:
+            title: str = ""
+            seats: int = 14
+            serial: str = field(default_factory=lambda: uuid4().hex)
+
+        found = SimpleNamespace(id="o", version=3, fields=[], omitted=["title"])
+        self.answer = SimpleNamespace(items=[found], next=None)
+        host.imports().objects.get = lambda *_: b'"large"'
+        with patch.dict(exported, {Show: []}):
+            [item] = find(Show, fields=["title", "seats"]).items
+            self.assertEqual(item.fields, {"title": "large", "seats": 14})
+            with self.assertRaisesRegex(RuntimeError, "oprc class upgrade Show"):
+                find(Show, fields=["serial"])
 
     def test_conditions_keep_their_values(self) -> None:
         self.answer = 7

@@ -4,6 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, make_dataclass
 from datetime import datetime
 from decimal import Decimal
+from functools import cached_property
 from typing import Any
 from unittest.mock import patch
 from uuid import UUID, uuid4
@@ -236,3 +237,42 @@ class StateTest(unittest.TestCase):
 
 if __name__ == "__main__":
     unittest.main()
+
+
+@dataclass
+class Bans:
+    ids: list[str] = field(default_factory=list)
+
+
+class HelperTest(unittest.TestCase):
+    def test_change_through_a_cached_helper_is_stored(self) -> None:
+        @dataclass
+        class Room:
+            banned: list[str] = field(default_factory=list)
+
+            def __post_init__(self) -> None:
+                assert self.bans.ids is self.banned
+
+            @cached_property
+            def bans(self) -> Bans:
+                return Bans(self.banned)
+
+        model = StateModel(Room)
+        fields = MemoryFields()
+        for id in ("eve", "bob"):
+            state = ObjectState(model, fields)
+            state.instance.bans.ids.append(id)
+            state.save()
+        self.assertEqual(fields.get("banned"), b'["eve","bob"]')
+
+    def test_stored_helper_cannot_share_an_attribute(self) -> None:
+        @dataclass
+        class Room:
+            banned: list[str] = field(default_factory=list)
+            bans: Bans = field(default_factory=Bans)
+
+            def __post_init__(self) -> None:
+                self.bans = Bans(self.banned)
+
+        with self.assertRaisesRegex(TypeError, "cannot store bans: .* own copy of banned"):
+            ObjectState(StateModel(Room), MemoryFields())

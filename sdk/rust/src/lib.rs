@@ -107,7 +107,7 @@ pub mod __private {
         Target, encode, reply,
     };
     pub use crate::http::{Serve, handler};
-    pub use crate::registry::{ClassEntry, Kind, MethodEntry, Public};
+    pub use crate::registry::{ClassEntry, InterfaceEntry, Kind, MethodEntry, Public};
     pub use crate::schema::{MethodSchema, state_schema};
     pub use crate::state::{State, Stored, authorize, erase, read, upgrade, write};
     pub use crate::turn::running_class;

@@ -1,5 +1,7 @@
 //! The classes of a component. `#[oprc::methods]` adds an entry for each.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value as Json;
 use wasip2::http::types::{IncomingRequest, ResponseOutparam};
 
@@ -21,6 +23,11 @@ pub struct ClassEntry {
 }
 
 inventory::collect!(ClassEntry);
+
+/// The name of a class that `#[oprc::interface]` declares. A deployment checks that it exists.
+pub struct InterfaceEntry(pub &'static str);
+
+inventory::collect!(InterfaceEntry);
 
 /// A method, function, task or workflow.
 pub struct MethodEntry {
@@ -67,6 +74,13 @@ pub struct Handler {
 /// Returns all classes, in no particular order.
 pub(crate) fn classes() -> impl Iterator<Item = &'static ClassEntry> {
     inventory::iter::<ClassEntry>.into_iter()
+}
+
+/// Returns the names of the interfaces that stand for classes of other components.
+pub(crate) fn callees() -> BTreeSet<&'static str> {
+    let names = inventory::iter::<InterfaceEntry>.into_iter().map(|it| it.0);
+    let is_own = |name: &str| classes().any(|class| class.name == name);
+    names.filter(|name| !is_own(name)).collect()
 }
 
 /// Returns the class that is deployed under a name. The only class of a component can have any.

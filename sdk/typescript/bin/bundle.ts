@@ -20,6 +20,7 @@ import { ResolverFactory } from "rolldown/experimental";
 
 import { BLOCK_LINES, type SourceTable } from "../src/runtime/stack.js";
 import { withCallees } from "./callees.js";
+import { noteFile, perModule } from "./inputs.js";
 import { inserted, instrumented } from "./instrument.js";
 import { intlModules } from "./intl.js";
 import {
@@ -59,6 +60,8 @@ const SDK_SOURCE = dirname(sdkModule("index")) + sep;
  * the packages of the SDK.
  */
 const GENERATED = join(SDK_SOURCE, "generated") + sep;
+/** The packages behind `Intl`, whose lines a stack does not show, like those of the SDK. */
+const INTL = /node_modules.@formatjs/;
 const ENTRY = resolve("oprc-entry.js");
 const FINISH_TOP_LEVEL = `
   import { finishTopLevel } from ${JSON.stringify(sdkModule("runtime/top_level"))};
@@ -134,6 +137,11 @@ function plugin(options: PassOptions): Plugin {
   );
   return {
     name: "oprc",
+    // Also those that are removed as unused, which an edit may change. The next pass reads them
+    // again, so it has each change that this misses.
+    buildEnd() {
+      for (const id of this.getModuleIds()) if (!isSdk(id)) noteFile(id);
+    },
     resolveId: {
       filter: { id: /^[^.]/ },
       async handler(id, importer = ENTRY, { kind }) {
@@ -230,7 +238,7 @@ async function pass(options: PassOptions, sourcemap: "hidden" | false): Promise<
  * The identifiers and strings of the code. A string keeps its quotes, unless it can be the name of
  * a property.
  */
-function wordsOf(code: string): Set<string> {
+const wordsOf = perModule((code) => {
   const words = new Set<string>();
   let previous;
   for (const { type, value } of tokens(code)) {
@@ -238,7 +246,23 @@ function wordsOf(code: string): Set<string> {
     else if (type === "StringLiteral") words.add(previous === "[" ? value.slice(1, -1) : value);
     previous = value;
   }
-  return words;
+  return [...words];
+});
+
+/**
+ * Splits a bundle into its modules and what is between them, so that an edit changes few parts.
+ * The minifier moves code between modules, so its output is one part.
+ */
+function partsOf({ code, modules }: OutputChunk, isMinified: boolean): [string, string][] {
+  const parts: [id: string, code: string][] = [];
+  let end = 0;
+  for (const [id, { code: own }] of isMinified ? [] : Object.entries(modules)) {
+    const start = own ? code.indexOf(own, end) : -1;
+    if (start < 0) continue;
+    parts.push([`before ${id}`, code.slice(end, start)], [id, own!]);
+    end = start + own!.length;
+  }
+  return [...parts, ["rest", code.slice(end)]];
 }
 
 /**
@@ -247,27 +271,33 @@ function wordsOf(code: string): Set<string> {
  * spans of the form ` FIRST_COLUMN,FILE_INDEX,SOURCE_LINE`. `callees` has the entries of
  * callees.ts in place of the spans.
  */
-function sourceTable({ sources, mappings }: SourceMap, callees: string[][]): SourceTable {
+function sourceTable(
+  { sources, mappings }: SourceMap,
+  callees: Map<number, string[]>,
+): SourceTable {
   const files = sources.map((source) =>
-    source === null || isSdk(resolve(source)) ? "" : shown(source),
+    source === null || isSdk(resolve(source)) || INTL.test(source) ? "" : shown(source),
   );
-  const lines = decode(mappings).map((segments) => {
+  const blocks: string[][] = [];
+  const calleeBlocks: string[][] = [];
+  for (const [index, segments] of decode(mappings).entries()) {
+    if (index % BLOCK_LINES === 0) {
+      blocks.push([]);
+      calleeBlocks.push([]);
+    }
     const spans = segments.filter(
       ([, file, line], at) => file !== undefined && files[file] && line !== segments[at - 1]?.[2],
     );
-    return spans.map(([column, file, line]) => [column, file, line! + 1].join());
-  });
-  const outsideSdk = lines.map((spans, index) => (spans.length > 0 ? callees[index] : []));
-  return { files, blocks: blocksOf(lines), callees: blocksOf(outsideSdk) };
-}
+    if (spans.length === 0) continue;
 
-function blocksOf(entriesByLine: string[][]): string[] {
-  const lines = entriesByLine.map((entries, index) =>
-    entries.length > 0 ? `;${index + 1} ${entries.join(" ")}` : "",
-  );
-  const blocks = [];
-  while (lines.length > 0) blocks.push(`${lines.splice(0, BLOCK_LINES).join("")};`);
-  return blocks;
+    const lineOf = (entries: string[]) => `;${index + 1} ${entries.join(" ")}`;
+    blocks
+      .at(-1)!
+      .push(lineOf(spans.map(([column, file, line]) => `${column},${file},${line! + 1}`)));
+    if (callees.has(index)) calleeBlocks.at(-1)!.push(lineOf(callees.get(index)!));
+  }
+  const textOf = (lines: string[]) => `${lines.join("")};`;
+  return { files, blocks: blocks.map(textOf), callees: calleeBlocks.map(textOf) };
 }
 
 /**
@@ -296,14 +326,15 @@ export async function bundle(entry: string, classes: ValueClass[], stepTypes?: S
   const options = { entry, classes, prelude: [], nodePackages: new Set<string>() };
   let first = await pass(options, false);
   if (options.nodePackages.size > 0) first = await pass(options, false);
-  const draft = Object.entries(first.modules);
+  const draft = Object.entries(first.modules).map(([id, { code }]) => [id, code ?? ""]);
   const codeOf = (isWanted: (id: string) => boolean) =>
-    draft.flatMap(([id, { code }]) => (isWanted(id) ? code : [])).join(";\n");
+    draft.flatMap(([id, code]) => (isWanted(id) ? code : [])).join(";\n");
   // the modules of the SDK import what they need
-  const code = codeOf((id) => !isSdk(id) || id.startsWith(GENERATED));
+  const needsGlobals = (id: string) => !isSdk(id) || id.startsWith(GENERATED);
+  const code = codeOf(needsGlobals);
   rejectMissingGlobals(codeOf(isOwn), code);
-  warnOfSlowHashes(draft.filter(([, module]) => module.code).map(([id]) => id));
-  const words = wordsOf(code);
+  warnOfSlowHashes(draft.filter(([, text]) => text).map(([id]) => id));
+  const words = new Set(draft.flatMap(([id, text]) => (needsGlobals(id) ? wordsOf(id, text) : [])));
   // the SDK runs a workflow with promises, also one that is not `async`
   if (stepTypes) words.add("Promise");
   if (first.imports.some((name) => name.startsWith("wasi:sockets/"))) {
@@ -324,10 +355,10 @@ export async function bundle(entry: string, classes: ValueClass[], stepTypes?: S
   prelude.push(...intlModules(code, codeOf(isOwn)));
   const hasPackages = draft.some(([id]) => !isSdk(id) && !isOwn(id));
   const chunk = await pass({ ...options, prelude, usesPromises, hasPackages, stepTypes }, "hidden");
-  const named = withCallees(chunk.code);
+  const named = withCallees(partsOf(chunk, !hasPackages));
   const table = sourceTable(chunk.map!, named.callees);
   return {
-    code: `${named.code}\nfunction oprcSourceTable$() { return ${JSON.stringify(table)}; }`,
+    code: named.code,
     table,
     usesPromises,
     servesHttp,

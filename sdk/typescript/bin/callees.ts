@@ -5,9 +5,26 @@
 import { parseSync, type ESTree } from "rolldown/utils";
 
 import { NOT_A_FUNCTION } from "../src/runtime/stack.js";
+import { perModule } from "./inputs.js";
 import { inserted, isFunction, isNode, type Insertion } from "./instrument.js";
 
 type Node = ESTree.Node;
+
+/** What is called at one position. */
+interface Callee {
+  name: string;
+  /** If it is a variable, its name in the bundle. */
+  variable?: string;
+}
+
+/** The result for a part of a bundle. Its lines count from 0. */
+interface Analysis {
+  code: string;
+  lineBreaks: number;
+  /** The functions that its top level declares. */
+  functions: string[];
+  calls: { line: number; column: number; callees: Callee[] }[];
+}
 
 /** A callee in short, such as `blob.bytes`. Empty if it has no name. */
 function nameOf(node: Node, isReceiver = false): string {
@@ -30,17 +47,9 @@ function visitChildren(node: Node, visit: (child: Node) => void): void {
   }
 }
 
-/**
- * Returns the `callees` of each line of a bundle, as `COLUMN,NAME,NAME...`, and its new `code`,
- * whose `catch` blocks name the callee. Lines and columns stay as they are.
- */
-export function withCallees(code: string): { code: string; callees: string[][] } {
+const analyse = perModule((code): Analysis => {
   const { program } = parseSync("bundle.js", code, { preserveParens: false });
-  // a call of these cannot fail in this way
-  const declared = new Set(
-    program.body.map((node) => node.type === "FunctionDeclaration" && node.id?.name),
-  );
-  const names = new Map<number, Set<string>>();
+  const callees = new Map<number, Callee[]>();
   const insertions: Insertion[] = [];
   let position = 0;
 
@@ -53,9 +62,9 @@ export function withCallees(code: string): { code: string; callees: string[][] }
     call.arguments.forEach(visit);
 
     const name = nameOf(callee);
-    if (name && !(callee.type === "Identifier" && declared.has(callee.name))) {
-      names.set(position, (names.get(position) ?? new Set<string>()).add(name));
-    }
+    if (!name) return;
+    const variable = callee.type === "Identifier" ? callee.name : undefined;
+    callees.set(position, [...(callees.get(position) ?? []), { name, variable }]);
   };
   const visit = (node: Node): void => {
     if (node.type === "CallExpression" || node.type === "NewExpression") return visitCall(node);
@@ -73,21 +82,51 @@ export function withCallees(code: string): { code: string; callees: string[][] }
     if (isFunction(node)) position = outer;
   };
   visit(program);
-  return { code: inserted(code, insertions), callees: byLine(code, names) };
-}
+  return {
+    code: inserted(code, insertions),
+    lineBreaks: code.split("\n").length - 1,
+    functions: program.body.flatMap((it) => (it.type === "FunctionDeclaration" ? it.id!.name : [])),
+    calls: located(code, callees),
+  };
+});
 
 /** The columns of QuickJS count bytes. */
-function byLine(code: string, names: Map<number, Set<string>>): string[][] {
-  const positions = [...names.keys()].sort((a, b) => b - a);
+function located(code: string, callees: Map<number, Callee[]>): Analysis["calls"] {
+  const positions = [...callees.keys()].sort((a, b) => b - a);
   let start = 0;
-  return code.split("\n").map((line) => {
-    const entries = [];
-    while ((positions.at(-1) ?? Infinity) < start + line.length) {
+  return code.split("\n").flatMap((text, line) => {
+    const calls = [];
+    while ((positions.at(-1) ?? Infinity) < start + text.length) {
       const position = positions.pop()!;
       const column = Buffer.byteLength(code.slice(start, position));
-      entries.push([column, ...names.get(position)!].join());
+      calls.push({ line, column, callees: callees.get(position)! });
     }
-    start += line.length + 1;
-    return entries;
+    start += text.length + 1;
+    return calls;
   });
+}
+
+/**
+ * Returns the `callees` of each line of a bundle, as `COLUMN,NAME,NAME...`, and its new `code`,
+ * whose `catch` blocks name the callee. Lines and columns stay as they are. The `parts` of the
+ * bundle have whole statements and lines.
+ */
+export function withCallees(parts: [id: string, code: string][]) {
+  const analyses = parts.map(([id, code]) => analyse(id, code));
+  // a call of these cannot fail in this way
+  const declared = new Set<string | undefined>(analyses.flatMap(({ functions }) => functions));
+
+  const byLine = new Map<number, string[]>();
+  let firstLine = 0;
+  for (const { calls, lineBreaks } of analyses) {
+    for (const { line, column, callees } of calls) {
+      const names = callees.filter((it) => !declared.has(it.variable)).map((it) => it.name);
+      if (names.length === 0) continue;
+      const entries = byLine.get(firstLine + line) ?? [];
+      entries.push([column, ...new Set(names)].join());
+      byLine.set(firstLine + line, entries);
+    }
+    firstLine += lineBreaks;
+  }
+  return { code: analyses.map(({ code }) => code).join(""), callees: byLine };
 }

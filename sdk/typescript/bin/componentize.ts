@@ -74,17 +74,39 @@ const RUNS_MAX = 5;
 const EXCEPTION =
   /Failed to (?:finish JavaScript module evaluation|declare JavaScript module): (?:Error: )?([^]*?)(?:\n +at |$)/;
 
-/** Runs the top level of the bundle, and returns a component that starts from the result. */
-async function snapshot(options: ComponentizeOpts, table: SourceTable): Promise<Buffer> {
+/**
+ * The engine frees the text of an imported module when it has compiled it. That of the entry would
+ * stay in the snapshot twice.
+ */
+const ENTRY = 'import "./table.js"; export * from "./bundle.js";';
+
+/**
+ * Runs the top level of the bundle, and returns a component that starts from the result. The
+ * modules are written to the folder of the WIT.
+ */
+async function snapshot(
+  options: Omit<ComponentizeOpts, "jsSource">,
+  code: string,
+  table: SourceTable,
+): Promise<Buffer> {
+  const moduleRoot = options.witPath;
+  const jsPath = join(moduleRoot, "entry.js");
+  writeFileSync(jsPath, ENTRY);
+  writeFileSync(
+    join(moduleRoot, "table.js"),
+    `Object.defineProperty(globalThis, "oprcSourceTable$", { value: ${JSON.stringify(table)} });`,
+  );
+
   let ranks: Ranks | undefined = {};
   for (let run = 0; run < RUNS_MAX; run++) {
-    const jsSource = [
-      options.jsSource,
+    const lines = [
+      code,
       `function oprcRanks$() { return ${JSON.stringify(ranks)}; }`,
       "globalThis.oprcRequestRanks$?.();",
-    ].join("\n");
+    ];
+    writeFileSync(join(moduleRoot, "bundle.js"), lines.join("\n"));
     try {
-      return (await componentize({ ...options, jsSource })).component;
+      return (await componentize({ ...options, jsSource: ENTRY, jsPath, moduleRoot })).component;
     } catch (error) {
       const report = (error as Error).message;
       const message = EXCEPTION.exec(report)?.[1];
@@ -101,14 +123,14 @@ async function snapshot(options: ComponentizeOpts, table: SourceTable): Promise<
   );
 }
 
-/** Returns the bytes of the component. */
+/** Returns the bytes of the component, in parts. */
 export async function buildComponent({
   entry,
   classes,
   world: guestWorld,
   stepTypes,
   isDevelopment,
-}: ComponentOptions): Promise<Uint8Array> {
+}: ComponentOptions): Promise<Buffer[]> {
   const { code, table, usesPromises, servesHttp, authorizes } = await bundle(
     entry,
     classes,
@@ -120,8 +142,8 @@ export async function buildComponent({
     writeFileSync(join(witPath, "component.wit"), worldsFor(code, authorizes));
     const methodsWorld = usesPromises ? "async-component" : "component";
     const world = servesHttp ? "http-component" : methodsWorld;
-    const options = { witPath, world, jsSource: code, sync: !usesPromises, optSize: isDevelopment };
-    const built = await snapshot(options, table);
+    const options = { witPath, world, sync: !usesPromises, optSize: isDevelopment };
+    const built = await snapshot(options, code, table);
     // Relinking only makes calls faster, and depends on the version of the engine.
     return withStackLimit(process.env.OPRC_ENGINE_TUNING === "0" ? built : await relinked(built));
   } finally {

@@ -26,9 +26,11 @@ import {
   hasAuthorize,
   rejectUserAsInitialValue,
 } from "./authorize.js";
+import { CALLING, checkClassNames, type NamedClass } from "./class_names.js";
 import { cacheCompiledCode, createProgram, place, ts } from "./compiler.js";
 import { declaredErrors, descriptionOf, hasTag, resultDescription } from "./doc_comments.js";
 import { exportsApplication, hasHandlerTypes, isStaticHandler } from "./handlers.js";
+import { checkHelpers } from "./helpers.js";
 import { isVisible, lineageOf, memberError, signatureOf } from "./members.js";
 import { privateTargets } from "./private_targets.js";
 import { calledByManifest, type ManifestClass } from "./project.js";
@@ -63,11 +65,6 @@ interface ExportedClass {
 
 const TYPES =
   "the types of JSON, undefined, bigint, Date, Uint8Array, Map, Set, and your own classes";
-/**
- * The functions of the SDK whose first argument names a class, and whose type argument has its
- * methods.
- */
-const CALLING = ["remote", "functions", "message", "call"];
 const NO_STATE: StateSchema = { type: "object", properties: {}, $defs: {} };
 
 /** Reads the classes with these `names` from the module `source`. */
@@ -101,6 +98,7 @@ export function readDeclaration(
   // The states come first, so that a change of a method cannot change the name under which a class
   // of values is stored.
   const states = found.map(({ name, type }) => reader.state(name, type));
+  const calls = reader.otherClasses(found);
   const declared = found.map(
     ({ name, exportName, type, statics }, index): [string, DeclaredClass] => {
       const authorize = reader.hasAuthorize(type, statics);
@@ -110,7 +108,7 @@ export function readDeclaration(
         throw new Error(`the class ${name} has no public methods`);
       }
       const doc = reader.doc(type.symbol);
-      return [name, { exportName, doc, state: states[index], methods, handler, authorize }];
+      return [name, { exportName, doc, state: states[index], methods, handler, authorize, calls }];
     },
   );
   for (const name of absent) {
@@ -187,6 +185,12 @@ class Reader {
     };
   }
 
+  /** The names of the classes that the source calls, apart from its `own`. */
+  otherClasses(own: NamedClass[]): string[] | undefined {
+    const names = checkClassNames(this.#checker, this.#calls, own);
+    return names.length > 0 ? names : undefined;
+  }
+
   /** The names of those `others` that look like classes of oprc. All types must have been read. */
   unlisted(found: ExportedClass[], others: ExportedClass[]): string[] {
     const listed = this.#manifest.flatMap(({ name }) => name ?? []);
@@ -228,7 +232,8 @@ class Reader {
         `${className}.${name} is not stored, so each call begins with its initial value; /** @transient */ confirms that`,
       );
     try {
-      return new Deriver(this.#checker, this.valueClasses).state(type, onTransient);
+      const schema = new Deriver(this.#checker, this.valueClasses).state(type, onTransient);
+      return checkHelpers(this.#checker, type) ? { ...schema, mayHaveHelpers: true } : schema;
     } catch (error) {
       if (!(error instanceof UnsupportedType)) throw error;
       const hint = `hint: a property can have ${TYPES}. Keep anything else in a #private property, which lasts for one call`;

@@ -1,5 +1,5 @@
 // Passes the promises of the project's own code to src/runtime/with_promises.ts, which explains
-// why. For workflows, it also marks the handlers of failures (src/workflow/protection.ts).
+// why.
 import { parseSync, type ESTree } from "rolldown/utils";
 
 type Node = ESTree.Node;
@@ -15,8 +15,6 @@ interface Scope {
   isAsync: boolean;
   /** Whether it is written as an argument of a call. */
   isCallback: boolean;
-  /** Whether the node is in one of its `catch` or `finally` blocks. */
-  isInHandler?: boolean;
 }
 
 const CALLS = ["CallExpression", "ChainExpression", "NewExpression"];
@@ -79,10 +77,6 @@ const isForEachCallback = (node: Node, parent: Node) =>
   parent.arguments[0] === node &&
   node.type !== "SpreadElement";
 
-const isHandler = (node: Node, parent: Node) =>
-  (parent.type === "CatchClause" && parent.body === node) ||
-  (parent.type === "TryStatement" && parent.finalizer === node);
-
 /** The function of the runtime that gets the value of `node`, if any. */
 function observerOf(node: Node, parent: Node, scope: Scope): Observer | undefined {
   if (parent.type === "AwaitExpression") return "awaited";
@@ -101,26 +95,6 @@ function observerOf(node: Node, parent: Node, scope: Scope): Observer | undefine
 }
 
 /**
- * A handler sets the protection while it runs. It restores the outer one at its end and at each
- * `await`, where the caller of its function may continue.
- */
-function protectionWrappers(node: Node, parent: Node, { isInHandler }: Scope): Wrapper[] {
-  const enter = " oprcMode$.enterHandler(";
-  const leave = " oprcMode$.setProtection(oprcOuter$";
-  if (isHandler(node, parent)) {
-    if (isInHandler) return [[`{${enter});`, "}"]];
-    return [
-      [`{ const oprcOuter$ = oprcMode$.protection();${enter}); try `, ` finally {${leave}); } }`],
-    ];
-  }
-
-  const wrappers: Wrapper[] = [];
-  if (isInHandler && parent.type === "AwaitExpression") wrappers.push([`${leave}, (`, "))"]);
-  if (isInHandler && node.type === "AwaitExpression") wrappers.push([enter, ")"]);
-  return wrappers;
-}
-
-/**
  * Whether a node is a `this` through which a workflow may read its state. After `new`, a call in
  * its place would be taken for the constructor.
  */
@@ -135,7 +109,7 @@ function scopeWithin(node: Node, parent: Node, scope?: Scope): Scope | undefined
     const name = functionName(node, parent) ?? scope?.name ?? "";
     return { name, isAsync: node.async, isCallback: isArgument(node, parent) };
   }
-  return scope && isHandler(node, parent) ? { ...scope, isInHandler: true } : scope;
+  return scope;
 }
 
 /** Insertions at the same position keep their order. */
@@ -156,7 +130,7 @@ export function instrumented(code: string, file: string, hasWorkflows: boolean):
 
   /** The outermost comes first. */
   const wrappersOf = (node: Node, parent: Node, scope: Scope): Wrapper[] => {
-    const wrappers = hasWorkflows ? protectionWrappers(node, parent, scope) : [];
+    const wrappers: Wrapper[] = [];
     const observe = (observer: Observer) => {
       const line = lineStarts.findLastIndex((start) => start <= node.start) + 1;
       const place = [file, line, scope.name].map((part) => JSON.stringify(part)).join(", ");

@@ -4,6 +4,7 @@ import { existsSync, readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 
 import type { Service } from "../src/intl/formats.js";
+import { dateData } from "./date_locales.js";
 import { sdkModule } from "./platform.js";
 
 /**
@@ -24,6 +25,13 @@ const LOCALES = [
   /["`]([a-z]{2,3}(?:-[A-Z][a-z]{3})?-(?:[A-Z]{2}|\d{3}))(?:-u-[\w-]+)?["`]/g,
   /(?:[lL]ocale\w*|Intl\.\w+)(?:\(|: | = )\[?["`]([a-z]{2,3}(?:-[A-Z][a-z]{3})?)["`]/g,
 ];
+
+const CANONICAL_LOCALES = `
+  import { getCanonicalLocales } from "@formatjs/intl-getcanonicallocales";
+  Intl.getCanonicalLocales = getCanonicalLocales;`;
+
+/** The results of `dateData` as code, by its arguments. */
+const dateTexts = new Map<string, string>();
 
 const packageOf = (service: string) => `@formatjs/intl-${service.toLowerCase()}`;
 
@@ -55,6 +63,25 @@ function localesOf(ownCode: string): string[] {
   );
 }
 
+/** The code of the module that adds the data of `DateTimeFormat`. */
+function datesModule(locales: string[], hasRanges: boolean): string {
+  const modules = new Set(locales.flatMap((tag) => dataModule("DateTimeFormat", tag) ?? []));
+  const additions = [...modules].map((module) => {
+    const key = `${module} ${hasRanges}`;
+    const file = fileURLToPath(import.meta.resolve(module));
+    if (!dateTexts.has(key)) dateTexts.set(key, JSON.stringify(dateData(file, hasRanges)));
+    return `dates.addLocale(${dateTexts.get(key)});`;
+  });
+  return [
+    `import * as dates from ${JSON.stringify(sdkModule("intl/dates"))};`,
+    `import { prepareDates } from ${JSON.stringify(sdkModule("intl/formats"))};`,
+    `import "${packageOf("DateTimeFormat")}/add-all-tz.js";`,
+    ...additions,
+    hasRanges ? "" : "dates.removeRanges();",
+    `prepareDates(${JSON.stringify(locales)}, dates.selectPatterns);`,
+  ].join("\n");
+}
+
 /**
  * Returns the code of the modules that give `code` what it uses of `Intl`. `ownCode` is the part of
  * it from the project.
@@ -70,26 +97,22 @@ export function intlModules(code: string, ownCode: string): string[] {
   const modules = [load(sdkModule("intl/namespace"))];
   if (sorts) modules.push(load(sdkModule("intl/collator")));
   if (services.length > 0 || /\bIntl\.(Locale|getCanonicalLocales)\b/.test(code)) {
-    modules.push(
-      load(
-        ...["getCanonicalLocales", "Locale"].map((name) => `${packageOf(name)}/polyfill-force.js`),
-      ),
-    );
+    // The polyfill of the first one would be a second copy of what `Locale` imports.
+    modules.push(CANONICAL_LOCALES, load(`${packageOf("Locale")}/polyfill-force.js`));
   }
   if (services.length === 0) return modules;
   const locales = localesOf(ownCode);
-  for (const service of services) {
+  const plain = services.filter((service) => service !== "DateTimeFormat");
+  for (const service of plain) {
     modules.push(load(`${packageOf(service)}/polyfill-force.js`));
-    if (service === "DateTimeFormat" && !code.includes("formatRange")) {
-      modules.push(load(sdkModule("intl/without_ranges")));
-    }
     modules.push(load(...locales.flatMap((tag) => dataModule(service, tag) ?? [])));
   }
-  if (services.includes("DateTimeFormat")) {
-    modules.push(load(`${packageOf("DateTimeFormat")}/add-all-tz.js`));
-  }
-  const [path, ...args] = [sdkModule("intl/formats"), services, locales].map((value) =>
+  const hasDates = services.includes("DateTimeFormat");
+  if (hasDates) modules.push(load(`${packageOf("DateTimeFormat")}/polyfill-force.js`));
+
+  const [path, ...args] = [sdkModule("intl/formats"), plain, locales].map((value) =>
     JSON.stringify(value),
   );
-  return [...modules, `import { prepare } from ${path}; prepare(${args});`];
+  modules.push(`import { prepare } from ${path}; prepare(${args});`);
+  return hasDates ? [...modules, datesModule(locales, code.includes("formatRange"))] : modules;
 }

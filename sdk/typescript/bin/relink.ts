@@ -52,23 +52,30 @@ const memoryModule = (pages: string) => `(module
 
 const assemble = async (text: string) => Buffer.from(await parse(text));
 
+const withModules = (component: Buffer, change: (module: Buffer) => Buffer[]) =>
+  Buffer.concat(
+    mapSections(component, ({ id, content }) =>
+      id === MODULE_SECTION ? change(content) : content,
+    ),
+  );
+
 /** Returns the component with the same interface and state. Throws if its layout is unknown. */
 export async function relinked(outer: Buffer): Promise<Buffer> {
   const [inner] = contentsOf(outer, COMPONENT_SECTION);
   const modules = await relinkedModules(contentsOf(inner, MODULE_SECTION));
 
-  const outline = mapSections(inner, MODULE_SECTION, (module) => withSections(module, []));
+  const outline = withModules(inner, (module) => withSections(module, []));
   const component = new ComponentText(await print(outline));
   bypassShim(component);
   connectModules(component);
   dropLoader(component);
 
   const text = component.print([MAIN, ENGINE, BINDINGS].map((index) => `$module${index}`));
-  return mapSections(await assemble(text), MODULE_SECTION, () => modules.shift()!);
+  return withModules(await assemble(text), () => modules.shift()!);
 }
 
 /** Returns the modules with the memory, the engine and the bindings. */
-async function relinkedModules(modules: Buffer[]): Promise<Buffer[]> {
+async function relinkedModules(modules: Buffer[]): Promise<Buffer[][]> {
   const main = await headerOf(modules[MAIN]);
   const memory = await assemble(memoryModule(found(main, /\(memory \(;0;\) (\d+)\)/)));
   const data = sectionsOf(modules[MAIN]).filter(({ id }) => id === DATA_SECTION);
@@ -86,10 +93,10 @@ const isBody = ({ id }: Section) =>
 /** The text of a module without its functions and data. */
 function headerOf(module: Buffer): Promise<string> {
   const header = sectionsOf(module).filter((section) => !isBody(section));
-  return print(withSections(module, header));
+  return print(Buffer.concat(withSections(module, header)));
 }
 
-async function withHeader(module: Buffer, header: string): Promise<Buffer> {
+async function withHeader(module: Buffer, header: string): Promise<Buffer[]> {
   const sections = [...sectionsOf(await assemble(header)), ...sectionsOf(module).filter(isBody)];
   sections.sort((left, right) => left.id - right.id);
   return withSections(module, sections);

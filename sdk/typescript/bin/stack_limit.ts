@@ -10,6 +10,8 @@ import {
   mapSections,
   MODULE_SECTION,
   Reader,
+  type Parts,
+  type Section,
 } from "./wasm.js";
 
 /** The stack is at the start of the memory, and grows down from this address. */
@@ -19,11 +21,17 @@ const RESERVE_BYTES = 128 * 1024;
 /** `JS_TAG_UNINITIALIZED`, which stands for "no exception". */
 const NO_EXCEPTION = 4;
 
+/** The engine creates its runtime before it loads any module, so that is below this address. */
+const RUNTIME_END = 4 * STACK_BYTES;
+
 /** An active data segment begins with these bytes, its address, and the instruction `end`. */
 const SEGMENT_START = Buffer.of(0x00, 0x41);
 const END = Buffer.of(0x0b);
 
-/** The memory that a data section describes. It is empty unless all addresses are constants. */
+/**
+ * The start of the memory that a data section describes. It is empty unless the addresses are
+ * constants.
+ */
 function memoryOf(section: Buffer): Buffer {
   const reader = new Reader(section);
   const segments = [];
@@ -31,6 +39,7 @@ function memoryOf(section: Buffer): Buffer {
   for (let left = reader.number(); left > 0; left--) {
     if (!reader.take(SEGMENT_START.length).equals(SEGMENT_START)) return Buffer.alloc(0);
     const address = reader.number();
+    if (address >= RUNTIME_END) break;
     reader.take(END.length);
     const bytes = reader.take(reader.number());
     segments.push({ address, bytes });
@@ -65,29 +74,30 @@ function limitAddress(memory: Buffer): number | undefined {
 }
 
 /** Returns the data section with a last segment, which writes the limit to `address`. */
-function withLimitAt(section: Buffer, address: number): Buffer {
+function withLimitAt(section: Buffer, address: number): Buffer[] {
   const limit = Buffer.alloc(4);
   limit.writeUInt32LE(RESERVE_BYTES);
   const segment = [SEGMENT_START, encoded(address), END, encoded(limit.length), limit];
   const reader = new Reader(section);
-  return Buffer.concat([encoded(reader.number() + 1), reader.rest, ...segment]);
+  return [encoded(reader.number() + 1), reader.rest, ...segment];
 }
 
 /** Returns the component with the limit. Throws if the engine does not have the expected layout. */
-export function withStackLimit(component: Buffer): Buffer {
+export function withStackLimit(component: Buffer): Buffer[] {
   let runtimes = 0;
-  const inData = (content: Buffer): Buffer => {
-    const address = limitAddress(memoryOf(content));
+  const inModule = ({ id, content }: Section): Parts => {
+    const address = id === DATA_SECTION ? limitAddress(memoryOf(content)) : undefined;
     if (address === undefined) return content;
     runtimes++;
     return withLimitAt(content, address);
   };
-  const inModule = (module: Buffer) => mapSections(module, DATA_SECTION, inData);
   // Unless it was linked again, the component with the engine is inside another one.
-  const inComponent = (outer: Buffer): Buffer =>
-    mapSections(mapSections(outer, MODULE_SECTION, inModule), COMPONENT_SECTION, inComponent);
+  const inComponent = ({ id, content }: Section): Parts => {
+    if (id === COMPONENT_SECTION) return mapSections(content, inComponent);
+    return id === MODULE_SECTION ? mapSections(content, inModule) : content;
+  };
 
-  const limited = inComponent(component);
+  const limited = mapSections(component, inComponent);
   if (runtimes !== 1) {
     throw new Error(
       "cannot set the stack limit of QuickJS; use the version of componentize-qjs that oprc-sdk requires",

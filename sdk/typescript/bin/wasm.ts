@@ -12,10 +12,13 @@ export const FUNCTION_SECTION = 3;
 export const CODE_SECTION = 10;
 export const DATA_SECTION = 11;
 
-export interface Section {
+export interface Section<Content = Buffer> {
   id: number;
-  content: Buffer;
+  content: Content;
 }
+
+/** Bytes in parts, because each level of a component would otherwise copy many megabytes. */
+export type Parts = Buffer | Buffer[];
 
 export class Reader {
   rest: Buffer;
@@ -57,23 +60,17 @@ export const contentsOf = (binary: Buffer, id: number): Buffer[] =>
   sectionsOf(binary).flatMap((section) => (section.id === id ? [section.content] : []));
 
 /** Returns a module or component with these sections in place of its own. */
-export function withSections(binary: Buffer, sections: Section[]): Buffer {
-  const parts = sections.flatMap(({ id, content }) => [
-    Buffer.of(id),
-    encoded(content.length),
-    content,
-  ]);
-  return Buffer.concat([binary.subarray(0, PREAMBLE_BYTES), ...parts]);
+export function withSections(binary: Buffer, sections: Section<Parts>[]): Buffer[] {
+  const encodedSections = sections.flatMap(({ id, content }) => {
+    const parts = [content].flat();
+    const bytes = parts.reduce((sum, { length }) => sum + length, 0);
+    return [Buffer.of(id), encoded(bytes), ...parts];
+  });
+  return [binary.subarray(0, PREAMBLE_BYTES), ...encodedSections];
 }
 
-/** Returns a module or component in which `change` has replaced each section with this id. */
-export function mapSections(
-  binary: Buffer,
-  id: number,
-  change: (content: Buffer) => Buffer,
-): Buffer {
-  const sections = sectionsOf(binary).map((section) =>
-    section.id === id ? { id, content: change(section.content) } : section,
-  );
+/** Returns a module or component in which `change` has replaced the content of each section. */
+export function mapSections(binary: Buffer, change: (section: Section) => Parts): Buffer[] {
+  const sections = sectionsOf(binary).map((it) => ({ id: it.id, content: change(it) }));
   return withSections(binary, sections);
 }

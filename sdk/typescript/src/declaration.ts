@@ -46,6 +46,8 @@ export interface DeclaredClass {
   /** Whether it has the method `authorize`. */
   authorize?: boolean;
   doc?: string;
+  /** The classes of other components that the source names. */
+  calls?: string[];
   state: StateSchema;
   /** By their names in the source. */
   methods: Record<string, DeclaredMethod>;

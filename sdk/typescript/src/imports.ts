@@ -119,7 +119,7 @@ export interface Condition {
 }
 
 export interface FoundPage {
-  items: { id: string; version: bigint; fields: [string, Uint8Array][] }[];
+  items: { id: string; version: bigint; fields: [string, Uint8Array][]; omitted: string[] }[];
   next: Option<Uint8Array>;
 }
 
@@ -127,6 +127,7 @@ export interface Objects {
   invoke(object: ObjectRef, method: string, payload: Uint8Array): Uint8Array;
   invokeAsCaller(object: ObjectRef, method: string, payload: Uint8Array): Uint8Array;
   call(className: string, name: string, payload: Uint8Array): Uint8Array;
+  get(object: ObjectRef, key: string): Option<Uint8Array>;
   find(
     className: string,
     query: {
@@ -158,9 +159,12 @@ export interface Workflows {
   sleep(name: string, until: DueTime): void;
   awaitSignal(name: string, signal: string, timeout: Option<bigint>): void;
   limit(name: string, attempts: Option<number>, timeout: Option<bigint>): void;
-  shield(name: string): void;
+  allowInterruption(name: string): void;
+  beginCompensation(): void;
+  endCompensation(): void;
   next(): { step: string; outcome: Result<Uint8Array, HostFailure> };
   setAside(name: string): void;
+  leave(name: string): void;
   resume(name: string): void;
   abandon(name: string): void;
   patched(name: string): boolean;

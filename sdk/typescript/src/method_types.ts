@@ -80,6 +80,11 @@ export interface StepOptions {
   attempts?: number;
   /** The milliseconds for all attempts together. Then the step fails with `timeout`. */
   timeout?: number;
+  /**
+   * Lets a cancellation of the workflow stop the step, as it ends a sleep. A task may then have had
+   * a part of its effects.
+   */
+  interruptible?: boolean;
 }
 
 /**
@@ -135,8 +140,8 @@ export interface Flow {
   ): Promise<{ step: string; value: Awaited<S[number]> }>;
 
   /**
-   * Runs `body`, whose steps a cancellation does not stop. Calls and tasks in `catch` and `finally`
-   * blocks have this protection anyway.
+   * Runs `body`, and holds a cancellation back until its promise is settled. Only sleeps, signals
+   * and children need that, because a cancellation stops no call or task.
    */
   compensate<T>(body: () => T): T;
 

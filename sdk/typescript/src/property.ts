@@ -1,4 +1,5 @@
 // A property with one field. It is loaded at its first use, and encoded only after a use.
+import { ValueError } from "./errors.js";
 import type { CountedFields } from "./field_map.js";
 import { loadedFrom, textOf } from "./field_text.js";
 import { toBytes } from "./json.js";
@@ -25,6 +26,11 @@ export class Property {
   #loaded: Loaded | undefined;
   /** In a workflow, returns the initial value again. */
   #initial?: () => unknown;
+  /**
+   * The initial value, if a helper may have kept it, with its last text. While it `isShared` with
+   * `value`, its changes are stored.
+   */
+  #watched?: { value: object; text: string | undefined; isShared: boolean };
 
   constructor(name: string, type: FieldCodec, fields: CountedFields) {
     this.name = name;
@@ -32,9 +38,17 @@ export class Property {
     this.#fields = fields;
   }
 
+  /** Makes a change of the initial value fail if it would not be stored. */
+  watchInitial(): void {
+    const { value } = this;
+    if (typeof value !== "object" || value === null) return;
+    this.#watched = { value, text: this.#textIfValid(value), isShared: false };
+  }
+
   load(): void {
     const stored = this.#fields.getText(this.name);
     if (stored == null) {
+      if (this.#watched) this.#checkWatched(this.#watched.value === this.value);
       this.#text = this.#encode();
       this.state = "missing";
       return;
@@ -48,6 +62,7 @@ export class Property {
     this.value = this.#loaded.value;
     this.#text = stored;
     if (usesInitial) {
+      if (this.#watched) this.#checkWatched(true);
       this.#text = this.#encode();
       // A longer text has the initial values of new members.
       this.state = this.#text!.length > stored.length ? "incomplete" : "compared";
@@ -85,6 +100,7 @@ export class Property {
 
   /** Starts again from an initial value. */
   reset(initial: unknown): void {
+    if (this.#watched) this.#checkWatched(false);
     this.value = initial;
     this.#text = undefined;
     this.state = "unused";
@@ -92,6 +108,7 @@ export class Property {
 
   /** Writes the field if the value has changed. */
   saveChange(): void {
+    if (this.#watched && !this.#watched.isShared) this.#checkWatched(false);
     if (this.state === "unused") return;
     if (this.state === "parsed") {
       if (this.#loaded!.comparer.isSame(this.value, this.#loaded!.snapshot)) return;
@@ -120,6 +137,29 @@ export class Property {
   keepInitial(): void {
     if (!this.hasUnstoredInitial()) return;
     this.#fields.initialize(this.name, toBytes(this.#text!));
+  }
+
+  /** Throws if the initial value has had a change that is lost. `isShared` applies from now on. */
+  #checkWatched(isShared: boolean): void {
+    const watched = this.#watched!;
+    const text = this.#textIfValid(watched.value);
+    if (text !== watched.text && !watched.isShared) {
+      throw new ValueError(
+        `cannot store a change of ${this.name}: a helper has kept its initial value since the ` +
+          "construction; create the helper in a getter or a method",
+      );
+    }
+    watched.text = text;
+    watched.isShared = isShared;
+  }
+
+  #textIfValid(value: object): string | undefined {
+    try {
+      return this.#type.stringify(value);
+    } catch {
+      // An attempt to store it reports the reason.
+      return undefined;
+    }
   }
 
   #encode(): string | undefined {

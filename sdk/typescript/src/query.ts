@@ -1,11 +1,11 @@
 // Queries for objects by the values of their fields. The host checks their names and types against
 // the deployed class.
-import { named, shown } from "./errors.js";
+import { named, shown, ValueError } from "./errors.js";
 import type { FieldList } from "./field_list.js";
 import type { FieldMap } from "./field_map.js";
 import { unreadable } from "./field_text.js";
 import { host } from "./host.js";
-import type { Condition, Operator } from "./imports.js";
+import type { Condition, FoundPage, Operator } from "./imports.js";
 import { isPlainObject, plain, stringify, toText, type Members } from "./json.js";
 import { StateModel } from "./state.js";
 import { own } from "./values.js";
@@ -57,7 +57,7 @@ export type Query<T, K extends FieldName<T> = FieldName<T>> = {
   where?: Where<T>;
   /** The fields to order the objects by. A later one breaks the ties of those before it. */
   order?: { [Name in FieldName<T> | FieldPath<T>]?: "asc" | "desc" };
-  /** Fields to return with each object, up to 8. */
+  /** Fields to return with each object, up to 32. */
   fields?: readonly K[];
   /**
    * The maximum number of objects, 1 to 1000; 100 by default. A page can have fewer even if more
@@ -73,13 +73,13 @@ export type Query<T, K extends FieldName<T> = FieldName<T>> = {
   scan?: boolean;
 };
 
-/** A page of objects that a query has found. */
-export type Page<T> = {
+/** A page of objects that a query has found. `T` has the requested fields. */
+export type Page<T = unknown> = {
   /**
-   * The objects, in the order of the query. A field that is missing or has more than 64 KiB is not
-   * in `fields`.
+   * The objects, in the order of the query. A field that an object has not stored yet has its
+   * initial value, as in a method. For a class of another project, it is absent.
    */
-  items: { id: string; version: number; fields: Partial<T> }[];
+  items: { id: string; version: number; fields: T }[];
   /** Where the next page begins; undefined on the last page. */
   next: Uint8Array | undefined;
 };
@@ -113,6 +113,9 @@ const OPERATORS: Record<keyof Comparison<unknown>, Operator> = {
 };
 const SIGNS = { asc: "", desc: "-" };
 
+/** The texts of initial values that no computation is likely to give only sometimes. */
+const EMPTY = ["null", "false", "0", '""', "[]", "{}"];
+
 /** The state of a class of another project, whose fields have no known types. */
 const UNKNOWN_STATE = new StateModel(Object, { properties: {} });
 
@@ -130,7 +133,7 @@ export function setModels(all: ReadonlyMap<string, StateModel>): void {
 export function find<T = Record<string, unknown>>(
   className: string,
   query?: Query<NoInfer<T>>,
-): Page<Stored<T>>;
+): Page<Partial<Stored<T>>>;
 // The compiler explains a mistake by the last overload, so the usual one comes last.
 /**
  * Finds objects of a class by the values of their fields:
@@ -144,7 +147,7 @@ export function find<T = Record<string, unknown>>(
  * ```ts
  * let after: Uint8Array | undefined;
  * do {
- *   const page: Page<Order> = find(Order, { where: { status: "open" }, after });
+ *   const page: Page = find(Order, { where: { status: "open" }, after });
  *   for (const order of page.items) console.log(order.id);
  *   after = page.next;
  * } while (after);
@@ -172,22 +175,50 @@ export function find(target: Target, query: object = {}): Page<unknown> {
     limit,
   );
 
-  // A member that was added after a value was stored comes from the initial value of its field.
+  const items = page.items.map((found) => ({
+    id: found.id,
+    version: Number(found.version),
+    fields: valuesOf(name, model, fields, found),
+  }));
+  return { items, next: page.next ?? undefined };
+}
+
+/** The values of the fields with these `keys` in an object of the class `name`. */
+function valuesOf(
+  name: string,
+  model: StateModel,
+  keys: readonly string[],
+  { id, fields, omitted }: FoundPage["items"][number],
+): Members {
   const initial = (key: string) => own(new model.Class() as Members, key);
-  const items = page.items.map(({ id, version, fields: stored }) => {
-    const values: Members = {};
-    for (let index = 0; index < stored.length; index++) {
-      const key = stored[index][0];
-      const text = toText(stored[index][1]);
+  const values: Members = {};
+  for (let index = 0; index < keys.length; index++) {
+    const key = keys[index];
+    const stored = omitted.includes(key)
+      ? host("objects").get({ class: name, id }, key)
+      : fields.find((field) => field[0] === key)?.[1];
+    if (stored) {
+      const text = toText(stored);
       try {
+        // A member that was added after a value was stored comes from the initial value.
         values[key] = model.typeOf(key).parse(text, () => initial(key));
       } catch (error) {
         throw unreadable(`${key} of ${name}/${id}`, text, error);
       }
+    } else if (model.valueNames.includes(key)) {
+      const value = initial(key);
+      if (value === undefined) continue;
+      const isComputed = model.schema.computed?.includes(key);
+      if (isComputed && !EMPTY.includes(model.typeOf(key).stringify(value))) {
+        throw new ValueError(
+          `${name}/${id} has not stored ${key} yet, whose initial value only the object can ` +
+            `compute; run \`oprc class upgrade ${name}\``,
+        );
+      }
+      values[key] = value;
     }
-    return { id, version: Number(version), fields: values };
-  });
-  return { items, next: page.next ?? undefined };
+  }
+  return values;
 }
 
 /** Counts all objects that {@link find} finds: `count(Order, { where: { paid: false } })`. */

@@ -16,8 +16,8 @@ export function signal(
 }
 
 /**
- * Cancels a workflow of this object: the steps that it waits for fail with `cancelled`, and it can
- * compensate.
+ * Cancels a workflow of this object, with its children. Its calls and tasks go on, and its next
+ * sleep, signal or `interruptible` step fails with `cancelled`.
  */
 export function cancelWorkflow(id: string): void {
   if (typeof id !== "string") {

@@ -32,6 +32,8 @@ export type StateSchema = Schema & {
   properties: Record<string, Schema>;
   /** The properties whose initial values can differ between calls. */
   computed?: string[];
+  /** Whether the construction may give an initial value to an object that keeps it. */
+  mayHaveHelpers?: boolean;
 };
 
 type Collection = FieldMap<unknown> | FieldList<unknown>;
@@ -308,6 +310,10 @@ export class ObjectState {
     }
     for (let index = 0; index < keys.length; index++) {
       if (!valueNames.includes(keys[index])) this.#add(keys[index]);
+    }
+
+    if (this.#model.schema.mayHaveHelpers) {
+      for (const property of this.#properties) property.watchInitial();
     }
 
     // a misspelled property would not be stored

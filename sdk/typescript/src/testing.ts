@@ -343,6 +343,19 @@ export class TestServer {
     return this.#request("wait-until-idle", {});
   }
 
+  /**
+   * Sets a secret of a class, which `config(name)` returns in each later call. Tests that share the
+   * server also share it.
+   */
+  setSecret(className: string, name: string, value: string): Promise<void> {
+    return this.#configure(className, "secrets", { [name]: value });
+  }
+
+  /** Like {@link TestServer.setSecret}, for a setting. It replaces the default of the manifest. */
+  setConfig(className: string, name: string, value: string): Promise<void> {
+    return this.#configure(className, "config", { [name]: value });
+  }
+
   /** Kills the server and starts it again. The objects keep their state. */
   restart(): Promise<void> {
     return this.#request("restart", {});
@@ -377,6 +390,14 @@ export class TestServer {
     });
     if (!response.ok) throw new Error(`${path}: ${await response.text()}`);
     await response.arrayBuffer();
+  }
+
+  async #configure(className: string, kind: string, values: JsonObject): Promise<void> {
+    const { isOk, text } = await this.#send(className, `classes/${className}/${kind}`, {
+      method: "PATCH",
+      body: JSON.stringify(values),
+    });
+    if (!isOk) throw new Error(`cannot change the ${kind} of ${className}: ${text}`);
   }
 
   #methods<T>(className: string, target: string, path: string): Tested<T> {

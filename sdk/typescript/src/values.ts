@@ -9,6 +9,7 @@ import {
   ABSENT,
   DEPTH_MAX,
   fromBase64,
+  isBase64,
   isPlainObject,
   mapItems,
   mapMembers,
@@ -82,7 +83,6 @@ const TAGGED: Record<string, Schema> = {
 };
 const ARRAY: Schema = { type: "array" };
 const TIME = /^(\d{4}|[+-]\d{6})-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)$/i;
-const BASE64 = /^[A-Za-z0-9+/]*={0,2}$/;
 
 /** The name of a type in a tag, and in errors. */
 const nameOf = (schema: Schema): string =>
@@ -531,7 +531,7 @@ export class Codec {
           isInItsMonth(json.slice(0, json.search(/t/i)))
         );
       case "bytes":
-        return typeof json === "string" && json.length % 4 === 0 && BASE64.test(json);
+        return typeof json === "string" && isBase64(json);
       case "set":
       case "array":
         return Array.isArray(json) && hasLength(schema, json);

@@ -12,6 +12,8 @@ class Board {
   title = "";
   members = new Set<string>();
   size = 0;
+  limit = 14;
+  serial = Math.random() + 1;
   balance = 0n;
   due: Date | string = "";
   owner?: { name: string };
@@ -30,7 +32,11 @@ beforeEach(() => {
   calls = [];
   answer = { items: [], next: null };
   const model = new StateModel(Board, {
+    computed: ["serial", "size"],
     properties: {
+      title: { type: "string" },
+      limit: { type: "number" },
+      serial: { type: "number" },
       size: { type: "number" },
       balance: { type: "integer", format: "bigint" },
       due: { anyOf: [{ type: "string" }, { type: "string", format: "date-time" }] },
@@ -49,6 +55,7 @@ beforeEach(() => {
         calls.push(args);
         return answer;
       },
+      get: ({ id }, key) => toBytes(`"the large ${key} of ${id}"`),
       count(...args) {
         calls.push(args);
         return 7n;
@@ -64,7 +71,7 @@ test("conditions reach the host as values", () => {
     balance: { gt: 2n ** 70n },
     "owner#/name": null,
   };
-  const page: Page<Board> = find(Board, {
+  const page: Page = find(Board, {
     where,
     order: { balance: "desc", size: "asc" },
     limit: 9,
@@ -94,7 +101,10 @@ test("found fields have their declared types", () => {
     ["balance", toBytes("5")],
     ["due", toBytes('{"$type":"date-time","$value":"1970-01-01T00:00:00.000Z"}')],
   ];
-  answer = { items: [{ id: "b", version: 3n, fields: stored }], next: Uint8Array.of(7) };
+  answer = {
+    items: [{ id: "b", version: 3n, fields: stored, omitted: [] }],
+    next: Uint8Array.of(7),
+  };
   const query = { fields: ["size", "balance", "due"] } as const;
   const fields = { size: 1e18, balance: 5n, due: new Date(0) };
 
@@ -104,6 +114,14 @@ test("found fields have their declared types", () => {
   });
   assert.deepEqual(find<Board>("Board", query).items[0].fields, fields);
   assert.deepEqual(find("Foreign", query).items[0].fields, { ...fields, balance: 5 });
+});
+
+test("a requested field is there even if the page lacks it", () => {
+  answer = { items: [{ id: "b", version: 3n, fields: [], omitted: ["title"] }], next: null };
+  const { items } = find(Board, { fields: ["title", "limit", "size"] });
+  const fields: { title: string; limit: number; size: number } = items[0].fields;
+  assert.deepEqual(fields, { title: "the large title of b", limit: 14, size: 0 });
+  assert.throws(() => find(Board, { fields: ["serial"] }), /oprc class upgrade DeployedBoard/);
 });
 
 test("a malformed query does not reach the host", () => {

@@ -315,3 +315,26 @@ test("a prepared state serves one call, on the fields that it was prepared for",
   model.begin(fields).instance.owner = "not saved";
   assert.equal(model.begin(fields).instance.owner, "");
 });
+
+test("a change of an initial value that a helper has kept is stored, or fails", () => {
+  class Room {
+    banned: string[] = [];
+    #kept = this.banned;
+    ban = (id: string) => this.#kept.push(id);
+  }
+  const properties: StateSchema["properties"] = { banned: { type: "array", items: TEXT } };
+  const model = new StateModel(Room, { properties, mayHaveHelpers: true });
+  const run = (method: (room: Room) => unknown) => {
+    const state = model.begin(fields);
+    method(state.instance as unknown as Room);
+    state.finish();
+  };
+  const lost = /cannot store a change of banned: a helper/;
+
+  assert.throws(() => run((room) => room.ban("eve")), lost);
+  assert.throws(() => run((room) => [room.ban("eve"), room.banned]), lost);
+  run((room) => [room.banned, room.ban("eve")]);
+  run((room) => room.banned.push("bob"));
+  assert.throws(() => run((room) => [room.banned, room.ban("ann")]), lost);
+  assert.deepEqual(fields.texts(), { banned: '["eve","bob"]' });
+});

@@ -46,9 +46,9 @@ export class Board {
     const page = find(Board, { where: { team }, fields: ["title", "team", "visits"], limit: 50 });
     return page.items.map(({ id, fields }) => ({
       id,
-      title: fields.title!,
-      team: fields.team!,
-      visits: fields.visits!,
+      title: fields.title,
+      team: fields.team,
+      visits: fields.visits,
     }));
   }
 }

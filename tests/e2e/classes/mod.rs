@@ -1,5 +1,6 @@
 //! Deployments, and the life of a class afterwards.
 
+mod callees;
 mod canary_lifecycle;
 mod canary_routing;
 pub(crate) mod compiler;

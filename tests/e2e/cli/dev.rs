@@ -347,6 +347,55 @@ fn class_with_an_http_table_gets_a_site() {
 }
 
 #[test]
+fn secret_needs_no_key_file_and_lasts_across_sessions() {
+    run(async {
+        let manifest = "[class]\nname = 'Caller'\ncomponent = 'caller.wasm'";
+        let project = Project::new(format!("http://127.0.0.1:{}", free_port()), manifest);
+        project.write("caller.wasm", guests::caller());
+        let [folder, state] = ["project", "state"].map(|it| project.path(it).display().to_string());
+        let args = ["dev", &folder, "--server", &project.server].map(str::to_owned);
+        let env = [("XDG_STATE_HOME", state.as_str())];
+        let mut dev = Process::spawn_with(&env, "dev", &args, &project.path("log"));
+        project.prints("deployed Caller").await;
+
+        let input = project.path("input");
+        fs::write(&input, "hidden").unwrap();
+        let set = ["class", "secret", "set", "Caller", "KEY"];
+        project.cli(&set, Some(&input)).await.ok();
+
+        dev.restart_with(&[]);
+        project.prints("unchanged: Caller").await;
+        let read = ["invoke", "Caller/a", "configured", r#"["KEY"]"#];
+        let values = project.cli(&read, None).await.json();
+        assert_eq!(values, serde_json::json!(["hidden", "hidden"]));
+    });
+}
+
+#[test]
+fn only_the_last_two_versions_keep_their_compiled_code() {
+    run(async {
+        let manifest = "[class]\nname = 'Prober'\ncomponent = 'prober.bin'";
+        let project = Project::new(format!("http://127.0.0.1:{}", free_port()), manifest);
+        let folder = project.path("project").to_str().unwrap().to_owned();
+        let args = ["dev", &folder, "--server", &project.server].map(str::to_owned);
+        let _dev = Process::spawn("dev", &args, &project.path("log"));
+        project.runs_generation(1).await;
+
+        for number in 2..=4 {
+            project.write("prober.bin", guests::prober_generation(number));
+            project.runs_generation(number).await;
+        }
+        eventually("old code is deleted", || async {
+            let files = fs::read_dir(project.path("project/.oprc/aot")).unwrap();
+            let is_code = |file: &PathBuf| file.extension().is_some_and(|end| end == "code");
+            let paths = files.map(|entry| entry.unwrap().path());
+            (paths.filter(is_code).count() == 2).then_some(())
+        })
+        .await;
+    });
+}
+
+#[test]
 fn directory_without_a_manifest_is_rejected() {
     run(async {
         let scratch = tempfile::tempdir().unwrap();

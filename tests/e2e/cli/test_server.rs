@@ -28,8 +28,8 @@ method = "bump"
 name = "Archive"
 "#;
 
-/// A running test server with the classes `Mail` and `Archive`.
-struct TestServer {
+/// A running test server.
+pub(crate) struct TestServer {
     process: Child,
     /// What it has printed.
     ready: Value,
@@ -37,10 +37,15 @@ struct TestServer {
 }
 
 impl TestServer {
+    /// Starts one with the classes `Mail` and `Archive`.
     fn start() -> Self {
         let project = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
         fs::write(project.path().join("oprc.toml"), MANIFEST).unwrap();
         fs::write(project.path().join("mailer.bin"), guests::mailer()).unwrap();
+        Self::of(project)
+    }
+
+    pub(crate) fn of(project: TempDir) -> Self {
         let mut command = Command::new(oprc());
         command
             .arg("test-server")
@@ -64,7 +69,7 @@ impl TestServer {
         }
     }
 
-    fn address(&self, api: &str) -> std::net::SocketAddr {
+    pub(crate) fn address(&self, api: &str) -> std::net::SocketAddr {
         self.ready[api]
             .as_str()
             .unwrap()
@@ -74,7 +79,7 @@ impl TestServer {
             .unwrap()
     }
 
-    async fn control(&self, path: &str, body: Value) -> Reply {
+    pub(crate) async fn control(&self, path: &str, body: Value) -> Reply {
         Http::at(self.address("control"))
             .post(path)
             .json(&body)

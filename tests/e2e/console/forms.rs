@@ -155,12 +155,12 @@ fn objects_are_found_by_an_index() {
         );
         let mut page = WebPage::open(&address).await;
         page.see("a", "ann").await;
-        page.fill("Search by", "by-count").await;
         page.see("p", "3 objects").await;
-        page.fill("a value such as", ">5").await;
-        page.click("button", "Find").await;
+        page.fill("Condition", ">").await;
+        page.fill("Value", "5").await;
+        page.click("button", "Add filter").await;
         page.see("p", "2 objects").await;
-        page.see("li", "70").await;
+        page.see("td", "70").await;
         review_page(&mut page, "search-by-index").await;
         page.click("a", "bob").await;
         page.see(".fields li", "70").await;
@@ -250,11 +250,15 @@ fn key_is_created_and_revoked() {
 
 #[test]
 #[ignore = "needs Chromium"]
-fn overview_shows_alerts() {
+fn cluster_page_shows_alerts() {
     run(async {
         let server = Server::start(Kind::Embedded).await;
         let _logs_on_panic = server.show_logs_on_panic();
-        let mut page = WebPage::open(&format!("http://{}/console", server.http().address())).await;
+        let mut page = WebPage::open(&format!(
+            "http://{}/console#/cluster",
+            server.http().address()
+        ))
+        .await;
         let cluster = server
             .http()
             .get("/api/v1/cluster")

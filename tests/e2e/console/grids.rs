@@ -11,7 +11,11 @@ fn grid_is_created_moved_and_removed() {
         server.launch().await;
         let _logs_on_panic = server.show_logs_on_panic();
 
-        let mut page = WebPage::open(&format!("http://{}/console", server.http().address())).await;
+        let mut page = WebPage::open(&format!(
+            "http://{}/console#/cluster",
+            server.http().address()
+        ))
+        .await;
         page.see(".labels", "disk=ssd").await;
         page.see(".labels", "reserved for tenant=acme").await;
         review_page(&mut page, "labels").await;

@@ -1,5 +1,6 @@
 //! The web console in a real browser.
 
+mod application;
 mod calls;
 mod forms;
 mod grids;

@@ -138,6 +138,6 @@ fn events_of_other_clients_appear_and_continue_after_a_lost_gateway() {
         page.click("a", "Objects").await;
         page.see("h1", "not available").await;
         server.launch().await;
-        page.see("li a", "alice").await;
+        page.see("td a", "alice").await;
     });
 }

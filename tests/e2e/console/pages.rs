@@ -40,8 +40,8 @@ fn every_page_shows_its_content_and_is_accessible() {
         let of_mail = |part: &str| format!("#/classes/{}{part}", mail.name);
         let of_stuck = |part: &str| format!("#/classes/{}{part}", stuck.name);
         let contents = [
-            ("#/failures".to_owned(), "li a", "1 dead letter"),
-            ("#/failures".to_owned(), "li a", "1 paused item"),
+            ("#/".to_owned(), "td a", "1 dead letter"),
+            ("#/".to_owned(), "td a", "1 paused lock"),
             ("#/audit".to_owned(), "main li", mail.name.as_str()),
             (of_mail(""), "tr", "Only the scope callmethodsshout"),
             (of_mail(""), ".answer", "to admit users"),
@@ -80,7 +80,11 @@ fn every_page_shows_its_content_and_is_accessible() {
             let is_new = |link: &String| !visited.contains(link) && !link.contains(&stuck.name);
             waiting.extend(links(&mut page).into_iter().filter(is_new));
         }
-        for linked in ["#/".to_owned(), "#/keys".to_owned(), of_mail("/calls")] {
+        for linked in [
+            "#/cluster".to_owned(),
+            "#/keys".to_owned(),
+            of_mail("/calls"),
+        ] {
             assert!(
                 visited.contains(&linked),
                 "{linked} is not among {visited:?}"
@@ -131,7 +135,7 @@ fn deeply_nested_dead_letter_hides_no_failures() {
             (letters.send().await.body.len() > payload.len()).then_some(())
         })
         .await;
-        let address = format!("http://{}/console#/failures", class.http.address());
+        let address = format!("http://{}/console", class.http.address());
         let mut page = WebPage::open(&address).await;
         page.click("a", "1 dead letter").await;
         page.see("#work li", "bob.stubborn").await;
@@ -169,7 +173,7 @@ fn dead_letters_are_retried_and_purged() {
         add_dead_letters(&class, 4).await;
         let bob = class.object("bob");
         bob.patch(&json!({ "ok": true })).send().await.ok();
-        let address = format!("http://{}/console#/failures", class.http.address());
+        let address = format!("http://{}/console", class.http.address());
         let mut page = WebPage::open(&address).await;
         page.click("a", "4 dead letters").await;
 
@@ -189,8 +193,8 @@ fn dead_letters_are_retried_and_purged() {
         page.click("button", "Purge all").await;
         page.click("dialog button", "Purge").await;
         page.see(".empty", "No work matches").await;
-        page.click("a", "Failures").await;
-        page.see("p", "No work has failed").await;
+        page.click("a", "Overview").await;
+        page.see(".numbers", "Dead letters0").await;
         assert_eq!(
             bob.fields().await,
             delivered,

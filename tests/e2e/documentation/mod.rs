@@ -4,4 +4,5 @@ pub(crate) mod documented_commands;
 mod examples;
 pub(crate) mod guide_commands;
 mod installed_rocksdb;
+mod one_machine;
 mod site;

@@ -40,7 +40,7 @@ async fn state_is_checked_and_upgraded(_: Language, components: &Components) {
         object.invoke("add", json!([900])).await.expect(204);
     }
     broken
-        .put(&json!({ "total": "lost", "count": "1" }))
+        .force_put(&json!({ "total": "lost", "count": "1" }))
         .send()
         .await
         .expect(201);
@@ -61,10 +61,13 @@ async fn state_is_checked_and_upgraded(_: Language, components: &Components) {
         .problem(Code::Conflict);
 
     failing_hook_is_refused(&class, components).await;
-    class
-        .redeploy(components.order_2.clone(), &manifest)
-        .await
-        .ok();
+    let upgrade = |query| class.redeploy_with(query, components.order_2.clone(), &manifest);
+    let refusal = upgrade("force=true&reversible=true").await;
+    let refusal = refusal.problem(Code::Conflict)["detail"].to_string();
+    let warning = upgrade("force=true").await.ok().json()["warnings"].to_string();
+    for text in [refusal, warning] {
+        assert!(text.contains("cannot be rolled back"), "{text}");
+    }
     class.roll_back(None).await.problem(Code::Conflict);
 
     // A read-only method sees the upgraded state, which is stored once.

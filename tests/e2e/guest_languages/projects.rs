@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 
 use bytes::Bytes;
 use oprc_tests::guests::{self, Project};
-use oprc_tests::{Databases, copy, oprc, require_program, root};
+use oprc_tests::{Databases, copy, free_port, oprc, require_program, root};
 
 pub(super) const NODE_VERSION_CHECK: &str = "const [major, minor] = process.versions.node.split('.').map(Number); \
                                   process.exit(major > 20 || (major === 20 && minor >= 19) ? 0 : 1)";
@@ -245,6 +245,17 @@ fn python_project_passes_its_tests() {
     require_program("python3", &["-c", PYTHON_VERSION_CHECK]);
     let command = ".venv/bin/python -m pytest";
     test_project(Language::Python, "python/declarations", command);
+}
+
+#[test]
+#[ignore = "needs Node.js"]
+fn typescript_project_is_developed_with_a_builder_and_with_vite() {
+    require_program("node", &["-e", NODE_VERSION_CHECK]);
+    let command = format!(
+        "OPRC_SERVER=http://127.0.0.1:{} node test/loop.js",
+        free_port()
+    );
+    test_project(Language::TypeScript, "typescript/edit-loop", &command);
 }
 
 /// Runs `command` in a new project with the files of the folder `sources` in `tests/sdks`.

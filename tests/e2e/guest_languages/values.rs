@@ -55,6 +55,7 @@ async fn values_arrive_as_they_were(language: Language, components: &Components)
     changes_of_collections_are_stored(&class).await;
     large_collections_are_paged_and_cleared(&class).await;
     types_beyond_json_come_back(&class).await;
+    stored_values_fit_the_declared_state(&server).await;
     value_of_another_type_is_named(&class).await;
     unused_field_is_not_read(&class).await;
     computed_initial_value_is_the_same_in_each_read(&class).await;
@@ -383,13 +384,20 @@ async fn types_beyond_json_come_back(class: &Class) {
     );
 }
 
+/// The host must not refuse from a client what the class itself has stored.
+async fn stored_values_fit_the_declared_state(server: &Server) {
+    let file = server.scratch().join("values.jsonl");
+    let file = file.to_str().unwrap();
+    server.cli(&["class", "export", "Values", file]).await.ok();
+    let import = ["class", "import", "Values", file, "--overwrite"];
+    server.cli(&import).await.ok();
+}
+
 async fn value_of_another_type_is_named(class: &Class) {
     let object = class.object("foreign");
-    object
-        .put(&json!({ "count": "many" }))
-        .send()
-        .await
-        .expect(201);
+    let wrong = json!({ "count": "many" });
+    object.put(&wrong).send().await.problem(Code::Invalid);
+    object.force_put(&wrong).send().await.expect(201);
     let problem = object.invoke("add", json!([1])).await.problem(Code::Trap);
     let detail = problem["detail"].as_str().unwrap();
     assert!(
@@ -401,7 +409,7 @@ async fn value_of_another_type_is_named(class: &Class) {
 async fn unused_field_is_not_read(class: &Class) {
     let object = class.object("unreadable");
     object
-        .put(&json!({ "product": "many" }))
+        .force_put(&json!({ "product": "many" }))
         .send()
         .await
         .expect(201);
@@ -469,7 +477,7 @@ async fn method_is_spelled_as_in_its_source(class: &Class, language: Language) {
     };
     let object = class.object("spelling");
     let unreadable = json!({ "points/a": "none" });
-    object.put(&unreadable).send().await.expect(201);
+    object.force_put(&unreadable).send().await.expect(201);
 
     let problem = object
         .invoke("MOVE-RIGHT", json!(["a"]))

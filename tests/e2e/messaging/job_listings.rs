@@ -29,7 +29,7 @@ pub(crate) async fn deploy(server: &Server) -> (Class, String, TcpListener) {
 }
 
 /// Waits until the first workflow of an object has this state at this step, and returns its path.
-async fn workflow_at(object: &Object, state: &str, step: &str) -> String {
+pub(super) async fn workflow_at(object: &Object, state: &str, step: &str) -> String {
     let path = format!("{}/work", object.class.path());
     let filter = format!("kind=workflow&object={}", object.id);
     eventually(

@@ -11,5 +11,7 @@ mod message_crashes;
 mod messages;
 mod object_deletion;
 mod schedules;
+mod signals;
 mod task_runtime;
 mod triggers;
+mod workflow_deployments;

@@ -1,6 +1,7 @@
 //! Clients read, write, list and query objects without calling a method.
 
 mod conditional_create;
+mod edits;
 mod expiry;
 mod json_forms;
 mod listing;

@@ -7,4 +7,5 @@ mod metrics_names;
 mod trace_helpers;
 mod traces;
 mod traces_export;
+mod traces_of_sockets;
 mod traces_speed;

@@ -10,6 +10,7 @@ use tonic::Request;
 
 use crate::messaging::async_invocations::{accepted, decided, later};
 use crate::observability::trace_helpers::{CALL, ancestry, has, incoming, of_reply, one, traced};
+use crate::protocols::mcp::Client;
 
 async fn one_call_is_one_trace(server: &Server, collector: &Collector) {
     let class = Class::deploy(server, "Traced", guests::counter(), "").await;
@@ -449,6 +450,38 @@ async fn zenoh_queries_are_traced_alike(server: &Server, collector: &Collector) 
     assert_eq!(collector.of(&hidden), []);
 }
 
+async fn mcp_calls_are_traced_alike(server: &Server, collector: &Collector) {
+    let manifest = "mcp = { object = 'argument', tools = ['increment'] }";
+    let class = Class::deploy(server, "Traced", guests::counter(), manifest).await;
+    let (trace, header) = incoming("01");
+    let params = json!({ "name": "increment", "arguments": { "object_id": "o", "by": 1 } });
+    let request = Client::Newer.request(&class, "tools/call", params);
+    let reply = request.header("traceparent", header).send().await;
+    assert_eq!(reply.json()["result"]["isError"], false, "{reply:?}");
+
+    let turn = format!("turn {}/increment", class.name);
+    let names = [&turn, "mesh call", "POST /api/v1/classes/{class}/mcp"];
+    let spans = collector.trace(&trace, &names).await;
+    assert_eq!(ancestry(&spans, one(&spans, &turn)), names);
+}
+
+async fn calls_of_a_handler_belong_to_its_request(server: &Server, collector: &Collector) {
+    let class = Class::deploy(server, "Traced", guests::web(), "").await;
+    let path = format!("{}/http/store/{}/o", class.path(), class.name);
+    let reply = class.http.post(path).json(&json!(1)).send().await;
+    let (trace, root) = of_reply(&reply.expect(201));
+
+    let turn = format!("turn {}/put", class.name);
+    eventually("the turn descends from the request", || async {
+        let spans = collector.of(&trace);
+        let root = spans.iter().find(|span| span.id == root)?;
+        let turn = spans.iter().find(|span| span.name == turn)?;
+        let ancestors = ancestry(&spans, turn);
+        (ancestors.contains(&"guest") && ancestors.ends_with(&[&root.name])).then_some(())
+    })
+    .await;
+}
+
 async fn calls_are_traced(kind: Kind) {
     let collector = Collector::start().await;
     let server = traced(kind, &collector.endpoint(), "1").await;
@@ -462,6 +495,8 @@ async fn calls_are_traced(kind: Kind) {
     failures_show_with_their_code(&server, &collector).await;
     grpc_calls_are_traced_alike(&server, &collector).await;
     zenoh_queries_are_traced_alike(&server, &collector).await;
+    mcp_calls_are_traced_alike(&server, &collector).await;
+    calls_of_a_handler_belong_to_its_request(&server, &collector).await;
     // stopping processes send their remaining spans
     let class = Class::deploy(&server, "Traced", guests::counter(), "").await;
     let reply = class

@@ -227,6 +227,7 @@ async fn objects_and_fields(class: &Class) -> Vec<Reply> {
             .await
             .expect(400),
         http.get(at("/statistics")).send().await.expect(200),
+        http.get("/api/v1/activity").send().await.expect(200),
     ]
 }
 

@@ -67,12 +67,21 @@ def work(mode: str) -> str:
             return current_task().id
     if mode.startswith("pay "):
         return pay(mode.removeprefix("pay "))
+    if mode.startswith("ask "):
+        return ask(mode.removeprefix("ask "))
     lines = 0
     with urllib.request.urlopen(mode, data=b"") as response:
         for line in response:
             emit("token", line.decode().rstrip("\n"))
             lines += 1
     return str(lines)
+
+
+def ask(url: str) -> str:
+    with urllib.request.urlopen(url, data=b"") as response:
+        if response.read().startswith(b"no"):
+            raise MethodError("refused")
+    return "agreed"
 
 
 def pay(url: str) -> str:
@@ -330,6 +339,33 @@ class Saga:
         flow.step("refunded", self.note, "refunded")
         await flow.signal("never")
         return "unnoticed"
+
+    @workflow
+    async def order(self, flow: Flow, url: str, how: str) -> str:
+        trail = []
+
+        async def run(name: str, is_interruptible: bool = False) -> None:
+            step = flow.task(name, work, f"ask {url}")
+            await (step.interruptible() if is_interruptible else step)
+            trail.append(name)
+
+        try:
+            await run("card")
+        except CallError:
+            await run("fallback")
+        try:
+            if how == "waits":
+                await flow.signal("packed")
+            await run("ship", how == "interruptible")
+        except CallError as error:
+            trail.append(error.code)
+            await run("refund")
+            with flow.compensate():
+                await flow.sleep("veto", MOMENT)
+            await run("release")
+        finally:
+            await run("unlock")
+        return ",".join(trail)
 
     @workflow
     async def siblings(self, flow: Flow) -> str:

@@ -63,6 +63,7 @@ export default class Saga {
   static async work(mode: string): Promise<string> {
     const { attempt, id } = context.task!;
     if (mode.startsWith("pay ")) return pay(mode.slice("pay ".length), attempt);
+    if (mode.startsWith("ask ")) return ask(mode.slice("ask ".length));
     switch (mode) {
       case "ok":
         emit("token", "a");
@@ -252,6 +253,31 @@ export default class Saga {
     return "unnoticed";
   }
 
+  async order(flow: Flow, url: string, how: string): Promise<string> {
+    const trail: string[] = [];
+    const run = async (name: string, interruptible = false) => {
+      await flow.task({ name, interruptible }, Saga.work, `ask ${url}`);
+      trail.push(name);
+    };
+    try {
+      await run("card");
+    } catch {
+      await run("fallback");
+    }
+    try {
+      if (how === "waits") await flow.signal("packed");
+      await run("ship", how === "interruptible");
+    } catch (error) {
+      trail.push((error as StepError).code);
+      await run("refund");
+      await flow.compensate(() => flow.sleep("veto", 1));
+      await run("release");
+    } finally {
+      await run("unlock");
+    }
+    return trail.join();
+  }
+
   async siblings(flow: Flow): Promise<string> {
     try {
       await Promise.all([flow.task("a", Saga.work, "refuse"), flow.signal("never")]);
@@ -332,6 +358,12 @@ export default class Saga {
         return "fixed";
     }
   }
+}
+
+async function ask(url: string): Promise<string> {
+  const response = await fetch(url, { method: "POST" });
+  if ((await response.text()).startsWith("no")) throw new MethodError("refused");
+  return "agreed";
 }
 
 /** Pays two people and crashes. The next attempt pays them in the other order. */

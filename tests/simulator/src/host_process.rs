@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
-use oprc_host::{Host, HostConfig, SecretKeys};
+use oprc_host::{Host, HostConfig, Retention, SecretKeys};
 use oprc_mesh::Mesh;
 use oprc_odgm::{Odgm, OdgmConfig, OdgmError};
 use oprc_types::access::ClassPatterns;
@@ -88,6 +88,7 @@ impl HostProcess {
             allow_team_async: false,
             paused_classes: ClassPatterns::default(),
             always_replays: false,
+            retention: Retention::default(),
         };
         Host::start(config, mesh.clone(), odgm.clone())
             .await

@@ -54,8 +54,10 @@ impl Workflows {
         let (obstacle, planned) = pick(&[OBSTACLES[0], pick(&OBSTACLES[1..])]);
         let crashes = random_range(0..=TASK_ATTEMPTS);
         let is_cancelled = planned.is_none() || random_bool(0.35);
-        let arguments =
-            format!(r#"{{"books":"{books}","obstacle":"{obstacle}","crashes":{crashes}}}"#);
+        let is_declined = random_bool(0.3);
+        let arguments = format!(
+            r#"{{"books":"{books}","obstacle":"{obstacle}","crashes":{crashes},"declined":{is_declined}}}"#
+        );
         let call = Call::new(&object, "order", arguments);
 
         let accepted = client.submit(&call).await;
@@ -85,10 +87,11 @@ impl Workflows {
             notes.remove(1);
             self.record("patched");
         }
+        let charge = if is_declined { "fallback" } else { "charged" };
         let expected: &[&str] = match result.split(':').next() {
-            Some("shipped") => &["charged", "shipped"],
+            Some("shipped") => &[charge, "shipped"],
             Some("unpaid") => &[],
-            _ => &["charged", "refunded"],
+            _ => &[charge, "refunded"],
         };
         assert_eq!(
             notes, expected,
@@ -101,6 +104,9 @@ impl Workflows {
         require_no_work(client, &object).await;
         require_no_work(client, &format!("{books}-carrier")).await;
         self.record(&format!("{obstacle}/{result}"));
+        if is_declined && result == "refunded:cancelled" {
+            self.record("fallback-cancelled");
+        }
     }
 
     /// Runs a looping workflow, and checks that it handles each acknowledged signal once, in order.

@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 use std::process::Command;
 
 /// What some runs must go through. Those with a slash are the obstacle of an order and its result.
-const SITUATIONS: [&str; 11] = [
+const SITUATIONS: [&str; 12] = [
     "nothing/shipped",
     "nothing/refunded:cancelled",
     "sold-out/refunded:function-error",
     "no-approval/refunded:timeout",
     "late-carrier/refunded:timeout",
     "lost-carrier/refunded:cancelled",
+    "fallback-cancelled",
     "retried",
     "redeployed",
     "patched",

@@ -16,7 +16,7 @@ use crate::arguments::address::Address;
 use crate::arguments::past_time::PastTime;
 use crate::client::Client;
 use crate::commands::class::describe::read_class;
-use crate::commands::objects::parts::{Part, PartEffect, concerns_all_objects};
+use crate::commands::objects::parts::{Batch, Part, PartEffect, concerns_all_objects};
 use crate::failure::{Failure, Result};
 use crate::terminal::message;
 use crate::terminal::output::counted;
@@ -36,6 +36,9 @@ pub(crate) struct RestoreObjectsArgs {
     /// Replace objects that exist by those of the backup
     #[arg(long)]
     pub(crate) overwrite: bool,
+    /// Write values that do not fit the state that the class declares now
+    #[arg(long)]
+    force: bool,
 }
 
 /// `oprc backup rewind`.
@@ -50,6 +53,9 @@ pub(crate) struct RewindArgs {
     /// Location of the backups and their archive
     #[arg(long, value_name = "LOCATION")]
     backups: PathBuf,
+    /// Write values that do not fit the state that the class declares now
+    #[arg(long)]
+    force: bool,
 }
 
 /// Writes objects of one class.
@@ -57,6 +63,7 @@ struct ObjectWriter {
     client: Client,
     class: ClassName,
     overwrite: bool,
+    batch: Batch,
     /// The class has a state version above 1, so each write must say which one its values have.
     needs_state_version: bool,
 
@@ -99,12 +106,16 @@ impl Counts {
 pub(super) async fn run(client: &Client, args: RestoreObjectsArgs) -> Result<()> {
     let source = args.source;
     let selected = SelectedBackup::open(&source.location, source.backup, source.at).await?;
-    restore(client, &selected, &args.address, args.overwrite).await
+    let title = format!("restore of {} from {}", args.address, selected.title);
+    let batch = Batch::new(&title, args.force);
+    restore(client, &selected, &args.address, args.overwrite, batch).await
 }
 
 pub(super) async fn rewind(client: &Client, args: RewindArgs) -> Result<()> {
     let selected = SelectedBackup::open(&args.backups, None, Some(args.to)).await?;
-    restore(client, &selected, &args.address, true).await
+    let title = format!("rewind of {} to {}", args.address, selected.title);
+    let batch = Batch::new(&title, args.force);
+    restore(client, &selected, &args.address, true, batch).await
 }
 
 async fn restore(
@@ -112,12 +123,14 @@ async fn restore(
     from: &SelectedBackup,
     address: &Address,
     overwrite: bool,
+    batch: Batch,
 ) -> Result<()> {
     let class = read_class(client, &address.class).await;
     let mut writer = ObjectWriter {
         client: client.clone(),
         class: address.class.clone(),
         overwrite,
+        batch,
         needs_state_version: class.is_ok_and(|class| class.state_version > Some(1)),
         last: None,
         counts: Counts::default(),
@@ -213,7 +226,13 @@ impl ObjectWriter {
             body.set(STATE_VERSION_FIELD, version.as_bytes(), None);
         }
 
-        let request = body.into_request(&self.client, &self.class, &part.object, &effect);
+        let request = body.into_request(
+            &self.client,
+            &self.class,
+            &part.object,
+            &effect,
+            &self.batch,
+        );
         match request.send().await {
             Ok(response) => response.etag().map(Progress::Written),
             Err(failure) if part.is_first && failure.code() == "version-mismatch" => {

@@ -18,7 +18,7 @@ use self::transfer::export::{self, ExportArgs};
 use self::transfer::import::{self, ImportArgs};
 use self::typed_client::ClientCodeArgs;
 use self::upgrade::ClassUpgradeArgs;
-use self::versions::{ClassOrProject, PruneArgs, RollbackArgs};
+use self::versions::{PromoteArgs, PruneArgs, RollbackArgs};
 use crate::arguments::address::{OfClass, class_path};
 use crate::client::Client;
 use crate::failure::Result;
@@ -37,7 +37,7 @@ pub(crate) enum ClassCommand {
     /// about an hour.
     Prune(PruneArgs),
     /// Promote the canary of a class, or those of a project, to all objects
-    Promote(ClassOrProject),
+    Promote(PromoteArgs),
     /// Restore an earlier version of a class or project, or end its canary
     Rollback(RollbackArgs),
     /// Set, list or remove values that the code of a class reads as its configuration
@@ -116,7 +116,7 @@ pub(crate) async fn run(client: &Client, command: ClassCommand) -> Result<()> {
         ClassCommand::Describe(of) => describe::run(client, &of.class).await,
         ClassCommand::Versions(of) => versions::list(client, &of.class).await,
         ClassCommand::Prune(args) => versions::prune(client, args).await,
-        ClassCommand::Promote(of) => versions::promote(client, &of).await,
+        ClassCommand::Promote(args) => versions::promote(client, args).await,
         ClassCommand::Rollback(args) => versions::roll_back(client, args).await,
         ClassCommand::Config(args) => config::config(client, args).await,
         ClassCommand::Secret(args) => config::secret(client, args).await,

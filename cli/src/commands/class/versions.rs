@@ -55,6 +55,19 @@ pub(crate) struct RollbackArgs {
     /// is the current version, which ends the canary.
     #[arg(long, value_name = "VERSION", requires = "class", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) to: Option<u64>,
+    /// Roll back even if waiting workflows would pause in the earlier code
+    #[arg(long)]
+    pub(crate) pause_workflows: bool,
+}
+
+/// `oprc class promote`.
+#[derive(Debug, Args)]
+pub(crate) struct PromoteArgs {
+    #[command(flatten)]
+    pub(crate) of: ClassOrProject,
+    /// Promote even if waiting workflows would pause in the code of the canary
+    #[arg(long)]
+    pub(crate) pause_workflows: bool,
 }
 
 /// `oprc class prune`.
@@ -128,8 +141,12 @@ async fn change(client: &Client, action: &str, body: &Value) -> Result<Vec<Deplo
 }
 
 /// Makes canaries the current versions.
-pub(super) async fn promote(client: &Client, of: &ClassOrProject) -> Result<()> {
-    let body = json!({ "classes": of.classes()? });
+pub(super) async fn promote(client: &Client, args: PromoteArgs) -> Result<()> {
+    let PromoteArgs {
+        of,
+        pause_workflows,
+    } = args;
+    let body = json!({ "classes": of.classes()?, "pause_workflows": pause_workflows });
     let results = change(client, "promote", &body).await?;
     print_results(
         client,
@@ -142,8 +159,12 @@ pub(super) async fn promote(client: &Client, of: &ClassOrProject) -> Result<()> 
 
 /// Deploys earlier versions again, as new versions.
 pub(super) async fn roll_back(client: &Client, args: RollbackArgs) -> Result<()> {
-    let RollbackArgs { of, to } = args;
-    let body = json!({ "classes": of.classes()?, "to": to });
+    let RollbackArgs {
+        of,
+        to,
+        pause_workflows,
+    } = args;
+    let body = json!({ "classes": of.classes()?, "to": to, "pause_workflows": pause_workflows });
     let results = change(client, "rollback", &body).await?;
 
     let target = to.map_or("the previous version".into(), |to| format!("version {to}"));
@@ -173,6 +194,9 @@ fn print_results(
         }
         let methods = method_table::of_deployment(deployed);
         client.print(deployed, &format!("{}\n\n{methods}", title(deployed)))?;
+        for warning in &deployed.warnings {
+            client.note(&format!("warning: {}: {warning}", deployed.class));
+        }
     }
     Ok(())
 }

@@ -1,13 +1,15 @@
 //! `oprc status`: shows hosts, grids, and groups with their partitions, leaders, load, size and
-//! lag.
+//! lag, and the classes whose work waits for an operator.
 
 use std::collections::BTreeSet;
 
 use oprc_gateway::documents::{
-    ClusterDocument, GroupDocument, GroupStatusDocument, HostDocument, ReplicaDocument,
+    ActivityDocument, ClassActivityDocument, ClusterDocument, GroupDocument, GroupStatusDocument,
+    HostDocument, ReplicaDocument,
 };
 use oprc_types::catalog::DEFAULT_GRID;
 use oprc_types::limits::MIB_U64;
+use serde::Serialize;
 
 use super::grid;
 use crate::client::Client;
@@ -24,10 +26,35 @@ pub(super) struct RaftGroup<'c> {
     pub(super) state: &'c GroupStatusDocument,
 }
 
+/// What `--output json` prints.
+#[derive(Serialize)]
+struct Status<'a> {
+    #[serde(flatten)]
+    cluster: &'a ClusterDocument,
+    stopped_work: &'a [ClassActivityDocument],
+}
+
 pub(crate) async fn run(client: &Client) -> Result<()> {
-    let cluster = read_cluster(client).await?;
-    client.print(&cluster, &text(&cluster))?;
+    let request = client.get(&["activity"]);
+    let (cluster, activity) =
+        tokio::join!(read_cluster(client), request.read::<ActivityDocument>());
+    let cluster = cluster?;
+    // The hosts matter most when the work cannot be read, so that is only a warning.
+    let is_complete = activity.as_ref().is_ok_and(|it| it.is_complete);
+    let mut stopped = activity.map(|it| it.items).unwrap_or_default();
+    stopped.retain(ClassActivityDocument::has_stopped_work);
+
+    let status = Status {
+        cluster: &cluster,
+        stopped_work: &stopped,
+    };
+    let mut parts = vec![text(&cluster)];
+    parts.extend((!stopped.is_empty()).then(|| stopped_work(&stopped)));
+    client.print(&status, &parts.join("\n\n"))?;
+
+    let unread = "stopped work may be missing, because some hosts or partitions do not respond";
     let warnings = [
+        Vec::from_iter((!is_complete).then(|| unread.to_owned())),
         cluster.warnings,
         cluster.placement_warnings,
         cluster.suspended,
@@ -136,6 +163,25 @@ fn text(cluster: &ClusterDocument) -> String {
     }
     parts.extend(raft_groups(cluster).flat_map(RaftGroup::problems));
     parts.join("\n\n")
+}
+
+/// A line for each class, and what to do.
+fn stopped_work(classes: &[ClassActivityDocument]) -> String {
+    let line = |class: &ClassActivityDocument| {
+        let counts = [
+            (class.paused_workflows, "paused workflow"),
+            (class.paused_locks, "paused lock"),
+            (class.dead_letters, "dead letter"),
+        ];
+        let counts = counts.into_iter().filter(|(count, _)| *count > 0);
+        let counts: Vec<_> = counts.map(|(count, noun)| counted(count, noun)).collect();
+        let bound = if class.more { "at least " } else { "" };
+        format!("{} has {bound}{}\n", class.class, counts.join(", "))
+    };
+    let lines: String = classes.iter().map(line).collect();
+    lines
+        + "`oprc work ls CLASS --state paused,dead-letter` shows why, and `oprc work retry CLASS` \
+           continues this work"
 }
 
 fn host_table(cluster: &ClusterDocument) -> String {

@@ -4,6 +4,7 @@ mod preview;
 mod progress;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -43,6 +44,7 @@ const UPLOAD_TIMEOUT: Duration = DEPLOY_TIMEOUT.saturating_add(Duration::from_mi
     oprc deploy --dry-run                      # shows what would change\n  \
     oprc deploy --canary 10                    # for 10% of the objects"
 )]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub(crate) struct DeployArgs {
     /// The component: a file, `https://HOST/PATH.wasm` or `oci://HOST/REPOSITORY:TAG` [default: the
     /// one that the manifest names]
@@ -67,6 +69,12 @@ pub(crate) struct DeployArgs {
     /// Deploy even if the stored values of this field are lost or misread; can be repeated
     #[arg(long, value_name = "CLASS.FIELD")]
     pub(crate) lose_state: Vec<String>,
+    /// Deploy even if waiting workflows would pause in the new code
+    #[arg(long)]
+    pub(crate) pause_workflows: bool,
+    /// On a terminal, confirm a deployment that cannot be rolled back; elsewhere it gets a warning
+    #[arg(long, short)]
+    pub(crate) yes: bool,
     /// Deploy as a canary for this percentage of the class's objects, 1 to 99; repeat with another
     /// number to change it
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(1..=i64::from(CANARY_PERCENT_MAX)))]
@@ -143,6 +151,9 @@ async fn show_plan(client: &Client, classes: &[LoadedDeployment], args: &DeployA
         }
         client.print(class, &preview::text(class))?;
     }
+    for warning in &plan.warnings {
+        client.note(&format!("warning: {warning}"));
+    }
     plan.refusal
         .map_or(Ok(()), |refusal| Err(progress::failure(&refusal)))
 }
@@ -174,11 +185,14 @@ async fn upload(
     let bar = output::byte_progress(&format!("uploading {}", subject(classes)));
     let upload = Upload::new(manifest, files.into_iter().collect(), bar.clone());
 
+    let needs_confirmation = !args.yes && !args.dry_run && io::stdin().is_terminal();
     let response = client
         .post(&["deployments"])
         .query("class", (classes.len() == 1).then_some(&first.class))
         .switch("force", args.force)
         .query("lose_state", &args.lose_state)
+        .switch("pause_workflows", args.pause_workflows)
+        .switch("reversible", needs_confirmation)
         .switch("dry_run", args.dry_run)
         .query("canary", args.canary)
         .header("prefer", Some("respond-async"))
@@ -215,7 +229,8 @@ fn print_results(
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// Results are printed. Incompatible versions are deployed too, because methods and fields
-    /// come and go while a class is developed. State is given up only on a local server.
+    /// come and go while a class is developed. State and waiting workflows are given up only on a
+    /// local server.
     Development,
     /// Nothing is printed on standard output.
     Tests,
@@ -230,6 +245,7 @@ pub(crate) async fn deploy_project(
     let mut args = DeployArgs {
         manifest: Some(dir.join(DEFAULT_MANIFEST)),
         force: purpose == Purpose::Development,
+        yes: true,
         ..DeployArgs::default()
     };
     let classes = load(&args).await?;
@@ -240,6 +256,7 @@ pub(crate) async fn deploy_project(
     if purpose == Purpose::Development && client.is_local() {
         let any_field = |class| format!("{class}.{}", ClassDeployment::ANY_FIELD);
         args.lose_state = names.iter().map(any_field).collect();
+        args.pause_workflows = true;
     }
 
     let results = deploy(client, &classes, &args).await?;

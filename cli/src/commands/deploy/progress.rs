@@ -75,6 +75,7 @@ fn text(deployment: &DeploymentDocument, subject: &str) -> String {
     let state = match deployment.state.as_str() {
         "waiting" => "waiting for the compiler",
         "indexing" => "building indexes",
+        "trying-workflows" => "trying the waiting workflows",
         "trying-upgrade" => &trial_text(deployment),
         state => state,
     };

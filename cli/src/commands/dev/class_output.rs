@@ -6,7 +6,7 @@ use oprc_types::id::ClassName;
 use tokio::sync::watch;
 
 use crate::client::Client;
-use crate::commands::objects::logs::{self, LogsArgs};
+use crate::commands::objects::logs::{self, LogSource};
 use crate::terminal::message;
 
 /// Follows the output of the current classes until the sender of `classes` is dropped. Leaves out
@@ -22,9 +22,9 @@ pub(super) async fn follow(
             let text = |line: &LogLineDocument| {
                 let is_reported =
                     line.stream == "host" && reported.borrow().as_ref() == Some(&line.invocation);
-                (!is_reported).then(|| logs::shown(line, (current.len() > 1).then_some(class)))
+                (!is_reported).then(|| logs::shown(line, current.len() > 1))
             };
-            logs::follow(client, &LogsArgs::of_class(class, 0), text).await
+            logs::follow(client, LogSource::of_class(class, 0), text).await
         };
         tokio::select! {
             result = try_join_all(current.iter().map(&follow_class)) => if let Err(failure) = result {

@@ -15,6 +15,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use oprc_host::Retention;
 use oprc_types::loopback::is_loopback;
 use reqwest::Url;
 use tokio::net::TcpStream;
@@ -29,7 +30,7 @@ use crate::server::default_data_dir::{self, DEFAULT_DATA_DIR};
 use crate::server::flags::UpArgs;
 use crate::server::mesh_config::DEFAULT_ENDPOINT;
 use crate::server::signals::Signals;
-use crate::server::up;
+use crate::server::{secret_keys, up};
 use crate::settings::tuning::Tuning;
 use crate::terminal::message;
 
@@ -64,7 +65,11 @@ pub(crate) async fn run(dir: &Path, client: ClientArgs, settings: &ServerSetting
             if args.gateway.mesh_listen.is_empty() && needs_workers(dir) {
                 args.gateway.mesh_listen.push(DEFAULT_ENDPOINT.to_owned());
             }
+            if args.node.secrets_key_file.is_none() {
+                args.node.secrets_key_file = secret_keys::for_development()?;
+            }
             tuning.always_replays = true;
+            tuning.retention = Retention::DEVELOPMENT;
             tuning.gateway.has_local_sites = true;
             tuning.gateway.made_up_users = Some(tuning.jwt);
             run_with_server(args, tuning, dir, client).await

@@ -18,7 +18,7 @@ use crate::client::{Client, with_suggestion};
 use crate::commands::class::describe::read_class;
 use crate::commands::class::method_table;
 use crate::commands::objects::invoke::{self, InvokeArgs};
-use crate::commands::objects::logs::{self, LogsArgs};
+use crate::commands::objects::logs::{self, LogSource};
 use crate::failure::{Failure, Result};
 use crate::terminal::{message, output, standard_input};
 
@@ -123,13 +123,10 @@ fn is_in_foreground() -> bool {
 }
 
 async fn print_recent_output(classes: &[ClassName], client: &Client) -> Result<()> {
-    for class in classes {
-        if classes.len() > 1 {
-            message::print(&format!("{class}:"));
-        }
-        logs::run(client, LogsArgs::of_class(class, LOG_TAIL_DEFAULT as u32)).await?;
-    }
-    Ok(())
+    let source = |class| LogSource::of_class(class, LOG_TAIL_DEFAULT as u32);
+    let lists = logs::read_lists(client, classes.iter().map(source)).await?;
+    let recent = logs::merge(&lists, LOG_TAIL_DEFAULT);
+    logs::print(client, &recent, classes.len() > 1)
 }
 
 async fn run_call(class: ClassName, call: Call, client: &Client, caller: &Client) -> Result<()> {

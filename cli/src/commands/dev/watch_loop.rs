@@ -12,7 +12,7 @@ use crate::client::Client;
 use crate::commands::cluster::grid;
 use crate::commands::deploy::{self, DEFAULT_MANIFEST, Purpose};
 use crate::failure::Result;
-use crate::project::{SourceFiles, build_for_dev};
+use crate::project::{DevSession, SourceFiles, build_for_dev};
 use crate::terminal::message;
 
 /// Shortest pause between two readings of the files. A build starts after two equal ones.
@@ -35,6 +35,13 @@ pub(super) async fn run(
     let manifest_file = dir.join(DEFAULT_MANIFEST);
     // The server of this process chooses its mesh endpoints at its start.
     let is_closed_to_workers = own_port.is_some() && !deploy::needs_workers(dir);
+    let session = DevSession::begin()
+        .inspect_err(|error| {
+            message::print(&format!(
+                "warning: each build starts from nothing, because TMPDIR cannot hold a socket: {error}"
+            ));
+        })
+        .ok();
     loop {
         // read before the build, so that a change during the build starts another one
         let mut files = SourceFiles::read(dir)?;
@@ -59,7 +66,7 @@ pub(super) async fn run(
             .collect();
         let result = async {
             let classes = classes?;
-            let built = build_for_dev(dir, &classes).await;
+            let built = build_for_dev(dir, &classes, session.as_ref()).await;
             // read after the build, which may write them and must not start itself again
             files.refresh_assets(dir, &assets);
             built?;

@@ -2,6 +2,7 @@
 //! the first replaces the object, and each further one adds fields if the object is unchanged.
 
 use std::collections::BTreeMap;
+use std::time::SystemTime;
 
 use oprc_types::id::{ClassName, ObjectId};
 use reqwest::Method;
@@ -19,6 +20,25 @@ pub(crate) struct Part {
     fields: Map<String, Value>,
     expires_at_ms: BTreeMap<String, Option<u64>>,
     pub(crate) object_expires_at_ms: Option<u64>,
+}
+
+/// What all writes of one command have in common.
+pub(crate) struct Batch {
+    /// What the audit log records in place of the writes.
+    name: String,
+    /// The values are not checked against the state that the class declares.
+    force: bool,
+}
+
+impl Batch {
+    /// Begins the task that `title` describes. The time tells it from an earlier run.
+    pub(crate) fn new(title: &str, force: bool) -> Self {
+        let now = humantime::format_rfc3339_millis(SystemTime::now());
+        Self {
+            name: format!("{title}, begun {now}"),
+            force,
+        }
+    }
 }
 
 /// What a part does to its object.
@@ -52,9 +72,13 @@ impl Part {
         class: &ClassName,
         object: &ObjectId,
         effect: &PartEffect,
+        batch: &Batch,
     ) -> Request<'c> {
         let path = class_path(class, &["objects", object.as_str()]);
-        let request = |method| client.request(method, &path).json(&self);
+        let request = |method| {
+            let request = client.request(method, &path).query("batch", [&batch.name]);
+            request.switch("force", batch.force).json(&self)
+        };
         match effect {
             PartEffect::Create => request(Method::PUT).header("if-none-match", Some("*")),
             PartEffect::Replace(etag) => request(Method::PUT).header("if-match", etag.as_ref()),

@@ -18,7 +18,7 @@ use crate::terminal::output;
 /// `oprc set`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  oprc set Counter/alice note=hello count=10\n  oprc set Album/cover picture=@cover.png"
+    after_help = "Examples:\n  oprc set Counter/alice note='\"hello\"' count=10\n  oprc set Album/cover picture=@cover.png"
 )]
 pub(crate) struct SetArgs {
     /// The object; it is created if it does not exist
@@ -28,12 +28,19 @@ pub(crate) struct SetArgs {
     /// leading @
     #[arg(value_name = "FIELD=VALUE", required = true)]
     pub(crate) assignments: Vec<Assignment>,
+    /// Write values that do not fit the state that the class declares
+    #[arg(long)]
+    force: bool,
 }
 
 pub(crate) async fn run(client: &Client, args: SetArgs) -> Result<()> {
     let body = json!({ "fields": document(args.assignments)? });
     let request = client.request(Method::PATCH, &args.address.path(&[]));
-    let response = request.json(&body).send().await?;
+    let response = request
+        .switch("force", args.force)
+        .json(&body)
+        .send()
+        .await?;
     if client.prints_json {
         output::json_text(&response.body)?;
     }

@@ -2,9 +2,9 @@
 //! with the server. Compiled code stays in the user's cache, so that a component is compiled once
 //! and not in each test run.
 
-use std::fs::{self, DirBuilder, OpenOptions};
-use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, symlink};
+use std::fs::{self, DirBuilder};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{DirBuilderExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, SystemTime};
@@ -12,6 +12,7 @@ use std::time::{Duration, SystemTime};
 use rustix::fs::statvfs;
 
 use crate::failure::{Failure, Result};
+use crate::server::secret_keys;
 
 /// Files in memory, on Linux.
 const SHARED_MEMORY: &str = "/dev/shm";
@@ -45,17 +46,7 @@ impl TestFiles {
             // the host keeps its compiled code here
             symlink(cache, data_dir.join("aot"))?;
         }
-        let mut key = OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(self.secrets_key())?;
-        writeln!(
-            key,
-            "{:032x}{:032x}",
-            rand::random::<u128>(),
-            rand::random::<u128>()
-        )
+        secret_keys::create(&self.secrets_key())
     }
 
     pub(super) fn dir(&self) -> &Path {

@@ -1,6 +1,7 @@
 //! `oprc work`: lists, shows, cancels, retries and purges the work of a class.
 
 mod call;
+mod project;
 mod text;
 
 use std::time::Duration;
@@ -21,7 +22,14 @@ pub(crate) enum WorkCommand {
     ///
     /// Timers and turns are listed only for an object. So are the stored outcomes of calls, with
     /// `--kind call --state done,failed`.
-    Ls(Filter),
+    Ls {
+        /// An object or a class [default: the classes of oprc.toml in the current directory, or
+        /// else all]
+        #[arg(value_name = "CLASS[/ID]")]
+        address: Option<Address>,
+        #[command(flatten)]
+        only: Conditions,
+    },
     /// Show one item, with the steps of a workflow, the effects of a lock or the result of a call
     Show {
         #[command(flatten)]
@@ -71,7 +79,7 @@ pub(crate) struct Filter {
 }
 
 #[derive(Debug, Args)]
-struct Conditions {
+pub(crate) struct Conditions {
     /// Only these kinds
     #[arg(long, value_delimiter = ',', value_parser = WorkKind::ALL.map(WorkKind::as_str))]
     kind: Vec<String>,
@@ -104,12 +112,13 @@ pub(crate) struct Items {
 
 pub(crate) async fn run(client: &Client, command: WorkCommand) -> Result<()> {
     match command {
-        WorkCommand::Ls(filter) => {
-            filter
-                .get(client, &[])
-                .list("items", |items| text::table(&items))
-                .await
-        }
+        WorkCommand::Ls { address, only } => match address {
+            Some(address) => {
+                let request = Filter { address, only }.get(client, &[]);
+                request.list("items", |items| text::table(&items)).await
+            }
+            None => project::list(client, &only.kind, &only.state).await,
+        },
         WorkCommand::Show { item, wait } => match &item.call {
             Some(id) => call::show(client, id, wait).await,
             None => show(client, item).await,
@@ -167,7 +176,7 @@ async fn cancel(client: &Client, item: OneItem, force: bool) -> Result<()> {
     request.switch("force", force).send().await?;
     if filter.only.kind == ["workflow"] && !force {
         return client.report(&format!(
-            "cancelled {id}; it ends after its compensation, or at once with --force"
+            "cancelled {id}; its next sleep, signal or interruptible step fails, and --force ends it at once"
         ));
     }
     client.report(&format!("cancelled {id}"))

@@ -40,6 +40,9 @@ fn facts(work: &WorkDocument) -> [Option<String>; 9] {
     if work.cancelled && work.ended_at_ms.is_none() {
         state.push_str(", cancelled");
     }
+    if work.cancelled_too_late {
+        state.push_str(", cancelled too late");
+    }
     let due = |at_ms| {
         if at_ms > now_ms() {
             expiry(at_ms)

@@ -19,7 +19,7 @@ use super::method_registry::{ClassEntry, MethodRegistry};
 use oprc_types::catalog::CatalogView;
 use oprc_types::clock::now_ms;
 use oprc_types::error::Code;
-use oprc_types::wire::{ClassStatistics, MethodStatistics};
+use oprc_types::wire::{ClassStatistics, MethodStatistics, RecentCalls};
 
 /// Counts and durations of calls. Recording costs a lookup by name, a read of the clock and three
 /// atomic additions; only the first call of an interval takes a lock. Memory is allocated only at
@@ -105,6 +105,22 @@ impl CallMetrics {
             methods,
             storage: None,
         }
+    }
+
+    /// The totals of the last hour, for each method of any class that was called then.
+    pub fn recent_totals(&self, view: &CatalogView) -> Vec<RecentCalls> {
+        let registry = self.current_registry(view);
+        let now_ms = now_ms();
+        let mut totals = Vec::new();
+        for (class, method, metrics) in registry.methods() {
+            let statistics = MethodStatistics {
+                method: method.to_owned(),
+                intervals: metrics.recent_calls(now_ms),
+            };
+            totals.push(RecentCalls::new(class, statistics));
+        }
+        totals.retain(|total| total.calls > 0);
+        totals
     }
 
     /// Records a size in bytes for a class.

@@ -38,6 +38,8 @@ pub struct ClassDeclaration {
     pub authorize: Option<bool>,
     /// The component stands for none: the class has only external functions.
     pub empty: bool,
+    /// The classes of other components that its code names.
+    pub calls: Vec<String>,
     methods: BTreeMap<String, MethodDeclaration>,
 }
 

@@ -12,7 +12,7 @@ use crate::id::{ClassName, GroupId, NodeId, ObjectId, PartitionId, function_call
 /// version.
 ///
 /// Unreleased builds have used the lower numbers.
-pub const CLUSTER_VERSION: u32 = 29;
+pub const CLUSTER_VERSION: u32 = 30;
 
 /// The Raft group of the catalog itself.
 pub const CATALOG_GROUP: GroupId = GroupId(0);

@@ -50,6 +50,12 @@ pub struct Deploy {
     /// Answer with the state of the deployment instead of waiting for its end.
     #[prost(bool, tag = "4")]
     pub respond_async: bool,
+    /// Deploy even if waiting workflows would pause.
+    #[prost(bool, tag = "5")]
+    pub pause_workflows: bool,
+    /// Refuse a deployment that cannot be rolled back.
+    #[prost(bool, tag = "6")]
+    pub reversible: bool,
 }
 
 impl Deploy {
@@ -103,6 +109,9 @@ pub struct DeploymentPlan {
     /// All reasons for which the deployment would be refused.
     #[prost(message, optional, tag = "2")]
     pub refusal: Option<Problem>,
+    /// Those of [`Deployed::warnings`], each after the name of its class.
+    #[prost(string, repeated, tag = "3")]
+    pub warnings: Vec<String>,
 }
 
 /// Makes the canaries of classes their current versions, all at once.
@@ -114,6 +123,9 @@ pub struct Promotion {
     /// As [`Rollback::scopes`], for the canaries.
     #[prost(string, repeated, tag = "2")]
     pub scopes: Vec<String>,
+    /// As [`Deploy::pause_workflows`].
+    #[prost(bool, tag = "3")]
+    pub pause_workflows: bool,
 }
 
 /// Deploys earlier versions of classes again, all at once.
@@ -129,6 +141,9 @@ pub struct Rollback {
     /// than they allow.
     #[prost(string, repeated, tag = "3")]
     pub scopes: Vec<String>,
+    /// As [`Deploy::pause_workflows`].
+    #[prost(bool, tag = "4")]
+    pub pause_workflows: bool,
 }
 
 /// A class or canary was deployed.
@@ -152,7 +167,7 @@ pub struct Deployed {
     /// The fields whose stored values this version loses or misreads, with the deployer's consent.
     #[prost(string, repeated, tag = "6")]
     pub lost_state: Vec<String>,
-    /// What will not work as expected in an uploaded component, as texts for people.
+    /// What will not work as expected with this version, as texts for people.
     #[prost(string, repeated, tag = "7")]
     pub warnings: Vec<String>,
 }

@@ -1,5 +1,7 @@
 //! The state of a deployment that runs without a request.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use super::classes::DeployedClasses;
@@ -124,6 +126,57 @@ pub struct UpgradeTried {
     pub next: Option<Bytes>,
 }
 
+/// Replays some waiting workflows of a partition in a version that is not deployed yet, without any
+/// effect.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct TryWorkflows {
+    /// The version.
+    #[prost(message, required, tag = "1")]
+    pub class: Class,
+    /// The partition.
+    #[prost(message, required, tag = "2")]
+    pub partition: PartitionId,
+    /// [`WorkflowsTried::next`] of the request before; empty for the first one.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub after: Bytes,
+    /// The paths that have their sample already. Their workflows are only counted.
+    #[prost(fixed64, repeated, tag = "4")]
+    pub sampled: Vec<u64>,
+}
+
+/// The answer to [`TryWorkflows`].
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct WorkflowsTried {
+    /// By a hash of their method and of the path that they have taken through it.
+    #[prost(btree_map = "fixed64, message", tag = "1")]
+    pub paths: BTreeMap<u64, PathTrial>,
+    /// Where the next request continues; absent at the end.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub next: Option<Bytes>,
+}
+
+/// The trial of the workflows that have taken the same path.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct PathTrial {
+    /// Their number.
+    #[prost(uint64, tag = "1")]
+    pub workflows: u64,
+    /// Those that were replayed.
+    #[prost(uint64, tag = "2")]
+    pub replayed: u64,
+    /// Those whose replay has failed.
+    #[prost(uint64, tag = "3")]
+    pub failed: u64,
+    /// The first failure. Its subject is the object with the method.
+    #[prost(message, optional, tag = "4")]
+    pub failure: Option<Problem>,
+}
+
+impl PathTrial {
+    /// After this number of replays, the other workflows of a path are only counted.
+    pub const SAMPLE: u64 = 200;
+}
+
 /// How far a deployment is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
@@ -144,6 +197,8 @@ pub enum DeploymentState {
     Indexing = 6,
     /// The upgrade hook runs on all objects, without changing them.
     TryingUpgrade = 7,
+    /// Waiting workflows are replayed in the new code, without effects.
+    TryingWorkflows = 8,
 }
 
 impl DeploymentState {
@@ -155,6 +210,7 @@ impl DeploymentState {
             Self::Distributing => "distributing",
             Self::Indexing => "indexing",
             Self::TryingUpgrade => "trying-upgrade",
+            Self::TryingWorkflows => "trying-workflows",
             Self::Done => "done",
             Self::Failed => "failed",
             Self::Lost => "lost",

@@ -63,8 +63,8 @@ pub use connections::{
 };
 pub use consistency::Consistency;
 pub use deployments::{
-    DeployAnswer, DeploymentStart, DeploymentState, DeploymentStatus, ReadDeployment,
-    TrialProgress, TryUpgrade, UpgradeTried,
+    DeployAnswer, DeploymentStart, DeploymentState, DeploymentStatus, PathTrial, ReadDeployment,
+    TrialProgress, TryUpgrade, TryWorkflows, UpgradeTried, WorkflowsTried,
 };
 pub use empty::Empty;
 pub use envelope::{Reply, Request, UNKNOWN_OPERATION, VERSION};

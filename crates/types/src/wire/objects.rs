@@ -90,6 +90,9 @@ pub struct WriteObject {
     /// When the object expires, in place of the time that `expire_after_hours` would give it.
     #[prost(uint64, optional, tag = "12")]
     pub object_expires_at_ms: Option<u64>,
+    /// The values are not checked against the state that the class declares.
+    #[prost(bool, tag = "13")]
+    pub force: bool,
 }
 
 impl WriteObject {

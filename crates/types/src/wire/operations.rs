@@ -1,6 +1,7 @@
 //! The operations of a host and their results, as the wire carries them. A new operation also
 //! needs its tags in `envelope.rs`, and a line in `pairing.rs`.
 
+use super::activity::{HostActivity, ReadActivity};
 use super::audit::{AuditPage, AuditedOperation, ReadAuditLog};
 use super::backup::{BackupRequest, BackupResult};
 use super::calls::{AwaitObject, CancelCall, CancelledCall, Invoke, Invoked};
@@ -11,7 +12,9 @@ use super::classes::{
     PutChunk, ReadChunk, RemoveClass, Revision, Rollback,
 };
 use super::connections::{CloseConnection, ReportConnections};
-use super::deployments::{DeploymentStatus, ReadDeployment, TryUpgrade, UpgradeTried};
+use super::deployments::{
+    DeploymentStatus, ReadDeployment, TryUpgrade, TryWorkflows, UpgradeTried, WorkflowsTried,
+};
 use super::empty::Empty;
 use super::events::{EventPage, ReadEvents};
 use super::grids::ChangeGrid;
@@ -174,6 +177,9 @@ pub enum Op {
     /// Read what this host has measured of the calls of a class.
     #[prost(message, tag = "101")]
     ReadStatistics(ReadStatistics),
+    /// Read the stopped work and the recent calls of all classes on this host.
+    #[prost(message, tag = "104")]
+    ReadActivity(ReadActivity),
     /// Make a class read-only or quarantine a method, or end that.
     #[prost(message, tag = "103")]
     ChangeSuspension(ChangeSuspension),
@@ -196,6 +202,9 @@ pub enum Op {
     /// Try the upgrade hook of the next version of a class.
     #[prost(message, tag = "172")]
     TryUpgrade(Box<TryUpgrade>),
+    /// Try the waiting workflows in the next version of a class.
+    #[prost(message, tag = "180")]
+    TryWorkflows(Box<TryWorkflows>),
     /// Delete the old versions of a class.
     #[prost(message, tag = "173")]
     PruneVersions(PruneVersions),
@@ -335,6 +344,9 @@ pub enum Answer {
     /// Of [`Op::TryUpgrade`].
     #[prost(message, tag = "172")]
     UpgradeTried(UpgradeTried),
+    /// Of [`Op::TryWorkflows`].
+    #[prost(message, tag = "180")]
+    WorkflowsTried(WorkflowsTried),
     /// Of [`Op::PruneVersions`].
     #[prost(message, tag = "173")]
     VersionsPruned(Revision),
@@ -374,6 +386,9 @@ pub enum Answer {
     /// Of [`Op::ReadStatistics`].
     #[prost(message, tag = "101")]
     Statistics(ClassStatistics),
+    /// Of [`Op::ReadActivity`].
+    #[prost(message, tag = "104")]
+    Activity(HostActivity),
     /// Of [`Op::ChangeSuspension`].
     #[prost(message, tag = "103")]
     SuspensionChanged(Revision),

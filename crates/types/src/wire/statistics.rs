@@ -1,6 +1,7 @@
 //! The calls of a class in the last hour, as one host has measured them.
 
 use super::class_storage::ClassStorage;
+use crate::error::Code;
 
 /// Reads what a host has measured of the calls of a class.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -47,6 +48,27 @@ pub struct CallInterval {
     pub errors: Vec<ErrorCount>,
 }
 
+impl CallInterval {
+    /// The number of calls, without the attempts that the platform has repeated by itself.
+    pub fn calls(&self) -> u64 {
+        let attempts: u64 = self.durations.iter().map(|it| it.count).sum();
+        let repeated = self.errors.iter().filter(|error| error.is_repeated());
+        attempts.saturating_sub(repeated.map(|error| error.count).sum())
+    }
+
+    /// The errors with which these calls have ended.
+    pub fn failures(&self) -> impl Iterator<Item = &ErrorCount> {
+        self.errors.iter().filter(|error| !error.is_repeated())
+    }
+
+    /// Those of [`Self::failures`] that the class or the platform has caused. The others are
+    /// answers, such as a method's own error or a denial.
+    pub fn faults(&self) -> impl Iterator<Item = &ErrorCount> {
+        let is_fault = |code: Code| code.http_status() >= 500 || code == Code::Overloaded;
+        self.failures().filter(move |error| is_fault(error.code()))
+    }
+}
+
 /// The number of calls in one range of durations.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct DurationCount {
@@ -67,4 +89,14 @@ pub struct ErrorCount {
     /// The number of calls.
     #[prost(uint64, tag = "2")]
     pub count: u64,
+}
+
+impl ErrorCount {
+    /// Whether the error only makes the sender try again, as after the change of a leader.
+    fn is_repeated(self) -> bool {
+        matches!(
+            self.code(),
+            Code::NotLeader | Code::StaleClass | Code::Yield | Code::NeedsCaller
+        )
+    }
 }

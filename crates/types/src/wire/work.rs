@@ -317,6 +317,9 @@ pub struct Work {
     /// The workflow has got a cancellation.
     #[prost(bool, tag = "20")]
     pub is_cancelled: bool,
+    /// It has ended before that could interrupt a step.
+    #[prost(bool, tag = "40")]
+    pub is_cancellation_late: bool,
     /// The arguments of a dead letter.
     #[prost(bytes = "bytes", optional, tag = "21")]
     pub payload: Option<Bytes>,

@@ -12,6 +12,7 @@ use oprc_types::limits::LIMIT_SETTINGS;
 use oprc_types::schedules::Timetable;
 use oprc_types::schema::MethodSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 use utoipa::ToSchema;
 use utoipa::openapi::{ObjectBuilder, Type};
 
@@ -110,6 +111,11 @@ pub struct ClassDocument {
     /// its state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub state_version: Option<u32>,
+    /// The JSON Schema of that state. Its properties are the fields; `NAME/*` stands for the
+    /// entries of a map, and `NAME/#` for those of a list.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    pub state_schema: Option<Box<RawValue>>, // a `Value` would lose the order of the fields
     /// Origins to which the class may send HTTP requests.
     pub http_origins: Vec<String>,
     /// Hosts and ports to which the class may open sockets.
@@ -218,6 +224,10 @@ impl ClassDocument {
             serves_http: class.serves_http,
             public_paths: class.settings.public_paths().to_vec(),
             state_version: class.state.as_ref().map(|state| state.version),
+            state_schema: class
+                .state
+                .as_ref()
+                .and_then(|state| RawValue::from_string(state.schema.clone()).ok()),
             http_origins: settings.http_origins.clone(),
             tcp_addresses: settings.tcp_addresses.clone(),
             networks: settings.networks.clone(),

@@ -1,5 +1,6 @@
 //! Deployed classes: their descriptions, configuration, statistics and suspensions.
 
+pub(crate) mod activity;
 pub(crate) mod catalog;
 pub(crate) mod config;
 pub(crate) mod documents;

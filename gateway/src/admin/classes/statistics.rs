@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use oprc_types::access::Action;
-use oprc_types::error::Code;
+use oprc_types::clock::now_ms;
 use oprc_types::id::ClassName;
 use oprc_types::limits::STATISTICS_INTERVAL_MS;
 use oprc_types::wire::{CallInterval, ClassStatistics, ReadStatistics, StorageLimit};
@@ -27,6 +27,12 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 pub struct StatisticsDocument {
     /// The length of the intervals.
     pub interval_ms: u64,
+    /// The present time by the gateway's clock, in milliseconds since the Unix epoch.
+    pub now_ms: u64,
+    /// The calls of all methods together.
+    pub total: CallSummary,
+    /// The same for each interval with calls, oldest first.
+    pub intervals: Vec<IntervalDocument>,
     /// The methods that were called, ordered by name. `_other` stands for those that the class does
     /// not list.
     pub items: Vec<MethodStatisticsDocument>,
@@ -79,7 +85,11 @@ pub struct IntervalDocument {
 #[derive(Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct CallSummary {
     pub calls: u64,
+    /// The calls that ended with any error.
     pub failed: u64,
+    /// Those of them that the class or the platform has caused: `overloaded`, and the errors with a
+    /// status from 500 on.
+    pub faults: u64,
     /// The duration in microseconds that half of the calls did not exceed.
     pub p50_us: Option<u64>,
     /// The duration in microseconds that 99 % of the calls did not exceed.
@@ -89,6 +99,8 @@ pub struct CallSummary {
 /// The calls of several hosts or intervals.
 #[derive(Debug, Default)]
 struct CallCounts {
+    calls: u64,
+    faults: u64,
     /// By the longest duration in nanoseconds.
     durations: BTreeMap<u64, u64>,
     errors: BTreeMap<String, u64>,
@@ -99,16 +111,19 @@ impl CallCounts {
         for duration in &interval.durations {
             *self.durations.entry(duration.up_to_ns).or_default() += duration.count;
         }
-        for error in &interval.errors {
-            let code = Code::try_from(error.code).map_or("unknown", Code::as_str);
+        for error in interval.failures() {
+            let code = error.code().as_str();
             *self.errors.entry(code.to_owned()).or_default() += error.count;
         }
+        self.calls += interval.calls();
+        self.faults += interval.faults().map(|fault| fault.count).sum::<u64>();
     }
 
     fn summary(&self) -> CallSummary {
         CallSummary {
-            calls: self.durations.values().sum(),
+            calls: self.calls,
             failed: self.errors.values().sum(),
+            faults: self.faults,
             p50_us: self.percentile_us(50),
             p99_us: self.percentile_us(99),
         }
@@ -127,7 +142,7 @@ impl CallCounts {
     }
 }
 
-/// The calls of one method.
+/// The calls of one method, or of all.
 #[derive(Debug, Default)]
 struct MethodCounts {
     total: CallCounts,
@@ -142,17 +157,20 @@ impl MethodCounts {
         of_interval.add(interval);
     }
 
-    fn into_document(self, method: String) -> MethodStatisticsDocument {
-        let intervals = self.by_interval.into_iter();
-        let intervals = intervals.map(|(start_ms, counts)| IntervalDocument {
-            start_ms,
+    fn intervals(&self) -> Vec<IntervalDocument> {
+        let document = |(start_ms, counts): (&u64, &CallCounts)| IntervalDocument {
+            start_ms: *start_ms,
             calls: counts.summary(),
-        });
+        };
+        self.by_interval.iter().map(document).collect()
+    }
+
+    fn into_document(self, method: String) -> MethodStatisticsDocument {
         MethodStatisticsDocument {
             method,
+            intervals: self.intervals(),
             total: self.total.summary(),
             errors: self.total.errors,
-            intervals: intervals.collect(),
         }
     }
 }
@@ -183,10 +201,15 @@ pub(crate) async fn read(
             Err(_) => missing.push(host.to_string()),
         }
     }
+    let storage = fullest_storage(&hosts);
+    let (all, items) = merge(hosts);
     Ok(Json(StatisticsDocument {
         interval_ms: STATISTICS_INTERVAL_MS,
-        storage: fullest_storage(&hosts),
-        items: merge(hosts),
+        now_ms: now_ms(),
+        total: all.total.summary(),
+        intervals: all.intervals(),
+        storage,
+        items,
         missing,
     }))
 }
@@ -211,21 +234,25 @@ fn fullest_storage(hosts: &[ClassStatistics]) -> Option<StorageDocument> {
     })
 }
 
-/// Adds up the calls that the hosts have measured.
-fn merge(hosts: Vec<ClassStatistics>) -> Vec<MethodStatisticsDocument> {
+/// Adds up the calls that the hosts have measured: those of all methods, and those of each.
+/// Percentiles cannot be added, so both come from the histograms.
+fn merge(hosts: Vec<ClassStatistics>) -> (MethodCounts, Vec<MethodStatisticsDocument>) {
+    let mut all = MethodCounts::default();
     let mut methods: BTreeMap<String, MethodCounts> = BTreeMap::new();
     for method in hosts.into_iter().flat_map(|host| host.methods) {
         let counts = methods.entry(method.method).or_default();
         for interval in &method.intervals {
             counts.add(interval);
+            all.add(interval);
         }
     }
     let document = |(method, counts): (_, MethodCounts)| counts.into_document(method);
-    methods.into_iter().map(document).collect()
+    (all, methods.into_iter().map(document).collect())
 }
 
 #[cfg(test)]
 mod tests {
+    use oprc_types::error::Code;
     use oprc_types::wire::{DurationCount, ErrorCount, MethodStatistics};
 
     use super::*;
@@ -260,11 +287,12 @@ mod tests {
             host(1, &[(5_000_000, 1)], 2),
             host(2, &[(u64::MAX, 1)], 0),
         ];
-        let methods = merge(hosts.into());
+        let (_, methods) = merge(hosts.into());
         assert_eq!(methods.len(), 1);
         let expected = CallSummary {
             calls: 100,
             failed: 3,
+            faults: 3,
             p50_us: Some(1_000),
             p99_us: Some(5_000),
         };
@@ -278,5 +306,19 @@ mod tests {
         assert_eq!(intervals, [(1, 99), (2, 1)]);
         // no bucket has an end above 10 seconds
         assert_eq!(methods[0].intervals[1].calls.p50_us, None);
+    }
+
+    #[test]
+    fn percentiles_of_a_class_weigh_its_methods_by_their_calls() {
+        let mut slow = host(1, &[(5_000_000, 2)], 0);
+        slow.methods[0].method = "report".to_owned();
+        let (all, methods) = merge(vec![host(1, &[(1_000_000, 98)], 0), slow]);
+
+        assert_eq!(methods.len(), 2);
+        let summary = &all.intervals()[0].calls;
+        assert_eq!(
+            (summary.calls, summary.p50_us, summary.p99_us),
+            (100, Some(1_000), Some(5_000))
+        );
     }
 }

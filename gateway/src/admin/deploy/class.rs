@@ -49,6 +49,7 @@ pub(crate) async fn deploy(
         Outcome::Planned {
             mut classes,
             refusal,
+            ..
         } => match refusal {
             Some(problem) => Err(problem.into()),
             None => Ok(Json(classes.pop().map(DeployOutcome::Preview)).into_response()),

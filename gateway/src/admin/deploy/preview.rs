@@ -30,6 +30,9 @@ pub struct ProjectPlan {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<ProblemDocument>)]
     pub refusal: Option<Box<RawValue>>,
+    /// The warnings of the deployment, such as that it cannot be rolled back.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// What a deployment would change in one class.

@@ -61,9 +61,18 @@ pub(crate) async fn deploy(
     let outcome = outcome.map_err(|error| error.on("deploy", subject))?;
     Ok(match outcome {
         Outcome::Deployed(result) => respond(result),
-        Outcome::Planned { classes, refusal } => {
+        Outcome::Planned {
+            classes,
+            refusal,
+            warnings,
+        } => {
             let refusal = refusal.as_ref().and_then(problem_document);
-            Json(ProjectOutcome::Planned(ProjectPlan { classes, refusal })).into_response()
+            let plan = ProjectPlan {
+                classes,
+                refusal,
+                warnings,
+            };
+            Json(ProjectOutcome::Planned(plan)).into_response()
         }
         Outcome::Accepted(response) => response,
     })
@@ -78,6 +87,9 @@ pub(crate) struct RollbackRequest {
     /// For a single class, the version to deploy again; by default the one before the current one.
     #[schema(minimum = 1)]
     to: Option<u64>,
+    /// Switch even if waiting workflows would pause in that code.
+    #[serde(default)]
+    pause_workflows: bool,
 }
 
 /// What to promote.
@@ -86,6 +98,9 @@ pub(crate) struct RollbackRequest {
 pub(crate) struct PromotionRequest {
     /// The caller needs the scope `deploy` for each.
     classes: BTreeSet<String>,
+    /// Switch even if waiting workflows would pause in that code.
+    #[serde(default)]
+    pause_workflows: bool,
 }
 
 /// Undo the last deployment of a project, or deploy an earlier version of a class again
@@ -97,13 +112,18 @@ pub(crate) struct PromotionRequest {
         (status = 201, description = "The versions were deployed, with new numbers.", body = ProjectResult)))]
 pub(crate) async fn roll_back(
     context: Context,
-    Json(RollbackRequest { classes, to }): Json<RollbackRequest>,
+    Json(RollbackRequest {
+        classes,
+        to,
+        pause_workflows,
+    }): Json<RollbackRequest>,
 ) -> Result<Response> {
     let result = async {
         let op = Rollback {
             classes: authorized(&context, &classes)?,
             version: to,
             scopes: context.caller.deployment_scopes(),
+            pause_workflows,
         };
         if to == Some(0) {
             let detail = "to = 0 is not allowed: the first version is 1";
@@ -125,12 +145,16 @@ pub(crate) async fn roll_back(
     responses((status = 201, description = "The canaries were promoted.", body = ProjectResult)))]
 pub(crate) async fn promote(
     context: Context,
-    Json(PromotionRequest { classes }): Json<PromotionRequest>,
+    Json(PromotionRequest {
+        classes,
+        pause_workflows,
+    }): Json<PromotionRequest>,
 ) -> Result<Response> {
     let result = async {
         let op = Promotion {
             classes: authorized(&context, &classes)?,
             scopes: context.caller.deployment_scopes(),
+            pause_workflows,
         };
         redeploy(&context, op).await.map(respond)
     };

@@ -12,11 +12,19 @@ use crate::error::{ApiError, Result};
 #[derive(Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "independent options of a query"
+)]
 pub(crate) struct DeployOptions {
     /// Allow changes that break existing callers, such as a method that is no longer atomic.
     pub(super) force: bool,
     /// A field whose stored values may be lost or misread, as `CLASS.FIELD`; can be repeated.
     lose_state: Vec<String>,
+    /// Deploy even if waiting workflows would pause in the new code.
+    pub(super) pause_workflows: bool,
+    /// Refuse a deployment that cannot be rolled back. Otherwise its result has a warning.
+    pub(super) reversible: bool,
     /// Deploy as a canary for this percentage of objects.
     #[param(minimum = 1, maximum = 99)]
     pub(super) canary: Option<u32>,

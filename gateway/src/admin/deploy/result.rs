@@ -41,7 +41,7 @@ pub struct DeployResult {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost_state: Vec<String>,
     /// What will not work as the component's author may expect, such as an import that only another
-    /// host provides.
+    /// host provides, a rollback, or waiting workflows.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }

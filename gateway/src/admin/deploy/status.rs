@@ -58,7 +58,7 @@ pub struct DeploymentDocument {
     /// `done`, `failed` and `lost` are final. A lost deployment may have taken effect: its host has
     /// restarted or was removed.
     #[schema(
-        pattern = "^(waiting|compiling|distributing|indexing|trying-upgrade|done|failed|lost)$"
+        pattern = "^(waiting|compiling|distributing|indexing|trying-upgrade|trying-workflows|done|failed|lost)$"
     )]
     pub state: String,
     /// The time from the end of the upload until now, or until the end of the deployment. Absent if

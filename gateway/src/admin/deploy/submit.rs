@@ -50,6 +50,7 @@ pub(super) enum Outcome {
     Planned {
         classes: Vec<DeploymentPreview>,
         refusal: Option<Problem>,
+        warnings: Vec<String>,
     },
     /// The response with the state of a deployment that continues.
     Accepted(Response),
@@ -82,6 +83,8 @@ pub(super) async fn deploy(
         force: options.force,
         canary_percent: options.canary,
         respond_async,
+        pause_workflows: options.pause_workflows,
+        reversible: options.reversible,
     };
     options.add_consents(&mut deploy.classes)?;
     let _permit = context.state.limits.admin_requests.take(1)?;
@@ -97,6 +100,7 @@ pub(super) async fn deploy(
         return Ok(Outcome::Planned {
             classes: plan.classes.iter().map(preview).collect(),
             refusal: plan.refusal,
+            warnings: plan.warnings,
         });
     }
     let (host, answer) =

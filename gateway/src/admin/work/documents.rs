@@ -62,6 +62,9 @@ pub struct WorkDocument {
     pub step: Option<String>,
     /// Whether the workflow has got a cancellation.
     pub cancelled: bool,
+    /// Whether it has ended as usual, because it did not wait after its cancellation.
+    #[serde(default)]
+    pub cancelled_too_late: bool,
     /// The arguments of a dead letter: JSON as it is, others in the form of field values.
     #[schema(value_type = Option<Value>)]
     pub payload: Option<PayloadDocument>,
@@ -104,6 +107,7 @@ impl From<Work> for WorkDocument {
             expires_at_ms: work.expires_ms,
             step: non_empty(work.step),
             cancelled: work.is_cancelled,
+            cancelled_too_late: work.is_cancellation_late,
             payload: work.payload.as_ref().map(PayloadDocument::new),
             effects: work.effects.map(Into::into),
             class_version: work.class_version,

@@ -63,7 +63,7 @@ pub(crate) struct CancelParams {
 
 /// Cancel an item of work
 ///
-/// A workflow runs on while it compensates. A task replies `cancelled`, an asynchronous call fails,
+/// A workflow runs on, and its next wait fails. A task replies `cancelled`, an asynchronous call fails,
 /// and a timer is deleted. A lock is released: its call fails and its own writes are dropped, but
 /// what it called stands, and a dead letter lists that. This needs the scope `admin`, or with
 /// `kind=timer` the scope `write` for the class.

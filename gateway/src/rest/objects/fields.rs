@@ -5,11 +5,10 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
-use oprc_types::wire::Precondition;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::whole::{ObjectPath, conditional};
+use super::whole::{ObjectPath, WriteParams, conditional};
 use crate::context::Context;
 use crate::error::Result;
 use crate::http::{
@@ -41,18 +40,20 @@ pub(crate) async fn read(
 
 /// Set a field to the bytes of the body, whatever its media type; create the object if needed
 #[utoipa::path(put, path = "/api/v1/classes/{class}/objects/{id}/fields/{key}", operation_id = "writeField",
-    params(WriteCondition, IdempotencyKey), request_body(content = Option<Octets>, content_type = OCTETS),
+    params(WriteParams, WriteCondition, IdempotencyKey), request_body(content = Option<Octets>, content_type = OCTETS),
     responses(
         (status = 201, description = "The object was created.", headers(("ETag"), ("Oprc-Invocation-Id"), ("Idempotency-Replayed"))),
         (status = 204, description = "The field was set.", headers(("ETag"), ("Oprc-Invocation-Id"), ("Idempotency-Replayed")))))]
 pub(crate) async fn write(
     context: Context,
-    Path(field): Path<FieldAddress>,
+    Path((class, object, key)): Path<FieldAddress>,
+    Query(params): Query<WriteParams>,
     WriteCondition(precondition): WriteCondition,
     id: IdempotencyKey,
     value: Bytes,
 ) -> Result<Response> {
-    change(&context, field, Some(value), precondition, id).await
+    let write = params.apply(ObjectWrite::of_field(&key, Some(value)))?;
+    change(&context, &class, &object, write.only_if(precondition), id).await
 }
 
 /// Delete a field
@@ -61,23 +62,23 @@ pub(crate) async fn write(
     responses((status = 204, description = "The field was deleted.", headers(("ETag"), ("Oprc-Invocation-Id"), ("Idempotency-Replayed")))))]
 pub(crate) async fn delete(
     context: Context,
-    Path(field): Path<FieldAddress>,
+    Path((class, object, key)): Path<FieldAddress>,
     WriteCondition(precondition): WriteCondition,
     id: IdempotencyKey,
 ) -> Result<Response> {
-    change(&context, field, None, precondition, id).await
+    let write = ObjectWrite::of_field(&key, None);
+    change(&context, &class, &object, write.only_if(precondition), id).await
 }
 
-/// Sets a field, or deletes it if `value` is `None`.
+/// Sets or deletes a field.
 async fn change(
     context: &Context,
-    (class, object, key): FieldAddress,
-    value: Option<Bytes>,
-    precondition: Option<Precondition>,
+    class: &ClassName,
+    object: &ObjectId,
+    write: ObjectWrite,
     id: IdempotencyKey,
 ) -> Result<Response> {
-    let write = ObjectWrite::of_field(&key, value).only_if(precondition);
-    let written = apply_write(context, &class, &object, write, &id).await?;
+    let written = apply_write(context, class, object, write, &id).await?;
     let status = if written.created {
         StatusCode::CREATED
     } else {

@@ -3,9 +3,8 @@
 use axum::http::header::ETAG;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use bytes::Bytes;
 use oprc_types::id::{ClassName, ObjectId};
-use oprc_types::wire::{Precondition, Tag, Written};
+use oprc_types::wire::{Tag, Written};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -54,9 +53,29 @@ pub(super) fn conditional(
     Ok(with_staleness(response, stale_ms))
 }
 
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct WriteParams {
+    /// Write values that do not fit the state that the class declares.
+    #[param(default = false)]
+    force: Option<bool>,
+    /// Names a task with many writes, such as an import. The audit log has one record for all.
+    #[param(min_length = 1, max_length = 256)]
+    batch: Option<String>,
+}
+
+impl WriteParams {
+    /// # Errors
+    /// Those of [`ObjectWrite::in_batch`].
+    pub(super) fn apply(self, write: ObjectWrite) -> Result<ObjectWrite> {
+        let force = self.force.unwrap_or_default();
+        write.forced(force).in_batch(self.batch)
+    }
+}
+
 /// Replace all fields of an object; create it if needed
 #[utoipa::path(put, path = "/api/v1/classes/{class}/objects/{id}", operation_id = "replaceObject",
-    params(WriteCondition, IdempotencyKey), request_body = WriteRequest,
+    params(WriteParams, WriteCondition, IdempotencyKey), request_body = WriteRequest,
     responses(
         (status = 200, description = "The object was changed.", body = ObjectVersion,
             headers(("ETag"), ("Oprc-Invocation-Id"), ("Idempotency-Replayed"))),
@@ -65,17 +84,20 @@ pub(super) fn conditional(
 pub(crate) async fn replace(
     context: Context,
     Path((class, object)): ObjectPath,
+    Query(params): Query<WriteParams>,
     WriteCondition(precondition): WriteCondition,
     id: IdempotencyKey,
     JsonText(text): JsonText,
 ) -> Result<Response> {
-    let kind = WriteKind::Replace;
-    write_document(&context, &class, &object, kind, precondition, id, &text).await
+    let write = ObjectWrite::of_document(&text, &class, &object, WriteKind::Replace)?;
+    let write = params.apply(write)?.only_if(precondition);
+    let written = apply_write(&context, &class, &object, write, &id).await?;
+    respond_with_version(&class, &object, &written, id)
 }
 
 /// Set or delete some fields of an object; create it if needed
 #[utoipa::path(patch, path = "/api/v1/classes/{class}/objects/{id}", operation_id = "changeObject",
-    params(WriteCondition, IdempotencyKey), request_body = WriteRequest,
+    params(WriteParams, WriteCondition, IdempotencyKey), request_body = WriteRequest,
     responses(
         (status = 200, description = "The object was changed.", body = ObjectVersion,
             headers(("ETag"), ("Oprc-Invocation-Id"), ("Idempotency-Replayed"))),
@@ -84,27 +106,15 @@ pub(crate) async fn replace(
 pub(crate) async fn change(
     context: Context,
     Path((class, object)): ObjectPath,
+    Query(params): Query<WriteParams>,
     WriteCondition(precondition): WriteCondition,
     id: IdempotencyKey,
     JsonText(text): JsonText,
 ) -> Result<Response> {
-    let kind = WriteKind::Merge;
-    write_document(&context, &class, &object, kind, precondition, id, &text).await
-}
-
-/// Writes the object document in `text`, and responds with the new version.
-async fn write_document(
-    context: &Context,
-    class: &ClassName,
-    object: &ObjectId,
-    kind: WriteKind,
-    precondition: Option<Precondition>,
-    id: IdempotencyKey,
-    text: &Bytes,
-) -> Result<Response> {
-    let write = ObjectWrite::of_document(text, class, object, kind)?.only_if(precondition);
-    let written = apply_write(context, class, object, write, &id).await?;
-    respond_with_version(class, object, &written, id)
+    let write = ObjectWrite::of_document(&text, &class, &object, WriteKind::Merge)?;
+    let write = params.apply(write)?.only_if(precondition);
+    let written = apply_write(&context, &class, &object, write, &id).await?;
+    respond_with_version(&class, &object, &written, id)
 }
 
 /// The version of an object after a write.

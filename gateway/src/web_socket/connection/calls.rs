@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use oprc_mesh::cluster_client::{Idempotency, Target};
+use oprc_telemetry::trace::{Span, TraceParent};
 use oprc_types::access::CONNECT_METHOD;
 use oprc_types::catalog::{CallTarget, SocketMethods};
 use oprc_types::error::Code;
@@ -25,16 +26,19 @@ use crate::held_connections::HeldConnection;
 use crate::http::IdempotencyKey;
 use crate::limits::RequestPermit;
 use crate::operations::call::MethodAddress;
+use crate::spans::{socket_span, traced};
 use crate::web_socket::requests::Client;
 
 /// Completes when a message has run, or never will. A WebSocket reads on only while few of these
 /// are pending, which bounds the [`Inbox`].
 pub(crate) type Handled = oneshot::Receiver<()>;
 /// The messages of a client that wait for their calls.
-pub(crate) type Inbox = mpsc::UnboundedReceiver<(Data, oneshot::Sender<()>)>;
+pub(crate) type Inbox = mpsc::UnboundedReceiver<Queued>;
+/// A message with its span, and the other end of its [`Handled`].
+type Queued = (Data, Span, oneshot::Sender<()>);
 
 /// Takes the messages of a client, also before its connection is open.
-pub(crate) struct Input(mpsc::UnboundedSender<(Data, oneshot::Sender<()>)>);
+pub(crate) struct Input(mpsc::UnboundedSender<Queued>);
 
 /// Returns both ends of the queue for a new connection.
 pub(crate) fn channel() -> (Input, Inbox) {
@@ -44,9 +48,9 @@ pub(crate) fn channel() -> (Input, Inbox) {
 
 impl Input {
     /// Queues a message. It is dropped if the connection has ended, whose outputs say why.
-    pub(crate) fn send(&self, data: Data) -> Handled {
+    pub(crate) fn send(&self, data: Data, span: Span) -> Handled {
         let (pending, handled) = oneshot::channel();
-        drop(self.0.send((data, pending)));
+        drop(self.0.send((data, span, pending)));
         handled
     }
 }
@@ -93,17 +97,24 @@ impl Calls {
     pub(super) async fn start(self, inbox: Inbox) -> Result<Admitted> {
         let (decided, decision) = oneshot::channel();
         let state = self.client.context.state.clone();
-        state.spawn(self.run(inbox, decided));
+        state.spawn(self.run(inbox, Span::current(), decided));
         let stopped = |_| ApiError::new(Code::Unavailable, "the gateway is shutting down");
         decision.await.map_err(stopped)?
     }
 
-    /// The calls are boxed, so that an idle connection uses little memory.
-    async fn run(self, mut inbox: Inbox, decided: oneshot::Sender<Result<Admitted>>) {
-        let incarnation = match Box::pin(self.connect()).await {
+    /// The calls are boxed, so that an idle connection uses little memory. `opening` is the span of
+    /// the request that waits for the admission.
+    async fn run(
+        self,
+        mut inbox: Inbox,
+        opening: Span,
+        decided: oneshot::Sender<Result<Admitted>>,
+    ) {
+        let incarnation = match Box::pin(opening.within(self.connect())).await {
             Ok(invoked) => invoked.incarnation,
             Err(error) => return drop(decided.send(Err(error))),
         };
+        drop(opening);
         let (mut failed, failure) = oneshot::channel();
         drop(decided.send(Ok(Admitted {
             id: self.held.id,
@@ -121,8 +132,10 @@ impl Calls {
                 }
                 next = inbox.recv() => next,
             };
-            let Some((data, _pending)) = next else { break };
-            if let Err(error) = Box::pin(self.receive(&data)).await {
+            let Some((data, span, _pending)) = next else {
+                break;
+            };
+            if let Err(error) = Box::pin(traced(span, self.receive(&data))).await {
                 drop(failed.send(error));
                 break;
             }
@@ -159,10 +172,8 @@ impl Calls {
         let target = Target::Object(&self.class, &self.object);
         let deadline = Deadline::default_from(Instant::now()).at;
         let state = &self.client.context.state;
-        if let Err(error) = state
-            .call(target, deadline, Idempotency::Idempotent, request)
-            .await
-        {
+        let call = state.call(target, deadline, Idempotency::Idempotent, request);
+        if let Err(error) = traced(socket_span(TraceParent::Absent, "close"), call).await {
             tracing::debug!(problem = %error.problem(), "a connection ends with its lease");
         }
     }

@@ -16,9 +16,9 @@ use oprc_types::manifest::Manifest;
 use oprc_types::wire::{
     Answer, BeginVerification, BegunVerifications, CatalogRead, ChunkStored, ClassVersions,
     Consistency, Deploy, DeployedClasses, DeploymentPlan, Emitted, Empty, Event, EventPage,
-    HandleHttp, HttpResponse, Invocation, Invoke, Invoked, NodeStatus, Op, PayloadForm, PutChunk,
-    QueryCount, QueryPage, ReadChecksum, ReadEvents, ReadLogs, ReplicaStatus, Revision, Tag,
-    WorkChanged, WorkPage,
+    HandleHttp, HostActivity, HttpResponse, Invocation, Invoke, Invoked, NodeStatus, Op,
+    PayloadForm, PutChunk, QueryCount, QueryPage, ReadChecksum, ReadEvents, ReadLogs,
+    ReplicaStatus, Revision, Tag, WorkChanged, WorkPage,
 };
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
@@ -339,8 +339,9 @@ impl FakeHost {
             Op::Deploy(deploy) => self.deploy(*deploy)?,
             Op::PreviewDeployment(request) => Answer::DeploymentPlan(Box::new(DeploymentPlan {
                 classes: vec![self.preview(&request.deploy.classes[0])],
-                refusal: None,
+                ..DeploymentPlan::default()
             })),
+            Op::ReadActivity(_) => Answer::Activity(HostActivity::default()),
             Op::ReadStatistics(_) => Answer::Statistics(statistics()),
             Op::Promote(promote) => Answer::Deployed(DeployedClasses {
                 items: vec![self.promote(&promote.classes[0])?],
@@ -375,6 +376,7 @@ impl FakeHost {
             | Op::Transaction(_)
             | Op::AwaitObject(_)
             | Op::TryUpgrade(_)
+            | Op::TryWorkflows(_)
             | Op::Backup(_) => {
                 return Err(Problem::new(Code::Invalid, "this host has no grid"));
             }

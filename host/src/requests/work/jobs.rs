@@ -5,7 +5,8 @@ use oprc_types::error::Problem;
 use oprc_types::limits::PAGE_ITEMS_MAX;
 use oprc_types::text::truncated;
 use oprc_types::wire::{
-    JobKind, KeptSignal, Outcome, Timeline, TimelineStep, TurnEffects, Work, WorkKind, WorkState,
+    JobKind, KeptSignal, Outcome, Timeline, TimelineStep, TurnEffects, Work, WorkFilter, WorkKind,
+    WorkState,
 };
 
 use super::item::{Batch, Item, Record, Selection, batch};
@@ -22,7 +23,11 @@ pub(super) fn unfinished(
 ) -> Result<Batch, Problem> {
     let object = selection.filter.object.as_deref();
     let messages = selection.partition.messages();
-    let page = messages.jobs(selection.class, kind, object, range)?;
+    let page = if kind == JobKind::Workflow && selects_only_paused(selection.filter) {
+        messages.paused_workflows(selection.class, object, range)?
+    } else {
+        messages.jobs(selection.class, kind, object, range)?
+    };
     let now_ms = selection.partition.now_ms();
     let catalog = selection.turns.locator.catalog();
     let is_external = |name: &str| {
@@ -40,6 +45,14 @@ pub(super) fn unfinished(
         }
         Ok(Some(item))
     })
+}
+
+/// Whether no other unfinished workflow can match. Then the many that wait need not be read.
+fn selects_only_paused(filter: &WorkFilter) -> bool {
+    use WorkState::{Pending, Retrying, Running, Waiting};
+
+    let others = [Pending, Running, Waiting, Retrying];
+    !others.into_iter().any(|state| filter.has_state(state))
 }
 
 fn unfinished_item(kind: JobKind, job: &JobRecord, now_ms: u64) -> Item {
@@ -90,6 +103,7 @@ pub(super) fn ended(
         let mut work = describe(&job, ended_state(state));
         if let Some(end) = job.end {
             work.ended_ms = Some(end.at_ms);
+            work.is_cancellation_late = end.is_cancellation_late;
             work.expires_ms = Some(end.expiry.at_ms);
             work.problem = end.outcome.problem.map(|problem| *problem);
         }

@@ -51,12 +51,15 @@ pub trait WorkflowSteps {
         attempts: Option<u32>,
         timeout_ms: Option<u64>,
     ) -> Result<(), Problem>;
-    fn shield(&mut self, name: &FieldKey) -> Result<(), Problem>;
+    fn allow_interruption(&mut self, name: &FieldKey) -> Result<(), Problem>;
+    fn begin_compensation(&mut self);
+    fn end_compensation(&mut self) -> Result<(), Problem>;
     /// The name and the outcome of the next step that ends. After `None`, the turn is over.
     fn next(&mut self) -> Result<Option<(String, Outcome)>, Problem>;
     fn abandon(&mut self, name: &FieldKey) -> Result<(), Problem>;
     /// `resume` and `set-aside`.
     fn set_awaited(&mut self, name: &FieldKey, is_awaited: bool) -> Result<(), Problem>;
+    fn leave(&mut self, name: &FieldKey) -> Result<(), Problem>;
     fn patched(&mut self, name: &FieldKey) -> Result<bool, Problem>;
     fn removed(&mut self, name: &FieldKey) -> Result<(), Problem>;
     fn renamed(&mut self, old: &FieldKey, new: &FieldKey) -> Result<(), Problem>;

@@ -30,8 +30,6 @@ const UPLOADS_MAX: usize = 16;
 const UPLOAD_IDLE: Duration = Duration::from_secs(30);
 /// When a rejected uploader may retry.
 const RETRY_AFTER_MS: u64 = 1_000;
-/// How long the store keeps a component that no class uses. Every deployment ends sooner.
-pub(crate) const UNUSED_RETENTION: Duration = Duration::from_hours(1);
 /// The directory of the components, in a data directory.
 pub(crate) const COMPONENTS_DIR: &str = "components";
 /// The prefix of the files of unfinished uploads.
@@ -95,8 +93,8 @@ impl ComponentStore {
         self.path(digest).is_file() && !self.0.damaged.lock().contains(digest)
     }
 
-    /// Returns whether the component is stored. If so, it stays for at least [`UNUSED_RETENTION`],
-    /// so that it can be deployed.
+    /// Returns whether the component is stored. If so, the time for which it stays unused begins
+    /// again, so that it can be deployed.
     pub fn renew(&self, digest: &Digest) -> bool {
         // the lock stops `remove_unused` until the file was checked
         let mut unused_since = self.0.unused_since.lock();
@@ -189,7 +187,7 @@ impl ComponentStore {
         Ok(bytes)
     }
 
-    /// Removes and returns the components that no class has used for [`UNUSED_RETENTION`], unless
+    /// Removes and returns the components that no class has used for the time `retention`, unless
     /// they were renewed meanwhile. `used` contains every component that was in use at the time
     /// `as_of`. Blocks on the file system.
     pub(crate) fn remove_unused(
@@ -197,6 +195,7 @@ impl ComponentStore {
         used: &BTreeSet<Digest>,
         now: Instant,
         as_of: Instant,
+        retention: Duration,
     ) -> Vec<Digest> {
         let entries = fs::read_dir(&self.0.dir).into_iter().flatten().flatten();
         let stored = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<Digest>().ok());
@@ -211,7 +210,7 @@ impl ComponentStore {
             // time.
             let mut unused_since = self.0.unused_since.lock();
             let since = *unused_since.entry(digest).or_insert(now);
-            if as_of >= since + UNUSED_RETENTION && self.remove(&digest).is_ok() {
+            if as_of >= since + retention && self.remove(&digest).is_ok() {
                 unused_since.remove(&digest);
                 removed.push(digest);
             }

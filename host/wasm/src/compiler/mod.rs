@@ -19,8 +19,6 @@ mod temporary_file;
 pub use compile_component::run_as_compiler;
 pub(crate) use compiled_cache::{CompiledCache, CompiledCode};
 pub(crate) use component_store::COMPONENTS_DIR;
-#[cfg(test)]
-pub(crate) use component_store::UNUSED_RETENTION;
 pub use component_store::{ComponentStore, restore_component};
 pub use config::{CompilerConfig, CompilerProgram, LoadPurpose};
 #[cfg(test)]

@@ -86,9 +86,18 @@ impl Host for StoreData {
         Ok(steps(self, operation)?.limit(&field_key(&name, operation)?, attempts, timeout)?)
     }
 
-    fn shield(&mut self, name: String) -> Result<()> {
-        let operation = "workflows.shield";
-        Ok(steps(self, operation)?.shield(&field_key(&name, operation)?)?)
+    fn allow_interruption(&mut self, name: String) -> Result<()> {
+        let operation = "workflows.allow-interruption";
+        Ok(steps(self, operation)?.allow_interruption(&field_key(&name, operation)?)?)
+    }
+
+    fn begin_compensation(&mut self) -> Result<()> {
+        steps(self, "workflows.begin-compensation")?.begin_compensation();
+        Ok(())
+    }
+
+    fn end_compensation(&mut self) -> Result<()> {
+        Ok(steps(self, "workflows.end-compensation")?.end_compensation()?)
     }
 
     async fn next(&mut self) -> Result<Completion> {
@@ -114,6 +123,11 @@ impl Host for StoreData {
     fn set_aside(&mut self, name: String) -> Result<()> {
         let operation = "workflows.set-aside";
         Ok(steps(self, operation)?.set_awaited(&field_key(&name, operation)?, false)?)
+    }
+
+    fn leave(&mut self, name: String) -> Result<()> {
+        let operation = "workflows.leave";
+        Ok(steps(self, operation)?.leave(&field_key(&name, operation)?)?)
     }
 
     fn resume(&mut self, name: String) -> Result<()> {

@@ -22,7 +22,7 @@ pub(crate) use run::{
 };
 pub use run::{check_result_size, is_queue_timeout, is_slow_request};
 pub(crate) use state_version::{check_stored, record_version};
-pub use stdio::{GuestOutput, log_failure};
+pub use stdio::{GuestOutput, log_failure, log_step_failure};
 #[cfg(test)]
 pub(crate) use store_data::HANDLES_MAX;
 pub(crate) use store_data::{

@@ -90,6 +90,13 @@ pub fn log_failure(problem: &Problem, call: &CallContext, access: &dyn ObjectAcc
     }
 }
 
+/// Stores why a step of a workflow has failed, for readers of the class's logs. The log of the
+/// process has the fault already, from the run that had it.
+pub fn log_step_failure(text: &str, call: &CallContext, access: &dyn ObjectAccess) {
+    let text = format!("{text:.LINE_BYTES_MAX$}");
+    guest_logger(call, access).store(LogStream::Host, &text, "");
+}
+
 /// Writes a fault of a class to the log of the process, within the quota of the class.
 fn log_fault(problem: &Problem, detail: &str, logger: &GuestLogger) {
     let LogSource {

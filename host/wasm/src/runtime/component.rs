@@ -1,6 +1,7 @@
 //! A loaded component, and the run of one call in an instance of it.
 
 use std::any::Any;
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::pin::pin;
 use std::sync::Arc;
@@ -168,6 +169,13 @@ impl LoadedComponent {
     /// Returns the names of its classes, if it has several.
     pub fn class_names(&self) -> impl Iterator<Item = &str> {
         self.exports.declarations.fixed_names()
+    }
+
+    /// The classes of other components that its code names.
+    pub fn callees(&self) -> BTreeSet<&str> {
+        let classes = self.exports.declarations.classes();
+        let names = classes.flat_map(|class| &class.calls);
+        names.map(String::as_str).collect()
     }
 
     /// Returns whether `class` has this method, or accepts any.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use oprc_telemetry::metrics::Counter;
 use oprc_types::access::Team;
@@ -289,11 +289,16 @@ impl Runtime {
 
     /// Removes components that no class has used for some time, with their compiled code; see
     /// [`ComponentStore::remove_unused`]. Returns them.
-    pub async fn remove_unused(&self, used: BTreeSet<Digest>, as_of: Instant) -> Vec<Digest> {
+    pub async fn remove_unused(
+        &self,
+        used: BTreeSet<Digest>,
+        as_of: Instant,
+        retention: Duration,
+    ) -> Vec<Digest> {
         let shared = Arc::clone(&self.0);
         let removed = blocking(move || {
             let components = &shared.compiler.components;
-            let removed = components.remove_unused(&used, Instant::now(), as_of);
+            let removed = components.remove_unused(&used, Instant::now(), as_of, retention);
             for digest in &removed {
                 shared.remove_code(digest);
             }

@@ -14,7 +14,8 @@ use oprc_types::wire::PutChunk;
 
 use super::{Fixture, call_json, class, guest, runtime_in, upload};
 use crate::LoadPurpose;
-use crate::compiler::UNUSED_RETENTION;
+
+const UNUSED_RETENTION: Duration = Duration::from_hours(1);
 
 fn chunk(whole: &[u8], offset: usize, length: usize) -> PutChunk {
     PutChunk {
@@ -292,8 +293,14 @@ async fn unused_component_is_removed_after_its_retention_unless_renewed() {
     let [used, unused, renewed] = components.map(Digest::of);
     let used_by_classes = BTreeSet::from([used]);
     let begin = Instant::now();
-    let remove_unused =
-        |now, as_of| store.remove_unused(&used_by_classes, begin + now, begin + as_of);
+    let remove_unused = |now, as_of| {
+        store.remove_unused(
+            &used_by_classes,
+            begin + now,
+            begin + as_of,
+            UNUSED_RETENTION,
+        )
+    };
     let moment = Duration::from_secs(1);
     let later = UNUSED_RETENTION * 2;
     assert!(remove_unused(Duration::ZERO, Duration::ZERO).is_empty());
@@ -326,27 +333,12 @@ async fn use_of_a_component_restarts_its_retention() {
     store.put(chunk(b"one", 0, 3)).await.unwrap();
     let begin = Instant::now();
     let none = BTreeSet::new();
-    assert!(store.remove_unused(&none, begin, begin).is_empty());
-    assert!(
-        store
-            .remove_unused(
-                &BTreeSet::from([digest]),
-                begin + UNUSED_RETENTION,
-                begin + UNUSED_RETENTION
-            )
-            .is_empty()
-    );
-    assert!(
-        store
-            .remove_unused(&none, begin + UNUSED_RETENTION, begin + UNUSED_RETENTION)
-            .is_empty()
-    );
-    assert_eq!(
-        store.remove_unused(
-            &none,
-            begin + UNUSED_RETENTION * 2,
-            begin + UNUSED_RETENTION * 2
-        ),
-        [digest]
-    );
+    let remove_unused = |used: &BTreeSet<Digest>, retentions: u32| {
+        let now = begin + UNUSED_RETENTION * retentions;
+        store.remove_unused(used, now, now, UNUSED_RETENTION)
+    };
+    assert!(remove_unused(&none, 0).is_empty());
+    assert!(remove_unused(&BTreeSet::from([digest]), 1).is_empty());
+    assert!(remove_unused(&none, 1).is_empty());
+    assert_eq!(remove_unused(&none, 2), [digest]);
 }

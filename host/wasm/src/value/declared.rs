@@ -3,10 +3,8 @@
 
 use std::borrow::Cow;
 
-use oprc_types::limits::KIB;
 use oprc_types::schema::{JsonType, MethodSchema, Schema};
 use oprc_types::wit_types::NamedItems;
-use regex::RegexBuilder;
 use serde_json::Value;
 use wasmtime::component::Val;
 
@@ -15,13 +13,8 @@ use super::json_outline::Outline;
 use super::json_text::ValueError;
 use super::json_to_wit::{ArgumentMemory, decode};
 use super::path::ValuePath;
-use super::validation::{Patterns, Validation};
+use super::validation::{Patterns, Validation, compile_pattern};
 use super::wit_types::WitType;
-
-/// The memory of a compiled `pattern`.
-const PATTERN_BYTES_MAX: usize = 256 * KIB;
-/// The different patterns of one method.
-const PATTERNS_MAX: usize = 32;
 
 /// A declared schema, ready to check values.
 #[derive(Debug, Clone)]
@@ -192,19 +185,7 @@ fn compile_patterns(method: &MethodSchema) -> Result<Patterns, String> {
         .schemas()
         .filter_map(|schema| schema.pattern.as_ref())
     {
-        if patterns.contains_key(pattern) {
-            continue;
-        }
-        if patterns.len() == PATTERNS_MAX {
-            return Err(format!("it has more than {PATTERNS_MAX} patterns"));
-        }
-        let compiled = RegexBuilder::new(pattern)
-            .size_limit(PATTERN_BYTES_MAX)
-            .build();
-        patterns.insert(
-            pattern.clone(),
-            compiled.map_err(|error| error.to_string())?,
-        );
+        compile_pattern(&mut patterns, pattern)?;
     }
     Ok(patterns)
 }

@@ -4,7 +4,8 @@
 //! [`convert_type`] converts the types of a component when it is loaded. [`Signature`] decodes
 //! arguments and encodes results by them. Values are never coerced or rounded: an error has the
 //! path, the expected type and the value that was found. If the component declares a schema for a
-//! method, [`DeclaredTypes`] checks the values by that.
+//! method, [`DeclaredTypes`] checks the values by that. [`FieldTypes`] does the same for the fields
+//! that clients write.
 //!
 //! | WIT | JSON |
 //! | --- | --- |
@@ -22,12 +23,14 @@
 //! | `result<T, E>` | `{"ok": ...}` or `{"err": ...}`, `null` without a payload; as the result of a call: T, or the problem `function-error` with E |
 
 mod declared;
+mod field_types;
 mod json_number;
 mod json_outline;
 mod json_text;
 mod json_to_wit;
 mod path;
 mod signature;
+mod state_schema;
 mod string_formats;
 #[cfg(test)]
 mod tests;
@@ -36,6 +39,7 @@ mod wit_to_json;
 mod wit_types;
 
 pub(crate) use declared::DeclaredTypes;
+pub use field_types::FieldTypes;
 pub use json_text::is_json;
 pub(crate) use json_to_wit::{ArgumentMemory, json_value};
 pub use signature::NOTHING_WRITTEN;

@@ -6,6 +6,10 @@ use jiff::civil::Date;
 use regex::Regex;
 use uuid::fmt::Hyphenated;
 
+/// The formats of times without an offset, which Python can store.
+pub(super) const LOCAL_DATE_TIME: &str = "local date-time";
+pub(super) const LOCAL_TIME: &str = "local time";
+
 /// `full-time` of RFC 3339, without leap seconds, which the types of guests lack.
 #[expect(clippy::expect_used, reason = "the pattern is constant")]
 static TIME: LazyLock<Regex> = LazyLock::new(|| {
@@ -20,6 +24,8 @@ pub(super) fn check_format(format: &str, text: &str) -> Result<(), &'static str>
         "date-time" => (is_date_time(text), "2026-12-24T18:00:00Z"),
         "date" => (is_date(text), "2026-12-24"),
         "time" => (TIME.is_match(text), "18:00:00Z"),
+        LOCAL_DATE_TIME => (is_date_time(&format!("{text}Z")), "2026-12-24T18:00:00"),
+        LOCAL_TIME => (TIME.is_match(&format!("{text}Z")), "18:00:00"),
         "uuid" => (
             text.parse::<Hyphenated>().is_ok(),
             "0193f0a2-6f00-7000-8000-000000000000",

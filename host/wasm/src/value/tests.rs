@@ -4,6 +4,7 @@
 
 mod calls;
 mod declared;
+mod field_types;
 mod properties;
 mod scalars;
 

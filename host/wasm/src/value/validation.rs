@@ -12,9 +12,9 @@ use std::ptr;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use oprc_types::float::parse_float;
-use oprc_types::limits::MIB;
+use oprc_types::limits::{KIB, MIB};
 use oprc_types::schema::{Definitions, JsonType, Schema};
-use regex::Regex;
+use regex::{Regex, RegexBuilder};
 use serde_json::{Number, Value};
 
 use super::json_number::JsonNumber;
@@ -34,11 +34,34 @@ const WORK_PER_BYTE: usize = 32;
 const WORK_PER_VALUE: usize = 8;
 /// A number without an exponent and with no more characters is within the range of a double.
 const DOUBLE_DIGITS: usize = 308;
+/// The memory of a compiled `pattern`.
+const PATTERN_BYTES_MAX: usize = 256 * KIB;
+/// The different patterns of one method or state.
+const PATTERNS_MAX: usize = 32;
 
 type Checked<T = ()> = Result<T, ValueError>;
 
 /// The compiled form of each `pattern` in a schema.
 pub(super) type Patterns = BTreeMap<String, Regex>;
+
+/// Adds a pattern, unless it is there already.
+///
+/// # Errors
+/// The reason why it cannot be compiled.
+pub(super) fn compile_pattern(patterns: &mut Patterns, pattern: &str) -> Result<(), String> {
+    if patterns.contains_key(pattern) {
+        return Ok(());
+    }
+    if patterns.len() == PATTERNS_MAX {
+        return Err(format!("it has more than {PATTERNS_MAX} patterns"));
+    }
+    let compiled = RegexBuilder::new(pattern)
+        .size_limit(PATTERN_BYTES_MAX)
+        .build();
+    let compiled = compiled.map_err(|error| error.to_string())?;
+    patterns.insert(pattern.to_owned(), compiled);
+    Ok(())
+}
 
 /// The validation of one text. Each `json` is a value within it, without white space around it.
 pub(super) struct Validation<'a> {
@@ -49,6 +72,8 @@ pub(super) struct Validation<'a> {
     unions: BTreeMap<usize, Vec<&'a Schema>>,
     depth: usize,
     work_left: usize,
+    /// `1.0` is no integer, as for the SDKs when they read a field.
+    pub(super) needs_plain_integers: bool,
 }
 
 impl<'a> Validation<'a> {
@@ -64,6 +89,7 @@ impl<'a> Validation<'a> {
             unions: BTreeMap::new(),
             depth: 0,
             work_left: WORK_BASE + WORK_PER_BYTE * outline.bytes(),
+            needs_plain_integers: false,
         }
     }
 
@@ -82,6 +108,11 @@ impl<'a> Validation<'a> {
         }
         let explained = |note: String| mismatch(json, schema, path, &format!(" ({note})"));
         match schema.ty {
+            Some(JsonType::Integer)
+                if self.needs_plain_integers && json.contains(['.', 'e', 'E']) =>
+            {
+                Err(explained("without a fraction or an exponent".to_owned()))
+            }
             Some(JsonType::Integer | JsonType::Number) => {
                 check_number(json, schema).map_err(explained)
             }

@@ -1,16 +1,18 @@
-//! Messages that have used up their attempts, and released turns. They are stored until an operator
-//! retries or deletes them.
+//! Messages that have used up their attempts, released turns, and signals that no workflow has
+//! taken. They are stored until an operator retries or deletes them.
 //!
 //! An object can have any number of them, so its erasure only notes the last key. Readers get the
 //! earlier letters without their content, and these are never retried.
 
+use oprc_types::error::{Code, Problem};
+
 use super::transaction::MessageTransaction;
-use super::{delivery_queues, invocation_index, replies};
+use super::{delivery_queues, invocation_index, replies, workflows};
 use crate::error::OdgmError;
 use crate::messaging::keys;
 use crate::records::{
-    ChangeDeadLetters, DeadLetterAction, DeadLetterKey, DeadLetterRecord, Message, ObjectLetters,
-    PendingInvocation, ReadyKey, ReleasedCall, shortened_problem,
+    ChangeDeadLetters, DeadLetterAction, DeadLetterKey, DeadLetterRecord, JournalEvent, Message,
+    MessageKind, ObjectLetters, PendingInvocation, ReadyKey, ReleasedCall, shortened_problem,
 };
 
 /// Stores a dead letter for a synchronous call.
@@ -25,6 +27,39 @@ pub(crate) fn add_released(
         failed_at_ms: messages.now_ms()?,
         effects: Some(released.effects.clone()),
         is_synchronous: true,
+    };
+    add(messages, letter)
+}
+
+/// Gives a signal to its workflows. Without one, it becomes a dead letter.
+pub(super) fn signal_or_keep(
+    messages: &mut MessageTransaction<'_>,
+    signal: Message,
+) -> Result<(), OdgmError> {
+    let input = JournalEvent::Signal(signal.payload.clone());
+    if workflows::add_input(messages, &signal, &input)? {
+        return Ok(());
+    }
+    let detail = format!("the signal `{}` has found no workflow", signal.key);
+    add_signal(messages, signal, detail)
+}
+
+/// Stores a dead letter for a signal that no workflow has taken.
+pub(super) fn add_signal(
+    messages: &mut MessageTransaction<'_>,
+    mut signal: Message,
+    detail: String,
+) -> Result<(), OdgmError> {
+    messages.assign_id(&mut signal)?;
+    let hint = "retry it while a workflow of the object runs, or purge it; to avoid this, let the \
+                method check the state of its object before it signals";
+    let letter = DeadLetterRecord {
+        failed_at_ms: signal.sent_ms,
+        message: signal,
+        attempts: 1,
+        problem: Problem::not_run(Code::NotFound, detail).hint(hint),
+        effects: None,
+        is_synchronous: false,
     };
     add(messages, letter)
 }
@@ -107,11 +142,15 @@ pub(super) fn change(
         count(messages, &message, -1)?;
         invocation_index::remove(messages, &message)?;
 
-        if change.action() == DeadLetterAction::Retry {
+        if change.action() != DeadLetterAction::Retry {
+            replies::finish(messages, &message, None)?;
+        } else if message.kind() == MessageKind::Signal {
+            // The workflow with its id has ended, and none will have that id again.
+            message.workflow = None;
+            signal_or_keep(messages, message)?;
+        } else {
             message.dead_letter_retries += 1;
             delivery_queues::push(messages, &message)?;
-        } else {
-            replies::finish(messages, &message, None)?;
         }
         changed += 1;
     }

@@ -138,5 +138,5 @@ fn cancel_workflows(
         object: object.to_owned(),
         ..Message::default()
     };
-    workflows::add_input(messages, &to_all, &JournalEvent::Cancel(terminates))
+    workflows::add_input(messages, &to_all, &JournalEvent::Cancel(terminates)).map(drop)
 }

@@ -26,11 +26,13 @@ pub(super) fn add(
     let JobAddress { class, name, .. } = workflow;
     let journal = journal::write(messages, class, name, &progress.obsolete, &progress.entries)?;
 
+    let mut job: JobRecord = messages.get(&keys::job(workflow))?.unwrap_or_default();
     let at_ms = messages.now_ms()?;
     let end = JobEnd {
         at_ms,
         outcome: end.outcome.clone(),
         expiry: messages.new_key(at_ms.saturating_add(end.retention_ms)),
+        is_cancellation_late: job.is_cancelled && !end.has_got_cancellation,
     };
     let reference = JobReference {
         job: keys::ended_workflow(workflow, end.state()),
@@ -39,7 +41,6 @@ pub(super) fn add(
     messages.put(keys::WORKFLOW_EXPIRY.at(end.expiry), &reference);
 
     // With its end, the unfinished record leaves the journal behind when it is removed.
-    let mut job: JobRecord = messages.get(&keys::job(workflow))?.unwrap_or_default();
     job.end = Some(end);
     messages.put(keys::job(workflow), &job);
 

@@ -86,8 +86,8 @@ pub(super) fn update(
     change(&mut job);
 
     match (was_paused, job.is_paused()) {
-        (false, true) => messages.put(keys::PAUSED_WORKFLOW.raw(&job.name), &()),
-        (true, false) => messages.delete(keys::PAUSED_WORKFLOW.raw(&job.name)),
+        (false, true) => messages.put(keys::paused_workflow(key), &()),
+        (true, false) => messages.delete(keys::paused_workflow(key)),
         _ => {}
     }
     messages.put(key.to_vec(), &job);
@@ -109,11 +109,11 @@ pub(super) fn remove(
     };
     let key = keys::job(job);
     let record: JobRecord = messages.get(&key)?.unwrap_or_default();
+    if record.is_paused() {
+        messages.delete(keys::paused_workflow(&key));
+    }
     messages.delete(key);
 
-    if record.is_paused() {
-        messages.delete(keys::PAUSED_WORKFLOW.raw(job.name));
-    }
     if let Some(child) = child_key(message) {
         messages.delete(child);
     }

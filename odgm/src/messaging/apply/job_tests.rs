@@ -166,7 +166,6 @@ fn waiting_workflow_blocks_no_message_and_wakes_for_a_signal() {
     assert_eq!(first(&partition).at_ms, 3);
     assert_eq!(inputs(&partition, &id).len(), 1);
     partition.settle(4, &returned(first(&partition)));
-    partition.send(5, &own(MessageKind::Signal, "go"));
     assert_eq!(take_replies(&mut partition), [OutcomeKind::Returned]);
     assert_eq!(partition.record_count(), 0);
 }

@@ -27,6 +27,8 @@ mod send;
 mod settlement;
 #[cfg(test)]
 mod simulation_tests;
+#[cfg(test)]
+mod stopped_work_tests;
 mod task_groups;
 #[cfg(test)]
 mod test_partition;

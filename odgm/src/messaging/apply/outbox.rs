@@ -48,7 +48,8 @@ fn receive(messages: &mut MessageTransaction<'_>, message: &Message) -> Result<(
     }
     match (&message.outcome, &message.workflow) {
         (Some(outcome), Some(_)) => {
-            workflows::add_input(messages, message, &JournalEvent::Reply(outcome.clone()))
+            let reply = JournalEvent::Reply(outcome.clone());
+            workflows::add_input(messages, message, &reply).map(drop)
         }
         _ => delivery_queues::push(messages, message),
     }

@@ -4,7 +4,7 @@ use oprc_types::id::ClassId;
 
 use super::handover::Handover;
 use super::transaction::MessageTransaction;
-use super::{deletion, job_index, outbox, replies, task_groups, timers, workflows};
+use super::{dead_letters, deletion, job_index, outbox, replies, task_groups, timers, workflows};
 use crate::error::OdgmError;
 use crate::messaging::keys;
 use crate::messaging::keys::KeyParts as _;
@@ -40,7 +40,7 @@ pub(crate) fn send_all(
         };
         send_one(messages, class, incarnation, outgoing, handover.as_mut())?;
     }
-    Ok(())
+    handover.map_or(Ok(()), |handover| handover.finish(messages))
 }
 
 /// Sends the only message of a commit.
@@ -68,9 +68,9 @@ fn send_one(
         return deletion::request(messages, class, outgoing);
     }
 
-    let mut add_input = |event| workflows::add_input(messages, message, &event);
+    let mut add_input = |event| workflows::add_input(messages, message, &event).map(drop);
     match kind {
-        MessageKind::Signal => add_input(JournalEvent::Signal(message.payload.clone())),
+        MessageKind::Signal => dead_letters::signal_or_keep(messages, message.clone()),
         MessageKind::CancelWorkflow => add_input(JournalEvent::Cancel(false)),
         MessageKind::TerminateWorkflow => add_input(JournalEvent::Cancel(true)),
         MessageKind::RetryWorkflow => add_input(JournalEvent::Retry(())),

@@ -12,6 +12,7 @@ use super::job_tests::{
 use super::test_partition::{TestPartition, at, named, outgoing, settlement};
 use super::*;
 use crate::messaging::{Messages, QueueDepths, keys};
+use crate::records::DeadLetterRecord;
 use crate::testing::{TestDataDir, message_entry};
 
 const CLASS: ClassId = ClassId(1);
@@ -56,6 +57,8 @@ fn end(partition: &mut TestPartition, read_until: u64, signals: &[u64], sends: &
         outcome: Outcome::of(OutcomeKind::Returned),
         signals: signals.to_vec(),
         retention_ms: 100,
+        awaited_signals: vec!["awaited".to_owned()],
+        has_got_cancellation: false,
     };
     let progress = Progress {
         read_until,
@@ -304,7 +307,6 @@ fn ended_workflow_takes_no_input_and_counts_until_it_is_forgotten() {
     let (mut partition, id) = waiting_workflow();
     partition.send(2, &signal("early"));
     end(&mut partition, 2, &[], &[]);
-    partition.send(6, &signal("late"));
     assert_eq!(take_replies(&mut partition), [OutcomeKind::Returned]);
     assert_eq!(inputs(&partition, &id), signals(&["early"]));
 
@@ -313,6 +315,20 @@ fn ended_workflow_takes_no_input_and_counts_until_it_is_forgotten() {
     assert_eq!(ended.end.unwrap().expiry.at_ms, 105);
     forget_ended(&mut partition);
     assert_eq!(partition.record_count(), 0);
+}
+
+#[test]
+fn awaited_signal_that_arrives_during_the_last_turn_or_later_is_a_dead_letter() {
+    let (mut partition, _) = waiting_workflow();
+    for text in ["awaited", "other"] {
+        partition.send(2, &signal(text));
+    }
+    end(&mut partition, 1, &[], &[]);
+    partition.send(6, &signal("late"));
+
+    let letters: Vec<DeadLetterRecord> = records(&partition, keys::DEAD_LETTER);
+    let names: Vec<_> = letters.iter().map(|letter| &letter.message.key).collect();
+    assert_eq!(names, ["awaited", "late"]);
 }
 
 #[test]

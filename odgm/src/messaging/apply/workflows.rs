@@ -111,12 +111,13 @@ fn mark_begun(
 }
 
 /// Gives an input to the workflows that `message` is for, unless they have ended. Each input wakes
-/// them, because new code may wait for other ones than the last turn did.
+/// them, because new code may wait for other ones than the last turn did. Returns whether there was
+/// any.
 pub(super) fn add_input(
     messages: &mut MessageTransaction<'_>,
     message: &Message,
     event: &JournalEvent,
-) -> Result<(), OdgmError> {
+) -> Result<bool, OdgmError> {
     let class = message.class_number.unwrap_or(ClassId::NONE);
     let all = keys::jobs(class, JobKind::Workflow).text(&*message.object);
     let keys = match &message.workflow {
@@ -124,6 +125,7 @@ pub(super) fn add_input(
         None => messages.keys(&all)?,
     };
 
+    let mut has_receiver = false;
     for job in keys {
         let input = JournalEntry {
             name: message.key.clone(),
@@ -131,9 +133,9 @@ pub(super) fn add_input(
             event: Some(event.clone()),
             ..JournalEntry::default()
         };
-        append_input(messages, &JobReference { job, class }, input)?;
+        has_receiver |= append_input(messages, &JobReference { job, class }, input)?;
     }
-    Ok(())
+    Ok(has_receiver)
 }
 
 /// Applies a [`MessageKind::CancelChild`], if its step has an unfinished child in this partition.
@@ -149,20 +151,21 @@ pub(super) fn cancel_child(
         event: Some(JournalEvent::Cancel(false)),
         ..JournalEntry::default()
     };
-    append_input(messages, &child, input)
+    append_input(messages, &child, input).map(drop)
 }
 
+/// Returns whether the workflow exists.
 fn append_input(
     messages: &mut MessageTransaction<'_>,
     workflow: &JobReference,
     mut input: JournalEntry,
-) -> Result<(), OdgmError> {
+) -> Result<bool, OdgmError> {
     let Some(job) = messages.get::<JobRecord>(&workflow.job)? else {
-        return Ok(());
+        return Ok(false);
     };
     // A repeated request must not interrupt the compensation.
     if job.is_cancelled && input.event == Some(JournalEvent::Cancel(false)) {
-        return Ok(());
+        return Ok(true);
     }
     let is_cancellation = matches!(input.event, Some(JournalEvent::Cancel(_)));
     let is_retry = matches!(input.event, Some(JournalEvent::Retry(())));
@@ -185,13 +188,14 @@ fn append_input(
         .ready
         .filter(|_| is_request || job.own_failure.is_none())
     else {
-        return Ok(());
+        return Ok(true);
     };
     if is_retry {
         let key = keys::READY_MESSAGE.at(ready);
         messages.update(Some(key), |ready: &mut ReadyRecord| ready.attempts = 0)?;
     }
-    backoff::run_now(messages, ready).map(drop)
+    backoff::run_now(messages, ready)?;
+    Ok(true)
 }
 
 /// Until a turn has read a request, its sender must not see the pause that it is about to end.

@@ -207,4 +207,10 @@ pub struct WorkflowEnd {
     /// How long its record and its journal are kept.
     #[prost(uint64, tag = "3")]
     pub retention_ms: u64,
+    /// The names of the signals that its steps have waited for.
+    #[prost(string, repeated, tag = "4")]
+    pub awaited_signals: Vec<String>,
+    /// A cancellation has ended it, or one of its steps.
+    #[prost(bool, tag = "5")]
+    pub has_got_cancellation: bool,
 }

@@ -251,6 +251,9 @@ pub struct JobEnd {
     /// Has the time at which the record and the journal are deleted.
     #[prost(message, required, tag = "3")]
     pub expiry: ReadyKey,
+    /// It was cancelled, but has ended before that could interrupt a step.
+    #[prost(bool, tag = "4")]
+    pub is_cancellation_late: bool,
 }
 
 impl JobEnd {

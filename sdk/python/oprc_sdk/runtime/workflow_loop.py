@@ -4,6 +4,11 @@ Such a task is called a branch here, because a task of oprc is something else. A
 lost a race is *unwanted*, with all that it has started, whenever no other branch waits for it. The
 module `steps` sets the steps of unwanted branches aside, so that they take no signal.
 
+The host decides what the cancellation of a workflow interrupts. asyncio also cancels branches, for
+example the others in a `TaskGroup` with a failure. A branch that has had a *setback*, which is any
+failure or cancellation, may be undoing something. It is then cancelled by the rule of the host: at
+its next sleep or signal.
+
 asyncio has no public way to ask what a future waits for. This module reads `_fut_waiter`,
 `_children` and `_log_traceback`, in the one version of Python that a component contains.
 """
@@ -16,7 +21,7 @@ import sys
 from collections.abc import Awaitable, Callable, Generator, Iterable, KeysView
 from typing import Any, NoReturn, Self
 
-from .call_stack import is_undoing, place
+from .call_stack import place
 from .event_loop import EventLoop, Events
 from .failures import refuse
 
@@ -38,14 +43,11 @@ class Branch(asyncio.Task[Any]):
         self.children: list[Branch] = []
         #: the branches whose ends it has asked for, as a `TaskGroup` does
         self.watched: list[Branch] = []
-        #: whether it was started to undo something
-        self.is_undoing = loop.is_undoing()
         #: whether any code has waited for it, or has asked for its result
         self.is_observed = False
-        #: whether it was cancelled during a compensation, and so ends at its next other step
-        self.is_cancel_due: bool = bool(
-            self.parent and self.parent.is_cancel_due and not self.is_undoing
-        )
+        #: whether it was cancelled while it could not be, and so ends at its next other step
+        self.is_cancel_due: bool = bool(self.parent and self.parent.is_cancel_due)
+        self.has_setback: bool = bool(self.is_cancel_due and self.parent and self.parent.has_setback)
         #: when a failure last interrupted its code, which may have kept it from awaiting a child
         self.interrupted_at = 0
         self._workflow_loop = loop
@@ -68,7 +70,7 @@ class Branch(asyncio.Task[Any]):
         return super().result()
 
     def cancel(self, msg: Any = None) -> bool:
-        """Takes effect after the compensation that the branch has begun, or is about to begin."""
+        """Takes effect after the steps with which the branch may undo something."""
         self.is_observed = True
         # No code follows in a branch that is a step itself.
         if not inspect.iscoroutine(self.get_coro()):
@@ -76,9 +78,15 @@ class Branch(asyncio.Task[Any]):
 
         awaited = _reachable([self], lambda one: _awaited(one) if self._stands_for(one) else ())
         waits = [one for one in awaited if isinstance(one, Wait)]
-        if not any(wait.is_shielded or wait.on_cancel for wait in waits):
+        has_work = self.has_setback and any(wait.is_work for wait in waits)
+        if not has_work and not any(wait.is_shielded or wait.on_cancel for wait in waits):
+            self.has_setback = True
             return super().cancel(msg)
-        self.is_cancel_due = True
+
+        for one in awaited:
+            if isinstance(one, Branch) and self._stands_for(one):
+                one.is_cancel_due = True
+                one.has_setback |= self.has_setback
         for wait in waits:
             if wait.on_cancel:
                 wait.on_cancel()
@@ -92,7 +100,7 @@ class Branch(asyncio.Task[Any]):
         """A helper that does work of its own decides about its cancellation itself."""
         if future is self or not isinstance(future, Branch):
             return True
-        return future.is_undoing or not inspect.iscoroutine(future.get_coro())
+        return self.has_setback or not inspect.iscoroutine(future.get_coro())
 
     def add_done_callback(self, callback: Callable[[Self], object], /, **options: Any) -> None:
         self.is_observed = True
@@ -112,12 +120,13 @@ class Branch(asyncio.Task[Any]):
 class Wait(Future):
     """Ends with the step that has this name, or with some of these futures."""
 
-    def __init__(
-        self, *, step: str | None = None, is_shielded: bool = False, futures: Iterable[Future] = ()
-    ) -> None:
+    def __init__(self, *, step: str | None = None, futures: Iterable[Future] = ()) -> None:
         super().__init__()
         self.step = step
-        self.is_shielded = is_shielded
+        #: whether the step is a call or task that no cancellation of the workflow stops
+        self.is_work = False
+        #: whether the cancellation of its branch waits for the step
+        self.is_shielded = False
         #: in a cancelled workflow, ends the step with `Cancelled` if its branch is cancelled
         self.on_cancel: Callable[[], None] | None = None
         # The future of `gather` has the same attribute.
@@ -143,6 +152,8 @@ class WorkflowLoop(EventLoop):
         self.losers: set[Future] = set()
         #: the unfinished members of a `gather` that has failed
         self.survivors: set[Future] = set()
+        #: whether any branch has got a failure
+        self.has_setback = False
         self._unfinished: set[Future] = set()
 
     def select(self, timeout: float | None) -> Events:
@@ -167,8 +178,19 @@ class WorkflowLoop(EventLoop):
         self._unfinished.add(branch)
         return branch
 
-    def wait_for_step(self, name: str, is_shielded: bool) -> Wait:
-        return Wait(step=name, is_shielded=is_shielded)
+    def wait_for_step(self, name: str, is_work: bool, is_compensation: bool) -> Wait:
+        """Raises the `CancelledError` that earlier steps have put off, unless this one does too."""
+        branch = self.branch()
+        is_shielded = is_compensation or bool(is_work and branch and branch.has_setback)
+        if branch and branch.is_cancel_due and not is_shielded:
+            branch.is_cancel_due = False
+            branch.has_setback = True
+            raise asyncio.CancelledError
+
+        wait = Wait(step=name)
+        wait.is_work = is_work
+        wait.is_shielded = is_shielded
+        return wait
 
     def branch(self) -> Branch | None:
         """Returns the running branch."""
@@ -183,17 +205,11 @@ class WorkflowLoop(EventLoop):
             if not branch.done() and (branch.parent is None or branch.parent.done())
         ]
 
-    def is_undoing(self) -> bool:
-        """Whether the running code is in a block that undoes something, or was started in one."""
-        branch = self.branch()
-        return branch is not None and (branch.is_undoing or is_undoing())
-
-    def raise_due_cancel(self) -> None:
-        """Raises the `CancelledError` that a shielded step of the running branch has put off."""
-        branch = self.branch()
-        if branch and branch.is_cancel_due and not is_undoing():
-            branch.is_cancel_due = False
-            raise asyncio.CancelledError
+    def note_setback(self) -> None:
+        """The running branch gets a failure."""
+        self.has_setback = True
+        if branch := self.branch():
+            branch.has_setback = True
 
     def note_end(self, future: Future) -> None:
         """The callback for the end of each branch and each `gather`."""
@@ -203,8 +219,10 @@ class WorkflowLoop(EventLoop):
         self.survivors.update(member for member in _members(future) if not member.done())
 
         if isinstance(future, Branch) and _has_failed(future):
+            self.has_setback = True
             future.interrupted_at = now
             if future.parent:
+                future.parent.has_setback = True
                 future.parent.interrupted_at = now
 
     async def wait(self, futures: list[Future], is_decisive: Callable[[Future], bool]) -> None:

@@ -39,6 +39,9 @@ pub(crate) fn expand(options: TokenStream, mut item: ItemTrait) -> Result<TokenS
     } else {
         quote!(::std::string::String::from(#name))
     };
+    let entry = (!is_external).then(
+        || quote!(::oprc::__private::inventory::submit!(::oprc::__private::InterfaceEntry(#name));),
+    );
     let stubs = Stubs {
         class,
         name,
@@ -57,7 +60,7 @@ pub(crate) fn expand(options: TokenStream, mut item: ItemTrait) -> Result<TokenS
         #vis enum #class {}
 
         #lints
-        const _: () = { #stubs };
+        const _: () = { #stubs #entry };
     })
 }
 

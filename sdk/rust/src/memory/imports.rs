@@ -303,7 +303,7 @@ pub(crate) mod tasks {
     }
 }
 
-/// No workflow runs in a unit test, so a signal is dropped, as on a server.
+/// No workflow runs in a unit test, so a signal reaches none.
 pub(crate) mod workflows {
     pub(crate) fn signal(_name: &str, _payload: &[u8], _workflow: Option<&str>) {
         super::change_unseen("a signal");

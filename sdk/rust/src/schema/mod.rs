@@ -134,6 +134,7 @@ fn class_declaration(class: &ClassEntry) -> Json {
         "doc": class.doc,
         "http": class.http.is_some(),
         "authorize": class.authorize.is_some(),
+        "calls": registry::callees(),
         "methods": Map::from_iter(methods),
     })
 }

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::client::TestClient;
 use super::wire::{open, read_response};
-use crate::calls::milliseconds;
+use crate::calls::{Callee, milliseconds};
 use crate::user::User;
 
 /// A server with the classes of one or more projects. Its data is in memory, and tests move its
@@ -125,6 +125,17 @@ impl TestServer {
         self.control("wait-until-idle", &json!({}));
     }
 
+    /// Sets a secret of a class, which [`config`](crate::config()) returns in each later call.
+    /// Tests that share the server also share it.
+    pub fn set_secret<C: Callee>(&self, name: &str, value: &str) {
+        self.configure(C::NAME, "secrets", &json!({ name: value }));
+    }
+
+    /// Like [`Self::set_secret`], for a setting. It replaces the default of the manifest.
+    pub fn set_config<C: Callee>(&self, name: &str, value: &str) {
+        self.configure(C::NAME, "config", &json!({ name: value }));
+    }
+
     /// Kills the server and starts it again. The objects keep their state.
     pub fn restart(&self) {
         self.control("restart", &json!({}));
@@ -134,6 +145,19 @@ impl TestServer {
     /// starts again by itself.
     pub fn crash_at(&self, point: &str) {
         self.control("crash", &json!({ "at": point }));
+    }
+
+    fn configure(&self, class: &str, kind: &str, values: &Value) {
+        let path = format!("/api/v1/classes/{class}/{kind}");
+        let body = values.to_string();
+        let (status, answer) = open(&self.client.address, "PATCH", &path, "", body.as_bytes())
+            .and_then(read_response)
+            .unwrap_or_else(|error| panic!("the test server has ended: {error}"));
+        assert!(
+            status < 300,
+            "cannot change the {kind} of {class}: {}",
+            String::from_utf8_lossy(&answer)
+        );
     }
 
     fn control(&self, path: &str, body: &Value) {

@@ -59,7 +59,6 @@ use std::borrow::Borrow;
 use std::cell::RefCell;
 use std::fmt;
 use std::marker::PhantomData;
-use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -116,7 +115,7 @@ pub fn run_workflow<C, R: WorkflowResult>(body: impl FnOnce(&Flow<C>) -> R) -> R
 }
 
 /// In any method that writes: sends a signal to all workflows of this object. Each keeps it until
-/// it waits for it.
+/// it waits for it. Without a workflow, it becomes a dead letter.
 pub fn signal(name: &str, value: &(impl Serialize + ?Sized)) {
     host::workflows::signal(name, to_json(name, value).as_bytes(), None);
 }
@@ -126,9 +125,9 @@ pub fn signal_one(id: &str, name: &str, value: &(impl Serialize + ?Sized)) {
     host::workflows::signal(name, to_json(name, value).as_bytes(), Some(id));
 }
 
-/// In any method that writes: cancels all workflows of this object, with their tasks and children.
-/// The steps that they wait for fail, except [compensations](Flow::compensate). Later ones work as
-/// usual.
+/// In any method that writes: cancels all workflows of this object, with their children. Their
+/// calls and tasks go on, and their next sleep, signal or [interruptible](Step::interruptible) step
+/// fails. Later steps work as usual.
 pub fn cancel() {
     host::workflows::cancel(None);
 }
@@ -221,8 +220,7 @@ impl<C: State> Flow<C> {
     /// Waits for the first of these steps. [`Step::map`] gives their results one type.
     ///
     /// The losers take no signal. With references, as in `flow.race([&answer, &deadline])`, the
-    /// code can wait for them again. A loser that is dropped is [abandoned](Step::abandon), unless
-    /// it is a compensation.
+    /// code can wait for them again. A loser that is dropped is [abandoned](Step::abandon).
     ///
     /// # Errors
     /// If that step has failed.
@@ -242,15 +240,12 @@ impl<C: State> Flow<C> {
         steps[winner].result(&end)
     }
 
-    /// Runs `body`, whose steps undo something. A cancellation of the workflow waits for them.
-    ///
-    /// Calls and tasks are shielded in this way by themselves, if they begin while a [`StepError`]
-    /// exists, or if the last wait has failed. Where a timeout is the usual case, use
-    /// [`Step::wait_or_timeout`].
+    /// Runs `body`, and holds a cancellation back until it has ended. Only sleeps, signals and
+    /// children need that, because a cancellation stops no call or task.
     pub fn compensate<T>(&self, body: impl FnOnce() -> T) -> T {
-        self.steps.borrow_mut().compensations += 1;
+        workflows::begin_compensation();
         let value = body();
-        self.steps.borrow_mut().compensations -= 1;
+        workflows::end_compensation();
         value
     }
 
@@ -315,11 +310,13 @@ impl<T> Step<'_, T> {
     fn result(&self, end: &Completion) -> Result<T, StepError> {
         match &end.outcome {
             Ok(json) => Ok((self.read)(&end.step, json)),
-            Err(failure) => Err(StepError {
-                step: end.step.clone(),
-                failure: failure.clone(),
-                _live: self.handle.steps.borrow_mut().fail(),
-            }),
+            Err(failure) => {
+                self.handle.steps.borrow_mut().fail();
+                Err(StepError {
+                    step: end.step.clone(),
+                    failure: failure.clone(),
+                })
+            }
         }
     }
 }
@@ -357,8 +354,7 @@ impl<'f, T: 'f> Step<'f, T> {
         self.result(&end)
     }
 
-    /// Waits for the result, and returns none after a timeout. That is no failure then, so the
-    /// steps that follow are no [compensation](Flow::compensate), and can be cancelled.
+    /// Waits for the result, and returns none after a timeout.
     ///
     /// # Errors
     /// If the step has failed, or the workflow is cancelled.
@@ -386,6 +382,13 @@ impl<'f, T: 'f> Step<'f, T> {
         self
     }
 
+    /// For a call or task: lets a cancellation of the workflow stop it, as it ends a sleep. A task
+    /// may then have had a part of its effects.
+    pub fn interruptible(self) -> Self {
+        workflows::allow_interruption(&self.handle.name);
+        self
+    }
+
     /// Gives up the step. Its task or child workflow is cancelled, and it takes no signal. The call
     /// of a method still gets its first attempt.
     pub fn abandon(self) {
@@ -403,13 +406,11 @@ impl<'f, T: 'f> Step<'f, T> {
     }
 }
 
-/// Why a step has no result. While it exists, new calls and tasks are
-/// [compensations](Flow::compensate).
+/// Why a step has no result.
 #[derive(Debug, Clone)]
 pub struct StepError {
     step: String,
     failure: Failure,
-    _live: Arc<()>,
 }
 
 impl StepError {

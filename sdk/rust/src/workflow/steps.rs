@@ -1,8 +1,8 @@
 //! What the code of a workflow has done with the steps that it has begun.
 //!
 //! A step is *owed* until the code waits for it, races it or abandons it, or until another step
-//! fails. A dropped step that is not owed is abandoned, unless it is shielded. One that is still
-//! owed at the end of the method is shown to the host, which refuses that end.
+//! fails. A dropped step is abandoned if it has lost a race, and left to the host after a failure.
+//! One that is still owed at the end of the method is shown to the host, which refuses that end.
 //!
 //! Sleeps and signals are set aside whenever the code does not wait for them. So a step takes a
 //! signal only at the moment at which the code gets it.
@@ -10,7 +10,6 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write as _};
 use std::rc::Rc;
-use std::sync::Arc;
 
 use crate::bindings::odgm::workflows::{self, Completion};
 
@@ -23,23 +22,17 @@ pub(super) enum Kind {
     Wait,
 }
 
-/// The steps that the code can still wait for, and the dropped ones that are owed or shielded.
+/// The steps that the code can still wait for, and the dropped ones that are owed.
 #[derive(Default)]
 pub(super) struct Steps {
     begun: BTreeMap<String, Begun>,
     /// The number of ends that the host has returned.
     ends: usize,
-    /// Each `StepError` has a clone, so the count tells whether one is being handled.
-    live_errors: Arc<()>,
-    has_last_wait_failed: bool,
-    /// The depth of `Flow::compensate`.
-    pub(super) compensations: usize,
 }
 
 struct Begun {
     progress: Progress,
     duty: Duty,
-    is_shielded: bool,
 }
 
 enum Progress {
@@ -53,22 +46,17 @@ enum Duty {
     Owed,
     /// Dropped while it was owed. No later failure excuses that.
     Neglected,
+    /// Another step has failed while it was owed.
+    Excused,
     Settled,
 }
 
 impl Steps {
     /// Adds a step that the host has just begun.
     pub(super) fn begin(&mut self, name: &str, kind: Kind) {
-        let handles_failure = self.has_last_wait_failed || Arc::strong_count(&self.live_errors) > 1;
-        let is_shielded = self.compensations > 0 || (handles_failure && kind == Kind::Work);
-        if is_shielded {
-            workflows::shield(name);
-        }
-
         let mut step = Begun {
             progress: Progress::Running,
             duty: Duty::Owed,
-            is_shielded,
         };
         if kind == Kind::Wait {
             step.set_aside(name);
@@ -93,19 +81,16 @@ impl Steps {
             step.set_aside(name);
             step.duty = Duty::Settled;
         }
-        self.has_last_wait_failed = false;
         (winner, end)
     }
 
-    /// Notes that the code gets a failure, and returns the token of its `StepError`.
-    pub(super) fn fail(&mut self) -> Arc<()> {
-        self.has_last_wait_failed = true;
+    /// Notes that the code gets a failure.
+    pub(super) fn fail(&mut self) {
         for sibling in self.begun.values_mut() {
             if sibling.duty == Duty::Owed {
-                sibling.duty = Duty::Settled;
+                sibling.duty = Duty::Excused;
             }
         }
-        Arc::clone(&self.live_errors)
     }
 
     /// Gives up a step for good.
@@ -119,27 +104,25 @@ impl Steps {
         let Some(step) = self.begun.get_mut(name) else {
             return;
         };
-        if step.duty != Duty::Settled {
-            step.duty = Duty::Neglected;
-            return;
-        }
-
-        match step.progress {
-            Progress::Ended { .. } => {}
-            _ if step.is_shielded => return,
-            Progress::Running | Progress::SetAside => workflows::abandon(name),
+        match (step.duty, &step.progress) {
+            (Duty::Owed | Duty::Neglected, _) => {
+                step.duty = Duty::Neglected;
+                return;
+            }
+            (_, Progress::Ended { .. }) => {}
+            (Duty::Excused, _) => workflows::leave(name),
+            (Duty::Settled, _) => workflows::abandon(name),
         }
         self.begun.remove(name);
     }
 
-    /// Precedes a return, or a continuation as new. The host finishes the shielded steps that are
-    /// set aside.
+    /// Precedes a return, or a continuation as new.
     pub(super) fn finish(&mut self) {
         for (name, step) in &mut self.begun {
-            if step.duty != Duty::Settled {
-                workflows::resume(name);
-            } else {
-                step.set_aside(name);
+            match step.duty {
+                Duty::Owed | Duty::Neglected => workflows::resume(name),
+                Duty::Excused => workflows::leave(name),
+                Duty::Settled => step.set_aside(name),
             }
         }
     }

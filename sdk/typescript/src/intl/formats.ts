@@ -6,6 +6,8 @@ export type Service =
   "PluralRules" | "NumberFormat" | "DateTimeFormat" | "RelativeTimeFormat" | "ListFormat";
 
 type FormatArgs = [locales?: Intl.LocalesArgument, options?: { calendar?: string }];
+/** Provides the data that the next format needs, which has these options. */
+type LoadData = (options?: object) => void;
 type FormatClass = new (locale: string, options?: object) => object;
 
 /** The options that select parts of a date or of a time, and those that apply if none does. */
@@ -33,7 +35,7 @@ function requireGregorian(calendar = "gregory") {
   }
 }
 
-function restrict(service: Service, locales: string[]): void {
+function restrict(service: Service, locales: string[], loadData?: LoadData): void {
   const formats = new Map<string, object>();
   const construct = (
     Format: FormatClass,
@@ -43,11 +45,13 @@ function restrict(service: Service, locales: string[]): void {
     const locale = choose(requested, locales);
     if (service === "DateTimeFormat") requireGregorian(options?.calendar ?? usualCalendar(locale));
     const isPlain = options === undefined || Object.getPrototypeOf(options) === Object.prototype;
-    if (Subclass !== restricted || !isPlain) {
-      return Reflect.construct(Format, [locale, options], Subclass);
-    }
+    const create = (Class: FormatClass): object => {
+      loadData?.(options);
+      return Reflect.construct(Format, [locale, options], Class);
+    };
+    if (Subclass !== restricted || !isPlain) return create(Subclass);
     const key = JSON.stringify([locale, options]);
-    if (!formats.has(key)) formats.set(key, new Format(locale, options));
+    if (!formats.has(key)) formats.set(key, create(Format));
     return formats.get(key)!;
   };
   const restricted: FormatClass = new Proxy<FormatClass>(Intl[service], {
@@ -88,7 +92,9 @@ const dateMethod = (...kinds: PartKind[]) =>
     return new Intl.DateTimeFormat(locales, Object.assign({}, options, ...defaults)).format(this);
   };
 
-function prepareDates(locales: string[]): void {
+/** Like `prepare`, for `DateTimeFormat`. */
+export function prepareDates(locales: string[], loadData: LoadData): void {
+  restrict("DateTimeFormat", locales, loadData);
   // CLDR has a narrow space before "PM". Browsers and Node.js give an ordinary one, and programs
   // rely on that.
   const { get } = Object.getOwnPropertyDescriptor(Intl.DateTimeFormat.prototype, "format")!;
@@ -103,11 +109,8 @@ function prepareDates(locales: string[]): void {
     toLocaleDateString: dateMethod(DATE),
     toLocaleTimeString: dateMethod(TIME),
   });
-  // FormatJS parses the patterns of a locale at its first use, which would otherwise be in each
-  // call
-  for (const locale of locales) {
-    new Date(0).toLocaleString(locale, { calendar: "gregory", timeZone: "Europe/London" });
-  }
+  // FormatJS keeps what it prepares for a locale, which each call would otherwise do again.
+  for (const locale of locales) new Date(0).toLocaleString(locale, { calendar: "gregory" });
 }
 
 /** Runs during the build, after these constructors and the data of these locales have loaded. */
@@ -128,5 +131,4 @@ export function prepare(services: Service[], locales: string[]): void {
       };
     for (const locale of locales) (1.5).toLocaleString(locale);
   }
-  if (services.includes("DateTimeFormat")) prepareDates(locales);
 }

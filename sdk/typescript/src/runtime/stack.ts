@@ -16,10 +16,10 @@ export interface SourceTable {
   callees: string[];
 }
 
-/** The build appends this function to the bundle. */
-declare function oprcSourceTable$(): SourceTable;
+/** A module that runs before the bundle defines this. */
+declare const oprcSourceTable$: SourceTable;
 
-const FRAME = /^\s*at (?:(.*) \()?componentize-qjs:user\.js:(\d+):(\d+)\)?$/gm;
+const FRAME = /^\s*at (?:(.*) \()?\/bundle\.js:(\d+):(\d+)\)?$/gm;
 /** All that QuickJS says about a call of a missing function or class. */
 export const NOT_A_FUNCTION = "not a function";
 /** Lines of the bundle in one block of the source table. */
@@ -43,7 +43,7 @@ function entriesAt(blocks: string[], bundleLine: string): string[][] {
 }
 
 /** Returns the message for a failed call with this stack, as in "blob.bytes is not a function". */
-export function calleeMessage(stack: string, { callees } = oprcSourceTable$()): string {
+export function calleeMessage(stack: string, { callees } = oprcSourceTable$): string {
   // If the innermost frame is a builtin, the fault is in one of its arguments.
   const innermost = /^ *at .*/m.exec(stack)?.[0] ?? "";
   const [frame] = innermost.matchAll(FRAME);
@@ -62,10 +62,7 @@ export function nameCallee(error: unknown): void {
 }
 
 /** Returns the frames of a stack, without those of the SDK. */
-export function framesOf(
-  stack: string | undefined,
-  { files, blocks } = oprcSourceTable$(),
-): Frame[] {
+export function framesOf(stack: string | undefined, { files, blocks } = oprcSourceTable$): Frame[] {
   return [...String(stack).matchAll(FRAME)].flatMap(([, name = "", bundleLine, column]) => {
     const spans = entriesAt(blocks, bundleLine).map((span) => span.map(Number));
     if (spans.length === 0) return [];

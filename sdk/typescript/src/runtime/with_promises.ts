@@ -9,7 +9,6 @@ import { isHandled, noteDiscarded, noteSubscription, observe } from "../workflow
 import { callOrFail, fail } from "./failure.js";
 import { awaitedAt, located, nameCallee, type Frame } from "./stack.js";
 
-export { enterHandler, protection, setProtection } from "../workflow/protection.js";
 
 type Place = [file: string, line: number, name: string];
 
@@ -118,8 +117,7 @@ export function discardResults(callback: unknown, ...place: Place): unknown {
 /** Returns `value`. If it is a promise that is rejected, the error gets this frame. */
 export function awaited(value: unknown, file: string, line: number, name: string): unknown {
   const note = (error: unknown) => addFrame(error, { file, line, name, isOwn: true });
-  // A workflow can restore its protection only after the `await` of a promise.
-  if (!(value instanceof NativePromise) && !phase.isWorkflow) return value;
+  if (!(value instanceof NativePromise)) return value;
   // the `then` of a subclass can start work, so it is called only once
   const promise = NativePromise.resolve(value);
   observe(promise, undefined, note);

@@ -6,8 +6,6 @@
 // two branches race against keeps running until both races are decided.
 //
 // The sources of an `async` function's promise are not visible. Such a loser keeps running.
-import { inHandler, protection, setProtection, withProtection } from "./protection.js";
-import type { Protection } from "./protection.js";
 
 /** The step behind a promise. */
 export interface StepObserver {
@@ -125,9 +123,6 @@ export function noteSubscription(promise: Promise<unknown>): void {
   handled.add(promise);
   if (!isTracking || promise === Promise.prototype) return;
   addWaiter(nodeOf(promise));
-  // The jobs of a promise run in the order of subscription: this one, then the code after `await`.
-  const suspended = protection();
-  observe(promise, () => setProtection(suspended));
 }
 
 /** The code has not kept a promise. */
@@ -151,17 +146,9 @@ export function isTakenByLoser(signal: string): boolean {
   return [...groups].some((group) => group.isReleased && hasTaken(group));
 }
 
-const bound = (inner: Protection, callback: Callback): Callback =>
-  typeof callback === "function"
-    ? (value) => withProtection(inner, () => callback(value))
-    : callback;
-
 function trackedThen(this: Promise<unknown>, onValue: Callback, onError: Callback) {
   if (!isTracking) return nativeThen.call(this, onValue, onError);
-  const outer = protection();
-  const derived = nodeOf(
-    untracked(() => nativeThen.call(this, bound(outer, onValue), bound(inHandler(outer), onError))),
-  );
+  const derived = nodeOf(untracked(() => nativeThen.call(this, onValue, onError)));
   derived.sources = [nodeOf(this)];
   // `catch` has no use for the value, unless its own result is awaited.
   if (onValue) derived.sources.forEach(addWaiter);
@@ -211,9 +198,8 @@ export function trackPromises(onFailure: () => void): void {
   });
   Object.assign(Promise.prototype, {
     then: trackedThen,
-    finally(this: Promise<unknown>, callback: Callback) {
-      const handler = bound(inHandler(protection()), callback) as () => void;
-      const derived = nodeOf(untracked(() => nativeFinally.call(this, handler)));
+    finally(this: Promise<unknown>, callback?: (() => void) | null) {
+      const derived = nodeOf(untracked(() => nativeFinally.call(this, callback)));
       derived.sources = [nodeOf(this)];
       derived.sources.forEach(addWaiter);
       return derived.promise;

@@ -21,7 +21,6 @@ import type { Flow, Step, StepOptions, Steps } from "../method_types.js";
 import { finishChanges, rememberInitialValues, unloadState } from "../state.js";
 import { isThenable } from "../values.js";
 import { observe, trackPromises } from "./promises.js";
-import { withProtection } from "./protection.js";
 import {
   decodeStep,
   decodeValue,
@@ -180,7 +179,15 @@ class TurnFlow implements Flow {
   }
 
   compensate<T>(body: () => T): T {
-    return withProtection("compensation", body);
+    const end = () => host("workflows").endCompensation();
+    host("workflows").beginCompensation();
+    let result: T | undefined;
+    try {
+      return (result = body());
+    } finally {
+      if (result instanceof Promise) observe(result, end);
+      else end();
+    }
   }
 
   patched(name: string): boolean {
@@ -207,7 +214,9 @@ class TurnFlow implements Flow {
   }
 
   /** The promise of a call or task that has begun. */
-  #reply<T>({ name, attempts, timeout }: StepOptions, kind: WaitKind, call: Call): Step<T> {
+  #reply<T>(options: StepOptions, kind: WaitKind, call: Call): Step<T> {
+    const { name, attempts, timeout, interruptible } = options;
+    if (interruptible) host("workflows").allowInterruption(name);
     if (attempts !== undefined || timeout !== undefined) {
       const limit = attempts && Math.min(attempts, U32_MAX);
       host("workflows").limit(name, limit, optionalMilliseconds(timeout));

@@ -10,7 +10,6 @@ import { parse, toText, type Json } from "../json.js";
 import type { Step } from "../method_types.js";
 import { hasDiscardedBranch, hasRunningLoser, isTakenByLoser, trackStep } from "./promises.js";
 import type { StepObserver } from "./promises.js";
-import { protection } from "./protection.js";
 import { readRecorded } from "../step_values.js";
 
 export type WaitKind = "call" | "task" | "sleep" | "signal";
@@ -27,7 +26,6 @@ class Wait implements StepObserver {
   readonly isSignal: boolean;
   /** The name of the signal that it waits for. */
   signal?: string;
-  readonly isShielded: boolean;
   state: "waiting" | "set-aside" | "succeeded" | "failed" | "abandoned" = "waiting";
   /** What the code has done with the promise. */
   use: "kept" | "discarded" | "awaited" = "kept";
@@ -36,10 +34,8 @@ class Wait implements StepObserver {
   #onFailureSeen: () => void;
 
   constructor(name: string, kind: WaitKind, reader: OutcomeReader, onFailureSeen: () => void) {
-    const hasEffects = kind === "call" || kind === "task";
     this.name = name;
     this.isSignal = kind === "signal";
-    this.isShielded = protection() === "compensation" || (protection() === "handler" && hasEffects);
     this.#reader = reader;
     this.#onFailureSeen = onFailureSeen;
     this.promise = Object.assign(this.#resolvers.promise, {
@@ -64,6 +60,13 @@ class Wait implements StepObserver {
     if (this.state !== "waiting") return;
     this.state = "set-aside";
     host("workflows").setAside(this.name);
+  }
+
+  /** A failure has ended the code that waited for it. */
+  leave(): void {
+    if (this.state !== "waiting") return;
+    this.state = "set-aside";
+    host("workflows").leave(this.name);
   }
 
   onDiscarded(): void {
@@ -116,7 +119,6 @@ export class Waits {
     const wait = new Wait(name, kind, reader, this.noteFailure);
     this.#all.set(name, wait);
     trackStep(wait.promise, wait);
-    if (wait.isShielded) host("workflows").shield(name);
     if (kind === "sleep" || kind === "signal") this.#fresh.push(wait);
     return wait.promise as Step<T>;
   }
@@ -154,7 +156,7 @@ export class Waits {
 
   /**
    * Prepares a return or continue-as-new, which the host refuses while it waits for a step. Steps
-   * that a failure or a race has left over are set aside, and forgotten ones are waited for.
+   * that a failure or a race has left over are given up, and forgotten ones are waited for.
    */
   close(): void {
     const areBranchesLeftOver =
@@ -165,7 +167,8 @@ export class Waits {
           ? areBranchesLeftOver
           : wait.use === "kept" && index < this.#begunAtFailure;
       const isForgotten = wait.use !== "awaited" && wait.state !== "abandoned";
-      if (isLeftOver) wait.onReleased();
+      if (isLeftOver && this.#begunAtFailure > 0) wait.leave();
+      else if (isLeftOver) wait.onReleased();
       else if (isForgotten) host("workflows").resume(wait.name);
     }
   }

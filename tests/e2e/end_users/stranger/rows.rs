@@ -65,6 +65,7 @@ fn descriptions(at: &Attempt<'_>) -> Vec<Row> {
     let deployment = &at.scene.deployment;
     vec![
         at.rest("GET API/classes").gives(Open).shows(CLASS),
+        at.rest("GET API/activity").gives(Open).shows(CLASS),
         at.rest("GET CLASS").gives(OpenToCall).shows(SETTING),
         at.rest("GET CLASS/openapi.json")
             .gives(OpenToCall)

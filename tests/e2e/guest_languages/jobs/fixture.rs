@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use oprc_tests::saga::{call, notes, outcome, send, start};
-use oprc_tests::{Class, Events, Object, eventually};
+use oprc_tests::{Class, Events, Object, Reply, eventually};
 use serde_json::{Value, json};
 
 use crate::guest_languages::projects::Language;
@@ -18,14 +18,19 @@ pub(super) struct Saga {
 }
 
 impl Saga {
-    /// Deploys the edition 1 or 2, as soon as the catalog has a leader.
+    /// Deploys the edition 1 or 2, also if workflows will pause in it.
     pub(super) async fn deploy(&self, edition: usize) {
+        self.upload(edition, "pause_workflows=true").await.ok();
+    }
+
+    /// Uploads an edition with this query, as soon as the catalog has a leader.
+    pub(super) async fn upload(&self, edition: usize, query: &str) -> Reply {
         let reply = eventually("the class is deployed", || async {
             let component = self.editions[edition - 1].clone();
-            let reply = self.class.redeploy_carefully(component, &self.manifest);
+            let reply = self.class.redeploy_with(query, component, &self.manifest);
             Some(reply.await).filter(|reply| !matches!(reply.status, 503 | 504))
         });
-        reply.await.ok();
+        reply.await
     }
 }
 

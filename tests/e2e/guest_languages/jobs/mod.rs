@@ -32,9 +32,6 @@ async fn scenarios_pass(language: Language, components: &'static Components) {
     Box::pin(pending::check(class, &model)).await;
     Box::pin(cancellation::check(class, &model)).await;
     Box::pin(replay::check(&saga)).await;
-    if language == Language::Rust {
-        cancellation::step_after_an_expected_timeout_is_cancelled(class, &model).await;
-    }
 }
 
 /// One test for all languages, because most of its time goes into elections.

@@ -5,6 +5,7 @@ use std::fs;
 
 use oprc_tests::saga::{notes, send, start};
 use oprc_tests::{Class, Cluster, Party, eventually, root};
+use oprc_types::error::Code;
 use oprc_types::limits::WORKFLOW_STEPS_MAX;
 use serde_json::json;
 
@@ -134,6 +135,21 @@ async fn new_code_must_declare_its_changes(saga: &Saga) {
         begun.insert(how, (object, peer, workflow));
     }
 
+    // The trial finds exactly those that then pause.
+    for query in ["force=true", "dry_run=true"] {
+        let refusal = saga.upload(2, query).await.problem(Code::Conflict);
+        let detail = refusal["detail"].as_str().unwrap();
+        assert_eq!(
+            detail.matches("1 waiting workflow ").count(),
+            undeclared.len(),
+            "{detail}"
+        );
+        for (how, _, step) in undeclared {
+            let names_it =
+                |line: &str| line.contains(&format!("/{how}.changed")) && line.contains(step);
+            assert!(detail.lines().any(names_it), "{detail}");
+        }
+    }
     saga.deploy(2).await;
     for (object, ..) in begun.values() {
         notify(object, "go", "").await;

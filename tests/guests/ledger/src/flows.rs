@@ -19,8 +19,14 @@ const PATIENCE_MS: u64 = 600;
 /// Longer than any run, also with a wrong clock.
 const YEAR_MS: u64 = 365 * 24 * 3_600_000;
 
-pub fn order(books: &str, obstacle: Obstacle, crashes: u32) -> String {
-    if let Err(failure) = book(books, "charged") {
+pub fn order(books: &str, obstacle: Obstacle, crashes: u32, is_declined: bool) -> String {
+    begin_work("card", 0, is_declined);
+    let charge = if wait("card").is_ok() {
+        "charged"
+    } else {
+        "fallback"
+    };
+    if let Err(failure) = book(books, charge) {
         return format!("unpaid:{}", failure.code);
     }
     let Err(code) = fulfil(books, obstacle, crashes) else {
@@ -28,12 +34,7 @@ pub fn order(books: &str, obstacle: Obstacle, crashes: u32) -> String {
     };
 
     begin_work("repay", 1, false);
-    workflows::shield("repay");
-    let repaid = wait("repay").and_then(|_| {
-        begin_booking(books, "refunded");
-        workflows::shield("refunded");
-        wait("refunded")
-    });
+    let repaid = wait("repay").and_then(|_| book(books, "refunded"));
     match repaid {
         Ok(_) => format!("refunded:{code}"),
         Err(failure) => format!("not-refunded:{}", failure.code),
@@ -53,6 +54,7 @@ fn fulfil(books: &str, obstacle: Obstacle, crashes: u32) -> Result<(), String> {
         "pack"
     };
     begin_work(packing, crashes, obstacle == Obstacle::SoldOut);
+    workflows::allow_interruption(packing);
     wait(packing).map_err(|failure| failure.code)?;
 
     let patience_for = |expected| {

@@ -56,8 +56,8 @@ impl Guest for Ledger {
         total.unwrap_or_else(|error| failure(&error))
     }
 
-    fn order(books: String, obstacle: Obstacle, crashes: u32) -> String {
-        flows::order(&books, obstacle, crashes)
+    fn order(books: String, obstacle: Obstacle, crashes: u32, declined: bool) -> String {
+        flows::order(&books, obstacle, crashes, declined)
     }
 
     fn deliver(books: String, delay: u64) {

@@ -67,12 +67,16 @@ impl Saga {
     /// - `flaky` traps in its first attempt, and `bug` in the edition `v1`.
     /// - `id` emits the id of the task, traps in its first attempt, and returns the id.
     /// - `pay URL` posts to `URL/ann` and `URL/bob`, and traps. Later attempts begin with `bob`.
+    /// - `ask URL` posts to the URL, and returns an error if the answer begins with `no`.
     /// - Any other mode is a URL, whose lines it emits and counts.
     #[task]
     fn work(mode: &str) -> Result<String, String> {
         let Running { id, attempt, .. } = task::current().expect("this is a task");
         if let Some(url) = mode.strip_prefix("pay ") {
             return Ok(pay(url, attempt));
+        }
+        if let Some(url) = mode.strip_prefix("ask ") {
+            return ask(url);
         }
         match mode {
             "ok" => {
@@ -350,13 +354,30 @@ impl Saga {
         signal(flow, "never").wait()
     }
 
-    /// Posts to the URL, unless the signal `veto` comes at once. Only Rust needs a call of its own
-    /// for that, so the other languages lack it.
-    pub fn ship(flow: &Flow<Self>, url: &str) -> Ended {
-        match flow.signal("veto", Some(SOON)).wait_or_timeout()? {
-            Some(reason) => Ok(reason),
-            None => flow.task::<Self>("ship").work(url).wait(),
+    /// Asks the URL for each step of an order with a fallback card, and undoes it if the shipment
+    /// fails. That `waits` for the signal `packed`, or is `interruptible`. Returns the steps that
+    /// have succeeded, and the code of the failure.
+    pub fn order(flow: &Flow<Self>, url: &str, how: &str) -> Ended {
+        let begin = |step| flow.task::<Self>(step).work(&format!("ask {url}"));
+        let ask = |step| begin(step).wait().map(|_| step.to_owned());
+        let ship = || match how {
+            "waits" => signal(flow, "packed").wait().and_then(|_| ask("ship")),
+            "interruptible" => begin("ship").interruptible().wait(),
+            _ => ask("ship"),
+        };
+
+        let mut trail = vec![ask("card").or_else(|_| ask("fallback"))?];
+        match ship() {
+            Ok(shipped) => trail.push(shipped),
+            Err(error) => {
+                trail.push(error.code().to_owned());
+                trail.push(ask("refund")?);
+                flow.compensate(|| flow.signal::<String>("veto", Some(SOON)).wait_or_timeout())?;
+                trail.push(ask("release")?);
+            }
         }
+        trail.push(ask("unlock")?);
+        Ok(trail.join(","))
     }
 
     /// Waits for a task that fails and for a signal, and returns the code of the failure.
@@ -408,6 +429,14 @@ impl Saga {
         self.count += 1;
         self.count
     }
+}
+
+fn ask(url: &str) -> Result<String, String> {
+    let response = Request::post(url).send().expect("the bank answers");
+    if response.body.starts_with(b"no") {
+        return Err("refused".to_owned());
+    }
+    Ok("agreed".to_owned())
 }
 
 fn pay(url: &str, attempt: u32) -> String {

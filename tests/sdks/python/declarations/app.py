@@ -13,6 +13,7 @@ from oprc_sdk import (
     Change,
     MethodError,
     atomic,
+    config,
     message,
     public,
     raises,
@@ -90,6 +91,9 @@ class Store:
     @readonly
     def read(self) -> Result | None:
         return self.kept
+
+    def settings(self) -> list[str | None]:
+        return [config("KEY"), config("CURRENCY")]
 
     def record(self, change: Change) -> None:
         self.changes.append(change)

@@ -186,7 +186,8 @@ class Jobs:
     @workflow
     async def undoing(self, flow: Flow, how: str) -> None:
         async def undo() -> None:
-            await asyncio.gather(flow.call("slow", self.pause))
+            with flow.compensate():
+                await asyncio.gather(flow.call("slow", self.pause))
             await flow.call("last", self.note, "undone")
 
         async def book(step: Step[None]) -> None:

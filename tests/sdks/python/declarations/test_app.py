@@ -153,3 +153,12 @@ def test_edit_is_built_on_the_same_base_and_is_not_for_production(oprc: TestServ
         check=False,
     )
     assert deploy.returncode != 0 and "development build" in deploy.stderr
+
+
+def test_secrets_and_settings_are_set_by_the_test(oprc: TestServer) -> None:
+    oprc.set_secret(Store, "KEY", "hidden")
+    oprc.set_config(Store, "CURRENCY", "EUR")
+    assert oprc.object(Store).settings() == ["hidden", "EUR"]
+    assert "KEY" in rest(oprc, "Store/secrets")
+    with pytest.raises(RuntimeError, match="cannot change the secrets of Store"):
+        oprc.set_secret(Store, "no name", "hidden")

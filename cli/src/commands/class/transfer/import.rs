@@ -18,6 +18,7 @@ use super::line::ObjectLines;
 use super::writer::{Outcome, Writer};
 use crate::client::Client;
 use crate::commands::class::describe::read_class;
+use crate::commands::objects::parts::Batch;
 use crate::failure::{Failure, Result, cannot_read};
 use crate::terminal::message;
 use crate::terminal::output::{self, counted};
@@ -45,6 +46,9 @@ pub(crate) struct ImportArgs {
     /// Import although the class has triggers on fields, which fire as for any other write
     #[arg(long)]
     fire_triggers: bool,
+    /// Import values that do not fit the state that the class declares
+    #[arg(long)]
+    force: bool,
 }
 
 /// The number of each [`Outcome`].
@@ -77,9 +81,11 @@ pub(crate) async fn run(client: &Client, args: ImportArgs) -> Result<()> {
 
     let (source, progress) = open(&args.file).map_err(cannot_read(args.file.display()))?;
     let input = Input::new(BufReader::new(progress.wrap_read(source)), args.from_line);
+    let file = args.file.file_name().unwrap_or_default();
+    let batch = Batch::new(&format!("import of {}", file.display()), args.force);
     let import = Import {
         client,
-        writer: Writer::new(client, class, &deployed, args.overwrite)?,
+        writer: Writer::new(client, class, &deployed, args.overwrite, batch)?,
         progress,
         counts: Counts::default(),
     };

@@ -24,7 +24,7 @@ use super::reader::{read_object, send_retried};
 use crate::arguments::address::class_path;
 use crate::client::Client;
 use crate::client::own_key::own_key;
-use crate::commands::objects::parts::{Part, PartEffect, concerns_all_objects};
+use crate::commands::objects::parts::{Batch, Part, PartEffect, concerns_all_objects};
 use crate::failure::{Failure, Result};
 
 /// The size of a write. Its body stays within the gateway's limit even if it consists of escapes.
@@ -80,6 +80,7 @@ pub(super) struct Writer<'a> {
     class: &'a ClassName,
     deployed: &'a ClassDocument,
     overwrite: bool,
+    batch: Batch,
     size_max: WriteSize,
 }
 
@@ -89,6 +90,7 @@ impl<'a> Writer<'a> {
         class: &'a ClassName,
         deployed: &'a ClassDocument,
         overwrite: bool,
+        batch: Batch,
     ) -> Result<Self> {
         let limit = |key: &str| {
             let limit = deployed.limits.get(key).map(|limit| *limit as usize);
@@ -103,6 +105,7 @@ impl<'a> Writer<'a> {
             class,
             deployed,
             overwrite,
+            batch,
             size_max,
         })
     }
@@ -247,7 +250,7 @@ impl<'a> Writer<'a> {
         let needs_key = !matches!(effect, PartEffect::Create);
         let key = needs_key.then(own_key);
         let request = part
-            .into_request(self.client, self.class, id, effect)
+            .into_request(self.client, self.class, id, effect, &self.batch)
             .header("idempotency-key", key);
         send_retried(&request).await?.etag()
     }

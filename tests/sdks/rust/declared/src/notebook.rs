@@ -148,6 +148,10 @@ impl Notebook {
         Self::timer("plan", Duration::from_mins(1)).log(hours);
     }
 
+    pub fn settings(&self) -> [Option<String>; 2] {
+        ["KEY", "CURRENCY"].map(oprc::config)
+    }
+
     pub fn drop_plan(&mut self) -> bool {
         cancel_timer("plan")
     }

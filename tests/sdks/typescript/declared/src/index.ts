@@ -3,6 +3,7 @@ import { type CallError, type Change, message, MethodError, remote, socket, time
 import type { Rich, Simple } from "./values";
 
 export { Board } from "./board";
+export { Clock } from "./clock";
 export { Club, Locker, Poster } from "./club";
 export { Jobs } from "./jobs";
 export { User } from "./user";

@@ -1,5 +1,6 @@
 // What is particular to tasks and workflows in TypeScript. The scenarios of saga.ts cover the rest.
 import {
+  config,
   context,
   emit,
   FieldMap,
@@ -20,6 +21,10 @@ export class Jobs {
   tags: string[] = [];
   stock = new FieldMap<{ count: number }>();
   private copied?: [Simple, Rich];
+
+  settings() {
+    return [config("KEY"), config("CURRENCY")];
+  }
 
   /** No task, so its parameter can be a function. */
   static apply<T>(compute: () => T): T {
@@ -160,32 +165,23 @@ export class Jobs {
     return "finished";
   }
 
-  /** Begins a child workflow in a handler, or outside of one. */
+  /** Begins a child workflow in a compensation, or after one. */
   async undo(flow: Flow, how: string): Promise<unknown> {
-    const fail = () => flow.task("fail", Jobs.sameBytes, new Uint8Array());
     const child = async () => {
       await null;
       await flow.sleep("pause", 0);
       return flow.call<Jobs>("child", "Jobs", `${context.self!.id} child`).waitForGo();
     };
-    const handle = async () => {
-      try {
-        throw new Error("at once");
-      } catch {
-        await flow.signal("never");
-      }
+    const fail = async () => await flow.task("fail", Jobs.sameBytes, new Uint8Array());
+    const refuse = (): void => {
+      throw new Error("at once");
     };
-    if (how === "in a callback") return fail().catch(child);
-    if (how === "beside a handler") return Promise.all([handle(), child()]);
+    if (how === "in a compensation") return flow.compensate(child);
     try {
-      await fail();
+      await flow.compensate(how === "after one that threw" ? refuse : fail);
     } catch {
-      await flow.sleep("handle", 0);
-      if (how === "in catch") return await child();
-    } finally {
-      if (how === "in finally") await child();
+      return child();
     }
-    return how === "after a handler" ? child() : "finished";
   }
 
   async leftOver(flow: Flow, how: string) {

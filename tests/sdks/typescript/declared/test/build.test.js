@@ -87,9 +87,43 @@ test.each([
   ["run() { message<Probe>().#end(); } #end() {}", "write `private end`"],
   ["run() { return message<Probe>().end(); } private end() { return 1; }", "which runs later"],
   ["run() { message<Probe>().end(); } private end(_: Flow) {}", "remove `private`"],
+  ['run() { message<Probe>("Porbe", "a").run(); }', 'names the class "Porbe", but its type Probe'],
+  ['run(flow: Flow) { flow.call<Probe>("step", "Porbe", "a"); }', 'names the class "Porbe"'],
+  ['run() { call<{ stop(): void }>("Probe", "a"); }', "it lacks stop"],
+  ["a = [0]; /** @transient */ #b = new Set(this.a); run() {}", "#b would get the initial value"],
+  [
+    "a = 0; /** @transient */ #b: number; constructor() { this.#b = this.run(); } run() { return this.a; }",
+    "#b would get the initial value of a",
+  ],
+  ["a = [0]; b = this.a; run() {}", "b would be stored with its own copy of a"],
   ["run( {}", "target/probe.ts:2: "],
 ])("the build rejects %s", (members, error) => {
   expect(() => read(members)).toThrow(error);
+});
+
+test("the class of a call is that of its type, or left to the deployment", () => {
+  const options = {
+    names: ["Probe", "Ticket", "Vip"],
+    types: "export class Ticket { run() {} }\nexport class Vip extends Ticket {}",
+  };
+  const calling = (code) => read(`run() { ${code} }`, options).classes.Probe.calls;
+  expect(() => calling('message<Ticket>("Probe", "a");')).toThrow('is that of "Ticket"');
+  expect(() => calling('message<Vip>("Ticket", "a");')).toThrow('is that of "Vip"');
+  expect(calling('message<Ticket>("Vip", "a"); call<{ run(): void }>("Ticket", "a");')).toBe(
+    undefined,
+  );
+  expect(calling('call<{ run(): void }>("Tikcet", "a");')).toEqual(["Tikcet"]);
+});
+
+test("a helper can get a collection, or a property when it is used", () => {
+  const types = "class Helper { constructor(readonly kept: unknown) {} }";
+  const stateOf = (members) => read(`${members} run() {}`, { types }).classes.Probe.state;
+  const late = "a = [0]; /** @transient */ #b = new Helper(() => this.a);";
+  const map = "a = new FieldMap<number>(); /** @transient */ #b = new Helper(this.a);";
+  expect(stateOf(late).mayHaveHelpers).toBe(true);
+  expect(stateOf(map).mayHaveHelpers).toBe(true);
+  expect(stateOf("a = [0]; get #b() { return new Helper(this.a); }").mayHaveHelpers).toBeFalsy();
+  expect(() => stateOf("a = [0]; b = new Helper(this.a);")).toThrow("its own copy of a");
 });
 
 test("each class of the manifest must be exported", () => {

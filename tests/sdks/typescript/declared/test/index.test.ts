@@ -57,6 +57,17 @@ const rich: Rich = {
   tree: { name: "a", children: [{ name: "b", children: [] }] },
 };
 
+test("bytes are base64 with padding, and nothing else", async () => {
+  const echo = (text: string) =>
+    rest("Shop/objects/bytes/invoke/echo", [{ $type: "bytes", $value: text }]);
+  for (const text of ["", "QQ==", "QUI=", "QUJD", "QUJD".repeat(1000)]) {
+    expect(await echo(text)).toEqual({ $type: "bytes", $value: text });
+  }
+  for (const text of ["QQ", "QUJD    ", "QUI ", "QQ =", "Q===", "QQ==QQ==", "-_-_", "QUJé"]) {
+    expect(await echo(text), text).toHaveProperty("$type", "object");
+  }
+});
+
 test("values keep their types in calls, messages and timers", async () => {
   expect(await shop().relay("called", simple, rich)).toStrictEqual([simple, rich]);
   const sender = shop();
@@ -317,11 +328,9 @@ test("a step that loses one race still decides another", async () => {
 });
 
 test.each([
-  ["in catch", "finished"],
-  ["in finally", "finished"],
-  ["in a callback", "finished"],
-  ["after a handler", "cancelled"],
-  ["beside a handler", "cancelled"],
+  ["in a compensation", "finished"],
+  ["after one that threw", "cancelled"],
+  ["after one that failed", "cancelled"],
 ])("after a cancellation, a child that began %s is %s", async (how, end) => {
   const workflow = await jobs(how).undo(how);
   await server.waitUntilIdle();
@@ -467,4 +476,12 @@ test("after a step has deleted the object, its workflow sees initial values", as
   await expect
     .poll(() => rest(`Club/objects/${id}`), { timeout: 50_000 })
     .toMatchObject({ code: "not-found" });
+});
+
+test("a test sets secrets and settings", async () => {
+  await server.setSecret("Jobs", "KEY", "hidden");
+  await server.setConfig("Jobs", "CURRENCY", "EUR");
+  expect(await server.object<Jobs>("Jobs").settings()).toEqual(["hidden", "EUR"]);
+  expect(await (await fetch(`${server.url}/api/v1/classes/Jobs/secrets`)).text()).toContain("KEY");
+  await expect(server.setSecret("Jbos", "KEY", "hidden")).rejects.toThrow(/secrets of Jbos/);
 });

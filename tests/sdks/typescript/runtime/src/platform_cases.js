@@ -318,6 +318,22 @@ export const cases = {
       }).format(summer),
     ];
   },
+  "dates, whose patterns and zones are loaded when a format needs them"() {
+    const winter = new Date("2030-01-15T20:05:09.250Z");
+    const formats = [
+      ["en-CA", { timeZone: "Pacific/Auckland" }],
+      ["en-US", { month: "long", day: "numeric", timeZone: "us/pacific" }],
+      ["en-US", { hour: "numeric", minute: "2-digit", timeZone: "Etc/GMT+5" }],
+      ["en-US", { timeStyle: "long", hour12: false, timeZone: "America/Chicago" }],
+      ["en-US", { minute: "2-digit", second: "2-digit", fractionalSecondDigits: 2 }],
+      ["en-US", { hour: "numeric", dayPeriod: "long" }],
+      ["de-DE", { timeZone: "Europe/Berlin", timeZoneName: "long" }],
+      ["de-DE", { dateStyle: "medium", timeStyle: "short", timeZone: "Australia/Lord_Howe" }],
+      ["de-DE", { weekday: "short", year: "numeric", month: "short", day: "numeric" }],
+    ].map((args) => new Intl.DateTimeFormat(...args));
+    // All exist before one is used, so none may depend on what was loaded last.
+    return formats.map((it) => it.format(winter));
+  },
   "numbers and words": () => [
     (1234567.891).toLocaleString("de-DE", { style: "currency", currency: "EUR" }),
     [1234.5, 10n ** 20n].toLocaleString("de-DE"),

@@ -107,3 +107,13 @@ test("a class without promises needs no WASI 0.3, and stays small", async () => 
   assert.ok(!component.includes("oprc:primitives"));
   assert.ok(component.length < 2_500_000, `${component.length} bytes`);
 });
+
+test("dates add less than 8 MB to a component, and a further locale less than 2 MB", async () => {
+  const bytesWith = async (locale) => {
+    await buildWith(`const value = () => new Date().toLocaleString("${locale}");`);
+    return readFileSync("target/small.wasm").length;
+  };
+  const english = await bytesWith("en-US");
+  assert.ok(english < 2_500_000 + 8_000_000, `${english} bytes`);
+  assert.ok((await bytesWith("de-DE")) < english + 2_000_000);
+});

@@ -127,3 +127,13 @@ fn handler_serves_only_its_class() {
     );
     assert_eq!(server.request::<Item>("GET", "/count", b"").0, 404);
 }
+
+#[test]
+fn secrets_and_settings_are_set_by_the_test() {
+    let server = TestServer::shared();
+    server.set_secret::<Notebook>("KEY", "hidden");
+    server.set_config::<Notebook>("CURRENCY", "EUR");
+    let settings = server.at::<Notebook>(unique_id()).settings();
+    assert_eq!(settings, ["hidden", "EUR"].map(|it| Some(it.to_owned())));
+    assert_eq!(document("Notebook/secrets")["items"][0]["name"], "KEY");
+}

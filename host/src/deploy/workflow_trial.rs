@@ -1,0 +1,228 @@
+//! Replays the waiting workflows in the new versions, while the old ones serve.
+//!
+//! Without that, a workflow would pause only when it wakes, perhaps days later and after its
+//! customer has paid. Workflows that have taken the same path through their code usually fare
+//! alike, so a sample of each path is replayed, and the others are only counted.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use oprc_types::catalog::Class;
+use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::limits::DEADLINE_MS_MAX;
+use oprc_types::wire::{Deployed, PathTrial, TryWorkflows, WorkflowsTried};
+use tokio::time::{Instant, sleep};
+
+use super::context::DeployContext;
+use crate::problems::is_unfinished;
+
+/// The pause after a partition has not answered.
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// The different failures of a class that a refusal lists.
+const LISTED_MAX: usize = 5;
+
+const DECLARE: &str = "declare the change with flow.patched, flow.renamed or flow.removed, or \
+                       wait until these workflows have ended";
+const ACCEPT: &str = "to let them pause until `oprc work retry` or `oprc work cancel --force`, \
+                      add --pause-workflows (pause_workflows=true)";
+
+/// The workflows that would pause for the same reason.
+struct Pause {
+    workflows: u64,
+    /// The number is projected from a sample.
+    is_estimate: bool,
+    example: Problem,
+}
+
+/// Whether a version replaces code that can have waiting workflows.
+pub(super) fn may_pause_workflows(host: &DeployContext, next: &Deployed) -> bool {
+    let view = host.odgm.catalog().view();
+    let has_workflows = |class: &Class| !class.settings.workflows.is_empty();
+    let serving = view.class(&next.class.name);
+    !next.unchanged
+        && serving
+            .is_some_and(|class| class.id == next.class.id && class.variants().any(has_workflows))
+}
+
+/// Returns, for each of the `planned` versions, why workflows would pause in it. The hosts must
+/// have the components.
+///
+/// # Errors
+/// `deadline`, and why a partition cannot try the version.
+pub(super) async fn try_workflows(
+    host: &DeployContext,
+    planned: &[Deployed],
+    deadline: Instant,
+) -> Result<Vec<Vec<Problem>>, Problem> {
+    let mut refusals = Vec::new();
+    for next in planned {
+        let mut paths = BTreeMap::new();
+        if may_pause_workflows(host, next) {
+            paths = try_class(host, &next.class, deadline).await?;
+        }
+        refusals.push(describe(&next.class.name, paths));
+    }
+    Ok(refusals)
+}
+
+/// Turns the result of [`try_workflows`] into a refusal, or into warnings if the deployer
+/// `accepts` it.
+pub(super) fn judge(pauses: Vec<Vec<Problem>>, accepts: bool) -> Result<Vec<Vec<String>>, Problem> {
+    if !accepts && let Some(refusal) = Problem::combine(&pauses.concat()) {
+        let hint = format!("{}\n{ACCEPT}", refusal.hint);
+        return Err(refusal.hint(hint.trim_start()));
+    }
+    let details = |pauses: Vec<Problem>| pauses.into_iter().map(|it| it.detail).collect();
+    Ok(pauses.into_iter().map(details).collect())
+}
+
+async fn try_class(
+    host: &DeployContext,
+    class: &Class,
+    deadline: Instant,
+) -> Result<BTreeMap<u64, PathTrial>, Problem> {
+    let view = host.odgm.catalog().view();
+    let grid = view.grid(&class.grid).into_iter();
+    let partitions: Vec<_> = grid.flat_map(|it| &it.partitions).map(|it| it.id).collect();
+
+    let mut paths = BTreeMap::<u64, PathTrial>::new();
+    for partition in partitions {
+        let mut next = Some(Bytes::new());
+        while let Some(after) = next {
+            let sampled = paths.iter().filter(|it| it.1.replayed >= PathTrial::SAMPLE);
+            let request = TryWorkflows {
+                class: class.clone(),
+                partition,
+                after,
+                sampled: sampled.map(|(path, _)| *path).collect(),
+            };
+            let tried = send(host, request, deadline).await?;
+
+            for (path, more) in tried.paths {
+                let sum = paths.entry(path).or_default();
+                sum.workflows += more.workflows;
+                sum.replayed += more.replayed;
+                sum.failed += more.failed;
+                sum.failure = sum.failure.take().or(more.failure);
+            }
+            next = tried.next;
+        }
+    }
+    Ok(paths)
+}
+
+/// Sends a request until it has an answer.
+async fn send(
+    host: &DeployContext,
+    request: TryWorkflows,
+    deadline: Instant,
+) -> Result<WorkflowsTried, Problem> {
+    loop {
+        let until = deadline.min(Instant::now() + Duration::from_millis(DEADLINE_MS_MAX));
+        let objects = &host.objects;
+        let sent = objects.send_to_partition(request.partition, request.clone(), until);
+        match sent.await {
+            Ok(tried) => return Ok(tried),
+            Err(problem) if !is_unfinished(&problem) => {
+                return Err(problem.with_execution(Execution::NotRun));
+            }
+            Err(problem) if Instant::now() + RETRY_PAUSE >= deadline => {
+                let detail = format!(
+                    "the waiting workflows could not be tried, so no class has changed: {}",
+                    problem.detail
+                );
+                return Err(Problem::not_run(Code::Deadline, detail));
+            }
+            Err(_) => sleep(RETRY_PAUSE).await,
+        }
+    }
+}
+
+/// A problem for each reason, beginning with the one that stops most workflows.
+fn describe(class: &str, paths: BTreeMap<u64, PathTrial>) -> Vec<Problem> {
+    let mut by_reason = BTreeMap::new();
+    for path in paths.into_values() {
+        let Some(example) = path.failure else {
+            continue;
+        };
+        let pause = by_reason.entry(example.detail.clone()).or_insert(Pause {
+            workflows: 0,
+            is_estimate: false,
+            example,
+        });
+        pause.workflows += path.failed * path.workflows / path.replayed;
+        pause.is_estimate |= path.replayed < path.workflows;
+    }
+
+    let mut pauses: Vec<_> = by_reason.into_values().collect();
+    pauses.sort_by_key(|pause| std::cmp::Reverse(pause.workflows));
+    let others = pauses.split_off(pauses.len().min(LISTED_MAX));
+    let mut problems: Vec<_> = pauses
+        .into_iter()
+        .map(|it| it.into_problem(class))
+        .collect();
+    if !others.is_empty() {
+        let count: u64 = others.iter().map(|pause| pause.workflows).sum();
+        let detail = format!("{count} more of {class} would pause for other reasons");
+        problems.push(Problem::not_run(Code::Conflict, detail));
+    }
+    problems
+}
+
+impl Pause {
+    fn into_problem(self, class: &str) -> Problem {
+        let Problem {
+            subject, detail, ..
+        } = &self.example;
+        let about = if self.is_estimate { "about " } else { "" };
+        let plural = if self.workflows == 1 { "" } else { "s" };
+        let detail = format!(
+            "{about}{} waiting workflow{plural} of {class} would pause, such as {subject}: {}",
+            self.workflows,
+            detail.trim_end_matches(oprc_wasm::NOTHING_WRITTEN)
+        );
+        let hint = match self.example.kind() {
+            Code::NondeterministicReplay => DECLARE,
+            _ => "correct the code, or wait until these workflows have ended",
+        };
+        Problem {
+            backtrace: self.example.backtrace,
+            ..Problem::not_run(Code::Conflict, detail).hint(hint)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn path(workflows: u64, replayed: u64, failed: u64, reason: &str) -> PathTrial {
+        let failure = Problem::new(Code::NondeterministicReplay, reason).on("invoke", "C/1.m");
+        PathTrial {
+            workflows,
+            replayed,
+            failed,
+            failure: (failed > 0).then_some(failure),
+        }
+    }
+
+    #[test]
+    fn paths_with_one_reason_are_added_and_samples_are_projected() {
+        let paths = [
+            path(1, 1, 1, "rare"),
+            path(50, 50, 0, ""),
+            path(1_000, 200, 100, "common"),
+            path(7, 7, 7, "common"),
+        ];
+        let problems = describe("C", (0..).zip(paths).collect());
+        let details: Vec<_> = problems.iter().map(|it| it.detail.as_str()).collect();
+        assert_eq!(
+            details,
+            [
+                "about 507 waiting workflows of C would pause, such as C/1.m: common",
+                "1 waiting workflow of C would pause, such as C/1.m: rare"
+            ]
+        );
+    }
+}

@@ -1,0 +1,141 @@
+//! Fields are checked by the schemas that the three SDKs give their states.
+
+use serde_json::{Value, json};
+
+use crate::value::FieldTypes;
+
+fn types(fields: &Value) -> FieldTypes {
+    let number = json!({ "type": "number" });
+    let definitions = json!({
+        "Options": {
+            "type": "object",
+            "properties": { "volume": number, "bass": number, "pitch": { "default": 0 } },
+            "required": ["volume", "bass", "pitch"],
+        },
+        "Node": { "type": "object", "properties": { "next": { "$ref": "#/$defs/Node" } } },
+        "Endless": { "allOf": [{ "$ref": "#/$defs/Endless" }] },
+    });
+    FieldTypes::new(&json!({ "properties": fields, "$defs": definitions }).to_string())
+}
+
+#[track_caller]
+fn assert_reads(schema: &Value, accepted: &[&str], refused: &[&str]) {
+    let types = types(&json!({ "f": schema }));
+    for value in accepted {
+        assert_eq!(types.check("f", value.as_bytes()), Ok(()), "{value}");
+    }
+    for value in refused {
+        assert!(types.check("f", value.as_bytes()).is_err(), "{value}");
+    }
+}
+
+#[test]
+fn error_names_the_field_its_type_and_the_value() {
+    let number = json!({ "type": "number" });
+    let options = json!({ "$ref": "#/$defs/Options" });
+    let types = types(&json!({ "size": number, "stock/*": options, "queue/#": number }));
+    let unknown = "unknown field; the class has queue/POSITION, size, stock/KEY";
+    let list = "queue is a list, with the fields queue/POSITION and queue/bounds";
+    for (key, value, reason) in [
+        ("size", r#""20""#, r#"expected number, found string "20""#),
+        ("szie", "20", unknown),
+        ("stock", "{}", unknown),
+        ("queue/01", "1", list),
+        ("queue/bounds", "[0]", "expected at least 2 items, found 1"),
+        ("stock/a", "1", "expected { "),
+        (
+            "size",
+            "big",
+            "expected number, found text that is not JSON",
+        ),
+    ] {
+        let error = types.check(key, value.as_bytes()).unwrap_err();
+        assert!(error.starts_with(&format!("{key}: {reason}")), "{error}");
+    }
+    for (key, value) in [
+        ("size", " 20\n"),
+        ("stock/a/b", r#"{"volume":1,"bass":2}"#),
+        ("queue/-3", "1"),
+        ("queue/bounds", "[-3,-2]"),
+    ] {
+        assert_eq!(types.check(key, value.as_bytes()), Ok(()));
+    }
+}
+
+#[test]
+fn integers_have_their_range_and_no_fraction() {
+    let schema = json!({ "type": ["integer", "null"], "format": "uint32", "minimum": 0 });
+    let refused = ["-1", "4294967296", "1.0", "1e3", "true"];
+    assert_reads(&schema, &["4294967295", "null"], &refused);
+    let float = json!({ "type": ["number", "integer"] });
+    assert_reads(&float, &["1", "1.5"], &["1e999"]);
+    let cases = json!({ "oneOf": [{ "const": 1 }, { "const": "a" }] });
+    assert_reads(&cases, &["1", r#""a""#], &["2", "1.0"]);
+}
+
+#[test]
+fn strings_have_their_formats() {
+    let [zoned, local] = [r#""2026-12-24T18:00:00Z""#, r#""2026-12-24T18:00:00""#];
+    let mut time = json!({ "type": "string", "format": "date-time" });
+    assert_reads(&time, &[zoned], &[local]);
+    time["localTime"] = true.into();
+    assert_reads(&time, &[zoned, local], &[r#""2026-02-30T18:00:00""#]);
+    let bytes = json!({ "type": "string", "format": "bytes" });
+    assert_reads(&bytes, &[r#""AQ==""#], &[r#""A!""#]);
+}
+
+#[test]
+fn tagged_branch_needs_its_tag() {
+    let schema =
+        json!({ "anyOf": [{ "type": "null" }, { "$ref": "#/$defs/Node", "tag": "Node" }] });
+    let refused = ["{}", r#"{"$type":"Leaf","$value":{}}"#];
+    assert_reads(&schema, &[r#"{"$type":"Node","$value":{}}"#], &refused);
+}
+
+#[test]
+fn member_can_be_absent_only_with_a_default() {
+    let mut schema = json!({ "$ref": "#/$defs/Options" });
+    let [partial, misspelt] = [r#"{"volume":1}"#, r#"{"volume":1,"bass":2,"pich":3}"#];
+    assert_reads(&schema, &[r#"{"volume":1,"bass":2}"#], &[partial, misspelt]);
+    schema["default"] = json!({ "bass": 0 });
+    assert_reads(&schema, &[partial], &["{}", misspelt]);
+}
+
+#[test]
+fn maps_and_tuples_have_the_forms_of_their_language() {
+    let [number, flag] = ["number", "boolean"].map(|name| json!({ "type": name }));
+    let map = |format| json!({ "type": "object", "format": format, "propertyNames": number, "additionalProperties": flag });
+    let [named, numbered] = [r#"{"a":true}"#, r#"{"1":true}"#];
+    assert_reads(&map("map"), &["{}", "[[1,true]]"], &[numbered, "[[1,2]]"]);
+    assert_reads(&map("integer-map"), &[numbered], &[named]);
+    let by_pattern = json!({ "type": "object", "additionalProperties": false, "patternProperties": { "^\\d+$": flag } });
+    assert_reads(&by_pattern, &[numbered], &[named, r#"{"1":1}"#]);
+    let tuple = json!({ "type": "array", "prefixItems": [number, flag] });
+    assert_reads(&tuple, &["[1,true]"], &["[1]", "[1,true,2]", "[true,1]"]);
+}
+
+#[test]
+fn flattened_enum_adds_the_members_of_one_case() {
+    let with =
+        |name: &str| json!({ "type": "object", "properties": { name: {} }, "required": [name] });
+    let mut schema = with("id");
+    schema["oneOf"] = json!([with("card"), with("cash")]);
+    let refused = [
+        r#"{"id":1}"#,
+        r#"{"card":1}"#,
+        r#"{"id":1,"card":1,"cash":1}"#,
+    ];
+    assert_reads(&schema, &[r#"{"id":1,"cash":1}"#], &refused);
+}
+
+#[test]
+fn recursive_and_unknown_schemas_end() {
+    let node = json!({ "$ref": "#/$defs/Node" });
+    assert_reads(
+        &node,
+        &[r#"{"next":{"next":{}}}"#],
+        &[r#"{"next":{"next":1}}"#],
+    );
+    assert_reads(&json!({ "$ref": "#/$defs/Endless" }), &["1"], &[]);
+    assert_eq!(FieldTypes::new("{}").check("any", b"1"), Ok(()));
+}

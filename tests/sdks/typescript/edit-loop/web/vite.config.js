@@ -1,0 +1,3 @@
+import { oprc } from "oprc-client/vite";
+
+export default { plugins: [oprc({ site: "Site" })] };

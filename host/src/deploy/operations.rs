@@ -107,7 +107,13 @@ async fn prepare(
     distribute(host, &planned, deadline).await?;
 
     progress.begin(DeploymentState::TryingWorkflows);
-    let pauses = Box::pin(try_workflows(host, &planned, deadline)).await?;
+    let pauses = Box::pin(try_workflows(
+        host,
+        &planned,
+        deploy.pause_workflows,
+        deadline,
+    ))
+    .await?;
     for (all, more) in warnings
         .iter_mut()
         .zip(judge(pauses, deploy.pause_workflows)?)
@@ -202,7 +208,13 @@ pub(crate) async fn preview(
 
     if planned.iter().any(|next| may_pause_workflows(host, next)) {
         distribute(host, &planned, deadline).await?;
-        let pauses = Box::pin(try_workflows(host, &planned, deadline)).await?;
+        let pauses = Box::pin(try_workflows(
+            host,
+            &planned,
+            deploy.pause_workflows,
+            deadline,
+        ))
+        .await?;
         let names = planned.iter().map(|next| &next.class.name);
         match judge(pauses, deploy.pause_workflows) {
             Ok(accepted) => warnings.extend(named_warnings(names, accepted)),
@@ -320,7 +332,7 @@ async fn redeploy(
         check_loads(host, &next.class, deadline).await?;
     }
     distribute(host, &planned, deadline).await?;
-    let pauses = Box::pin(try_workflows(host, &planned, deadline)).await?;
+    let pauses = Box::pin(try_workflows(host, &planned, pause_workflows, deadline)).await?;
     let warnings = judge(pauses, pause_workflows)?;
     build_indexes(host, &planned, deadline).await?;
     // Objects that are not upgraded yet have the rows of the present hook.

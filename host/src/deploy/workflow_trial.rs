@@ -19,6 +19,13 @@ use crate::problems::is_unfinished;
 
 /// The pause after a partition has not answered.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// How long a partition may be silent if the deployer accepts pauses anyway, as in an urgent
+/// rollback.
+const ACCEPTED_SILENCE: Duration = Duration::from_secs(10);
+/// The trial of a class ends after this many replays, or after counting this many workflows. Names
+/// of steps with a user's words can give each workflow a path of its own.
+const REPLAYS_MAX: u64 = 5_000;
+const WORKFLOWS_MAX: u64 = 200_000;
 /// The different failures of a class that a refusal lists.
 const LISTED_MAX: usize = 5;
 
@@ -45,51 +52,85 @@ pub(super) fn may_pause_workflows(host: &DeployContext, next: &Deployed) -> bool
             .is_some_and(|class| class.id == next.class.id && class.variants().any(has_workflows))
 }
 
-/// Returns, for each of the `planned` versions, why workflows would pause in it. The hosts must
-/// have the components.
+/// What the trial of a class has found.
+#[derive(Default)]
+pub(super) struct ClassTrial {
+    pauses: Vec<Problem>,
+    /// Why some workflows were not tried.
+    gap: Option<String>,
+}
+
+/// Tries each of the `planned` versions. The hosts must have the components.
 ///
 /// # Errors
-/// `deadline`, and why a partition cannot try the version.
+/// `deadline`, and why a partition cannot try the version, unless the deployer `accepts` pauses.
 pub(super) async fn try_workflows(
     host: &DeployContext,
     planned: &[Deployed],
+    accepts: bool,
     deadline: Instant,
-) -> Result<Vec<Vec<Problem>>, Problem> {
-    let mut refusals = Vec::new();
+) -> Result<Vec<ClassTrial>, Problem> {
+    let mut trials = Vec::new();
     for next in planned {
-        let mut paths = BTreeMap::new();
-        if may_pause_workflows(host, next) {
-            paths = try_class(host, &next.class, deadline).await?;
+        if !may_pause_workflows(host, next) {
+            trials.push(ClassTrial::default());
+            continue;
         }
-        refusals.push(describe(&next.class.name, paths));
+
+        let class = &next.class.name;
+        let mut paths = BTreeMap::new();
+        let gap = match try_class(host, &next.class, &mut paths, accepts, deadline).await {
+            Ok(true) => None,
+            Ok(false) => Some("there are too many".to_owned()),
+            Err(problem) if accepts => Some(problem.detail),
+            Err(problem) => return Err(problem.hint(format!("try again later; {ACCEPT}"))),
+        };
+        let tried: u64 = paths.values().map(|path| path.workflows).sum();
+        let describe_gap =
+            |reason| format!("only {tried} waiting workflows of {class} were tried: {reason}");
+        trials.push(ClassTrial {
+            gap: gap.map(describe_gap),
+            pauses: describe(class, paths),
+        });
     }
-    Ok(refusals)
+    Ok(trials)
 }
 
-/// Turns the result of [`try_workflows`] into a refusal, or into warnings if the deployer
-/// `accepts` it.
-pub(super) fn judge(pauses: Vec<Vec<Problem>>, accepts: bool) -> Result<Vec<Vec<String>>, Problem> {
-    if !accepts && let Some(refusal) = Problem::combine(&pauses.concat()) {
+/// Turns the result of [`try_workflows`] into a refusal, or into the warnings of each class.
+pub(super) fn judge(trials: Vec<ClassTrial>, accepts: bool) -> Result<Vec<Vec<String>>, Problem> {
+    let pauses: Vec<_> = trials.iter().flat_map(|it| it.pauses.clone()).collect();
+    if !accepts && let Some(refusal) = Problem::combine(&pauses) {
         let hint = format!("{}\n{ACCEPT}", refusal.hint);
         return Err(refusal.hint(hint.trim_start()));
     }
-    let details = |pauses: Vec<Problem>| pauses.into_iter().map(|it| it.detail).collect();
-    Ok(pauses.into_iter().map(details).collect())
+    let warnings = |trial: ClassTrial| {
+        let details = trial.pauses.into_iter().map(|it| it.detail);
+        details.chain(trial.gap).collect()
+    };
+    Ok(trials.into_iter().map(warnings).collect())
 }
 
+/// Adds the workflows of a class to `paths`. Returns whether these are all. Objects are spread by a
+/// hash, so those of the first partitions are a fair sample.
 async fn try_class(
     host: &DeployContext,
     class: &Class,
+    paths: &mut BTreeMap<u64, PathTrial>,
+    accepts: bool,
     deadline: Instant,
-) -> Result<BTreeMap<u64, PathTrial>, Problem> {
+) -> Result<bool, Problem> {
     let view = host.odgm.catalog().view();
     let grid = view.grid(&class.grid).into_iter();
     let partitions: Vec<_> = grid.flat_map(|it| &it.partitions).map(|it| it.id).collect();
+    drop(view);
 
-    let mut paths = BTreeMap::<u64, PathTrial>::new();
+    let (mut workflows, mut replays) = (0, 0);
     for partition in partitions {
         let mut next = Some(Bytes::new());
         while let Some(after) = next {
+            if workflows >= WORKFLOWS_MAX || replays >= REPLAYS_MAX {
+                return Ok(false);
+            }
             let sampled = paths.iter().filter(|it| it.1.replayed >= PathTrial::SAMPLE);
             let request = TryWorkflows {
                 class: class.clone(),
@@ -97,9 +138,13 @@ async fn try_class(
                 after,
                 sampled: sampled.map(|(path, _)| *path).collect(),
             };
-            let tried = send(host, request, deadline).await?;
+            let patience = accepts.then(|| Instant::now() + ACCEPTED_SILENCE);
+            let until = patience.map_or(deadline, |until| until.min(deadline));
+            let tried = send(host, request, until).await?;
 
             for (path, more) in tried.paths {
+                workflows += more.workflows;
+                replays += more.replayed;
                 let sum = paths.entry(path).or_default();
                 sum.workflows += more.workflows;
                 sum.replayed += more.replayed;
@@ -109,7 +154,7 @@ async fn try_class(
             next = tried.next;
         }
     }
-    Ok(paths)
+    Ok(true)
 }
 
 /// Sends a request until it has an answer.
@@ -129,7 +174,7 @@ async fn send(
             }
             Err(problem) if Instant::now() + RETRY_PAUSE >= deadline => {
                 let detail = format!(
-                    "the waiting workflows could not be tried, so no class has changed: {}",
+                    "a partition cannot try its waiting workflows: {}",
                     problem.detail
                 );
                 return Err(Problem::not_run(Code::Deadline, detail));

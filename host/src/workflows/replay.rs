@@ -20,7 +20,7 @@ use sha2::Digest as _;
 
 use super::arguments;
 use super::journal::{AttemptState, Journal};
-use super::scheduler::{Scheduler, Setback, TurnContext, with_outcome};
+use super::scheduler::{Scheduler, Setbacks, TurnContext, with_outcome};
 use crate::invocations::cancelled;
 
 /// After this number of new waits, a turn ends even if further steps could. So a backlog of signals
@@ -51,8 +51,8 @@ pub(crate) struct Replay {
     new_waits: usize,
     /// The size of the arguments that are kept for attempts.
     argument_bytes: usize,
-    /// The gravest failure that the guest has got.
-    setback: Setback,
+    /// What the guest has got, or has reported.
+    setbacks: Setbacks,
     phase: Phase,
 }
 
@@ -112,7 +112,7 @@ impl Replay {
             has_loose_change: false,
             new_waits: 0,
             argument_bytes: 0,
-            setback: Setback::None,
+            setbacks: Setbacks::default(),
             phase: if is_over {
                 Phase::Failed(OutcomeKind::Cancelled, cancelled().into())
             } else {
@@ -297,20 +297,10 @@ impl Replay {
         }
     }
 
-    /// For a guest that has ended, waits only for the calls and tasks that may undo something.
-    /// Returns whether none is left. Otherwise a later turn replays the guest to the same end.
+    /// Returns whether no call or task is left that may undo something. Otherwise a later turn
+    /// replays the guest to the same end.
     fn finish_undoing(&mut self) -> Result<bool, Problem> {
-        self.scheduler.is_ending = true;
-        for (at, open) in &mut self.scheduler.open {
-            let has_attempts = self.scheduler.journal.steps[*at].has_attempts();
-            let may_undo = has_attempts && open.follows > Setback::None;
-            open.is_set_aside = !(may_undo && open.is_wanted() && !open.allows_interruption);
-            open.is_left = false;
-        }
-        for _ in 0..self.scheduler.awaited().count() {
-            self.scheduler.decide();
-        }
-
+        self.scheduler.await_only_undoing();
         let Some(waiting) = self.scheduler.awaited().next() else {
             return Ok(true);
         };
@@ -525,10 +515,7 @@ impl WorkflowSteps for Replay {
         let at = self.reach(name, start_of_wait(&wait))?;
         self.scheduler.set_awaited(at, true);
         if let Some(open) = self.scheduler.open.get_mut(&at) {
-            open.follows = match self.scheduler.compensations {
-                0 => self.setback,
-                _ => Setback::Failure,
-            };
+            open.follows = self.setbacks;
         }
 
         let state = self.scheduler.journal.steps[at].state;
@@ -575,7 +562,14 @@ impl WorkflowSteps for Replay {
         Ok(())
     }
 
+    fn note_failure(&mut self) {
+        self.setbacks.failures = self.setbacks.failures.saturating_add(1);
+    }
+
     fn begin_compensation(&mut self) {
+        if self.scheduler.compensations == 0 {
+            self.note_failure();
+        }
         self.scheduler.compensations += 1;
     }
 
@@ -613,11 +607,13 @@ impl WorkflowSteps for Replay {
         self.pass(at);
         let journal = &self.scheduler.journal;
         let outcome = journal.outcome_at(end);
-        self.setback = self.setback.max(match outcome.kind() {
-            OutcomeKind::Returned => Setback::None,
-            OutcomeKind::TimedOut if !journal.steps[at].has_attempts() => Setback::Silence,
-            _ => Setback::Failure,
-        });
+        match outcome.kind() {
+            OutcomeKind::Returned => {}
+            OutcomeKind::TimedOut if !journal.steps[at].has_attempts() => {
+                self.setbacks.has_silence = true;
+            }
+            _ => self.note_failure(),
+        }
         Ok(Some((self.name_of(at).to_owned(), outcome)))
     }
 
@@ -681,8 +677,9 @@ impl WorkflowSteps for Replay {
     fn continue_as_new(&mut self, payload: Bytes) -> Result<(), Problem> {
         self.check_between_steps()?;
 
-        // A workflow is cancelled only once, so nothing could stop a loop that has caught that.
-        self.phase = if self.scheduler.journal.has_got_cancellation() {
+        // Nothing else could stop a loop that never waits, or that has caught its cancellation.
+        let journal = &self.scheduler.journal;
+        self.phase = if journal.cancellation.is_some() || journal.has_got_cancellation() {
             Phase::Failed(OutcomeKind::Cancelled, cancelled().into())
         } else {
             Phase::Continued(payload)

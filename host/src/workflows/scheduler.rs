@@ -14,7 +14,8 @@
 //! call that fails has not succeeded.
 //!
 //! **A cancellation interrupts waiting, and never work.** Nothing tells whether a call or task
-//! charges a card or refunds it, so it goes on to its answer, and a child follows this rule itself.
+//! charges a card or refunds it, so it goes on to its answer. A child follows this rule itself,
+//! unless it may undo something: then it does not get the cancellation.
 //! Once the workflow waits only for [interruptible](Scheduler::is_interruptible) steps, they all
 //! fail. Deadlines keep firing until then.
 
@@ -67,8 +68,8 @@ pub(super) struct OpenStep {
     /// It is set aside because of a failure, and has not lost a race.
     pub(super) is_left: bool,
     pub(super) allows_interruption: bool,
-    /// The gravest failure that the code had got when it began the step.
-    pub(super) follows: Setback,
+    /// What had gone wrong when the code began the step.
+    pub(super) follows: Setbacks,
 }
 
 impl OpenStep {
@@ -76,16 +77,27 @@ impl OpenStep {
     pub(super) const fn is_wanted(&self) -> bool {
         !self.is_set_aside || self.is_left
     }
+
+    /// Whether a call or task may undo something, and so needs its answer even if the code has left
+    /// it.
+    const fn must_finish(&self) -> bool {
+        self.follows.has_any() && self.is_wanted() && !self.allows_interruption
+    }
 }
 
 /// What has gone wrong in a workflow. A step that follows anything may undo something.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Setback {
-    #[default]
-    None,
+#[derive(Clone, Copy, Default)]
+pub(super) struct Setbacks {
+    /// A step may undo all steps that began before the last of these.
+    pub(super) failures: u32,
     /// A signal has not come in time, which is often no failure of the work beside it.
-    Silence,
-    Failure,
+    pub(super) has_silence: bool,
+}
+
+impl Setbacks {
+    const fn has_any(self) -> bool {
+        self.failures > 0 || self.has_silence
+    }
 }
 
 /// Orders inputs and times: milliseconds since the Unix epoch, and then the position.
@@ -248,7 +260,7 @@ impl Scheduler {
             // A paused step waits for an operator. Whoever cancels it then has seen the pause.
             AttemptState::Failed(reply) => {
                 let is_paused = !step.is_retry_requested && self.retry_time(at).is_none();
-                is_paused && reply < cancellation && open.follows == Setback::None
+                is_paused && reply < cancellation && !open.follows.has_any()
             }
             AttemptState::Unsent | AttemptState::Running => false,
         }
@@ -260,7 +272,8 @@ impl Scheduler {
             if self.cancellation_of(*at).is_some() {
                 self.journal.steps[*at].state == AttemptState::Running
             } else {
-                !open.is_set_aside
+                // The code may wait for the loser of a race again, or undo it.
+                !open.is_set_aside || self.is_running_task(*at)
             }
         })
     }
@@ -279,9 +292,35 @@ impl Scheduler {
             .then(|| self.moment(position))
     }
 
-    /// Whether children must stop waiting, because their parent is cancelled or has ended.
-    fn cancels_children(&self) -> bool {
-        self.cancellation().is_some() || (self.is_ending && self.compensations == 0)
+    fn is_running_task(&self, at: usize) -> bool {
+        let step = &self.journal.steps[at];
+        step.start.kind() == StepKind::Task && step.state == AttemptState::Running
+    }
+
+    /// Whether a step may be a child that must stop waiting, because its parent is cancelled or has
+    /// ended.
+    fn cancels_child(&self, at: usize) -> bool {
+        let may_be_child = self.journal.steps[at].start.kind() == StepKind::Call;
+        let is_over = self.cancellation().is_some() || (self.is_ending && self.compensations == 0);
+        may_be_child && is_over && self.open[&at].follows.failures == 0
+    }
+
+    /// For a guest that has ended, waits only for the calls and tasks that may undo something.
+    pub(super) fn await_only_undoing(&mut self) {
+        self.is_ending = true;
+        for (at, open) in &mut self.open {
+            open.is_set_aside = !(self.journal.steps[*at].has_attempts() && open.must_finish());
+            open.is_left = false;
+        }
+        for _ in 0..self.awaited().count() {
+            self.decide();
+        }
+    }
+
+    /// Whether a step gets further attempts.
+    fn is_pursued(&self, at: usize) -> bool {
+        let open = &self.open[&at];
+        !open.is_set_aside || (self.journal.steps[at].has_attempts() && open.must_finish())
     }
 
     fn moment(&self, position: Position) -> Moment {
@@ -368,7 +407,6 @@ impl Scheduler {
     /// When the next attempt of a step is due. `None` if no time makes it due.
     fn next_attempt(&self, at: usize) -> Option<u64> {
         let step = &self.journal.steps[at];
-        let open = &self.open[&at];
         if !step.has_attempts() || self.must_stop(at) {
             return None;
         }
@@ -376,7 +414,7 @@ impl Scheduler {
         match step.state {
             AttemptState::Unsent => (!self.could_overtake(at)).then_some(self.context.now_ms),
             AttemptState::Running | AttemptState::Answered(_) => None,
-            AttemptState::Failed(_) if open.is_set_aside => None,
+            AttemptState::Failed(_) if !self.is_pursued(at) => None,
             AttemptState::Failed(_) if step.is_retry_requested => Some(self.context.now_ms),
             AttemptState::Failed(_) => self.retry_time(at),
         }
@@ -394,14 +432,19 @@ impl Scheduler {
         (has_more && !is_too_large && !self.is_stuck(at)).then_some(due_ms)
     }
 
-    /// Whether a step may undo a task that still runs, as after the failure of a parallel branch.
+    /// Whether a step may undo work that can still take effect, as after the failure of a parallel
+    /// branch: a task that runs, or a step that was left and will be repeated.
     fn could_overtake(&self, at: usize) -> bool {
-        let may_be_undone = |(other, open): (&usize, &OpenStep)| {
-            let step = &self.journal.steps[*other];
-            let runs = step.start.kind() == StepKind::Task && step.state == AttemptState::Running;
-            runs && open.is_wanted() && open.follows < Setback::Failure
+        let failures = self.open[&at].follows.failures;
+        let may_be_undone = |(&other, open): (&usize, &OpenStep)| {
+            let is_repeated = matches!(self.journal.steps[other].state, AttemptState::Failed(_))
+                && open.is_left
+                && open.must_finish()
+                && !self.must_stop(other);
+            let is_earlier = open.follows.failures < failures && open.is_wanted();
+            is_earlier && (is_repeated || self.is_running_task(other))
         };
-        self.open[&at].follows == Setback::Failure && self.open.range(..at).any(may_be_undone)
+        failures > 0 && self.open.range(..at).any(may_be_undone)
     }
 
     /// Whether another attempt could repeat effects of the last one.
@@ -479,20 +522,19 @@ impl Scheduler {
             if is_due && sent_bytes < SENT_BYTES_MAX {
                 sent_bytes += self.send_attempt(at);
             }
-            let may_be_child = self.journal.steps[at].start.kind() == StepKind::Call;
-            if self.must_stop(at) || (may_be_child && self.cancels_children()) {
+            if self.must_stop(at) || self.cancels_child(at) {
                 self.stop_attempt(at);
             }
         }
 
         let attempts = open.iter().filter_map(|at| self.next_attempt(*at));
-        let deadlines = self.open.iter().filter_map(|(at, open)| {
+        let deadlines = open.iter().filter_map(|at| {
             let runs = self.journal.steps[*at].state == AttemptState::Running;
             self.deadline(*at)
-                .filter(|due_ms| *due_ms > now_ms && (runs || !open.is_set_aside))
+                .filter(|due_ms| *due_ms > now_ms && (runs || self.is_pursued(*at)))
         });
-        let (failed, failure) = self
-            .awaited()
+        let pursued = open.iter().copied().filter(|at| self.is_pursued(*at));
+        let (failed, failure) = pursued
             .filter_map(|at| Some((at, self.failure_of(at)?)))
             .min_by_key(|(_, failure)| (failure.retry_at_ms, !failure.has_effects))
             .unzip();

@@ -476,6 +476,84 @@ fn end_finishes_work_that_is_left_after_a_failure_and_abandons_a_loser() {
     }
 }
 
+/// A first card is declined. Then a charge is left, because the reservation beside it fails.
+fn refund_after_a_fallback(flow: &mut Replay) -> Option<String> {
+    flow.note_failure();
+    flow.begin_wait(&key("charge"), task("")).unwrap();
+    wait(flow, "reserve", task(""))?;
+    flow.leave(&key("charge")).unwrap();
+    wait(flow, "refund", task(""))
+}
+
+#[test]
+fn refund_waits_for_all_attempts_of_a_charge_that_follows_a_failure() {
+    let mut workflow = Workflow::default();
+    workflow.turn(refund_after_a_fallback);
+    workflow.reply(2, Outcome::of(OutcomeKind::TimedOut));
+    workflow.turn(refund_after_a_fallback);
+    assert_eq!(workflow.sent_attempts(), 2, "the charge runs");
+
+    workflow.reply(1, accident());
+    workflow.turn(refund_after_a_fallback);
+    assert_eq!(workflow.sent_attempts(), 2, "the charge will be repeated");
+    assert_eq!(workflow.progress.step, "charge");
+    workflow.now_ms = workflow.progress.due_ms.unwrap();
+    workflow.turn(refund_after_a_fallback);
+    assert_eq!(workflow.sent_attempts(), 3);
+
+    workflow.reply(1, success());
+    workflow.turn(refund_after_a_fallback);
+    assert_eq!(workflow.sent_attempts(), 4);
+}
+
+#[test]
+fn child_that_follows_a_failure_gets_no_cancellation() {
+    for has_failed in [false, true] {
+        let guest = |flow: &mut Replay| {
+            if has_failed {
+                flow.note_failure();
+            }
+            wait(flow, "child", Wait::Call(callee()))
+        };
+        let mut workflow = Workflow::default();
+        workflow.turn(guest);
+        workflow.cancel();
+        workflow.turn(guest);
+        let is_cancelled = matches!(workflow.sent.last(), Some(Purpose::CancelChild(..)));
+        assert_eq!(is_cancelled, !has_failed);
+    }
+}
+
+#[test]
+fn cancellation_waits_for_a_running_task_that_has_lost_a_race() {
+    let guest = |flow: &mut Replay| {
+        flow.begin_wait(&key("charge"), task("")).unwrap();
+        flow.set_awaited(&key("charge"), false).unwrap();
+        wait(flow, "go", signal(None))
+    };
+    let mut workflow = Workflow::default();
+    workflow.turn(guest);
+    workflow.cancel();
+    assert_eq!(workflow.turn(guest), None);
+    workflow.reply(1, success());
+    assert_eq!(workflow.turn(guest).unwrap(), "go=cancelled");
+}
+
+#[test]
+fn cancellation_ends_a_loop_of_tasks_where_it_continues_as_new() {
+    let guest = |flow: &mut Replay| {
+        wait(flow, "poll", task(""))?;
+        flow.continue_as_new("".into()).ok()
+    };
+    let mut workflow = Workflow::default();
+    workflow.turn(guest);
+    workflow.cancel();
+    workflow.reply(1, success());
+    workflow.turn(guest);
+    let end = workflow.progress.end.unwrap();
+    assert_eq!(end.outcome.kind(), OutcomeKind::Cancelled);
+}
+
 #[test]
 fn end_refuses_a_forgotten_step() {
     let mut replay = Workflow::default().replay();

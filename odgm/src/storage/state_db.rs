@@ -176,7 +176,8 @@ impl StateDb {
         if ingested.is_err() {
             let _ = fs::remove_file(&path); // if this fails, the next start removes the file
         }
-        ingested
+        // It reads the files that overlap, and would fail for ever if one of them is damaged.
+        ingested.map_err(|error| self.poison.record_damage(error))
     }
 
     /// Writes a batch atomically. It becomes durable with the next flush. A failure poisons the

@@ -82,6 +82,7 @@ class Flow:
         try:
             return cast(T, step_values.replay(name, recorded, function))
         except MethodError:
+            self._host.note_failure()
             self._scheduler.loop.note_setback()
             raise
 
@@ -216,7 +217,8 @@ class Flow:
     def compensate(self) -> Iterator[None]:
         """Holds a cancellation back until the end of a `with` block.
 
-        Only sleeps, signals and children need that, because a cancellation stops no call or task.
+        Sleeps and signals need that, and children that follow no failure. A cancellation stops no
+        call or task.
         """
         self._host.begin_compensation()
         before = is_compensating.set(True)

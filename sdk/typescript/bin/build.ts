@@ -47,13 +47,17 @@ export async function build(
   if (checked.status === "rejected") throw checked.reason;
 
   const { bytes, classes, callees } = built.value;
-  writeFile(join(BUILD_FOLDER, "declaration.json"), JSON.stringify({ classes, callees }));
+  writeOutput(join(BUILD_FOLDER, "declaration.json"), JSON.stringify({ classes, callees }));
   const sections = [customSection("oprc:classes", JSON.stringify(describeClasses(classes)))];
   // `oprc deploy` rejects a component that ends with this section
   if (isDevelopment) sections.push(customSection("oprc:development", ""));
-  writeFile(component, Buffer.concat([...bytes, ...sections]));
-  noteOutput(component);
+  writeOutput(component, Buffer.concat([...bytes, ...sections]));
   console.log(`built ${component}`);
+}
+
+function writeOutput(path: string, content: string | Buffer): void {
+  writeFile(path, content);
+  noteOutput(path);
 }
 
 async function compile(source: string, manifest: Manifest) {
@@ -74,8 +78,8 @@ async function compile(source: string, manifest: Manifest) {
     );
   }
   const world = printWorld(classes);
-  writeFile(join(BUILD_FOLDER, "world.wit"), world);
-  writeFile(join(BUILD_FOLDER, "public.d.ts"), printPublicTypes(source, classes));
+  writeOutput(join(BUILD_FOLDER, "world.wit"), world);
+  writeOutput(join(BUILD_FOLDER, "public.d.ts"), printPublicTypes(source, classes));
   const hasWorkflows = Object.values(classes).some(({ methods }) =>
     Object.values(methods).some((method) => method.workflow),
   );

@@ -121,6 +121,15 @@ function withRegistrations(code: string, id: string, classes: ValueClass[]): str
   ].join("\n");
 }
 
+/** What the bundler looks for beside a module: a file that an import prefers, and its options. */
+function filesThatAffect(module: string): string[] {
+  const files = [module.replace(/\.([cm]?)ts(x?)$/, ".$1js$2")];
+  for (let path = module; path !== dirname(path); path = dirname(path)) {
+    files.push(join(dirname(path), "tsconfig.json"));
+  }
+  return files;
+}
+
 function plugin(options: PassOptions): Plugin {
   const { entry, classes, prelude, nodePackages, usesPromises, stepTypes } = options;
   const knownNodePackages = new Set(nodePackages);
@@ -140,7 +149,10 @@ function plugin(options: PassOptions): Plugin {
     // Also those that are removed as unused, which an edit may change. The next pass reads them
     // again, so it has each change that this misses.
     buildEnd() {
-      for (const id of this.getModuleIds()) if (!isSdk(id)) noteFile(id);
+      for (const id of this.getModuleIds()) {
+        if (!isSdk(id)) noteFile(id);
+        if (isOwn(id) && isAbsolute(id)) filesThatAffect(id).forEach(noteFile);
+      }
     },
     resolveId: {
       filter: { id: /^[^.]/ },

@@ -49,7 +49,7 @@ function checkType(checker: TS.TypeChecker, call: SdkCall, name: string, classes
 
   const meant = classes.find(({ type }) => type.symbol === declared.symbol);
   // The only class of a component can also be deployed under the name that it has in the source.
-  if (meant && (named || classes.length > 1 || name !== declared.symbol.name)) {
+  if (meant && (named || classes.length > 1 || name !== written)) {
     throw errorAt(
       call.node,
       `the call names the class "${name}", but its type ${written} is that of "${meant.name}"`,

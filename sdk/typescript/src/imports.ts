@@ -154,6 +154,7 @@ export interface Workflows {
   noteAccess(description: string): void;
   beginStep(name: string): Option<Uint8Array>;
   endStep(value: Uint8Array): void;
+  noteFailure(): void;
   call(name: string, to: ObjectRef, method: string, payload: Uint8Array): void;
   runTask(name: string, task: string, payload: Uint8Array): void;
   sleep(name: string, until: DueTime): void;

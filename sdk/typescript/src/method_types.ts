@@ -140,8 +140,8 @@ export interface Flow {
   ): Promise<{ step: string; value: Awaited<S[number]> }>;
 
   /**
-   * Runs `body`, and holds a cancellation back until its promise is settled. Only sleeps, signals
-   * and children need that, because a cancellation stops no call or task.
+   * Runs `body`, and holds a cancellation back until its promise is settled. Sleeps and signals
+   * need that, and children that follow no failure. A cancellation stops no call or task.
    */
   compensate<T>(body: () => T): T;
 

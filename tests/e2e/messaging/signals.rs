@@ -21,12 +21,18 @@ async fn signal_without_a_workflow_is_kept_and_can_be_retried(server: Server) {
     assert_eq!(letters[0]["problem"]["detail"], detail, "{letters:?}");
     assert_eq!(letters[0]["payload"], "parcel");
 
-    let retry = ["work", "retry", &class.name, "--state", "dead-letter"];
-    server.cli(&retry).await.ok();
-    assert_eq!(class.work("state=dead-letter").await.len(), 1);
+    let id = letters[0]["id"].as_str().unwrap();
+    server.cli(&["work", "retry", &class.name, id]).await.ok();
+    let letters = class.work("state=dead-letter").await;
+    assert_eq!(letters.len(), 1);
 
+    // The signal may have been for an earlier workflow, so the operator must name it.
     let workflow = saga::start(&order, "checkout", json!(["stock", "ok", DAY_MS])).await;
-    server.cli(&retry).await.ok();
+    let retry_all = ["work", "retry", &class.name, "--state", "dead-letter"];
+    server.cli(&retry_all).await.ok();
+    assert_eq!(class.work("state=dead-letter").await, letters);
+    let id = letters[0]["id"].as_str().unwrap();
+    server.cli(&["work", "retry", &class.name, id]).await.ok();
     let ended = saga::outcome(&class, &workflow).await;
     assert_eq!(ended["result"], "1:done:parcel:v1");
     assert_eq!(class.work("").await, [] as [Value; 0]);

@@ -49,6 +49,7 @@ pub(crate) enum WorkCommand {
     /// Continue paused work, skip back-offs, and deliver dead letters again
     ///
     /// The dead letter of a released lock is retried only by its id, and then repeats its effects.
+    /// So is that of a signal, which then goes to the workflows that its object has.
     Retry {
         #[command(flatten)]
         items: Items,

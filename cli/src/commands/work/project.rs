@@ -12,6 +12,8 @@ use crate::terminal::output;
 
 /// The items that are shown of each class, so that a busy one does not hide the others.
 const CLASS_ITEMS_MAX: usize = 200;
+/// The states of work that waits for an operator.
+const STOPPED: [&str; 2] = ["paused", "dead-letter"];
 
 #[derive(Serialize)]
 struct ProjectWork {
@@ -31,17 +33,27 @@ pub(super) async fn list(client: &Client, kinds: &[String], states: &[String]) -
     let mut items = Vec::new();
     let mut more = Vec::new();
     for class in project_classes(client).await? {
-        let request = client.get(&class_path(&class, &["work"]));
-        let request = request.query("kind", kinds).query("state", states);
-        let page = request.items(None, CLASS_ITEMS_MAX).await?;
-        more.extend(page.next.map(|_| class.to_string()));
+        // What waits for an operator must not be among the items that are left out.
+        let read = async |states: &[String]| {
+            let request = client.get(&class_path(&class, &["work"]));
+            let request = request.query("kind", kinds).query("state", states);
+            request.items::<WorkDocument>(None, CLASS_ITEMS_MAX).await
+        };
+        let mut page = read(states).await?;
+        if page.next.is_some() {
+            more.push(class.to_string());
+            if states.is_empty() {
+                page.items.retain(|work| !is_stopped(work));
+                let stopped = read(&STOPPED.map(str::to_owned)).await?;
+                page.items.extend(stopped.items);
+            }
+        }
         items.extend(page.items.into_iter().map(|work| ClassWork {
             class: class.to_string(),
             work,
         }));
     }
-    // What waits for an operator comes first.
-    items.sort_by_key(|item| !matches!(item.work.state.as_str(), "paused" | "dead-letter"));
+    items.sort_by_key(|item| !is_stopped(&item.work));
     if client.prints_json {
         return output::json(&ProjectWork { items, more });
     }
@@ -60,4 +72,8 @@ pub(super) async fn list(client: &Client, kinds: &[String], states: &[String]) -
         ));
     }
     Ok(())
+}
+
+fn is_stopped(work: &WorkDocument) -> bool {
+    STOPPED.contains(&work.state.as_str())
 }

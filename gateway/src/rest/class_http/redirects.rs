@@ -11,7 +11,8 @@ use reqwest::Url;
 
 /// What follows `/api/v1` in the routes of the gateway. Other sites have paths below `/api/v1` too.
 /// A test checks that no route is missing.
-const API_RESOURCES: [&str; 8] = [
+const API_RESOURCES: [&str; 9] = [
+    "activity",
     "audit",
     "classes",
     "cluster",

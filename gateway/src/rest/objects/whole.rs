@@ -60,7 +60,7 @@ pub(crate) struct WriteParams {
     #[param(default = false)]
     force: Option<bool>,
     /// Names a task with many writes, such as an import. The audit log has one record for all.
-    #[param(min_length = 1, max_length = 256)]
+    #[param(min_length = 1, max_length = 1024)]
     batch: Option<String>,
 }
 

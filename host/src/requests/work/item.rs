@@ -127,6 +127,7 @@ pub(super) enum Record {
     DeadLetter {
         key: DeadLetterKey,
         is_synchronous: bool,
+        is_signal: bool,
     },
     Lock,
     Timer,

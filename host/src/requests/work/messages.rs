@@ -1,7 +1,7 @@
 //! Queued messages and dead letters as items of work. They are stored by the name of their class,
 //! so those of a purged class with that name are hidden.
 
-use oprc_odgm::{DeadLetterKey, DeadLetterRecord, Message, PageRange};
+use oprc_odgm::{DeadLetterKey, DeadLetterRecord, Message, MessageKind, PageRange};
 use oprc_types::error::Problem;
 use oprc_types::id::{ClassId, ClassName, PartitionId};
 use oprc_types::wire::{JobKind, Work, WorkFilter, WorkKind, WorkState};
@@ -152,6 +152,7 @@ fn dead_letter(id: DeadLetterId, letter: DeadLetterRecord) -> Item {
     let record = Record::DeadLetter {
         key: id.key,
         is_synchronous: letter.is_synchronous,
+        is_signal: letter.message.kind() == MessageKind::Signal,
     };
     Item::new(work, record)
 }

@@ -53,6 +53,10 @@ async fn change_items(
     let applies = |item: &Item| match item.record {
         // A retried message that fails again becomes a later dead letter, which stays.
         Record::DeadLetter { key, .. } if Some(key) > last_letter => false,
+        // Its object may have another workflow by now, which must not get the payment of the first.
+        Record::DeadLetter {
+            is_signal: true, ..
+        } if verb == WorkVerb::Retry && !is_named => false,
         // The retry of a released turn repeats its effects, so the operator must name it.
         _ if verb == WorkVerb::Retry && item.work.effects.is_some() && !is_named => false,
         _ => item.work.verbs.contains(&request.verb),

@@ -52,6 +52,7 @@ pub trait WorkflowSteps {
         timeout_ms: Option<u64>,
     ) -> Result<(), Problem>;
     fn allow_interruption(&mut self, name: &FieldKey) -> Result<(), Problem>;
+    fn note_failure(&mut self);
     fn begin_compensation(&mut self);
     fn end_compensation(&mut self) -> Result<(), Problem>;
     /// The name and the outcome of the next step that ends. After `None`, the turn is over.

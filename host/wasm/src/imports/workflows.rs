@@ -91,6 +91,11 @@ impl Host for StoreData {
         Ok(steps(self, operation)?.allow_interruption(&field_key(&name, operation)?)?)
     }
 
+    fn note_failure(&mut self) -> Result<()> {
+        steps(self, "workflows.note-failure")?.note_failure();
+        Ok(())
+    }
+
     fn begin_compensation(&mut self) -> Result<()> {
         steps(self, "workflows.begin-compensation")?.begin_compensation();
         Ok(())

@@ -414,7 +414,10 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             closed = cancel => Err(closed.into()),
             sent = sending => match sent {
                 Ok(vote) => Ok(SnapshotResponse::new(vote)),
-                Err(reason) => Err(self.unreachable(reason).into()),
+                Err(reason) => {
+                    tracing::info!(group = to.group.0, %reason, "a snapshot was not installed");
+                    Err(self.unreachable(reason).into())
+                }
             },
         }
     }

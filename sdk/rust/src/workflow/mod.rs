@@ -168,6 +168,9 @@ impl<C: State> Flow<C> {
             workflows::end_step(&json);
             json
         });
+        if json.starts_with(br#"{"Err":"#) {
+            workflows::note_failure();
+        }
         // Also in the first run, so that it sees the same value as the later ones.
         accept(name, value::parse(what, &json))
     }
@@ -240,8 +243,8 @@ impl<C: State> Flow<C> {
         steps[winner].result(&end)
     }
 
-    /// Runs `body`, and holds a cancellation back until it has ended. Only sleeps, signals and
-    /// children need that, because a cancellation stops no call or task.
+    /// Runs `body`, and holds a cancellation back until it has ended. Sleeps and signals need
+    /// that, and children that follow no failure. A cancellation stops no call or task.
     pub fn compensate<T>(&self, body: impl FnOnce() -> T) -> T {
         workflows::begin_compensation();
         let value = body();

@@ -117,6 +117,7 @@ class TurnFlow implements Flow {
     // The first turn gets the recorded value too, which shares no object with the state.
     const outcome = readRecorded(name, () => decodeStep(text, type));
     if (!(outcome instanceof MethodError)) return outcome as T;
+    host("workflows").noteFailure();
     this.#waits.noteFailure();
     throw outcome;
   }

@@ -338,7 +338,7 @@ fn writes(at: &Attempt<'_>) -> Vec<Row> {
         at.rest("PUT OBJECT").json(&fields),
         at.rest("PATCH OBJECT").json(&fields),
         at.rest("PUT OBJECT/fields/{key=text}")
-            .with(|call| call.octets("1")),
+            .with(|call| call.octets(r#""1""#)),
         at.rest("DELETE OBJECT/fields/{key=text}"),
         at.rest("DELETE OBJECT"),
         at.rest("PUT OBJECT")
@@ -347,12 +347,18 @@ fn writes(at: &Attempt<'_>) -> Vec<Row> {
         at.rest("DELETE OBJECT?erase=true"),
         object_service!(at, PutRequest, object = at.object, fields = [field.clone()]),
         object_service!(at, PatchRequest, object = at.object, set = [field]),
-        object_service!(at, PutFieldRequest, object = at.object, key = "text"),
+        object_service!(
+            at,
+            PutFieldRequest,
+            object = at.object,
+            key = "text",
+            value = br#""1""#.to_vec()
+        ),
         object_service!(at, DeleteFieldRequest, object = at.object, key = "text"),
         object_service!(at, DeleteRequest, object = at.object),
         at.zenoh("ReplaceObject", "put/OBJECT", Some(fields.clone())),
         at.zenoh("ChangeObject", "patch/OBJECT", Some(fields)),
-        at.zenoh("WriteField", "put/OBJECT/fields/text", Some(json!(1))),
+        at.zenoh("WriteField", "put/OBJECT/fields/text", Some(json!("1"))),
         at.zenoh("DeleteField", "delete/OBJECT/fields/text", None),
         at.zenoh("DeleteObject", "delete/OBJECT", None),
     ]

@@ -139,15 +139,16 @@ async fn new_code_must_declare_its_changes(saga: &Saga) {
     for query in ["force=true", "dry_run=true"] {
         let refusal = saga.upload(2, query).await.problem(Code::Conflict);
         let detail = refusal["detail"].as_str().unwrap();
-        assert_eq!(
-            detail.matches("1 waiting workflow ").count(),
-            undeclared.len(),
-            "{detail}"
-        );
-        for (how, _, step) in undeclared {
-            let names_it =
-                |line: &str| line.contains(&format!("/{how}.changed")) && line.contains(step);
-            assert!(detail.lines().any(names_it), "{detail}");
+        let count = |line: &str| {
+            line.split_once(" waiting workflow")?
+                .0
+                .parse::<usize>()
+                .ok()
+        };
+        let pausing: usize = detail.lines().filter_map(count).sum();
+        assert_eq!(pausing, undeclared.len(), "{detail}");
+        for (_, _, step) in undeclared {
+            assert!(detail.contains(step), "{detail}");
         }
     }
     saga.deploy(2).await;

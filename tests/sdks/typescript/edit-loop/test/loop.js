@@ -120,6 +120,12 @@ test("a component that another tool has replaced is built again", async () => {
   assert.match(await save("web/other.txt", "a"), /built target/);
 });
 
+test("what only the bundler reads or the build writes counts as a change", async () => {
+  assert.match(await save("src/greeting/tsconfig.json", "{}"), /built target/);
+  rmSync("target/oprc-sdk/public.d.ts");
+  assert.match(await save("web/other.txt", "b"), /built target/);
+});
+
 test("a builder that has crashed is replaced", async () => {
   process.kill(Number(builders()[0]), "SIGKILL");
   await eventually(() => builders().length === 0);

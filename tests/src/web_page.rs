@@ -145,13 +145,14 @@ impl WebPage {
         self.find(selector, text, action).await;
     }
 
-    /// Types into the input whose label contains `label`.
+    /// Types into the input whose label contains `label`; in the dialog, if one is open.
     pub async fn fill(&mut self, label: &str, text: &str) {
         let action = format!(
             "found.control.value = {}; found.control.dispatchEvent(new Event('input'))",
             json!(text)
         );
-        self.find("label", label, &action).await;
+        let usable = "dialog[open] label, body:not(:has(dialog[open])) label";
+        self.find(usable, label, &action).await;
     }
 
     /// Presses a key and releases it.

@@ -11,6 +11,7 @@ mod arguments;
 mod journal;
 pub(crate) mod replay;
 pub(crate) mod scheduler;
+mod step_start;
 #[cfg(test)]
 mod tests;
 pub(crate) mod timeline;

@@ -15,12 +15,12 @@ use oprc_types::id::FieldKey;
 use oprc_types::limits::{MIB_U64, WORKFLOW_BYTES_MAX, WORKFLOW_STEPS_MAX};
 use oprc_types::wire::{Outcome, OutcomeKind, StepKind};
 use oprc_wasm::journal::{WorkflowEnvironment, hash_parts};
-use oprc_wasm::{CallOutput, Callee, GuestMessage, NOTHING_WRITTEN, Wait, WorkflowSteps};
+use oprc_wasm::{CallOutput, GuestMessage, NOTHING_WRITTEN, Wait, WorkflowSteps};
 use sha2::Digest as _;
 
-use super::arguments;
 use super::journal::{AttemptState, Journal};
 use super::scheduler::{Scheduler, Setbacks, TurnContext, with_outcome};
+use super::step_start::{start_of, start_of_wait};
 use crate::invocations::cancelled;
 
 /// After this number of new waits, a turn ends even if further steps could. So a backlog of signals
@@ -53,6 +53,8 @@ pub(crate) struct Replay {
     argument_bytes: usize,
     /// What the guest has got, or has reported.
     setbacks: Setbacks,
+    /// The sleeps and signals that it has begun since its last failure, outside compensations.
+    later_waits: HashSet<usize>,
     phase: Phase,
 }
 
@@ -113,6 +115,7 @@ impl Replay {
             new_waits: 0,
             argument_bytes: 0,
             setbacks: Setbacks::default(),
+            later_waits: HashSet::new(),
             phase: if is_over {
                 Phase::Failed(OutcomeKind::Cancelled, cancelled().into())
             } else {
@@ -518,7 +521,13 @@ impl WorkflowSteps for Replay {
             open.follows = self.setbacks;
         }
 
-        let state = self.scheduler.journal.steps[at].state;
+        let step = &self.scheduler.journal.steps[at];
+        if self.setbacks.is_recovering && self.scheduler.compensations == 0 && !step.has_attempts()
+        {
+            self.later_waits.insert(at);
+        }
+
+        let state = step.state;
         if let Wait::Call(callee) | Wait::Task(callee) = wait
             && let AttemptState::Unsent | AttemptState::Failed(_) = state
             && let Some(open) = self.scheduler.open.get_mut(&at)
@@ -564,6 +573,8 @@ impl WorkflowSteps for Replay {
 
     fn note_failure(&mut self) {
         self.setbacks.failures = self.setbacks.failures.saturating_add(1);
+        self.setbacks.is_recovering = true;
+        self.later_waits.clear();
     }
 
     fn begin_compensation(&mut self) {
@@ -608,7 +619,7 @@ impl WorkflowSteps for Replay {
         let journal = &self.scheduler.journal;
         let outcome = journal.outcome_at(end);
         match outcome.kind() {
-            OutcomeKind::Returned => {}
+            OutcomeKind::Returned => self.setbacks.is_recovering &= !self.later_waits.contains(&at),
             OutcomeKind::TimedOut if !journal.steps[at].has_attempts() => {
                 self.setbacks.has_silence = true;
             }
@@ -732,42 +743,6 @@ impl WorkflowSteps for Replay {
 /// Derives independent seeds from the entropy of a turn.
 fn seed(context: &TurnContext, purpose: &str) -> Bytes {
     Bytes::copy_from_slice(&hash_parts(&[&context.entropy, purpose.as_bytes()]).finalize())
-}
-
-fn start_of(kind: StepKind) -> StepStart {
-    StepStart {
-        kind: kind as i32,
-        ..StepStart::default()
-    }
-}
-
-fn start_of_wait(wait: &Wait) -> StepStart {
-    let calling = |kind, callee: &Callee| StepStart {
-        target: callee.to_string(),
-        arguments: arguments::digest(&callee.payload),
-        ..start_of(kind)
-    };
-    match wait {
-        Wait::Call(callee) => StepStart {
-            class: callee.class.to_string(),
-            object: callee
-                .object
-                .as_ref()
-                .map(ToString::to_string)
-                .unwrap_or_default(),
-            ..calling(StepKind::Call, callee)
-        },
-        Wait::Task(callee) => calling(StepKind::Task, callee),
-        Wait::Sleep(due_ms) => StepStart {
-            due_ms: Some(*due_ms),
-            ..start_of(StepKind::Sleep)
-        },
-        Wait::Signal(signal, due_ms) => StepStart {
-            target: signal.to_string(),
-            due_ms: *due_ms,
-            ..start_of(StepKind::Signal)
-        },
-    }
 }
 
 fn invalid(detail: impl Into<String>) -> Problem {

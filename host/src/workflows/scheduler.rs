@@ -92,6 +92,9 @@ pub(super) struct Setbacks {
     pub(super) failures: u32,
     /// A signal has not come in time, which is often no failure of the work beside it.
     pub(super) has_silence: bool,
+    /// No sleep or signal has begun and ended since the last failure. Undoing does not wait, so
+    /// after that the code has gone on with its work.
+    pub(super) is_recovering: bool,
 }
 
 impl Setbacks {
@@ -302,7 +305,7 @@ impl Scheduler {
     fn cancels_child(&self, at: usize) -> bool {
         let may_be_child = self.journal.steps[at].start.kind() == StepKind::Call;
         let is_over = self.cancellation().is_some() || (self.is_ending && self.compensations == 0);
-        may_be_child && is_over && self.open[&at].follows.failures == 0
+        may_be_child && is_over && !self.open[&at].follows.is_recovering
     }
 
     /// For a guest that has ended, waits only for the calls and tasks that may undo something.

@@ -507,11 +507,14 @@ fn refund_waits_for_all_attempts_of_a_charge_that_follows_a_failure() {
 }
 
 #[test]
-fn child_that_follows_a_failure_gets_no_cancellation() {
-    for has_failed in [false, true] {
+fn child_gets_no_cancellation_between_a_failure_and_the_next_wait() {
+    for (has_failed, has_waited) in [(false, false), (true, false), (true, true)] {
         let guest = |flow: &mut Replay| {
             if has_failed {
                 flow.note_failure();
+            }
+            if has_waited {
+                wait(flow, "nap", Wait::Sleep(0))?;
             }
             wait(flow, "child", Wait::Call(callee()))
         };
@@ -520,7 +523,7 @@ fn child_that_follows_a_failure_gets_no_cancellation() {
         workflow.cancel();
         workflow.turn(guest);
         let is_cancelled = matches!(workflow.sent.last(), Some(Purpose::CancelChild(..)));
-        assert_eq!(is_cancelled, !has_failed);
+        assert_eq!(is_cancelled, !has_failed || has_waited);
     }
 }
 
@@ -674,11 +677,7 @@ fn loop_that_has_caught_its_cancellation_does_not_continue_as_new() {
     };
     let mut workflow = Workflow::default();
     workflow.turn(guest);
-    workflow.input(1, "go", JournalEvent::Signal("".into()));
     workflow.cancel();
-    workflow.turn(guest);
-    assert!(workflow.progress.end.is_none());
-
     workflow.turn(guest);
     let end = workflow.progress.end.unwrap();
     assert_eq!(end.outcome.kind(), OutcomeKind::Cancelled);

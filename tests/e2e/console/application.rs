@@ -73,6 +73,7 @@ fn table_of_objects_is_filtered_ordered_and_edited() {
         review_page(&mut page, "objects").await;
 
         page.click("[aria-label='Edit seats of b']", "").await;
+        page.see("dialog[open]", "").await;
         page.fill("seats", "many").await;
         page.click("dialog button", "Save").await;
         page.see("dialog input:invalid", "").await;

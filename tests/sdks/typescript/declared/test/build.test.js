@@ -1,9 +1,11 @@
 // What the build reads from a source. These tests are not in sdk/typescript/test because they need
 // the compiler.
 import { writeFileSync } from "node:fs";
+import { resolve } from "node:path";
 
 import { expect, test, vi } from "vitest";
 
+import { forgetSources } from "../vendor/oprc-sdk/target/bin/compiler.js";
 import { readDeclaration } from "../vendor/oprc-sdk/target/bin/declaration.js";
 import { publishedSchema } from "../vendor/oprc-sdk/target/bin/published_schema.js";
 import { Call } from "../vendor/oprc-sdk/target/src/calls.js";
@@ -16,6 +18,7 @@ function read(members, { names = ["Probe"], types = "", manifest } = {}) {
     "target/probe.ts",
     `import { type Access, context, FieldMap, type Flow, message, MethodError, type Outcome, remote as call, task } from "oprc-sdk";\nexport default class Probe { ${members} }\n${types}`,
   );
+  forgetSources([resolve("target/probe.ts")]);
   return readDeclaration("target/probe.ts", names, manifest);
 }
 

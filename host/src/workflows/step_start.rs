@@ -1,0 +1,43 @@
+//! What the journal records of a step when it begins, and compares in each replay.
+
+use oprc_odgm::StepStart;
+use oprc_types::wire::StepKind;
+use oprc_wasm::{Callee, Wait};
+
+use super::arguments;
+
+pub(super) fn start_of(kind: StepKind) -> StepStart {
+    StepStart {
+        kind: kind as i32,
+        ..StepStart::default()
+    }
+}
+
+pub(super) fn start_of_wait(wait: &Wait) -> StepStart {
+    let calling = |kind, callee: &Callee| StepStart {
+        target: callee.to_string(),
+        arguments: arguments::digest(&callee.payload),
+        ..start_of(kind)
+    };
+    match wait {
+        Wait::Call(callee) => StepStart {
+            class: callee.class.to_string(),
+            object: callee
+                .object
+                .as_ref()
+                .map(ToString::to_string)
+                .unwrap_or_default(),
+            ..calling(StepKind::Call, callee)
+        },
+        Wait::Task(callee) => calling(StepKind::Task, callee),
+        Wait::Sleep(due_ms) => StepStart {
+            due_ms: Some(*due_ms),
+            ..start_of(StepKind::Sleep)
+        },
+        Wait::Signal(signal, due_ms) => StepStart {
+            target: signal.to_string(),
+            due_ms: *due_ms,
+            ..start_of(StepKind::Signal)
+        },
+    }
+}

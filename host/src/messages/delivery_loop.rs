@@ -44,7 +44,7 @@ use crate::durable::registry::UnfinishedTurn;
 use crate::executor::TurnExecutor;
 use crate::invocations::{InvocationKey, RunningInvocations};
 use crate::metrics::AttemptResult;
-use crate::problems::still_locked;
+use crate::problems::{is_transient, still_locked};
 use crate::turn::retry_policy::{backoff, settle};
 
 /// Messages of one partition that run at the same time. Half of them can be of one class.
@@ -432,10 +432,22 @@ impl DeliveryLoop {
             return self.settle(&ready, Err(problem)).await;
         }
         let count = lost_runs::set_count(key, ready.lost_runs + 1);
-        match self.partition.settle(self.term, count).await? {
-            CommitReply::Committed(_) => self.run_and_settle(&ready).await,
-            _ => Ok(()),
-        }
+        let CommitReply::Committed(_) = self.partition.settle(self.term, count).await? else {
+            return Ok(());
+        };
+
+        let outcome = deliver(&self.turns, &self.invocations, self.partition.id(), &ready).await;
+        failpoint("after-turn");
+        // A run that fails because of the cluster stays counted. The last one gives its own reason,
+        // such as a missing key for secrets, and is not taken for a crash.
+        let is_last = ready.lost_runs + 1 == LOST_RUNS_MAX;
+        let outcome = match outcome {
+            Err(problem) if is_last && is_transient(&problem) => {
+                Ok(DeliveryOutcome::Rejected(problem, None))
+            }
+            outcome => outcome,
+        };
+        self.settle(&ready, outcome).await
     }
 
     /// Lets a message wait for the turn that has locked its object. Returns `None` if it was

@@ -22,9 +22,10 @@ pub(super) struct Journal {
     pub(super) patches: HashMap<String, bool>,
     /// The signals that no step has taken.
     pub(super) signals: BTreeSet<Position>,
-    is_cancelled: bool,
-    /// The cancellation, until a step has failed with it.
+    /// The cancellation, until a wait has failed with it.
     pub(super) cancellation: Option<Position>,
+    /// A step has failed with it.
+    pub(super) has_got_cancellation: bool,
     /// The workflow is to end without another run of its code.
     pub(super) is_terminated: bool,
     /// The entries of attempts that later ones have replaced.
@@ -178,7 +179,6 @@ impl Journal {
                 self.signals.insert(position);
             }
             Some(JournalEvent::Cancel(terminates)) => {
-                self.is_cancelled = true;
                 self.cancellation = Some(position);
                 self.is_terminated |= terminates;
             }
@@ -224,16 +224,15 @@ impl Journal {
                     if self.signals.remove(&input) {
                         self.counted_bytes += self.entries[&input].bytes();
                     }
-                    self.cancellation.take_if(|position| *position == input);
+                    if self.cancellation == Some(input) {
+                        self.has_got_cancellation = true;
+                        // An end with an outcome of its own leaves it to a later step.
+                        self.cancellation.take_if(|_| end.outcome.is_none());
+                    }
                 }
             }
             _ => {}
         }
-    }
-
-    /// Whether a step has failed with the cancellation.
-    pub(super) const fn has_got_cancellation(&self) -> bool {
-        self.is_cancelled && self.cancellation.is_none()
     }
 
     /// The names of the signals that any step has waited for, in order.

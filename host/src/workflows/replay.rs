@@ -239,7 +239,7 @@ impl Replay {
                 .collect(),
             retention_ms: self.scheduler.context.retention_ms,
             awaited_signals: journal.awaited_signals(),
-            has_got_cancellation: kind == OutcomeKind::Cancelled || journal.has_got_cancellation(),
+            has_got_cancellation: kind == OutcomeKind::Cancelled || journal.has_got_cancellation,
         };
         Ok(TurnEnd {
             progress: Progress {
@@ -690,7 +690,7 @@ impl WorkflowSteps for Replay {
 
         // Nothing else could stop a loop that never waits, or that has caught its cancellation.
         let journal = &self.scheduler.journal;
-        self.phase = if journal.cancellation.is_some() || journal.has_got_cancellation() {
+        self.phase = if journal.cancellation.is_some() || journal.has_got_cancellation {
             Phase::Failed(OutcomeKind::Cancelled, cancelled().into())
         } else {
             Phase::Continued(payload)

@@ -239,7 +239,15 @@ impl Scheduler {
             let open = self.open.keys().copied();
             let cancelled: Vec<_> = open.filter(|at| self.ends_with_cancellation(*at)).collect();
             for at in cancelled {
-                self.end(at, with_input(cancellation));
+                // The code may take the end of a pause for a failure, and charge another card. Its
+                // next wait must then fail too.
+                let has_failed = matches!(self.journal.steps[at].state, AttemptState::Failed(_));
+                let is_paused = has_failed && !self.open[&at].allows_interruption;
+                let end = StepEnd {
+                    input: Some(cancellation),
+                    outcome: is_paused.then(|| Outcome::of(OutcomeKind::Cancelled)),
+                };
+                self.end(at, end);
             }
         }
     }

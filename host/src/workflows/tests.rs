@@ -381,6 +381,26 @@ fn cancellation_ends_a_pause_that_it_has_seen_unless_the_step_may_undo() {
 }
 
 #[test]
+fn cancellation_that_ends_a_pause_also_fails_the_wait_after_a_fallback() {
+    let guest = |flow: &mut Replay| {
+        flow.begin_wait(&key("card"), task("")).unwrap();
+        flow.limit(&key("card"), Some(1), None).unwrap();
+        let card = next(flow)?;
+        let fallback = wait(flow, "fallback", task(""))?;
+        Some([card, fallback, wait(flow, "go", signal(None))?])
+    };
+    let mut workflow = Workflow::default();
+    workflow.turn(guest);
+    workflow.reply(1, accident());
+    workflow.turn(guest);
+    workflow.cancel();
+    workflow.turn(guest);
+    workflow.reply(2, success());
+    let ends = workflow.turn(guest).unwrap();
+    assert_eq!(ends, ["card=cancelled", "fallback=ok", "go=cancelled"]);
+}
+
+#[test]
 fn deadline_fires_while_a_cancellation_waits_for_a_child() {
     let guest = |flow: &mut Replay| {
         flow.begin_wait(&key("limit"), Wait::Sleep(99)).unwrap();

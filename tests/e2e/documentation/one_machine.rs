@@ -65,7 +65,7 @@ fn files_for_one_machine_give_tls_sign_in_and_backups() {
 }
 
 async fn site_knows_its_url_and_its_client(machine: &mut Machine) {
-    let redirect = Http::to(machine.http_port).get("/a").host(SITE);
+    let redirect = Http::to(machine.plain_port).get("/a").host(SITE);
     let redirect = redirect.send().await.expect(308);
     let location = redirect.header("location").unwrap();
     assert!(location.starts_with(&format!("https://{SITE}")));
@@ -188,7 +188,7 @@ struct Machine {
     proxy: Process,
     issuer: JwtIssuer,
     tunnels: JoinSet<()>,
-    http_port: u16,
+    plain_port: u16,
     https_port: u16,
     files: Files,
 }
@@ -246,10 +246,10 @@ impl Files {
         assert!(status.success(), "{line}: {}", process.log());
     }
 
-    fn spawn_proxy(&self, http_port: u16, https_port: u16) -> Process {
+    fn spawn_proxy(&self, plain_port: u16, https_port: u16) -> Process {
         let options = format!(
             "admin off\nlocal_certs\nskip_install_trust\ndefault_bind 127.0.0.1\n\
-             http_port {http_port}\nhttps_port {https_port}"
+             http_port {plain_port}\nhttps_port {https_port}"
         );
         let text = self.read("caddy/Caddyfile");
         assert_eq!(text.matches("admin off").count(), 1);
@@ -270,7 +270,7 @@ impl Files {
 
 impl Machine {
     async fn start() -> Self {
-        let [port, http_port, https_port] = [(); 3].map(|()| free_port());
+        let [port, plain_port, https_port] = [(); 3].map(|()| free_port());
         let dir = tempfile::tempdir().unwrap();
         let files = Files { dir, port };
         let issuer = JwtIssuer::new("one");
@@ -280,10 +280,10 @@ impl Machine {
 
         let machine = Self {
             server: files.spawn("server", &files.commands("oprc@.service")[0]),
-            proxy: files.spawn_proxy(http_port, https_port),
+            proxy: files.spawn_proxy(plain_port, https_port),
             issuer,
             tunnels: JoinSet::new(),
-            http_port,
+            plain_port,
             https_port,
             files,
         };

@@ -119,14 +119,14 @@ struct LoadedDeployment {
 
 pub(crate) async fn run(client: &Client, args: DeployArgs) -> Result<()> {
     let classes = load(&args).await?;
-    if args.dry_run {
-        return show_plan(client, &classes, &args).await;
-    }
     let is_slow = |class: &&LoadedDeployment| is_development_build(&class.component);
     if let Some(LoadedDeployment { origin, .. }) = classes.iter().find(is_slow) {
         return Err(Failure::Usage(format!(
             "{origin} is a development build of `oprc dev`, whose calls are slow; run the build command of the project, and deploy again"
         )));
+    }
+    if args.dry_run {
+        return show_plan(client, &classes, &args).await;
     }
 
     let results = deploy(client, &classes, &args).await?;

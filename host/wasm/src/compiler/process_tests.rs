@@ -143,7 +143,7 @@ async fn compiler_that_cannot_begin_is_an_internal_error() {
 
 #[tokio::test]
 async fn compiler_that_waits_is_killed_past_its_wall_time() {
-    let compiling = Box::pin(compile_with("sleep 1000", 0));
+    let compiling = Box::pin(compile_with("exec sleep 1000", 0));
     let ended = tokio::time::timeout(Duration::from_mins(1), compiling)
         .await
         .expect("the compiler is killed");

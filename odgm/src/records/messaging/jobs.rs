@@ -141,7 +141,7 @@ pub struct StepEnd {
     /// The position of the input in the journal.
     #[prost(uint64, optional, tag = "1")]
     pub input: Option<u64>,
-    /// Set if there is no input.
+    /// Set if there is no input, or if that is a cancellation which a later step gets too.
     #[prost(message, optional, tag = "2")]
     pub outcome: Option<Outcome>,
 }

@@ -1,7 +1,7 @@
 # Start with `make demo` and `make test`. `make build` puts the binary at target/oprc.
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build guests demo demo-stop board cluster cluster-stop test test-all fuzz simulate soak lint fmt dist bench bench-compare docs cli-reference deny openapi-check proto-check ci
+.PHONY: help setup build guests demo demo-stop board cluster cluster-stop test test-all fuzz simulate soak lint fmt dist bench bench-compare docs cli-reference fixture formats deny openapi-check proto-check ci
 
 help:
 	@echo 'make demo           install missing tools, build, start a server, deploy and call a counter'
@@ -23,9 +23,11 @@ help:
 	@echo 'make fmt            format all languages'
 	@echo 'make docs           build the documentation site, with the API references of the SDKs, in target/site'
 	@echo 'make cli-reference  generate docs/reference/cli.md'
+	@echo 'make fixture        write the fixture of this version, which later builds must be able to use'
+	@echo 'make formats        generate the lists in formats/: all that oprc stores, sends and accepts'
 	@echo 'make deny           check licences, sources and known vulnerabilities of dependencies'
 	@echo 'make openapi-check  validate the OpenAPI documents, and send the requests that they describe'
-	@echo 'make proto-check    lint the gRPC interface, and check that older clients still work'
+	@echo 'make proto-check    lint the gRPC interface, and compare it with the last release'
 	@echo 'make ci             run the checks before a merge: lints, quick and merge suite, one share of the long suite'
 
 setup:
@@ -86,6 +88,13 @@ docs:
 
 cli-reference:
 	@OPRC_UPDATE_REFERENCE=1 scripts/test --bins reference_page
+
+fixture: setup
+	@scripts/write-fixture
+
+formats:
+	@OPRC_UPDATE_FORMATS=1 scripts/test --bins formats_tests::
+	@OPRC_UPDATE_FORMATS=1 scripts/test --test architecture formats::
 
 deny: setup
 	@scripts/deny

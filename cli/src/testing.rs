@@ -54,7 +54,7 @@ fn complete(given: &mut Value, defaults: &Value) {
 pub(crate) fn cluster_document(given: Value) -> ClusterDocument {
     let verification = json!({ "index": 0, "at_ms": 0, "silent": [] });
     let defaults = json!({
-        "revision": 1, "grids": [], "groups": [], "spare_hosts": 0, "warnings": [], "suspended": [], "exceeded_quotas": [],
+        "revision": 1, "cluster_version": 0, "grids": [], "groups": [], "spare_hosts": 0, "warnings": [], "suspended": [], "exceeded_quotas": [],
         "join_faults": [], "placement_warnings": [],
         "workers": [], "worker_warnings": [], "largest_consumers": [],
         "hosts": [{ "zone": "", "cluster_version": 0 }],

@@ -46,9 +46,9 @@ groups:
           summary: "{{ $value }} partitions have one copy, and lose their data with the disk of its host"
           description: "Run at least three hosts, and give each grid at least three replicas."
 
-      # The other conditions have alerts of their own.
+      # The other conditions have alerts of their own, or end by themselves.
       - alert: OprcHostUnhealthy
-        expr: max by (instance, condition) (oprc_odgm_unhealthy{condition!~"storage-failed|disk-full|group-halted|stopping"}) > 0
+        expr: max by (instance, condition) (oprc_odgm_unhealthy{condition!~"storage-failed|disk-full|group-halted|stopping|compiling"}) > 0
         for: 1m
         labels: { severity: warning }
         annotations:

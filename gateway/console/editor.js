@@ -108,7 +108,7 @@ export const changedMeanwhile = (current, cause) =>
     cause,
   });
 
-/** Edits a field in a dialog. Returns `{value, version}` if the user has saved one, or else null. */
+/** Edits a field in a dialog. Returns `{value, version}` if the user has saved, or else null. */
 export async function editInDialog(state, names, key, signal) {
   const read = async () => {
     const { items, tag } = await readFields(names, { prefix: key, limit: 1 }, signal);

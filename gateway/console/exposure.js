@@ -14,7 +14,7 @@ const AUDIENCES = {
 export function entryPoints({ class: name, exposure }) {
   if (!exposure) return [];
   const rows = exposure.entry_points.map(({ audience, kind, names }) => [
-    AUDIENCES[audience],
+    AUDIENCES[audience] ?? audience,
     kind,
     h("code", {}, names.join(", ")),
   ]);

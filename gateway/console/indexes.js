@@ -25,11 +25,10 @@ export async function indexes({ name, signal }) {
       "The class has no indexes. Its manifest declares them with [[class.index]].",
     );
   }
-  const row = ({ name: index, fields, state }) => [
-    index,
-    h("code", {}, fields.join(", ")),
-    [badge(state, STATES[state][0]), ` ${STATES[state][1]}`],
-  ];
+  const row = ({ name: index, fields, state }) => {
+    const [tone, meaning] = STATES[state] ?? ["warning", ""];
+    return [index, h("code", {}, fields.join(", ")), [badge(state, tone), ` ${meaning}`]];
+  };
   const content = () => table("Indexes", ["Index", "Fields", "State"], all.map(row));
   const element = h("div", {}, content());
   const trouble = refresh(signal, REFRESH_MS, async () => {

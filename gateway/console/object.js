@@ -101,7 +101,7 @@ function eventItem({ version, action, changes, emitted, task }) {
     h("strong", {}, task ? `Task ${task.key}` : `Version ${version}`),
     h("span", {}, task ? `attempt ${task.attempt}` : action === "none" ? "no change" : action),
     changes.map(({ key, action: change }) =>
-      h("span", {}, h("code", {}, key), " ", h("small", {}, CHANGES[change])),
+      h("span", {}, h("code", {}, key), " ", h("small", {}, CHANGES[change] ?? change)),
     ),
     emitted.map(({ topic, payload }) => h("code", {}, `${topic} ${JSON.stringify(payload)}`)),
   );

@@ -11,7 +11,7 @@ const REFRESH_MS = 5000;
 const PLOTTED_CLASSES = 8;
 /** The same for the rows of stopped work that show one of their items. */
 const EXAMPLES_MAX = 10;
-/** The kinds of stopped work: their member in the API, their name, and the filter that lists them. */
+/** The kinds of stopped work: their member in the API, their name, and their filter. */
 const STOPPED = [
   ["paused_workflows", "paused workflow", { kind: "workflow", state: "paused" }],
   ["paused_locks", "paused lock", { kind: "lock", state: "paused" }],

@@ -101,8 +101,8 @@ impl Period {
 mod tests {
     use super::*;
 
-    /// The numbers of listed records and of summaries that `writes` add to the log.
-    fn records(budget: &AuditBudget, batch: Option<&str>, writes: usize, at: Instant) -> [u32; 2] {
+    /// The numbers of listed records and of summaries that `count` writes add to the log.
+    fn records(budget: &AuditBudget, batch: Option<&str>, count: usize, at: Instant) -> [u32; 2] {
         let writer = Writer {
             caller: "key:ci".to_owned(),
             class: "Order".to_owned(),
@@ -110,7 +110,7 @@ mod tests {
             is_forced: false,
         };
         let mut added = [0; 2];
-        for _ in 0..writes {
+        for _ in 0..count {
             match budget.count(&writer, batch, at) {
                 Record::Listed(cell) => added[0] += u32::from(cell.set(()).is_ok()),
                 Record::Summary(cell) => added[1] += u32::from(cell.set(()).is_ok()),

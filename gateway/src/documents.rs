@@ -18,6 +18,7 @@ pub use crate::admin::classes::statistics::{
     CallSummary, IntervalDocument, MethodStatisticsDocument, StatisticsDocument, StorageDocument,
 };
 pub use crate::admin::cluster::backup::{BackupDocument, GroupStateDocument, RestorePointDocument};
+pub use crate::admin::cluster::finalize::FinalizedDocument;
 pub use crate::admin::cluster::grids::{CreateGridRequest, GridDocument, UpdateGridRequest};
 pub use crate::admin::cluster::hosts::HostStateDocument;
 pub use crate::admin::cluster::resize::BegunSplitDocument;

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{GroupId, ObjectId};
+use oprc_types::version::ClusterVersion;
 
 /// What to do with a data directory that has lost something. In a cluster, a copy would lack writes
 /// that the host has acknowledged since.
@@ -41,19 +42,13 @@ pub enum OdgmError {
         /// The data directory.
         path: PathBuf,
     },
-    /// A release of oprc with another cluster version has written the data directory.
-    #[error(
-        "the data directory {} has the format of cluster version {found}, but this program supports only version {supported}; \
-         start the release that has written it, or use an empty directory",
-        path.display()
-    )]
+    /// This program does not support the cluster version of the data directory.
+    #[error("the data directory {} {}", path.display(), found.unsupported_text())]
     Format {
         /// The data directory.
         path: PathBuf,
         /// The version of the directory.
-        found: u32,
-        /// The version that this build supports.
-        supported: u32,
+        found: ClusterVersion,
     },
     /// A part of the data directory is missing. Starting without it would found an empty grid in
     /// place of the old one.

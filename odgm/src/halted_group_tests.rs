@@ -1,12 +1,11 @@
 //! An entry that this build cannot decode or apply halts its group, also after a restart. The other
 //! partitions serve.
 
-use oprc_types::catalog::Node;
 use oprc_types::id::{GroupId, PartitionId};
 use tokio::sync::oneshot;
 
 use super::*;
-use crate::catalog::records::{CatalogChange, CatalogCommand};
+use crate::catalog::records::CatalogEntry;
 use crate::disaster_recovery::SurvivingHost;
 use crate::raft::Command;
 use crate::storage::StoredEntry;
@@ -143,7 +142,7 @@ async fn entry_that_cannot_be_applied_halts_its_group_and_ends_its_callers() {
     let applied = applied_index(partition);
     let late = set(partition, "b", Tag::default(), 1);
     // A partition's state machine does not know commands of the catalog.
-    let change = CatalogChange::from(CatalogCommand::SetNode(Node::default()));
+    let change = CatalogEntry::default();
     let (sender, outcome) = oneshot::channel();
     let done = move |result| drop(sender.send(result));
     partition

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use oprc_mesh::DatagramReceiver;
 use oprc_types::catalog::{
@@ -49,7 +48,7 @@ pub struct Odgm {
     pub(crate) processor: Arc<ProcessorMonitor>,
     pub(crate) health: Arc<HealthMonitor>,
     pub(crate) fault_outcome: watch::Sender<Option<Outcome>>,
-    pub(crate) is_ready: AtomicBool,
+    pub(crate) is_ready: watch::Sender<bool>,
     pub(crate) stalled: watch::Sender<Vec<StalledReplica>>,
     /// The background tasks, which end after `stop`.
     pub(crate) tasks: TaskTracker,
@@ -104,7 +103,7 @@ impl Odgm {
                 .filter(|info| info.may_have_replica(self.node_id()));
             self.wait_to_lead(partitions.collect()).await?;
         }
-        self.is_ready.store(true, Ordering::Release);
+        self.is_ready.send_replace(true);
         Ok(())
     }
 
@@ -134,7 +133,12 @@ impl Odgm {
 
     /// Whether [`Self::ready`] has succeeded.
     pub fn is_ready(&self) -> bool {
-        self.is_ready.load(Ordering::Acquire)
+        *self.is_ready.borrow()
+    }
+
+    /// Follows [`Self::is_ready`].
+    pub fn watch_ready(&self) -> watch::Receiver<bool> {
+        self.is_ready.subscribe()
     }
 
     /// Whether this host has made sure that it is among the hosts of its cluster. Until then, other
@@ -209,6 +213,12 @@ impl Odgm {
     /// What is wrong with this host and its replicas.
     pub fn health(&self) -> Health {
         self.health.current()
+    }
+
+    /// Reports how many components of deployed classes this host must still compile after its
+    /// start. Until that is 0, it leads only where no healthier host can.
+    pub fn report_compiling(&self, components: usize) {
+        self.health.set_uncompiled(components);
     }
 
     /// False while a condition of the whole host keeps it from committing. This is what its

@@ -281,8 +281,7 @@ async fn quarantined_replica_gets_no_state_until_a_split_has_ended() {
     odgm.stop.cancel();
     let group = odgm.partitions()[0].raft().clone();
     let change_catalog = async |command: CatalogCommand| {
-        let command = Command::Catalog(Arc::new(command.into()));
-        run_command(&odgm.catalog_group, command).await.unwrap();
+        odgm.catalog().run(command).await.unwrap();
     };
     // Each transfer begins with an empty entry.
     let request_begins_transfer = async || {

@@ -2,7 +2,7 @@
 //! the background tasks.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::AtomicU64;
 
 use oprc_mesh::PeerNetwork;
 use oprc_types::catalog::{CATALOG_GROUP, CATALOG_PARTITION};
@@ -199,7 +199,7 @@ impl OpenedDataDir {
             health: HealthMonitor::new(context.clone(), shared_catalog, partitions.clone()),
             processor: Arc::default(),
             fault_outcome: watch::Sender::default(),
-            is_ready: AtomicBool::new(false),
+            is_ready: watch::Sender::new(false),
             stalled: watch::Sender::default(),
             bootstrap: Bootstrap {
                 identity,
@@ -240,7 +240,7 @@ impl OpenedDataDir {
             store: store.clone(),
             writer: LogWriter::start(store.log.clone(), self.poison.clone(), due)?,
             poison: self.poison.clone(),
-            rpc: RaftRpc::new(peers),
+            rpc: RaftRpc::new(peers, store.dir().version().clone()),
             garbage: Arc::default(),
         })
     }

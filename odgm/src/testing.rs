@@ -11,7 +11,6 @@ use std::time::SystemTime;
 use std::{fs, io};
 
 use bytes::Bytes;
-use oprc_types::catalog::CLUSTER_VERSION;
 use oprc_types::id::{ClassId, GroupId, ObjectId, PartitionId};
 use oprc_types::wire::{FieldWrite, Tag};
 use prost::Message as _;
@@ -260,7 +259,6 @@ fn apply_entry(
         .write(
             batch,
             &AppliedRecord {
-                format: CLUSTER_VERSION,
                 last_applied,
                 ..AppliedRecord::default()
             },
@@ -325,7 +323,6 @@ pub(crate) fn message_entry(
         .write(
             batch,
             &AppliedRecord {
-                format: CLUSTER_VERSION,
                 ..AppliedRecord::default()
             },
         )

@@ -55,6 +55,11 @@ impl Crate {
         children.map(|child| child.ident.to_string()).collect()
     }
 
+    /// The files with code that is not only for tests.
+    pub(crate) fn files(&self) -> BTreeSet<&str> {
+        self.modules.values().map(|it| it.file.as_str()).collect()
+    }
+
     /// Each pair of a file and another one that it depends on.
     pub(crate) fn imports(&self) -> BTreeSet<(&str, &str)> {
         let mut imports = BTreeSet::new();
@@ -280,7 +285,7 @@ impl<'ast> Visit<'ast> for Module {
     }
 }
 
-fn attributes_and_name(item: &Item) -> (&[Attribute], Option<&syn::Ident>) {
+pub(crate) fn attributes_and_name(item: &Item) -> (&[Attribute], Option<&syn::Ident>) {
     match item {
         Item::Const(item) => (&item.attrs, Some(&item.ident)),
         Item::Enum(item) => (&item.attrs, Some(&item.ident)),
@@ -297,7 +302,7 @@ fn attributes_and_name(item: &Item) -> (&[Attribute], Option<&syn::Ident>) {
     }
 }
 
-fn is_for_tests(attribute: &Attribute) -> bool {
+pub(crate) fn is_for_tests(attribute: &Attribute) -> bool {
     let is_cfg = attribute.path().is_ident("cfg");
     is_cfg
         && attribute

@@ -8,6 +8,7 @@
 
 mod crates;
 mod documentation;
+mod formats;
 mod ignored_tests;
 mod imports;
 mod language;

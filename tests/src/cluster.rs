@@ -126,6 +126,11 @@ impl Cluster {
 
     /// Starts a gateway unless it runs.
     pub async fn start_gateway(&self, number: usize) {
+        self.start_gateway_with(number, &[]).await;
+    }
+
+    /// Like [`Self::start_gateway`], with further variables in the environment of this one process.
+    pub async fn start_gateway_with(&self, number: usize, env: &[(&str, &str)]) {
         let party = Party::Gateway(number);
         let listen = self.0.links.http(party).to_string();
         let mut args = vec!["gateway".to_owned(), "--listen".to_owned(), listen];
@@ -133,7 +138,7 @@ impl Cluster {
         if !args.iter().any(|arg| arg == "--auth") {
             args.push("--allow-anonymous".to_owned()); // a network of its own has no loopback
         }
-        self.spawn(party, args, &[]).await;
+        self.spawn(party, args, env).await;
     }
 
     /// Starts a host unless it runs. The hosts of the plan expect each other; any other joins the

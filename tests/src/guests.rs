@@ -146,6 +146,11 @@ pub fn types() -> Bytes {
     built("tests/guests/types")
 }
 
+/// From `tests/guests`: has the state version 2, and an upgrade hook.
+pub fn upgrader() -> Bytes {
+    built("tests/guests/upgrader")
+}
+
 /// A variant of the prober whose `generation` ends in `number`.
 pub fn prober_generation(number: u32) -> Bytes {
     replace_mark(&prober(), &generation(0), &generation(number))

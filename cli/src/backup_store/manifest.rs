@@ -1,7 +1,7 @@
 //! The manifest of a backup: the pieces and components that belong to it.
 
-use oprc_types::catalog::CLUSTER_VERSION;
 use oprc_types::id::GroupId;
+use oprc_types::version::ClusterVersion;
 use serde::{Deserialize, Serialize};
 
 use crate::failure::{Failure, Result};
@@ -9,7 +9,7 @@ use crate::failure::{Failure, Result};
 /// What belongs to one backup.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Manifest {
-    /// That of the hosts. It decides the format of this manifest, and of the states and entries. 0
+    /// The active one. It decides the format of this manifest, and of the states and entries. 0
     /// if the manifest names none.
     #[serde(default)]
     pub(crate) cluster_version: u32,
@@ -59,13 +59,13 @@ impl GroupState {
 impl Manifest {
     /// Fails unless this program can read the backup or segment, which `name` names in the error.
     pub(super) fn check_version(&self, name: &str) -> Result<()> {
-        let found = self.cluster_version;
-        if found == CLUSTER_VERSION {
+        let found = ClusterVersion(self.cluster_version);
+        if found.is_supported() {
             return Ok(());
         }
         Err(Failure::Usage(format!(
-            "{name} has cluster version {found}, but this program supports only version {CLUSTER_VERSION}; \
-             use the release that has written it"
+            "{name} {}",
+            found.unsupported_text()
         )))
     }
 

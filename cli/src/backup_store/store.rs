@@ -233,7 +233,7 @@ mod tests {
         let dir = BackupStore::open(temp.path()).unwrap();
         let components = vec!["c".to_owned()];
         let manifest = Manifest {
-            cluster_version: oprc_types::catalog::CLUSTER_VERSION,
+            cluster_version: oprc_types::version::ClusterVersion::NEWEST.0,
             created_at_ms: 5,
             origin: crate::backup_store::Origin {
                 cluster: "a".to_owned(),
@@ -250,7 +250,7 @@ mod tests {
         assert_eq!(dir.newest().await.unwrap(), "2026-02");
         assert_eq!(dir.manifest("2026-01").await.unwrap().components, ["c"]);
         let newer = Manifest {
-            cluster_version: oprc_types::catalog::CLUSTER_VERSION + 1,
+            cluster_version: oprc_types::version::ClusterVersion::NEWEST.0 + 1,
             ..manifest
         };
         dir.add("2026-04", &newer).await.unwrap();
@@ -303,7 +303,7 @@ mod tests {
                     pieces,
                 }];
                 let manifest = Manifest {
-                    cluster_version: oprc_types::catalog::CLUSTER_VERSION,
+                    cluster_version: oprc_types::version::ClusterVersion::NEWEST.0,
                     created_at_ms: 5,
                     origin: crate::backup_store::Origin {
                         cluster: "a".to_owned(),

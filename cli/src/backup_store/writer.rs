@@ -98,13 +98,14 @@ mod tests {
 
     use futures::TryStreamExt as _;
 
-    use oprc_types::catalog::CLUSTER_VERSION;
+    use oprc_types::version::ClusterVersion;
 
     use super::*;
 
     fn manifest() -> Manifest {
+        let version = ClusterVersion::NEWEST;
         let text = format!(
-            r#"{{ "cluster_version": {CLUSTER_VERSION}, "created_at_ms": 5, "origin": {{ "cluster": "a", "time_ms": 5 }}, "groups": [], "components": [] }}"#
+            r#"{{ "cluster_version": {version}, "created_at_ms": 5, "origin": {{ "cluster": "a", "time_ms": 5 }}, "groups": [], "components": [] }}"#
         );
         serde_json::from_str(&text).unwrap()
     }

@@ -291,11 +291,15 @@ async fn read_events(
                 return Ok(Some(format!("the connection broke ({cause})")));
             }
         };
-        for event in parser.push(&chunk).map_err(too_large)? {
+        for mut event in parser.push(&chunk).map_err(too_large)? {
             if event.name == "end" {
                 let end: Value = parse_json(event.data.as_bytes())?;
                 let detail = end["detail"].as_str().unwrap_or_default();
                 return Ok(Some(format!("the server ended the stream: {detail}")));
+            }
+            // Of the events that a later server adds, only the position counts.
+            if !["", "gap"].contains(&event.name.as_str()) {
+                event.data.clear();
             }
             if receive(event)? {
                 return Ok(None);

@@ -26,6 +26,7 @@ pub(crate) struct Method {
     /// The exported name. The schema has the name in the source.
     #[serde(deserialize_with = "method_name")]
     pub(super) name: String,
+    #[serde(deserialize_with = "MethodSchema::deserialize_known")]
     pub(super) schema: MethodSchema,
     pub(super) readonly: bool,
     #[serde(default)]

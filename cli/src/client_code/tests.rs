@@ -154,13 +154,11 @@ fn only_typescript_has_undefined_and_rest_parameters() {
 }
 
 #[test]
-fn unknown_type_is_rejected() {
+fn type_of_a_later_release_stays_json() {
     let class = r#"{ "class": "A", "version": 1, "methods": [
         { "name": "f", "schema": { "name": "f", "result": { "type": "stream" } }, "readonly": false }] }"#;
-    let error = serde_json::from_str::<ClassInterface>(class)
-        .unwrap_err()
-        .to_string();
-    assert!(error.contains("stream"), "{error}");
+    let code = |class: &str| rust_client(&serde_json::from_str(class).unwrap());
+    assert_eq!(code(class), code(&class.replace(r#""type": "stream""#, "")));
 }
 
 #[test]

@@ -4,6 +4,8 @@
 
 #[cfg(test)]
 mod documented_tests;
+#[cfg(test)]
+mod formats_tests;
 mod help;
 #[cfg(test)]
 mod reference_tests;
@@ -33,6 +35,7 @@ use crate::commands::objects::rm::{self, RmArgs};
 use crate::commands::objects::set::{self, SetArgs};
 use crate::commands::objects::watch::{self, WatchArgs};
 use crate::commands::test_server::{self, TestServerArgs, TestServerProcessArgs};
+use crate::commands::update_sdk::{self, UpdateSdkArgs};
 use crate::commands::work::{self, WorkCommand};
 use crate::failure::Result;
 use crate::server::command::{ServerCommand, ServerSettings};
@@ -87,6 +90,8 @@ enum Command {
     #[command(flatten)]
     Server(ServerCommand),
     /// Create a guest project that builds and deploys unchanged
+    ///
+    /// The project gets a copy of the SDK. After an upgrade of oprc, `oprc update-sdk` renews it.
     New(NewArgs),
     /// Build and deploy a project after each change, and call its methods from a prompt
     ///
@@ -138,6 +143,12 @@ enum Command {
     /// Check that the server can serve calls; needs no key
     #[command(hide = true)]
     Ready(ClientArgs),
+    /// Replace the SDK and the WIT in a project of `oprc new` by those of this program
+    ///
+    /// Keeps the previous files in `.sdk-backups`, and installs the packages that the SDK needs.
+    /// Upgrade the hosts before you deploy what a newer SDK has built.
+    #[command(hide = true)]
+    UpdateSdk(UpdateSdkArgs),
     /// Print the WIT package `oprc:odgm`, for a component without an SDK
     ///
     /// For `cargo component`, run `oprc wit > wit/deps/odgm/odgm.wit`.
@@ -201,6 +212,7 @@ impl Cli {
             Command::New(args) => new::run(&args),
             Command::Dev(command) => dev::run(&command.args.dir, command.client, &settings).await,
             Command::Deploy(command) => command.run(deploy::run).await,
+            Command::UpdateSdk(args) => update_sdk::run(&args).await,
             Command::Wit => output::raw(WIT_PACKAGE.as_bytes()),
             Command::Invoke(command) => command.run(invoke::run).await,
             Command::Get(command) => get::run(command).await,

@@ -12,4 +12,5 @@ pub(crate) mod new;
 pub(crate) mod objects;
 mod project_classes;
 pub(crate) mod test_server;
+pub(crate) mod update_sdk;
 pub(crate) mod work;

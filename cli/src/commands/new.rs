@@ -1,14 +1,13 @@
 //! `oprc new`: creates a guest project in a new directory.
 
-use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::fs;
 use std::path::Path;
 
 use clap::{Args, ValueEnum};
 use serde_json::json;
 
 use crate::failure::{Result, cannot_create};
-use crate::project::{self, ProjectFile, ProjectName, Template};
+use crate::project::{self, ProjectName, Template};
 use crate::terminal::output::{self, Format};
 
 /// `oprc new`.
@@ -45,37 +44,29 @@ pub(crate) enum Language {
 pub(crate) fn run(args: &NewArgs) -> Result<()> {
     let NewArgs { name, lang, output } = args;
     let template = match lang {
-        Language::Rust => project::RUST,
-        Language::Ts => project::TYPESCRIPT,
-        Language::Python => project::PYTHON,
+        Language::Rust => &project::RUST,
+        Language::Ts => &project::TYPESCRIPT,
+        Language::Python => &project::PYTHON,
     };
     let files = template.files(name);
     let folder = Path::new(name.as_str());
 
     // fails if the directory exists, so that no file is overwritten
     fs::create_dir(folder).map_err(cannot_create(name))?;
-    for ProjectFile { path, text } in &files {
-        let path = folder.join(path);
-        if let Err(source) = write(&path, text) {
+    for file in &files {
+        if let Err(source) = file.create_in(folder) {
             // removes the incomplete project; the first error is the one to report
             let _ = fs::remove_dir_all(folder);
-            return Err(cannot_create(path.display())(source));
+            return Err(cannot_create(folder.join(&file.path).display())(source));
         }
     }
     match output {
-        Format::Table => output::line(&next_steps(name, &template)),
+        Format::Table => output::line(&next_steps(name, template)),
         Format::Json => {
             let files: Vec<_> = files.iter().map(|file| &file.path).collect();
             output::json(&json!({ "name": name.as_str(), "class": name.class(), "files": files }))
         }
     }
-}
-
-fn write(path: &Path, text: &str) -> io::Result<()> {
-    if let Some(folder) = path.parent() {
-        fs::create_dir_all(folder)?;
-    }
-    File::create_new(path)?.write_all(text.as_bytes())
 }
 
 fn next_steps(name: &ProjectName, template: &Template) -> String {

@@ -8,7 +8,7 @@ use crate::arguments::secret::Secret;
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct DownloadArgs {
     /// The only registry that gets the user name and password, such as `ghcr.io` or
-    /// `localhost:5000`
+    /// `localhost:5000` (experimental)
     #[arg(
         long,
         env = "OPRC_REGISTRY_HOST",
@@ -16,8 +16,8 @@ pub(crate) struct DownloadArgs {
         hide_short_help = true
     )]
     pub(crate) registry_host: Option<String>,
-    /// User name for the registry of the component [default: the login that `docker login` has
-    /// stored]
+    /// User name for the registry of the component (experimental) [default: the login that `docker
+    /// login` has stored]
     #[arg(
         long,
         env = "OPRC_REGISTRY_USER",
@@ -25,7 +25,7 @@ pub(crate) struct DownloadArgs {
         hide_short_help = true
     )]
     pub(crate) registry_user: Option<String>,
-    /// Password or access token for the registry
+    /// Password or access token for the registry (experimental)
     ///
     /// Other users of this machine can read the command line: prefer the environment variable.
     #[arg(

@@ -19,11 +19,11 @@ pub(crate) fn text(problem: &Problem) -> String {
         let _ = write!(text, "\noutput:{}", lines_below(&output));
     }
     match problem.member("outcome") {
-        "unknown" => text.push_str("\nnote: the call may have taken effect"),
         "not-run" if problem.is_transient() => {
             text.push_str("\nnote: the call did not run; it is safe to try again");
         }
-        _ => {}
+        "" | "not-run" => {}
+        _ => text.push_str("\nnote: the call may have taken effect"),
     }
     if let ("trap", Some(id)) = (problem.member("code"), &problem.invocation) {
         let _ = write!(

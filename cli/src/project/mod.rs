@@ -8,6 +8,7 @@ mod assets;
 mod build;
 mod dev_session;
 mod name;
+mod sdk_copies;
 mod source_files;
 mod template;
 
@@ -15,5 +16,6 @@ pub(crate) use assets::add_assets;
 pub(crate) use build::{build_for_dev, build_if_changed, is_development_build};
 pub(crate) use dev_session::DevSession;
 pub(crate) use name::ProjectName;
+pub(crate) use sdk_copies::{PackageManager, SdkCopies};
 pub(crate) use source_files::SourceFiles;
-pub(crate) use template::{PYTHON, ProjectFile, RUST, TYPESCRIPT, Template, client_package};
+pub(crate) use template::{PYTHON, RUST, TYPESCRIPT, Template, client_package};

@@ -1,5 +1,10 @@
 //! The templates, and the files of a project that is made from one.
 
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+
 use include_dir::{Dir, include_dir};
 
 use super::name::ProjectName;
@@ -10,6 +15,24 @@ pub(crate) struct ProjectFile {
     /// Relative path, with slashes.
     pub(crate) path: String,
     pub(crate) text: String,
+}
+
+impl ProjectFile {
+    /// Creates the file below `root`, with its folders. A script becomes executable: npm does that
+    /// only when it first installs a package, and not after an update of its files.
+    ///
+    /// # Errors
+    /// It exists, or cannot be written.
+    pub(crate) fn create_in(&self, root: &Path) -> io::Result<()> {
+        let path = root.join(&self.path);
+        fs::create_dir_all(path.parent().unwrap_or(root))?;
+
+        let is_script = self.text.starts_with("#!/");
+        let mode = if is_script { 0o777 } else { 0o666 };
+        let mut options = File::options();
+        options.write(true).create_new(true).mode(mode);
+        options.open(path)?.write_all(self.text.as_bytes())
+    }
 }
 
 /// A project for one programming language.
@@ -30,17 +53,28 @@ impl Template {
         }
         files
     }
+
+    /// The files in one of its folders, with paths that are relative to that.
+    pub(super) fn files_below(&self, folder: &str) -> Vec<ProjectFile> {
+        let prefix = format!("{folder}/");
+        let below = files_in(&self.folder).into_iter().filter_map(|file| {
+            let path = file.path.strip_prefix(&prefix)?.to_owned();
+            Some(ProjectFile { path, ..file })
+        });
+        below.collect()
+    }
+
+    /// The text of one of its files.
+    pub(super) fn text(&self, path: &str) -> Option<&str> {
+        self.folder.get_file(path)?.contents_utf8()
+    }
 }
 
 /// The files of the npm package `oprc-client`, whose paths begin with this name.
 pub(crate) fn client_package() -> Vec<ProjectFile> {
-    let vendored = files_in(&TYPESCRIPT.folder).into_iter().filter_map(|file| {
-        let path = file.path.strip_prefix("vendor/")?.to_owned();
-        Some(ProjectFile { path, ..file })
-    });
-    vendored
-        .filter(|file| file.path.starts_with("oprc-client/"))
-        .collect()
+    let mut files = TYPESCRIPT.files_below("vendor");
+    files.retain(|file| file.path.starts_with("oprc-client/"));
+    files
 }
 
 fn files_in(root: &Dir<'static>) -> Vec<ProjectFile> {
@@ -58,17 +92,17 @@ fn files_in(root: &Dir<'static>) -> Vec<ProjectFile> {
     files
 }
 
-pub(crate) const RUST: Template = Template {
+pub(crate) static RUST: Template = Template {
     folder: include_dir!("$OUT_DIR/templates/rust"),
     commands: &["cargo test", "cargo build --target wasm32-wasip2 --release"],
 };
 
-pub(crate) const TYPESCRIPT: Template = Template {
+pub(crate) static TYPESCRIPT: Template = Template {
     folder: include_dir!("$OUT_DIR/templates/typescript"),
     commands: &["npm install", "npm test", "npm run build"],
 };
 
-pub(crate) const PYTHON: Template = Template {
+pub(crate) static PYTHON: Template = Template {
     folder: include_dir!("$OUT_DIR/templates/python"),
     commands: &[
         "python3 -m venv .venv",
@@ -83,12 +117,11 @@ pub(crate) const PYTHON: Template = Template {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use std::collections::BTreeSet;
-    use std::path::Path;
 
     use super::*;
     use oprc_types::manifest::Manifest;
 
-    const TEMPLATES: [(&str, &Template); 3] = [
+    static TEMPLATES: [(&str, &Template); 3] = [
         ("rust", &RUST),
         ("typescript", &TYPESCRIPT),
         ("python", &PYTHON),

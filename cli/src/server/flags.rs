@@ -85,8 +85,8 @@ pub(crate) struct GatewayArgs {
     pub(crate) requests: RequestArgs,
     #[command(flatten)]
     pub(crate) traces: TraceArgs,
-    /// Mesh endpoint on which this process accepts connections, from other hosts or Zenoh clients
-    /// [default: none]
+    /// Mesh endpoint on which this process accepts connections, from other hosts, or from workers
+    /// and Zenoh clients, which are experimental [default: none]
     #[arg(
         long,
         value_name = "ENDPOINT",
@@ -114,6 +114,7 @@ pub(crate) struct MeshListenArgs {
     /// Mesh endpoint on which this process accepts connections; can be repeated
     ///
     /// The default is tcp/127.0.0.1:7447, or the endpoints of the file that --zenoh-config names.
+    /// Workers and Zenoh clients can connect too; both are experimental.
     #[arg(long, value_name = "ENDPOINT", value_delimiter = ',')]
     pub(crate) mesh_listen: Vec<String>,
 }

@@ -12,6 +12,8 @@ use crate::failure::{Failure, Result, during};
 
 /// Default endpoint of hosts and routers.
 pub(crate) const DEFAULT_ENDPOINT: &str = "tcp/127.0.0.1:7447";
+/// The environment variable that can hold the secret of the mesh.
+pub(crate) const SECRET_VARIABLE: &str = "OPRC_MESH_SECRET";
 
 /// How a host or gateway joins the mesh.
 #[derive(Debug, Args)]
@@ -179,10 +181,12 @@ pub(super) fn warn_if_unencrypted(config: &MeshConfig) {
 /// Reads the secret from its file, or else from the environment. It has no flag, because other
 /// users can read a command line.
 fn secret(args: &MeshSecretArgs) -> Result<Option<MeshSecret>> {
-    const VARIABLE: &str = "OPRC_MESH_SECRET";
-    let (source, text) = match (&args.mesh_secret_file, std::env::var_os(VARIABLE)) {
+    let (source, text) = match (&args.mesh_secret_file, std::env::var_os(SECRET_VARIABLE)) {
         (Some(file), _) => (file.display().to_string(), secret_file::read(file)?),
-        (None, Some(text)) => (VARIABLE.to_owned(), text.to_string_lossy().into_owned()),
+        (None, Some(text)) => (
+            SECRET_VARIABLE.to_owned(),
+            text.to_string_lossy().into_owned(),
+        ),
         (None, None) => return Ok(None),
     };
     let secret = MeshSecret::parse(&text).map(Some);

@@ -86,6 +86,7 @@ impl Reader {
         self.set("compile-cpu-time", &mut compiler.cpu_time, duration::parse);
         // The compiler itself needs some of the memory.
         self.set("compile-memory-mib", &mut compiler.memory_mib, at_least(64));
+        self.set("compile-wait", &mut compiler.startup_wait, duration::parse);
         let host_memory_mib = self.get("host-memory-mib", at_least(512));
         let machine_mib = || memory_bytes().unwrap_or(0) / MIB;
         let memory_mib = host_memory_mib.map_or_else(machine_mib, |mib| mib as usize);

@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use oprc_types::catalog::{CatalogView, Redundancy};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{NodeId, PartitionId};
+use oprc_types::version::ClusterVersion;
 use oprc_types::wire::{LeaderAnnouncement, Leadership};
 
 /// Interval at which a leader repeats which replicas are stalled, for processes that have started
@@ -70,6 +71,11 @@ impl Directory {
     /// The newest known catalog; revision 0 if there is none yet.
     pub fn catalog(&self) -> Arc<CatalogView> {
         self.catalog.borrow().clone()
+    }
+
+    /// The active cluster version, as [`Self::catalog`] has it.
+    pub(crate) fn version(&self) -> ClusterVersion {
+        self.catalog.borrow().version()
     }
 
     /// As [`Self::catalog`], or else the newest one of the hosts that have not caught up since

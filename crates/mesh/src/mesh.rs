@@ -29,6 +29,7 @@ use crate::transport::traffic_class::TrafficClass;
 use oprc_types::catalog::CatalogView;
 use oprc_types::error::Problem;
 use oprc_types::id::{ClassName, NodeId, ObjectId};
+use oprc_types::version::ClusterVersion;
 use oprc_types::wire::{
     Answer, JoinFault, LeaderAnnouncement, Leadership, Op, Operation, Revision,
 };
@@ -245,6 +246,11 @@ impl Mesh {
             Some(self.directory().leader(partition.id)? != me)
         };
         self.node.id.and_then(is_other) == Some(true)
+    }
+
+    /// The newest cluster version that this host supports, and all processes that ping it.
+    pub fn common_version(&self) -> ClusterVersion {
+        self.node.caller_versions.common()
     }
 
     /// The endpoints in [`MeshConfig::connect`] that fail, for this process and for all processes

@@ -71,6 +71,7 @@ fn of_one_subject(op: &Op) -> Option<AuditedOperation> {
             "split-partitions",
             json!({ "group": split.group, "partitions": split.partitions }),
         ),
+        Op::Finalize(_) => new("finalize", Value::Null),
         Op::ChangeKey(change) => of_key(change)?,
         Op::ChangeGrid(change) => of_grid(change)?,
         Op::ChangeConfig(change) => of_config(change),

@@ -18,7 +18,6 @@ use crate::schedules::Timetable;
 use crate::schema::Schema;
 use crate::wire::{
     Answer, ClassDeployment, Deploy, Header, Invoke, Invoked, Op, Reply, Request, Trace, TurnAge,
-    VERSION,
 };
 
 /// Lines of a manifest. Most of them are valid alone, and few together.
@@ -130,7 +129,7 @@ fn requests() -> Vec<Vec<u8>> {
         ..Deploy::default()
     };
     let request = |op| Request {
-        version: VERSION,
+        version: crate::version::ClusterVersion::NEWEST.0,
         correlation: 300,
         reply_to: 7,
         timeout_ms: 10_000,
@@ -156,7 +155,7 @@ fn replies() -> Vec<Vec<u8>> {
         .on("invoke", "Counter/alice")
         .hint("hint");
     let reply = Reply {
-        version: VERSION,
+        version: crate::version::ClusterVersion::NEWEST.0,
         correlation: 300,
         ..Reply::default()
     };

@@ -44,6 +44,7 @@ pub mod schedules;
 pub mod schema;
 pub mod text;
 pub mod triggers;
+pub mod version;
 mod web_socket_methods;
 pub mod wire;
 pub mod wit_types;

@@ -71,6 +71,11 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
+    fn text_of_a_cursor_never_changes() {
+        assert_eq!(encode(ListingKind::Object, "alice"), "AQJhbGljZQ");
+    }
+
+    #[test]
     fn cursor_of_another_listing_is_rejected() {
         let cursor = encode(ListingKind::Object, "alice");
         assert_eq!(decode(ListingKind::Object, &cursor).unwrap(), "alice");

@@ -120,6 +120,14 @@ mod tests {
     }
 
     #[test]
+    fn text_of_an_id_never_changes() {
+        assert_eq!(
+            id(Some("alice"), "k").to_string(),
+            "AQD_MzQ1Njc4Q291bnRlcgBhbGljZQBr"
+        );
+    }
+
+    #[test]
     fn formatted_ids_parse_to_the_same_id() {
         let longest = id(Some(&"o".repeat(256)), &"~".repeat(256));
         for id in [

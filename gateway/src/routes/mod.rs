@@ -15,7 +15,7 @@ use utoipa_axum::routes;
 
 use self::table::{AppState, Table};
 use crate::admin::classes::{activity, catalog, config, statistics, suspension};
-use crate::admin::cluster::{archive, backup, grids, hosts, resize, status, verify};
+use crate::admin::cluster::{archive, backup, finalize, grids, hosts, resize, status, verify};
 use crate::admin::deploy::{self, project};
 use crate::admin::work::handlers as work;
 use crate::admin::{api_keys, audit_log};
@@ -201,6 +201,7 @@ fn cluster(table: Table) -> Table {
         .route("remove grid", Admin, routes!(grids::remove))
         .route("verify replicas of", Admin, routes!(verify::begin))
         .route("split partitions of", Admin, routes!(resize::split))
+        .route("finalize", Admin, routes!(finalize::finalize))
         .route("create backup of", Admin, routes!(backup::create))
         .route("read backup of", Admin, routes!(backup::read))
         .route("mark groups of", Admin, routes!(archive::restore_point))

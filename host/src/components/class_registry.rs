@@ -6,6 +6,7 @@
 use std::collections::HashMap;
 use std::ops::Deref;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use oprc_odgm::Odgm;
@@ -17,6 +18,7 @@ use oprc_types::catalog::{
 use oprc_types::egress::EgressPolicy;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ClassName, Digest, MethodName};
+use oprc_types::wire::Severity;
 use oprc_wasm::configuration::{ClassConfig, SecretKeys, secret_id};
 use oprc_wasm::{Assets, ClassRevision, LoadPurpose, LoadedComponent, Runtime};
 use parking_lot::{Mutex, RwLock};
@@ -85,6 +87,7 @@ pub(crate) struct ClassRegistry {
     loaded: RwLock<HashMap<ClassName, Vec<Arc<ClassDefinition>>>>,
     /// The deployed classes at the last load. They include all of `loaded`.
     deployed: Mutex<ClassList>,
+    is_warm: AtomicBool,
 }
 
 impl ClassRegistry {
@@ -105,7 +108,45 @@ impl ClassRegistry {
             paused,
             loaded: RwLock::default(),
             deployed: Mutex::default(),
+            is_warm: AtomicBool::new(false),
         }
+    }
+
+    /// Whether the host has stopped waiting for the compilations of its start.
+    pub(crate) fn is_warm(&self) -> bool {
+        self.is_warm.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_warm(&self) {
+        self.odgm.report_compiling(0);
+        self.is_warm.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_paused(&self, class: &str) -> bool {
+        self.paused.contain(class)
+    }
+
+    /// Checks that a call which any host can serve would not wait here for the compilations of the
+    /// start, while another host has finished them.
+    ///
+    /// # Errors
+    /// `unavailable`, after which the caller asks another host.
+    pub(crate) fn check_warm(&self, name: &ClassName) -> Result<(), Problem> {
+        if self.is_warm() {
+            return Ok(());
+        }
+        let lacks_code = |variant: &Class| {
+            let digest = Digest::from_bytes(&variant.digest);
+            digest.is_ok_and(|digest| !self.runtime.is_compiled(&digest))
+        };
+        let view = self.odgm.catalog().view();
+        let class = view.class(name.as_str());
+        let would_wait = class.is_some_and(|class| class.variants().any(lacks_code));
+        if would_wait && self.odgm.has_healthier_host(Severity::Compiling) {
+            let detail = format!("this host has just started, and still compiles class {name}");
+            return Err(Problem::not_run(Code::Unavailable, detail));
+        }
+        Ok(())
     }
 
     /// Returns the class or canary that serves `target`, at the newest revision that this host
@@ -160,7 +201,7 @@ impl ClassRegistry {
     /// # Errors
     /// `unavailable` if no host provides its file, `invalid-component` for a malformed list.
     pub(crate) async fn assets(&self, digest: Digest) -> Result<Arc<Assets>, Problem> {
-        let read = || self.runtime.assets(digest);
+        let read = || self.runtime.assets(digest, LoadPurpose::Calls);
         self.fetcher.read_or_fetch(digest, read).await
     }
 
@@ -282,7 +323,7 @@ impl ClassRegistry {
         name: &ClassName,
         class: &Class,
     ) -> Result<Arc<LoadedComponent>, Problem> {
-        if self.paused.contain(name.as_str()) {
+        if self.is_paused(name.as_str()) {
             return Err(paused(name));
         }
         let digest = Digest::from_bytes(&class.digest)?;

@@ -5,3 +5,4 @@ pub(crate) mod fetch;
 pub(crate) mod field_checks;
 pub(crate) mod maintenance;
 pub(crate) mod preload;
+pub(crate) mod warm_up;

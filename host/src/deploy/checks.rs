@@ -98,6 +98,16 @@ fn why_irreversible(host: &DeployContext, revision: &NewRevision) -> Option<Stri
     })
 }
 
+/// A component is checked once. So a class can get other settings after a release has lowered a
+/// limit that its component exceeds.
+fn load_purpose(host: &DeployContext, digest: &Digest) -> LoadPurpose {
+    if host.odgm.catalog().refers_to(digest) {
+        LoadPurpose::Calls
+    } else {
+        LoadPurpose::Deployment
+    }
+}
+
 /// Compiles and loads the component of a class. `force` tries one again that was refused before.
 async fn load_uploaded(
     host: &DeployContext,
@@ -113,13 +123,12 @@ async fn load_uploaded(
         runtime.compiler().forget_refusal(&digest);
     }
     let team = deploy.settings.team();
-    let purpose = LoadPurpose::Deployment;
+    let purpose = load_purpose(host, &digest);
     let load = host.classes.load_component(&digest, &class, team, purpose);
     match load_until(deadline, load).await {
         Ok(component) => Ok(component),
         Err(mut problem) => {
-            // an invalid component is deleted, unless a class uses it from before a change of the
-            // host's checks
+            // an invalid component is deleted, unless a class uses it
             if problem.kind() == Code::InvalidComponent && !odgm.catalog().refers_to(&digest) {
                 runtime.remove(digest).await;
             }
@@ -150,7 +159,9 @@ async fn check_revision(
             .hint("add a handler to the class, or name a folder in http.assets"));
     }
     if let Some(settings) = deploy.settings.assets() {
-        let assets = host.classes.assets(digest).await?;
+        let classes = &host.classes;
+        let read = || classes.runtime.assets(digest, load_purpose(host, &digest));
+        let assets = classes.fetcher.read_or_fetch(digest, read).await?;
         check_assets(settings, &assets)?;
     }
     egress_policy(&deploy.settings)?;

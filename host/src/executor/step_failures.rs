@@ -1,5 +1,5 @@
-//! The failures of a workflow's steps, as lines for the log of its class. A step can fail in another
-//! class, whose log does not say which workflow is held up.
+//! The failures of a workflow's steps, as lines for the log of its class. A step can fail in
+//! another class, whose log does not say which workflow is held up.
 
 use oprc_odgm::{JobAddress, Progress};
 use oprc_types::wire::JobKind;

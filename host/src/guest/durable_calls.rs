@@ -20,6 +20,7 @@ use oprc_wasm::{CallOutcome, Callee};
 use tokio::time::Instant;
 
 use super::nested_calls::{CallPlan, CallingRun, OutgoingCall, cancelled, failure, send};
+use super::questions::ask_call;
 use crate::durable::state_machine::{DurableTurn, TurnState};
 use crate::grid::object_client::{ObjectClient, receive};
 use crate::mailbox::wait_die::{must_yield, name_busy_object};
@@ -67,7 +68,7 @@ impl DurableCall {
     pub(super) async fn run(mut self, plan: CallPlan) -> Result<CallOutcome, Problem> {
         let subject = &self.subject;
         let journal = &self.turn.journal;
-        let question = match journal.ask(&[b"call", subject.as_bytes(), &self.callee.payload])? {
+        let question = match ask_call(journal, subject, &self.callee.payload)? {
             Asked::Recorded(Answer::Returned(value)) => return Ok(CallOutcome::Returned(value)),
             Asked::Recorded(Answer::Failed(problem)) => return Ok(CallOutcome::Failed(problem)),
             Asked::Recorded(_) => return Err(Answer::unexpected()),

@@ -18,6 +18,7 @@ pub(crate) mod live_reads;
 pub(crate) mod method_access;
 mod nested_calls;
 mod overtaken_queries;
+mod questions;
 mod reads;
 pub(crate) mod runner;
 pub(crate) mod standing_effects;

@@ -10,6 +10,7 @@ use oprc_types::id::{ClassName, MethodName};
 use oprc_types::wire::Header;
 
 use super::*;
+use crate::guest::function_calls::FunctionCalls;
 use crate::problems::is_undecided;
 
 fn object(id: &str) -> ObjectId {
@@ -430,4 +431,40 @@ fn rules_apply_to_any_spelling_of_a_method() {
         panic!("a read-only method may call another one");
     };
     assert_eq!(outgoing.invoke.method, "value");
+}
+
+#[test]
+fn ids_of_nested_calls_never_change() {
+    let call = CallContext {
+        invocation: "k".into(),
+        attempts: 2,
+        payload: "[5]".into(),
+        ..sample("C", "payOut").unwrap()
+    };
+    let from = CallingRun {
+        call: &call,
+        object: Some(&object("a")),
+        reads_only: false,
+        is_atomic: false,
+        number: 3,
+    };
+    let Ok(CallPlan::Send(mut outgoing)) = from.plan(callee(Some("b"), "m"), &catalog()) else {
+        panic!("the call is allowed");
+    };
+    let id = |outgoing: &OutgoingCall| outgoing.invoke.invocation.to_string();
+    assert_eq!(id(&outgoing), "nested c2c9eae8edae7dd3287d764a349d53da");
+
+    outgoing.salt_id(b"seed");
+    assert_eq!(id(&outgoing), "nested a620ce726ec2de7271792a8b5ae5a6e6");
+
+    let mut calls = FunctionCalls::default();
+    calls.identify(MethodKind::Plain, &mut outgoing);
+    assert_eq!(id(&outgoing), "nested 54343c9a23e7763159175c1d558d703a");
+    calls.identify(MethodKind::Task, &mut outgoing);
+    assert_eq!(id(&outgoing), "nested a4de3cf0944ee990d50b1794723b8dc5");
+
+    assert_eq!(
+        arguments_digest(&call),
+        0x22ef_c649_61b3_2dde_217b_ac5f_758d_5382
+    );
 }

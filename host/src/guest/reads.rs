@@ -8,14 +8,13 @@ use futures::future::BoxFuture;
 use oprc_types::catalog::{ClassUse, MethodKind};
 use oprc_types::error::Problem;
 use oprc_types::id::ClassName;
-use oprc_types::wire::Condition;
-use oprc_wasm::journal::{Answer, Asked, Journal, OptionalBytes};
+use oprc_wasm::journal::{Answer, Asked, OptionalBytes};
 use oprc_wasm::{CallContext, ObjectRead};
-use prost::Message as _;
 use tokio::time::Instant;
 
 use super::external_access::ExternalAccess;
 use super::overtaken_queries::{check_query, is_replaced};
+use super::questions::ask_read;
 use crate::components::class_registry::replaced;
 use crate::durable::state_machine::LazyTurn;
 use crate::grid::object_client::ObjectClient;
@@ -51,7 +50,9 @@ impl ExternalAccess {
                 gate.pass(until).await?;
             }
 
-            let asked = journal.as_ref().map(|journal| ask(journal, class, &read));
+            let asked = journal
+                .as_ref()
+                .map(|journal| ask_read(journal, class, &read));
             let question = match asked.transpose()? {
                 Some(Asked::Recorded(answer)) => return Ok(answer),
                 Some(Asked::New(question)) => Some(question),
@@ -87,40 +88,6 @@ impl ExternalAccess {
             Ok(answer)
         })
     }
-}
-
-/// Looks for a read in the journal. Durable turns store the hashes of these parts, so they must
-/// never change.
-fn ask(journal: &Journal, class: &ClassName, read: &ObjectRead) -> Result<Asked, Problem> {
-    let class = class.as_str();
-    match read {
-        ObjectRead::Field(object, key) => {
-            journal.ask(&["get", class, object.as_str(), key.as_str()].map(str::as_bytes))
-        }
-        ObjectRead::List(range) => {
-            let parts = [class, &range.prefix, &range.after].map(str::as_bytes);
-            let limit = range.limit.to_le_bytes();
-            journal.ask(&[b"list", parts[0], parts[1], parts[2], &limit])
-        }
-        ObjectRead::Find { query, limit, .. } => {
-            let limit = limit.to_le_bytes();
-            let conditions = encoded(&query.conditions);
-            let mut question = Vec::from(["find", class, &query.order].map(str::as_bytes));
-            question.extend([&query.after[..], &limit[..], &conditions[..]]);
-            question.extend(query.fields.iter().map(String::as_bytes));
-            journal.ask(&question)
-        }
-        ObjectRead::Count { conditions, .. } => {
-            journal.ask(&[b"count", class.as_bytes(), &encoded(conditions)])
-        }
-    }
-}
-
-fn encoded(conditions: &[Condition]) -> Vec<u8> {
-    conditions
-        .iter()
-        .flat_map(Condition::encode_length_delimited_to_vec)
-        .collect()
 }
 
 async fn fetch(

@@ -107,7 +107,11 @@ fn task_id(partition: &Partition, message: &Message, class: ClassId) -> Result<S
         }
         None => message.sent_ms,
     };
-    Ok(format!("{}-{started_ms:x}", message.invocation_id()))
+    Ok(id_with_time(message, started_ms))
+}
+
+fn id_with_time(message: &Message, started_ms: u64) -> String {
+    format!("{}-{started_ms:x}", message.invocation_id())
 }
 
 /// When a task has begun that has run before. `runs` are those of its message, with this one.
@@ -204,5 +208,37 @@ impl Attempt<'_> {
         {
             sleep(CANCEL_INTERVAL).await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use oprc_odgm::{MessageKind, ReplyAddress, step_task_key};
+
+    use super::*;
+
+    #[test]
+    fn ids_of_messages_steps_and_tasks_never_change() {
+        let message = |kind: MessageKind, workflow: Option<&str>| Message {
+            id: "ma.1.0".into(),
+            kind: kind as i32,
+            dead_letter_retries: 2,
+            reply_to: Some(Box::new(ReplyAddress {
+                workflow: workflow.map(Into::into),
+                step: 12,
+                ..ReplyAddress::default()
+            })),
+            ..Message::default()
+        };
+        let parent = Some("ma.0.0");
+        let id = |kind, workflow| message(kind, workflow).invocation_id();
+        assert_eq!(id(MessageKind::Plain, None), "ma.1.0+2");
+        assert_eq!(id(MessageKind::Plain, parent), "ma.0.0.s12");
+        assert_eq!(id(MessageKind::Workflow, parent), "ma.1.0");
+
+        let task_id = |workflow| id_with_time(&message(MessageKind::Task, workflow), 255);
+        assert_eq!(task_id(None), "ma.1.0-ff");
+        assert_eq!(task_id(parent), "ma.0.0.s12-ff");
+        assert_eq!(step_task_key("ma.0.0", "charge"), "ma.0.0/charge");
     }
 }

@@ -34,10 +34,10 @@ pub(crate) async fn read_activity(
         add_stopped_work(turns, partition, &names, &mut stopped)?;
         tokio::task::yield_now().await;
     }
-    let named = |(class, work)| StoppedWork { class, ..work };
+    let with_class = |(class, work)| StoppedWork { class, ..work };
     Ok(HostActivity {
         partitions: partitions.iter().map(|partition| partition.id()).collect(),
-        stopped: stopped.into_iter().map(named).collect(),
+        stopped: stopped.into_iter().map(with_class).collect(),
         calls: turns.metrics.calls.recent_totals(&catalog),
     })
 }

@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use oprc_odgm::Odgm;
-use oprc_types::catalog::{ConfigValue, check_new_values, merge_config};
+use oprc_types::catalog::{ConfigValue, NodeState, check_new_values, merge_config};
 use oprc_types::clock::now_ms;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassId, ClassName, NodeId};
 use oprc_types::wire::{
-    Answer, AuditedOperation, ChangeConfig, ChangeGrid, ConfigRead, GridChange, Op, RemoveClass,
-    RemoveGrid, Revision, answer_to,
+    Answer, AuditedOperation, ChangeConfig, ChangeGrid, ConfigRead, Finalized, GridChange, Op,
+    RemoveClass, RemoveGrid, Revision, answer_to,
 };
 use tokio::time::Instant;
 
@@ -60,6 +60,7 @@ pub(crate) async fn change_catalog(
         Op::SplitGroup(split) => answer_to(&split)(Revision {
             revision: catalog.split_group(split, description).await?,
         }),
+        Op::Finalize(request) => answer_to(&request)(finalize(host, description).await?),
         Op::ChangeGrid(change) => {
             answer_to(&change)(change_grid(host, turns, change, description, deadline).await?)
         }
@@ -85,6 +86,41 @@ pub(crate) fn unknown_change() -> Problem {
         Code::Invalid,
         "this host does not know the requested change of the catalog",
     )
+}
+
+/// Makes the newest version of any host the active one.
+///
+/// # Errors
+/// `conflict` if a host or a connected gateway does not support it; `unavailable`, `no-quorum`.
+async fn finalize(
+    host: &DeployContext,
+    operation: &AuditedOperation,
+) -> Result<Finalized, Problem> {
+    let catalog = host.odgm.catalog();
+    catalog.catch_up().await;
+    let view = catalog.view();
+    let (previous, newest) = (view.version(), view.newest_version());
+
+    // The catalog checks the hosts, and can name them.
+    let mut hosts = view
+        .nodes
+        .iter()
+        .filter(|it| it.state() != NodeState::Removed);
+    let are_hosts_ready = hosts.all(|node| node.cluster_version >= newest.0);
+    let common = host.objects.mesh.common_version();
+    if newest > previous && are_hosts_ready && common < newest {
+        let detail =
+            format!("a connected gateway supports only up to version {common}, not {newest}");
+        let hint = "replace all gateways with the new release, and try again after 5 seconds";
+        return Err(Problem::new(Code::Conflict, detail).hint(hint));
+    }
+    drop(view);
+
+    Ok(Finalized {
+        revision: catalog.finalize(newest, operation).await?,
+        previous: previous.0,
+        active: newest.0,
+    })
 }
 
 /// Changes the configuration of a class. Secrets are encrypted here: they leave this function only

@@ -120,6 +120,7 @@ async fn run_handler(
     let run = async {
         known_class(&turns, &request.class, request.revision, deadline).await?;
         let target = CallTarget::Function(&request.invocation);
+        turns.classes.check_warm(&name)?;
         let class = turns.classes.resolve(&name, target).await?;
         check_class(request.class_id, class.class.id)?;
         let mut context = context(&class, &request, deadline)?;

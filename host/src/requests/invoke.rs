@@ -100,6 +100,9 @@ async fn run(
         .classes
         .wait_for_class(name, invoke.revision, call.deadline)
         .await?;
+    if object.is_none() || invoke.consistency() == Consistency::Stale {
+        turns.classes.check_warm(name)?;
+    }
     let class = turns
         .classes
         .resolve(name, CallTarget::new(object, &invoke.invocation))

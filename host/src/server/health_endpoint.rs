@@ -21,10 +21,13 @@ use oprc_types::wire::Severity;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
+use crate::components::class_registry::ClassRegistry;
+
 /// The address of the port, and the state that it reports.
 pub(crate) struct HealthServer {
     pub(crate) address: SocketAddr,
     pub(crate) odgm: Arc<Odgm>,
+    pub(crate) classes: Arc<ClassRegistry>,
     pub(crate) page: MetricsPage,
 }
 
@@ -48,15 +51,17 @@ pub(crate) async fn serve(
 
 /// Answers with a line for each condition. The status is 503 if the host cannot serve, or leaves
 /// its work to healthier hosts. If none is healthier, it stays ready for what it can still do, such
-/// as the deletions that free its disk.
+/// as the deletions that free its disk. A host that warms up is never ready, because a rolling
+/// upgrade would then stop the next one.
 async fn ready(State(server): State<Arc<HealthServer>>) -> (StatusCode, String) {
     let odgm = &server.odgm;
+    let is_warm = server.classes.is_warm(); // before the conditions, which then agree with it
     let health = odgm.health();
     let severity = health.severity(None);
     let (status, summary) = if !odgm.is_ready() {
         let summary = "not serving: this host has not joined a cluster yet; its log says why";
         (StatusCode::SERVICE_UNAVAILABLE, summary)
-    } else if severity >= Severity::Unavailable || odgm.has_healthier_host(severity) {
+    } else if !is_warm || severity >= Severity::Unavailable || odgm.has_healthier_host(severity) {
         (StatusCode::SERVICE_UNAVAILABLE, "not ready")
     } else {
         (StatusCode::OK, "ready")

@@ -24,7 +24,7 @@ use super::operation_dispatch::Server;
 use crate::atomic::recovery::watch_branches;
 use crate::components::class_registry::ClassRegistry;
 use crate::components::fetch::ComponentFetcher;
-use crate::components::{maintenance, preload};
+use crate::components::{maintenance, preload, warm_up};
 use crate::connections::close_abandoned;
 use crate::deploy::{DeployContext, Deployments};
 use crate::durable::lock_record::locked_components;
@@ -104,6 +104,7 @@ impl Host {
             let classes = config.paused_classes.patterns.join(",");
             tracing::warn!(classes, "this host runs no code of the paused classes");
         }
+        let compile_wait = config.compiler.startup_wait;
         let runtime = Runtime::new(&RuntimeConfig {
             allow_team_async: config.allow_team_async,
             ..RuntimeConfig::with_memory(config.data_dir, config.compiler, config.memory_mib)
@@ -164,8 +165,10 @@ impl Host {
             stop,
             drained: server.drained.clone(),
         };
+        let classes = &server.turns.classes;
+        host.spawn(warm_up::run(classes.clone(), compile_wait));
         if let Some(address) = config.health {
-            host.serve_health(address, &mesh).await?;
+            host.serve_health(address, &mesh, classes.clone()).await?;
         }
         mesh.serve(server.clone()).await?;
         host.start_tasks(&server, mesh, config.retention).await?;
@@ -218,11 +221,17 @@ impl Host {
         Ok(())
     }
 
-    async fn serve_health(&self, address: SocketAddr, mesh: &Mesh) -> Result<(), HostError> {
+    async fn serve_health(
+        &self,
+        address: SocketAddr,
+        mesh: &Mesh,
+        classes: Arc<ClassRegistry>,
+    ) -> Result<(), HostError> {
         let mesh_metrics: Arc<dyn MetricSource> = Arc::new(mesh.clone());
         let server = HealthServer {
             address,
             odgm: self.odgm.clone(),
+            classes,
             page: MetricsPage::new(self.sources().into_iter().chain([mesh_metrics])),
         };
         let serve = health_endpoint::serve(server, self.stop.clone()).await;

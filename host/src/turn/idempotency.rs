@@ -490,6 +490,40 @@ mod tests {
     }
 
     #[test]
+    fn fingerprints_never_change() {
+        let call = Invoke {
+            method: "payOut".into(),
+            result_form: 1,
+            caller: "key:ci".into(),
+            ..invoke(b"[5]")
+        };
+        let key = IdempotencyKey::of_call(&call, Instant::now()).unwrap();
+        assert_eq!(
+            format!("{:x}", key.fingerprint),
+            "b954c0a4a4fc400d2db27f756c7fbf7c3a6c7dcc2c430bda5b9bc3b74534d8b7"
+        );
+
+        let write = WriteObject {
+            class: "C".into(),
+            object: "a".into(),
+            fields: vec![oprc_types::wire::FieldWrite {
+                key: "n".into(),
+                value: Some("1".into()),
+            }],
+            revision: 7,
+            invocation: "k".into(),
+            keyed: true,
+            class_id: ClassId(3),
+            ..WriteObject::default()
+        };
+        let key = IdempotencyKey::of_write(&write, Instant::now()).unwrap();
+        assert_eq!(
+            format!("{:x}", key.fingerprint),
+            "e79d489104920a32dddefc13f89c3a4fb90c948a9681d3f3b102ec924506b7bf"
+        );
+    }
+
+    #[test]
     fn different_call_under_the_same_key_is_a_mismatch() {
         let call = invoke(b"1");
         let key = IdempotencyKey::of_call(&call, Instant::now()).unwrap();

@@ -277,6 +277,7 @@ impl Dispatcher {
         let (key, verb) = protocol::parse_key(key)?;
         let reply = match verb {
             Verb::Take => {
+                protocol::check_version(&payload)?;
                 return self
                     .take(&key, &self.0.mesh.functions_of(&key.worker))
                     .await;

@@ -19,6 +19,8 @@ use oprc_wasm::{CallContext, CallOutcome, CallOutput, Callee, TaskContext, check
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+/// The version of the protocol. It changes only if a worker of the one before would go wrong.
+const VERSION: u32 = 1;
 /// The reply that says nothing.
 pub(super) const EMPTY: &[u8] = b"{}";
 /// Size of the backtrace of a crash. The rest is dropped.
@@ -64,6 +66,30 @@ pub(super) fn parse_key(key: &str) -> Result<(RunKey, Verb), Problem> {
     let worker = worker.to_owned();
     let run = run.to_owned();
     Ok((RunKey { worker, run }, verb))
+}
+
+/// The payload of a `take`. Other members are ignored, so that a worker of any version learns why
+/// it is refused.
+#[derive(Deserialize)]
+struct Take {
+    protocol: u32,
+}
+
+/// Checks that the worker which has sent this `take` speaks the protocol of this host.
+///
+/// # Errors
+/// `invalid`, with the remedy in the detail, because a worker gets no hint.
+pub(super) fn check_version(payload: &[u8]) -> Result<(), Problem> {
+    let reason = match serde_json::from_slice(payload) {
+        Ok(Take { protocol: VERSION }) => return Ok(()),
+        Ok(Take { protocol }) => format!("the worker speaks version {protocol}"),
+        Err(_) => "`take` has no member `protocol` with a number".to_owned(),
+    };
+    let detail = format!(
+        "this host speaks version {VERSION} of the worker protocol, but {reason}; give the worker \
+         the SDK of the hosts' release, or upgrade the hosts"
+    );
+    Err(Problem::not_run(Code::Invalid, detail))
 }
 
 #[derive(Serialize)]

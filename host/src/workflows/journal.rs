@@ -1,11 +1,12 @@
 //! Reads the entries of a journal as steps, and as the inputs that no step has taken yet.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 use oprc_odgm::{JournalEntry, JournalEvent, RunStart, SentAttempt, StepEnd, StepStart};
 use oprc_types::error::{Code, Problem};
 use oprc_types::wire::{Outcome, OutcomeKind, StepKind};
+use oprc_wasm::journal::hash_parts;
+use sha2::Digest as _;
 
 /// The place of an entry in its journal. Deleted entries leave gaps.
 pub(super) type Position = u64;
@@ -250,6 +251,7 @@ impl Journal {
 
     /// A hash that is equal for workflows which have taken the same path through `method`. It
     /// ignores the words of names that have digits, which count the rounds of loops or are ids.
+    /// Hosts of different releases compare it.
     pub(super) fn path(&self, method: &str) -> u64 {
         let describe = |step: &Step| {
             let words = step.name.split(|c: char| !c.is_alphanumeric());
@@ -259,7 +261,17 @@ impl Journal {
         };
         let steps: BTreeSet<_> = self.steps.iter().map(describe).collect();
         let patches: BTreeMap<_, _> = self.patches.iter().collect();
-        BuildHasherDefault::<DefaultHasher>::default().hash_one((method, steps, patches))
+
+        let mut hash = hash_parts(&[method.as_bytes()]);
+        for (name, kind, end) in steps {
+            let numbers = [kind, end.unwrap_or(-1)].map(i32::to_le_bytes);
+            hash.update(hash_parts(&[name.as_bytes(), numbers.as_flattened()]).finalize());
+        }
+        for (name, is_new) in patches {
+            hash.update(hash_parts(&[name.as_bytes(), &[u8::from(*is_new)]]).finalize());
+        }
+        let hash = hash.finalize();
+        u64::from_le_bytes(std::array::from_fn(|at| hash[at]))
     }
 
     /// The number by which entries and messages refer to the step with this index.

@@ -784,3 +784,24 @@ fn kept_workflow_is_replayed_unless_its_turn_was_the_last_and_only_answers_have_
         assert!(workflow.resume(turn).is_none(), "change {nth}");
     }
 }
+
+#[test]
+fn seed_path_and_start_of_a_step_never_change() {
+    let mut workflow = Workflow::default();
+    workflow.turn(|flow| wait(flow, "charge", task("[1e21,0.1]")));
+
+    let events = workflow.entries.values().map(|entry| &entry.event);
+    let recorded = events.filter_map(|event| match event.as_ref()? {
+        JournalEvent::Started(run) => Some(format!("{:x}", run.seed)),
+        JournalEvent::Begun(step) => Some(format!("{} {:x}", step.target, step.arguments)),
+        _ => None,
+    });
+    assert_eq!(
+        recorded.collect::<Vec<_>>(),
+        [
+            "cc609aeb53397643897ca613c42ba1af43ed05bc88e0a32fd943babe1a126c2d",
+            "C.m 1fd973f2c4f7b6b2"
+        ]
+    );
+    assert_eq!(workflow.replay().path(), 0x53fb_fbd7_a510_f655);
+}

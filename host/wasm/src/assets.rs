@@ -11,7 +11,7 @@ use std::ops::Range;
 use oprc_primitives::compression::{Codec, Flush, Format};
 use oprc_types::error::Problem;
 use oprc_types::id::Digest;
-use oprc_types::limits::{ASSET_FILES_MAX, KIB};
+use oprc_types::limits::KIB;
 use serde::{Deserialize, Serialize};
 use wasmparser::BinaryReader;
 
@@ -66,8 +66,8 @@ impl Assets {
     /// Finds the files of a component. One without the section has none.
     ///
     /// # Errors
-    /// `invalid-component` if the section is malformed.
-    pub(crate) fn parse(component: &[u8]) -> Result<Self, Problem> {
+    /// `invalid-component` if the section is malformed, or has more than `files_max` files.
+    pub(crate) fn parse(component: &[u8], files_max: usize) -> Result<Self, Problem> {
         let mut assets = Self::default();
         let Some((_, section)) = split(component) else {
             return Ok(assets);
@@ -77,8 +77,8 @@ impl Assets {
         let mut parts = section.splitn(2, |byte| *byte == b'\n');
         let files: Vec<ListedFile> = serde_json::from_slice(parts.next().unwrap_or_default())
             .map_err(|_| malformed("its first line is not a list of files"))?;
-        if files.len() > ASSET_FILES_MAX {
-            return Err(malformed(&format!("it has over {ASSET_FILES_MAX} files")));
+        if files.len() > files_max {
+            return Err(malformed(&format!("it has over {files_max} files")));
         }
 
         let mut contents = parts.next().unwrap_or_default();
@@ -220,7 +220,7 @@ mod tests {
         wasmparser::validate(&component).unwrap();
         assert_eq!(without_assets(&component), code);
 
-        let assets = Assets::parse(&component).unwrap();
+        let assets = Assets::parse(&component, usize::MAX).unwrap();
         assert!(!assets.has_folder("old"));
         for file in files {
             let at = &assets.get(&file.folder, &file.path).unwrap().position;
@@ -237,7 +237,7 @@ mod tests {
             (format!("{list}\nxyz"), "longer"),
         ] {
             let text = format!("(component (@custom {SECTION:?} {section:?}))");
-            let problem = Assets::parse(&wat::parse_str(text).unwrap()).unwrap_err();
+            let problem = Assets::parse(&wat::parse_str(text).unwrap(), usize::MAX).unwrap_err();
             assert!(problem.detail.contains(reason), "{problem}");
         }
     }

@@ -10,12 +10,12 @@ use super::class_quota::make_space;
 use super::stale_deployments::{check_key, keep_order};
 use super::state::CatalogState;
 use super::{
-    api_keys, canary, class_config, class_suspension, classes, grids, lost_hosts, nodes,
-    partitions, rollback, standby_indexes,
+    api_keys, canary, class_config, class_suspension, classes, cluster_version, grids, lost_hosts,
+    nodes, partitions, rollback, standby_indexes,
 };
 use crate::catalog::records::{CatalogChange, CatalogCommand};
 
-/// Applies the `command` of a log entry like [`apply_command`], with the checks that depend on its
+/// Applies the `command` of a change like [`apply_command`], with the checks that depend on its
 /// caller.
 pub(super) fn apply_change(
     state: &CatalogState,
@@ -33,8 +33,6 @@ pub(super) fn apply_change(
 
 /// Applies the command at position `index` of the catalog's log. A rejected command changes
 /// nothing.
-///
-/// Replicas must reach the same state, so the result depends on the arguments only.
 pub(super) fn apply_command(
     state: &CatalogState,
     command: &CatalogCommand,
@@ -60,6 +58,7 @@ pub(super) fn apply_command(
         CatalogCommand::ChangeConfig(change) => class_config::change(state, change, index),
         CatalogCommand::PruneVersions(prune) => classes::prune_versions(state, prune, index),
         CatalogCommand::ChangeSuspension(change) => class_suspension::change(state, change, index),
+        CatalogCommand::Finalize(version) => cluster_version::finalize(state, *version, index),
         CatalogCommand::RecordOperation(_) => unchanged(state),
     }
 }

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use oprc_types::catalog::{CATALOG_GROUP, CLUSTER_VERSION};
+use oprc_types::catalog::CATALOG_GROUP;
 
 use super::*;
 use crate::catalog::records::AuditEntry;
@@ -43,7 +43,6 @@ impl TestLog {
             .write(
                 batch,
                 &AppliedRecord {
-                    format: CLUSTER_VERSION,
                     ..AppliedRecord::default()
                 },
             )

@@ -106,6 +106,7 @@ mod tests {
                 replicas: 3,
                 groups,
                 partitions: 16,
+                cluster_version: 0,
             },
             0,
         );

@@ -1,8 +1,9 @@
 //! The catalog: the hosts, grids, classes and API keys of the cluster.
 //!
-//! Raft group 0 replicates its commands. [`apply_command`] decides what each of them does, as a
-//! pure function of the state, and [`SharedCatalog`] holds the resulting state in memory on every
-//! host. The rest of the host uses it through [`crate::catalog_client`].
+//! On the leader of Raft group 0, [`apply_command`] decides what each command does, as a pure
+//! function of the state. The group replicates the resulting writes, and [`SharedCatalog`] holds
+//! the state in memory on every host. The rest of the host uses it through
+//! [`crate::catalog_client`].
 
 mod api_keys;
 mod apply_command;
@@ -20,6 +21,7 @@ mod class_suspension;
 mod classes;
 #[cfg(test)]
 mod classes_tests;
+mod cluster_version;
 mod compatibility;
 mod data_rollback;
 mod grids;
@@ -55,6 +57,7 @@ pub(crate) mod test_catalog;
 pub(crate) use self::change_set::CatalogReply;
 pub(crate) use self::classes::version_summary;
 pub(crate) use self::data_rollback::{check_start, is_rolled_back, rollback_error};
+pub(crate) use self::record_keys::CatalogWrite;
 #[cfg(test)]
 pub(crate) use self::records::DeployRecord;
 pub(crate) use self::records::{

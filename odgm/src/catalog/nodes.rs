@@ -8,6 +8,7 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::id::NodeId;
 
 use super::change_set::{Accepted, ChangeSet, CommandResult, put, unchanged};
+use super::cluster_version;
 use super::data_rollback::check_start;
 use super::record_keys::CatalogWrite;
 use super::state::CatalogState;
@@ -46,7 +47,7 @@ pub(crate) fn set_node(state: &CatalogState, node: &Node, index: u64) -> Command
         Some(NodeState::Live | NodeState::Down) | None => NodeState::Live,
     };
     check_start(before, node.start)?;
-    check_cluster_version(state, node)?;
+    cluster_version::check_host(founding, node)?;
     check_reservation(state, node)?;
     let node = Node {
         state: node_state as i32,
@@ -135,29 +136,6 @@ fn grids_on(state: &CatalogState, node: NodeId) -> impl Iterator<Item = &Grid> {
         .grids
         .values()
         .filter(move |grid| grid.may_have_replica(node))
-}
-
-/// Rejects a host whose cluster version differs from that of the cluster: it could not read the
-/// logs.
-///
-/// This is where hosts agree on a version. A release that supports two versions must accept both
-/// here, and write the new formats only after every host in the catalog has reported the new
-/// version.
-fn check_cluster_version(state: &CatalogState, node: &Node) -> Result<(), Problem> {
-    let mut hosts = state
-        .nodes
-        .values()
-        .filter(|host| host.state() != NodeState::Removed);
-    let Some(other) = hosts.find(|host| host.cluster_version != node.cluster_version) else {
-        return Ok(());
-    };
-    let detail = format!(
-        "host {} has cluster version {}, but the cluster has version {}",
-        NodeId(node.id),
-        node.cluster_version,
-        other.cluster_version
-    );
-    Err(Problem::new(Code::Conflict, detail).hint("start it with the release of the other hosts"))
 }
 
 fn removed(node: u64) -> Problem {
@@ -291,33 +269,5 @@ fn replace_unfounded_groups(state: &CatalogState, changes: &mut ChangeSet, remov
         let mut grid: Grid = grid.clone();
         changes.replace_groups(&mut grid, &live, is_lost);
         changes.put(CatalogItem::Grid(grid));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-
-    use super::*;
-    use crate::catalog::records::CatalogCommand;
-    use crate::catalog::test_catalog::{TestCatalog, node};
-
-    #[test]
-    fn host_with_another_cluster_version_is_rejected() {
-        let mut catalog = TestCatalog::with_nodes(0);
-        let mut join = |id, cluster_version| {
-            catalog.run(&CatalogCommand::SetNode(Node {
-                cluster_version,
-                ..node(id)
-            }))
-        };
-        join(1, 20).unwrap();
-        join(2, 20).unwrap();
-        for (id, version) in [(2, 21), (3, 19), (3, 21)] {
-            let problem = join(id, version).unwrap_err();
-            assert_eq!(problem.kind(), Code::Conflict);
-            let reason = format!("has cluster version {version}, but the cluster has version 20");
-            assert!(problem.detail.ends_with(&reason), "{problem}");
-        }
     }
 }

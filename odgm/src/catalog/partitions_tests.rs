@@ -21,6 +21,7 @@ const THREE: Founding = Founding {
     replicas: 3,
     groups: 16,
     partitions: 16,
+    cluster_version: 0,
 };
 
 type CommandReply = Result<CatalogReply, Problem>;

@@ -2,8 +2,9 @@
 //! `storage/key_layout.rs`). They are on disks: assigned bytes never change.
 
 use oprc_types::id::ClassId;
+use oprc_types::version::ClusterVersion;
 
-use crate::catalog::records::CatalogItem;
+use crate::catalog::records::{CatalogItem, CatalogRecord, RecordChange, RecordWrite, VersionKey};
 
 const COUNTERS: u8 = 1;
 const NODE: u8 = 2;
@@ -37,6 +38,48 @@ pub(crate) enum CatalogWrite {
 }
 
 impl CatalogWrite {
+    /// Its form in a log entry. `None` for the deletion of a record that always exists.
+    pub(super) fn into_record(self) -> Option<RecordWrite> {
+        let change = match self {
+            Self::Put(item) => RecordChange::Put(Box::new(CatalogRecord { item: Some(item) })),
+            Self::Delete(CatalogKey::Counters | CatalogKey::Founding) => return None,
+            Self::Delete(CatalogKey::Node(id)) => RecordChange::DeleteNode(id),
+            Self::Delete(CatalogKey::Grid(name)) => RecordChange::DeleteGrid(name),
+            Self::Delete(CatalogKey::Class(name)) => RecordChange::DeleteClass(name),
+            Self::Delete(CatalogKey::ApiKey(name)) => RecordChange::DeleteApiKey(name),
+            Self::Delete(CatalogKey::Version { class, version }) => {
+                RecordChange::DeleteVersion(VersionKey { class, version })
+            }
+        };
+        Some(RecordWrite {
+            change: Some(change),
+        })
+    }
+
+    /// The write in a log entry. `None` if this build does not know it.
+    pub(super) fn from_record(write: RecordWrite) -> Option<Self> {
+        Some(Self::Delete(match write.change? {
+            RecordChange::Put(record) => return record.item.map(Self::Put),
+            RecordChange::DeleteNode(id) => CatalogKey::Node(id),
+            RecordChange::DeleteGrid(name) => CatalogKey::Grid(name),
+            RecordChange::DeleteClass(name) => CatalogKey::Class(name),
+            RecordChange::DeleteApiKey(name) => CatalogKey::ApiKey(name),
+            RecordChange::DeleteVersion(VersionKey { class, version }) => {
+                CatalogKey::Version { class, version }
+            }
+        }))
+    }
+
+    /// The cluster version that the write makes or leaves active, if it is about that.
+    pub(crate) fn version(&self) -> Option<ClusterVersion> {
+        match self {
+            Self::Put(CatalogItem::Founding(founding)) => {
+                Some(ClusterVersion(founding.cluster_version))
+            }
+            _ => None,
+        }
+    }
+
     /// The class whose record or current version the write may change. A deleted version is an old
     /// one, unless the class is deleted too.
     pub(crate) fn class(&self) -> Option<&String> {

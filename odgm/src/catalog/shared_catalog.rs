@@ -3,9 +3,10 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use oprc_types::catalog::{CatalogView, Class, ClassLimits};
-use oprc_types::error::Problem;
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassId;
 use parking_lot::RwLock;
 use tokio::sync::watch;
@@ -15,13 +16,15 @@ use super::audit::records_of;
 use super::change_set::CatalogReply;
 use super::record_keys::CatalogWrite;
 use super::state::CatalogState;
-use crate::catalog::records::{CatalogChange, CatalogRecord, StoredAuditRecord};
+use crate::catalog::records::{CatalogChange, CatalogEntry, CatalogRecord};
 use crate::error::OdgmError;
 
 /// The catalog's state, and a view of it that readers can follow.
 pub(crate) struct SharedCatalog {
     state: RwLock<CatalogState>,
     view: watch::Sender<Arc<CatalogView>>,
+    /// The position in the log of an entry that the state includes. It may include later ones.
+    applied: AtomicU64,
 }
 
 /// The catalog at one revision.
@@ -31,15 +34,32 @@ pub(crate) struct CatalogContent {
     pub(crate) versions: Vec<Arc<Class>>,
 }
 
-/// What a log entry does to the catalog.
-pub(crate) struct CatalogOutcome {
-    /// The writes to store, and then to [apply](SharedCatalog::apply). Empty if the command is
-    /// rejected.
-    pub(crate) writes: Vec<CatalogWrite>,
-    /// The records for the audit log, to store with the writes.
-    pub(crate) audit_records: Vec<StoredAuditRecord>,
-    /// The reply, or why the command is rejected. Every replica reaches the same result.
-    pub(crate) reply: Result<CatalogReply, Problem>,
+/// What an accepted command does to the catalog.
+pub(crate) struct Decision {
+    /// `None` if it changes nothing.
+    pub(crate) entry: Option<CatalogEntry>,
+    /// It holds once the entry is applied at its position.
+    pub(crate) reply: CatalogReply,
+}
+
+impl CatalogEntry {
+    /// Its writes if it is at `position` in the log. `None` if it was decided for another one.
+    ///
+    /// # Errors
+    /// This build does not know a record. The entry must not be skipped then: other replicas apply
+    /// it.
+    pub(crate) fn writes_at(&self, position: u64) -> Result<Option<Vec<CatalogWrite>>, OdgmError> {
+        if position != self.position {
+            return Ok(None);
+        }
+        let writes = self.writes.iter().cloned().map(CatalogWrite::from_record);
+        let writes = writes.collect::<Option<_>>().ok_or_else(unknown_record)?;
+        Ok(Some(writes))
+    }
+}
+
+fn unknown_record() -> OdgmError {
+    OdgmError::corrupt("a catalog record", "this build does not know its kind")
 }
 
 impl SharedCatalog {
@@ -48,6 +68,7 @@ impl SharedCatalog {
         Self {
             state: RwLock::default(),
             view: watch::Sender::new(Arc::default()),
+            applied: AtomicU64::new(0),
         }
     }
 
@@ -55,9 +76,7 @@ impl SharedCatalog {
     pub(crate) fn load(&self, records: Vec<CatalogRecord>) -> Result<(), OdgmError> {
         let mut state = CatalogState::default();
         for record in records {
-            let unknown =
-                || OdgmError::corrupt("a catalog record", "this build does not know its kind");
-            state.apply(CatalogWrite::Put(record.item.ok_or_else(unknown)?));
+            state.apply(CatalogWrite::Put(record.item.ok_or_else(unknown_record)?));
         }
         let view = Arc::new(state.view());
         *self.state.write() = state;
@@ -65,32 +84,40 @@ impl SharedCatalog {
         Ok(())
     }
 
-    /// Decides what the log entry at position `index` does, without changing anything yet. Each
-    /// recovery skips positions.
+    /// Notes that the state includes the entry at this position of the log, of whatever kind.
+    pub(crate) fn set_applied(&self, position: u64) {
+        self.applied.store(position, Ordering::Release);
+    }
+
+    /// Decides what a command does as the next entry of the log, without changing anything yet.
     ///
     /// # Errors
-    /// This build does not know the command. The entry must not be skipped then: other replicas
-    /// apply it.
-    pub(crate) fn decide(
+    /// Why the command is rejected.
+    pub(crate) fn decide(&self, change: &CatalogChange) -> Result<Decision, Problem> {
+        self.decide_at(change, self.applied.load(Ordering::Acquire) + 1)
+    }
+
+    /// Like [`Self::decide`], for the entry at `position`. Each recovery skips positions.
+    pub(crate) fn decide_at(
         &self,
         change: &CatalogChange,
-        index: u64,
-    ) -> Result<CatalogOutcome, OdgmError> {
-        let unknown =
-            || OdgmError::corrupt("a catalog command", "this build does not know its kind");
+        position: u64,
+    ) -> Result<Decision, Problem> {
+        let unknown = || Problem::not_run(Code::Invalid, "this is no known catalog command");
         let command = change.command.as_ref().ok_or_else(unknown)?;
-        let state = self.state.read();
-        Ok(match apply_change(&state, change, command, index) {
-            Ok(accepted) => CatalogOutcome {
-                audit_records: records_of(change, &accepted),
-                writes: accepted.writes,
-                reply: Ok(accepted.reply),
-            },
-            Err(problem) => CatalogOutcome {
-                writes: Vec::new(),
-                audit_records: Vec::new(),
-                reply: Err(problem),
-            },
+        let accepted = apply_change(&self.state.read(), change, command, position)?;
+
+        let audit_records = records_of(change, &accepted);
+        let has_effect = !(accepted.writes.is_empty() && audit_records.is_empty());
+        let writes = accepted.writes.into_iter();
+        let entry = CatalogEntry {
+            position,
+            writes: writes.filter_map(CatalogWrite::into_record).collect(),
+            audit_records,
+        };
+        Ok(Decision {
+            entry: has_effect.then_some(entry),
+            reply: accepted.reply,
         })
     }
 
@@ -180,9 +207,13 @@ mod tests {
     /// Applies a command, and compares the view with the one that a start would build.
     fn run(catalog: &SharedCatalog, command: CatalogCommand) {
         let index = catalog.view().revision + 1;
-        let outcome = catalog.decide(&command.into(), index).unwrap();
-        outcome.reply.unwrap();
-        catalog.apply(outcome.writes);
+        let entry = catalog
+            .decide_at(&command.into(), index)
+            .unwrap()
+            .entry
+            .unwrap();
+        assert_eq!(entry.writes_at(index + 1).unwrap(), None);
+        catalog.apply(entry.writes_at(index).unwrap().unwrap());
         let state = catalog.with(CatalogState::clone);
         assert_eq!(*catalog.view(), state.view());
         let revision = state.counters.revision;

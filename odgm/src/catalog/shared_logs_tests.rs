@@ -21,6 +21,7 @@ fn founded() -> TestCatalog {
         replicas: 3,
         groups: 2,
         partitions: 16,
+        cluster_version: 0,
     };
     TestCatalog::founded(founding, 3)
 }

@@ -91,6 +91,7 @@ impl TestCatalog {
                 replicas: 1,
                 groups: 1,
                 partitions: 16,
+                cluster_version: 0,
             },
             nodes,
         )

@@ -9,6 +9,7 @@ use oprc_types::access::ChangeKey;
 use oprc_types::catalog::{CatalogView, Class, ConfigEntry, Founding, Index, Node, NodeState};
 use oprc_types::error::Problem;
 use oprc_types::id::{ClassId, ClassName, Digest, NodeId, PartitionId};
+use oprc_types::version::ClusterVersion;
 use oprc_types::wire::{
     AuditPage, AuditedOperation, ChangeConfig, ChangeGrid, ChangeSuspension, Deployed,
     DeploymentStart, Empty, PruneVersions, ReadAuditLog, SplitGroup,
@@ -40,6 +41,8 @@ pub struct Catalog {
     pub(super) peers: PeerClient,
     pub(super) poison: Poison,
     pub(super) stop: CancellationToken,
+    /// Held by the leader from the decision of a command until its entry is applied.
+    pub(super) deciding: tokio::sync::Mutex<()>,
     /// The components that future voters have confirmed so far.
     pub(super) replicated: Mutex<HashMap<NodeId, Vec<Bytes>>>,
 }
@@ -58,6 +61,7 @@ impl Catalog {
             peers,
             poison,
             stop,
+            deciding: tokio::sync::Mutex::default(),
             replicated: Mutex::default(),
         }
     }
@@ -173,8 +177,7 @@ impl Catalog {
     /// Those of [`Self::change_classes`] that depend on the changes.
     pub fn preview(&self, changes: Vec<ClassChange>, at_ms: u64) -> Result<Vec<Deployed>, Problem> {
         let entry = log_entry(changes, at_ms, &[]);
-        let outcome = self.shared.decide(&entry, self.view().revision + 1)?;
-        Ok(outcome.reply?.deployed)
+        Ok(self.shared.decide(&entry)?.reply.deployed)
     }
 
     /// Lets partitions build `indexes` for the next version of the class `current`. They drop them
@@ -314,8 +317,7 @@ impl Catalog {
     /// Those of [`Self::change_grid`] that depend on the change.
     pub fn check_grid_change(&self, change: ChangeGrid) -> Result<(), Problem> {
         let entry = CatalogChange::from(CatalogCommand::ChangeGrid(change));
-        let outcome = self.shared.decide(&entry, self.view().revision + 1)?;
-        outcome.reply.map(drop)
+        self.shared.decide(&entry).map(drop)
     }
 
     /// Creates, rotates, confirms or revokes an API key. Returns the new revision of the catalog.
@@ -394,6 +396,20 @@ impl Catalog {
             partitions,
             ..SplitGroupCommand::default()
         });
+        Ok(self.request(command, operation).await?.revision)
+    }
+
+    /// Makes a cluster version the active one, unless a later one is. Returns the new revision of
+    /// the catalog.
+    ///
+    /// # Errors
+    /// `conflict` if a host does not support it; `not-leader`, `no-quorum` or `unavailable`.
+    pub async fn finalize(
+        &self,
+        version: ClusterVersion,
+        operation: &AuditedOperation,
+    ) -> Result<u64, Problem> {
+        let command = CatalogCommand::Finalize(version.0);
         Ok(self.request(command, operation).await?.revision)
     }
 

@@ -1,4 +1,5 @@
-//! Sends commands to the leader of the catalog, and repeats them where that is safe.
+//! Sends commands to the leader of the catalog, and repeats them where that is safe. The leader
+//! decides them one at a time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +13,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use super::client::Catalog;
+use crate::catalog::records::CatalogEntry;
 use crate::catalog::{CatalogChange, CatalogCommand, CatalogReply};
 use crate::partition::problems::{no_quorum, not_leader, proposal_failed, stopped_while_pending};
 use crate::raft::{Command, Reply};
@@ -168,7 +170,7 @@ impl Catalog {
         self.propose(change, deadline).await
     }
 
-    /// Proposes a command to this host's own replica, and waits until it is applied.
+    /// Decides a command on this host's own replica, and waits until its writes are applied.
     async fn propose(
         &self,
         mut change: CatalogChange,
@@ -187,16 +189,37 @@ impl Catalog {
             self.group.wake();
             return Err(not_leader(leader));
         }
-        change.set_time(self.group.now_ms());
-        let change = Arc::new(change);
+
+        // A decision is for the next position in the log, so only one can be on its way.
+        let turn = timeout_at(deadline, self.deciding.lock()).await;
+        let _turn = turn.map_err(|_| no_quorum())?;
+        loop {
+            // A refusal is not committed, so the state must be known to be the newest one.
+            let confirmed = timeout_at(deadline, self.group.confirm_leadership()).await;
+            let confirmed = confirmed.map_err(|_| no_quorum())?;
+            confirmed.map_err(|error| proposal_failed(error, &self.poison))?;
+            let is_intact = self.group.check_quarantine();
+            is_intact.map_err(|error| Problem::from(error).with_execution(Execution::NotRun))?;
+
+            change.set_time(self.group.now_ms());
+            let decision = self.shared.decide(&change)?;
+            let Some(entry) = decision.entry else {
+                return Ok(decision.reply);
+            };
+            if !matches!(self.commit(entry, deadline).await?, Reply::Displaced) {
+                return Ok(decision.reply);
+            }
+        }
+    }
+
+    /// Proposes an entry, and waits until it is applied.
+    async fn commit(&self, entry: CatalogEntry, deadline: Instant) -> Result<Reply, Problem> {
         let (sender, applied) = oneshot::channel();
-        let proposed = self
-            .group
-            .propose(Command::Catalog(change), move |result| {
-                drop(sender.send(result));
-            })
-            .await;
-        proposed.map_err(|error| proposal_failed(error, &self.poison))?;
+        let done = move |result| drop(sender.send(result));
+        let proposed = self.group.propose(Command::Catalog(Arc::new(entry)), done);
+        proposed
+            .await
+            .map_err(|error| proposal_failed(error, &self.poison))?;
         let result = tokio::select! {
             biased;
             result = applied => result,
@@ -205,15 +228,8 @@ impl Catalog {
                 return Err(late.with_execution(Execution::Unknown));
             }
         };
-        match result {
-            Ok(Ok(Reply::Catalog(reply))) => reply,
-            Ok(Ok(Reply::None | Reply::Commits(_))) => Err(Problem::new(
-                Code::Internal,
-                "the catalog has replied like a partition",
-            )),
-            Ok(Err(error)) => Err(proposal_failed(error, &self.poison)),
-            Err(_) => Err(stopped_while_pending(&self.poison)),
-        }
+        let result = result.map_err(|_| stopped_while_pending(&self.poison))?;
+        result.map_err(|error| proposal_failed(error, &self.poison))
     }
 
     /// Waits until `deadline`, but no longer than [`SEARCH_MS`] if this leader has no contact to a
@@ -280,6 +296,7 @@ fn is_repeatable(command: &CatalogCommand) -> bool {
         | CatalogCommand::ChangeSuspension(_)
         | CatalogCommand::PruneVersions(_)
         | CatalogCommand::PrepareIndexes(_)
+        | CatalogCommand::Finalize(_)
         // Rather two records than none.
         | CatalogCommand::RecordOperation(_) => true,
         // The second attempt to revoke a key would fail with `not-found`.

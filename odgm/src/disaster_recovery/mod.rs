@@ -14,4 +14,6 @@ mod restored_cluster;
 
 pub use self::backup_objects::{BackupObjects, ObjectPart};
 pub use self::quorum_loss::SurvivingHost;
+#[cfg(test)]
+pub(crate) use self::quorum_loss::read_catalog;
 pub use self::restored_cluster::RestoredCluster;

@@ -38,7 +38,7 @@ impl SurvivingHost {
     pub async fn open(config: OdgmConfig) -> Result<Self, OdgmError> {
         let context = Odgm::prepare(config).await?.offline()?;
         finish_destroying_replicas(&context).await?;
-        let catalog = read_catalog(&context.store)?;
+        let catalog = read_catalog(&context.store)?.view();
         let node = context.node.0;
         if catalog.nodes.iter().all(|other| other.id != node) {
             let problem = Problem::new(Code::Conflict, "this host belongs to no cluster");
@@ -131,18 +131,23 @@ pub(super) async fn continue_alone(
         restored,
         skipped_numbers: SKIPPED_NUMBERS,
     });
-    become_sole_voter(context, CATALOG_GROUP, Some(keep.into())).await
+    let catalog = read_catalog(&context.store)?;
+    let decide = |position| {
+        let decision = catalog.decide_at(&keep.into(), position);
+        Ok(decision.map_err(OdgmError::Catalog)?.entry)
+    };
+    become_sole_voter(context, CATALOG_GROUP, decide).await
 }
 
 /// The catalog with all entries of its log.
-fn read_catalog(store: &Store) -> Result<Arc<CatalogView>, OdgmError> {
+pub(crate) fn read_catalog(store: &Store) -> Result<SharedCatalog, OdgmError> {
     let state = ReplicaState::open(&store.state, CATALOG_GROUP)?;
     let catalog = SharedCatalog::new();
     catalog.load(state.view().catalog_records()?)?;
     for (position, change) in unapplied_changes(store, &state)? {
-        catalog.apply(catalog.decide(&change, position)?.writes);
+        catalog.apply(change.writes_at(position)?.unwrap_or_default());
     }
-    Ok(catalog.view())
+    Ok(catalog)
 }
 
 #[cfg(test)]

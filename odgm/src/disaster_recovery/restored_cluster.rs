@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use oprc_types::catalog::{CATALOG_GROUP, CLUSTER_VERSION, Node};
+use oprc_types::catalog::{CATALOG_GROUP, Node};
 use oprc_types::id::GroupId;
+use oprc_types::version::ClusterVersion;
 
 use super::quorum_loss::continue_alone;
 use crate::catalog::SharedCatalog;
@@ -21,7 +22,7 @@ pub struct RestoredCluster {
 
 impl RestoredCluster {
     /// Creates the data directory of the host. It can be used only after [`Self::finish`]. `age` is
-    /// that of the backup, which must have this build's [`CLUSTER_VERSION`].
+    /// that of the backup. The new cluster has the cluster version of the backup.
     ///
     /// # Errors
     /// Those of [`Odgm::prepare`]; the directory has data.
@@ -76,7 +77,7 @@ impl RestoredCluster {
         let context = self.context;
         let restored = Some(Node {
             id: context.node.0,
-            cluster_version: CLUSTER_VERSION,
+            cluster_version: ClusterVersion::newest().0,
             ..Node::default()
         });
         continue_alone(&context, restored).await?;

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 use bytes::Bytes;
-use oprc_types::catalog::{CLUSTER_VERSION, Index};
+use oprc_types::catalog::Index;
 use oprc_types::id::{ClassId, PartitionId};
 use oprc_types::indexes::parse_condition;
 use oprc_types::limits::{
@@ -44,7 +44,6 @@ fn write(state: &ReplicaState, index: u64, batch: WriteBatch) {
         .write(
             batch,
             &AppliedRecord {
-                format: CLUSTER_VERSION,
                 last_applied,
                 ..AppliedRecord::default()
             },

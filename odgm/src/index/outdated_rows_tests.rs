@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use oprc_types::catalog::{CLUSTER_VERSION, Index, STATE_VERSION_FIELD};
+use oprc_types::catalog::{Index, STATE_VERSION_FIELD};
 use oprc_types::id::{ClassId, PartitionId};
 use oprc_types::indexes::parse_condition;
 use oprc_types::wire::{QueryObjects, Tag};
@@ -105,7 +105,6 @@ impl Class {
         let mut batch = WriteBatch::default();
         put_index_change(&self.state, &mut batch, &change, self.entries).unwrap();
         let applied = AppliedRecord {
-            format: CLUSTER_VERSION,
             ..AppliedRecord::default()
         };
         self.state.write(batch, &applied).unwrap();

@@ -4,7 +4,6 @@
 
 use std::sync::Arc;
 
-use oprc_types::catalog::CLUSTER_VERSION;
 use oprc_types::id::{ClassId, PartitionId};
 use oprc_types::limits::MIB;
 use oprc_types::wire::Tag;
@@ -184,7 +183,6 @@ fn state_that_a_snapshot_has_replaced_is_deleted() {
         .activate(
             current,
             &AppliedRecord {
-                format: CLUSTER_VERSION,
                 ..AppliedRecord::default()
             },
         )

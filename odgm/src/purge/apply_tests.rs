@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use oprc_types::catalog::CLUSTER_VERSION;
 use oprc_types::id::{ClassId, PartitionId};
 use oprc_types::wire::Tag;
 
@@ -36,7 +35,6 @@ fn purge(state: &Arc<ReplicaState>, index: u64, purge: &PurgeClass) {
         .write(
             batch,
             &AppliedRecord {
-                format: CLUSTER_VERSION,
                 last_applied,
                 ..AppliedRecord::default()
             },

@@ -21,7 +21,7 @@ impl StoreBuilder<TypeConfig, LogStore, EntryApplier, TestDataDir> for Builder {
     ) -> Result<(TestDataDir, LogStore, EntryApplier), StorageError<TypeConfig>> {
         let dir = TestDataDir::new();
         let log = GroupLog::open(&dir.store.log, &dir.writer, &dir.poison, GroupId(1)).unwrap();
-        let log = LogStore(log.into());
+        let log = LogStore(log.into(), dir.store.dir().version().clone());
         let state = EntryApplier::open(
             &dir.state(PartitionId(1)),
             GroupKind::SharedLog(dir.store.partitions.clone()),

@@ -12,12 +12,11 @@ use openraft::type_config::alias::{
     CommittedLeaderIdOf, EntryOf, LogIdOf, SnapshotMetaOf, StoredMembershipOf, VoteOf,
 };
 use openraft::{ChangeMembers, OptionalSend, RaftTypeConfig};
-use oprc_types::error::Problem;
+use oprc_types::version::ClusterVersion;
 use parking_lot::Mutex;
 use prost::Message as _;
 
-use crate::catalog::CatalogReply;
-use crate::catalog::records::CatalogChange;
+use crate::catalog::records::CatalogEntry;
 use crate::error::OdgmError;
 use crate::records::{CommitReply, MessageReply, SharedEntry, SharedOperation, VerifyReplicas};
 
@@ -28,7 +27,7 @@ pub(crate) enum Command {
     /// Changes no state, and only advances the log.
     Noop,
     /// A change of the catalog; only in group 0.
-    Catalog(Arc<CatalogChange>),
+    Catalog(Arc<CatalogEntry>),
     /// A step of the verification of the replicas.
     Verify(Arc<VerifyReplicas>),
     /// A change of the partitions that share the log; never in group 0.
@@ -47,7 +46,7 @@ pub(crate) struct SharedCommand(Mutex<Forms>);
 #[derive(Debug)]
 enum Forms {
     /// It has no stored form yet, because the header of that has the term.
-    Proposed(Arc<SharedEntry>),
+    Proposed(Arc<SharedEntry>, ClusterVersion),
     /// The leader keeps what it has built, to apply it without decoding.
     Appended(Arc<SharedEntry>, Bytes),
     /// It is applied, or came from the leader or from the disk.
@@ -60,13 +59,24 @@ impl SharedCommand {
         Self(Mutex::new(Forms::Stored(bytes)))
     }
 
+    /// Gives a command that this host has proposed the version whose rules apply it. That happens
+    /// when it is appended, so that the versions in a log never decrease.
+    pub(super) fn stamp(&self, active: ClusterVersion) {
+        if let Forms::Proposed(_, version) = &mut *self.0.lock() {
+            *version = active;
+        }
+    }
+
     /// The stored form. `encode` makes it if there is none yet.
-    pub(super) fn stored(&self, encode: impl FnOnce(&SharedEntry) -> Bytes) -> Bytes {
+    pub(super) fn stored(
+        &self,
+        encode: impl FnOnce(&SharedEntry, ClusterVersion) -> Bytes,
+    ) -> Bytes {
         let mut forms = self.0.lock();
         match &*forms {
             Forms::Appended(_, bytes) | Forms::Stored(bytes) => bytes.clone(),
-            Forms::Proposed(entry) => {
-                let bytes = encode(entry);
+            Forms::Proposed(entry, version) => {
+                let bytes = encode(entry, *version);
                 *forms = Forms::Appended(entry.clone(), bytes.clone());
                 bytes
             }
@@ -81,7 +91,7 @@ impl SharedCommand {
     pub(super) fn decoded(&self) -> Result<Arc<SharedEntry>, OdgmError> {
         let mut forms = self.0.lock();
         let body = match &*forms {
-            Forms::Proposed(entry) => return Ok(entry.clone()),
+            Forms::Proposed(entry, _) => return Ok(entry.clone()),
             Forms::Appended(entry, bytes) => {
                 let entry = entry.clone();
                 *forms = Forms::Stored(bytes.clone());
@@ -109,7 +119,7 @@ impl PartialEq for SharedCommand {
 impl From<SharedOperation> for Command {
     fn from(operation: SharedOperation) -> Self {
         let operation = Some(operation);
-        let proposed = Forms::Proposed(Arc::new(SharedEntry { operation }));
+        let proposed = Forms::Proposed(Arc::new(SharedEntry { operation }), ClusterVersion::OLDEST);
         Self::Shared(Arc::new(SharedCommand(Mutex::new(proposed))))
     }
 }
@@ -123,10 +133,11 @@ impl fmt::Display for Command {
 /// The result of applying an entry.
 #[derive(Debug, Clone)]
 pub(crate) enum Reply {
-    /// For Raft's own entries, purges, changes of indexes and verifications.
+    /// For Raft's own entries, purges, verifications, and changes of indexes and of the catalog.
     None,
     Commits(Replies),
-    Catalog(Result<CatalogReply, Problem>),
+    /// A change of the catalog was decided for another position in the log, and has had no effect.
+    Displaced,
 }
 
 /// One reply for each commit and each message command of an entry, partition after partition.

@@ -56,8 +56,6 @@ pub(crate) struct VoterSet {
 /// written in the same batch as the data, so that a replay after a crash continues exactly there.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct AppliedRecord {
-    #[prost(uint32, tag = "1")]
-    pub(crate) format: u32,
     #[prost(message, optional, tag = "2")]
     pub(crate) last_applied: Option<LogIdRecord>,
     /// The entry that set the membership.

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use oprc_types::catalog::{CATALOG_GROUP, CLUSTER_VERSION, PartitionInfo};
+use oprc_types::catalog::{CATALOG_GROUP, PartitionInfo};
 use oprc_types::clock::now_ms;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{Digest, GroupId};
@@ -293,7 +293,7 @@ fn kept_catalog(content: &CatalogContent, time_ms: u64) -> Result<KeptCatalog, P
     Ok(KeptCatalog {
         groups: groups.into_iter().collect(),
         components: digests.into_iter().cloned().collect(),
-        cluster_version: CLUSTER_VERSION,
+        cluster_version: view.version().0,
         cluster: view.founding.map_or(0, |founding| founding.cluster),
         time_ms,
     })

@@ -2,7 +2,6 @@
 
 #![allow(clippy::unwrap_used)]
 
-use oprc_types::catalog::CLUSTER_VERSION;
 use oprc_types::id::{ClassId, PartitionId};
 use oprc_types::wire::Tag;
 use rand::rngs::StdRng;
@@ -219,7 +218,6 @@ fn objects_of_a_replaced_state_are_not_found() {
         .activate(
             to,
             &AppliedRecord {
-                format: CLUSTER_VERSION,
                 ..AppliedRecord::default()
             },
         )
@@ -251,7 +249,6 @@ fn objects_of_a_purged_class_are_not_found() {
         .write(
             batch,
             &AppliedRecord {
-                format: CLUSTER_VERSION,
                 ..AppliedRecord::default()
             },
         )

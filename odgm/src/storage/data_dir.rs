@@ -9,21 +9,23 @@
 
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::hash::{BuildHasher, RandomState};
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Read as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use oprc_types::catalog::{CLUSTER_VERSION, HostStart};
+use oprc_types::catalog::HostStart;
 use oprc_types::id::{GroupId, NodeId};
+use oprc_types::version::ClusterVersion;
 use oprc_types::wire::RebuildPermit;
 
+use super::active_version::{ActiveVersion, FORMAT};
+use super::small_files::{UNFINISHED, read, remove_durably, write_durably};
 use crate::error::OdgmError;
 
 /// The directories of the two databases.
 pub(super) const DATABASES: [&str; 2] = ["log", "state"];
 
-const FORMAT: &str = "format";
 const CLUSTER: &str = "cluster";
 const BOOTSTRAP_VOTE: &str = "enlisted";
 const NODE_ID: &str = "host-id";
@@ -35,8 +37,6 @@ const REBUILDS: &str = "rebuilds";
 /// No log database reaches a sequence number with more bits.
 const SEQUENCE_BITS: u32 = 46;
 pub(super) const LOCK: &str = "lock";
-/// The end of the names of files that are being written.
-pub(super) const UNFINISHED: &str = ".new";
 
 /// The mode of a new directory. It has the data of all objects, so only the user of this process
 /// can access it.
@@ -48,6 +48,7 @@ pub(crate) struct DataDir {
     path: PathBuf,
     /// `None` until the databases are created, during the first start.
     node: Option<NodeId>,
+    version: Arc<ActiveVersion>,
     lock: DirLock,
 }
 
@@ -94,19 +95,22 @@ impl DataDir {
     /// it does not exist.
     ///
     /// # Errors
-    /// It cannot be written, another process uses it, it has another cluster version, a database is
-    /// missing, or a restore was interrupted.
+    /// It cannot be written, another process uses it, its cluster version is not supported, a
+    /// database is missing, or a restore was interrupted.
     pub(crate) fn open(path: &Path) -> Result<Self, OdgmError> {
         create_with_parents(path).map_err(OdgmError::io("create", path))?;
         let lock = lock(path)?;
         warn_if_accessible(path)?;
         let node = check_contents(path)?;
+        // A new host may join a cluster of any version.
+        let version = read_version(path)?.unwrap_or(ClusterVersion::OLDEST);
         if !path.join(FORMAT).exists() {
-            write_durably(path, FORMAT, &CLUSTER_VERSION.to_string())?;
+            write_durably(path, FORMAT, &version.to_string())?;
         }
         Ok(Self {
             path: path.to_owned(),
             node,
+            version: Arc::new(ActiveVersion::new(path.to_owned(), version)),
             lock,
         })
     }
@@ -282,6 +286,10 @@ impl DataDir {
         remove_durably(&self.path, START_WRITES)
     }
 
+    pub(crate) fn version(&self) -> &Arc<ActiveVersion> {
+        &self.version
+    }
+
     pub(crate) fn lock(&self) -> &DirLock {
         &self.lock
     }
@@ -356,13 +364,8 @@ fn warn_if_accessible(path: &Path) -> Result<(), OdgmError> {
 /// start has created the databases.
 pub(super) fn check_contents(dir: &Path) -> Result<Option<NodeId>, OdgmError> {
     let path = dir.to_owned();
-    let format = read(dir, FORMAT, "a cluster version", |text| text.parse().ok())?;
-    if let Some(found) = format.filter(|found| *found != CLUSTER_VERSION) {
-        return Err(OdgmError::Format {
-            path,
-            found,
-            supported: CLUSTER_VERSION,
-        });
+    if let Some(found) = read_version(dir)?.filter(|found| !found.is_supported()) {
+        return Err(OdgmError::Format { path, found });
     }
     if dir.join(RESTORING).exists() {
         return Err(OdgmError::InterruptedRestore { path });
@@ -377,6 +380,11 @@ pub(super) fn check_contents(dir: &Path) -> Result<Option<NodeId>, OdgmError> {
         }
         _ => Ok(node),
     }
+}
+
+fn read_version(dir: &Path) -> Result<Option<ClusterVersion>, OdgmError> {
+    let parse = |text: &str| text.parse().ok().map(ClusterVersion);
+    read(dir, FORMAT, "a cluster version", parse)
 }
 
 fn lock(dir: &Path) -> Result<DirLock, OdgmError> {
@@ -410,23 +418,6 @@ pub(crate) fn random_id() -> u64 {
     RandomState::new().hash_one(()).max(1)
 }
 
-/// Reads and parses a small file; `None` if it does not exist. `expected` describes its content in
-/// errors.
-fn read<T>(
-    dir: &Path,
-    name: &str,
-    expected: &str,
-    parse: impl FnOnce(&str) -> Option<T>,
-) -> Result<Option<T>, OdgmError> {
-    let path = dir.join(name);
-    let invalid = || OdgmError::corrupt(path.display().to_string(), format!("not {expected}"));
-    match fs::read_to_string(&path) {
-        Ok(text) => parse(text.trim()).map(Some).ok_or_else(invalid),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(OdgmError::io("read", &path)(error)),
-    }
-}
-
 fn hexadecimal(text: &str) -> Option<u64> {
     u64::from_str_radix(text, 16).ok()
 }
@@ -439,31 +430,6 @@ pub(super) fn recreate(dir: &Path) -> Result<(), OdgmError> {
         }
         _ => fs::create_dir_all(dir).map_err(OdgmError::io("create", dir)),
     }
-}
-
-/// Removes a file, if it exists.
-fn remove_durably(dir: &Path, name: &str) -> Result<(), OdgmError> {
-    let path = dir.join(name);
-    match fs::remove_file(&path).and_then(|()| File::open(dir)?.sync_all()) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            Err(OdgmError::io("remove", &path)(error))
-        }
-        _ => Ok(()),
-    }
-}
-
-/// Replaces a small file atomically: after a crash it has either the old or the new content.
-fn write_durably(dir: &Path, name: &str, text: &str) -> Result<(), OdgmError> {
-    let path = dir.join(name);
-    let temporary = dir.join(format!("{name}{UNFINISHED}"));
-    let write = || -> io::Result<()> {
-        let mut file = File::create(&temporary)?;
-        writeln!(file, "{text}")?;
-        file.sync_all()?;
-        fs::rename(&temporary, &path)?;
-        File::open(dir)?.sync_all()
-    };
-    write().map_err(OdgmError::io("write", &path))
 }
 
 #[cfg(test)]

@@ -8,8 +8,9 @@ use std::path::{Path, PathBuf};
 
 use oprc_types::id::NodeId;
 
-use super::data_dir::{DATABASES, DIR_MODE, LOCK, UNFINISHED, check_contents, read_cluster};
+use super::data_dir::{DATABASES, DIR_MODE, LOCK, check_contents, read_cluster};
 use super::disk_space::FreeSpace;
+use super::small_files::UNFINISHED;
 use crate::error::OdgmError;
 
 /// File systems create it at their top, and it belongs to root.
@@ -196,7 +197,10 @@ mod tests {
         };
         assert!(matches!(
             error("format", "2"),
-            OdgmError::Format { found: 2, .. }
+            OdgmError::Format {
+                found: oprc_types::version::ClusterVersion(2),
+                ..
+            }
         ));
         assert!(matches!(
             error("restoring", ""),

@@ -150,16 +150,19 @@ fn other_users_cannot_access_a_new_directory() {
 }
 
 #[test]
-fn other_cluster_version_is_rejected() {
+fn unsupported_cluster_version_is_rejected() {
     let temp = tempfile::tempdir().unwrap();
-    drop(DataDir::open(temp.path()).unwrap());
-    for version in [1, CLUSTER_VERSION + 1] {
+    let dir = DataDir::open(temp.path()).unwrap();
+    let next = ClusterVersion(ClusterVersion::NEWEST.0 + 1);
+    assert!(dir.version().raise(next).is_err());
+    assert_eq!(dir.version().get(), ClusterVersion::OLDEST);
+    drop(dir);
+
+    for (version, remedy) in [(ClusterVersion(1), "export"), (next, "newer release")] {
         fs::write(temp.path().join("format"), version.to_string()).unwrap();
         let error = DataDir::open(temp.path()).err().unwrap();
-        assert!(
-            matches!(error, OdgmError::Format { found, .. } if found == version),
-            "{error}"
-        );
+        assert!(matches!(error, OdgmError::Format { found, .. } if found == version));
+        assert!(error.to_string().contains(remedy), "{error}");
     }
 }
 

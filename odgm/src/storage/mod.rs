@@ -4,6 +4,7 @@
 //! without its own WAL and flushed by checkpoints; after a crash the log is replayed from the last
 //! applied entry.
 
+mod active_version;
 pub(crate) mod call_pages;
 pub(crate) mod class_throttles;
 pub(crate) mod cluster_identity;
@@ -33,6 +34,7 @@ mod rocksdb_options;
 pub(crate) mod scan;
 #[cfg(test)]
 mod scan_tests;
+mod small_files;
 pub(crate) mod state_db;
 #[cfg(test)]
 mod state_db_tests;
@@ -40,6 +42,7 @@ pub(crate) mod state_key;
 mod store;
 mod usage_index;
 
+pub(crate) use self::active_version::ActiveVersion;
 pub use self::call_pages::{PageRange, RecordPage};
 pub(crate) use self::data_dir::{DataDir, random_id};
 pub use self::data_dir_report::{DataDirReport, HostIdentity};

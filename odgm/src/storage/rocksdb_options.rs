@@ -41,6 +41,10 @@ const WRITE_BACK_BYTES: u64 = MIB_U64;
 /// of the other one runs out of write buffers, and stops all writes.
 const FLUSH_THREADS: i32 = 2;
 
+/// The format of table files. A newer RocksDB may have another default, which the previous release
+/// could not read. So a higher one is a feature of a cluster version.
+const TABLE_FORMAT: i32 = 7;
+
 /// The block cache and the write buffer budget that both databases share.
 pub(crate) struct SharedOptions {
     cache: Cache,
@@ -91,6 +95,13 @@ impl SharedOptions {
         Ok(options)
     }
 
+    fn table(&self) -> BlockBasedOptions {
+        let mut table = BlockBasedOptions::default();
+        table.set_block_cache(&self.cache);
+        table.set_format_version(TABLE_FORMAT);
+        table
+    }
+
     /// For log entries, which are short-lived: written once with a synced WAL, read from memory,
     /// and purged soon.
     pub(crate) fn log(&self) -> Result<Options, OdgmError> {
@@ -107,9 +118,7 @@ impl SharedOptions {
         options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
         // detects WAL files that are missing or too short
         options.set_track_and_verify_wals_in_manifest(true);
-        let mut table = BlockBasedOptions::default();
-        table.set_block_cache(&self.cache);
-        options.set_block_based_table_factory(&table);
+        options.set_block_based_table_factory(&self.table());
         finish(options, &[])
     }
 
@@ -131,8 +140,7 @@ impl SharedOptions {
         options.set_blob_file_size(BLOB_FILE_BYTES);
         options.set_blob_compression_type(DBCompressionType::Lz4);
         options.set_blob_cache(&self.cache);
-        let mut table = BlockBasedOptions::default();
-        table.set_block_cache(&self.cache);
+        let mut table = self.table();
         table.set_block_size(STATE_BLOCK_BYTES);
         table.set_block_restart_interval(KEYS_PER_RESTART);
         table.set_bloom_filter(BLOOM_BITS_PER_KEY, false);

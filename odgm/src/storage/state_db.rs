@@ -19,6 +19,7 @@ use rocksdb::{
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::block_in_place;
 
+use super::active_version::ActiveVersion;
 use super::class_throttles::ClassThrottles;
 use super::counters::StateCounters;
 use super::data_dir::recreate;
@@ -69,6 +70,8 @@ pub(crate) struct StateDb {
     pub(crate) throttles: ClassThrottles,
     /// The entries that are being applied, with their reads and writes.
     pub(crate) applying: PendingIo,
+    /// That of the data directory.
+    pub(crate) version: Arc<ActiveVersion>,
 }
 
 impl StateDb {
@@ -77,6 +80,7 @@ impl StateDb {
         shared: &SharedOptions,
         poison: Poison,
         disk: DiskSpace,
+        version: Arc<ActiveVersion>,
     ) -> Result<Self, OdgmError> {
         let options = shared.state()?;
         let expiry = Arc::new(ExpiryFilter::default());
@@ -107,6 +111,7 @@ impl StateDb {
             without_wal,
             without_stall,
             poison,
+            version,
             options,
             incoming,
             next_file: AtomicU64::new(0),

@@ -36,7 +36,13 @@ async fn directory_of_a_newer_version_is_rejected_and_not_changed() {
         .err()
         .unwrap();
     assert!(
-        matches!(error, OdgmError::Format { found: 99, .. }),
+        matches!(
+            error,
+            OdgmError::Format {
+                found: oprc_types::version::ClusterVersion(99),
+                ..
+            }
+        ),
         "{error}"
     );
     assert!(!temp.path().join("state").exists() && !temp.path().join("log").exists());

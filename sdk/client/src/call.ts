@@ -198,8 +198,9 @@ export class Call {
     for (;;) {
       const reply = await link.socket.stream({ wait: id }, signal, (exchange) => exchange.next());
       const { state, problem, result, version } = reply.invocation!;
-      if (state === "pending" || state === "running") continue;
       if (state === "paused") throw new CallError("paused", problem?.detail ?? "it has paused");
+      // A later server can have further states before the end.
+      if (state !== "done" && state !== "failed") continue;
       if (problem) {
         const error = problemError(problem, { replayed: true });
         throw await withPayload(link, this.target, this.#prepared!, error, signal);

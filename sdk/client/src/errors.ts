@@ -60,7 +60,7 @@ export function problemError(problem: Problem, message: Message = {}): CallError
     payload: problem.error,
     invocationId: problem.invocation_id,
     backtrace: problem.backtrace,
-    mayHaveTakenEffect: outcome === "unknown" || tookEffect,
+    mayHaveTakenEffect: outcome !== "not-run" || tookEffect,
     retryAfterMs: TEMPORARY.includes(code) && !replayed ? retry_after_ms : undefined,
   });
 }

@@ -184,3 +184,18 @@ test("the error of a trap has its backtrace", async (t) => {
   const error = { code: "trap", detail: "Error: full", backtrace: "at post (src/index.ts:3)" };
   await assert.rejects(answer(app.Room("a").post("x"), { error }), error);
 });
+
+test("unknown members and cases of a later server mislead no call", async (t) => {
+  type Flows = { Room: new () => { post(flow: { continueAsNew(): never }): number } };
+  const { gateway, app, answer } = await setUp<Flows>(t);
+  const error = { code: "later", detail: "new", outcome: "partly", more: 1 };
+  const failed = answer(app.Room("a").post(), { error });
+  await assert.rejects(failed, { code: "later", mayHaveTakenEffect: true });
+
+  const workflow = await answer(app.Room("a").post(), { invocation: { id: "w" }, more: 1 });
+  const result = workflow.result();
+  for (const invocation of [{ state: "later" }, { state: "done", result: 7, more: 1 }]) {
+    (await gateway.next("wait")).reply({ invocation });
+  }
+  assert.equal(await result, 7);
+});

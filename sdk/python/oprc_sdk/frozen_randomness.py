@@ -48,11 +48,12 @@ def undrawable_for(files: Iterable[Path]) -> Iterator[None]:
         return function
 
     # All other methods of a generator are built on these, and `secrets` and `uuid` on the system's.
-    methods = {name: guarded(getattr(random.Random, name)) for name in ("random", "getrandbits")}
+    basic = ("random", "getrandbits")
+    methods: dict[str, Any] = {name: guarded(getattr(random.Random, name)) for name in basic}
     methods["seed"] = seed
     default = vars(random)["_inst"]
     functions = {name: method.__get__(default) for name, method in methods.items()}
-    system = {
+    system: dict[str, Any] = {
         name: guarded(getattr(os, name)) for name in ("urandom", "getrandom") if name in vars(os)
     }
     with (

@@ -67,6 +67,7 @@ class Host:
     def _answer(self, key, payload=b""):
         run, verb = key.split("/")[-2:]
         if verb == "take":
+            assert json.loads(payload) == {"protocol": 1}
             self._holder = run
             return Reply(json.dumps({"run": self._offered}).encode())
         if run != self._holder:
@@ -117,6 +118,23 @@ class AttemptsTest(unittest.TestCase):
     def assert_runs_again(self, host, **members):
         self.assertEqual(self.end_of_next_attempt(host, **members), {"value": 2})
         self.assertEqual(self.steps, ["begins", "ends", "begins", "ends"])
+
+    def test_refusal_of_the_protocol_is_printed_once(self):
+        takes = []
+
+        def refuse(key, payload=b""):
+            takes.append(key)
+            return Reply(code="invalid", detail="it speaks version 2")
+
+        slots = Slots({}, 1)
+        with (
+            mock.patch("oprc_sdk.worker.slots.say") as say,
+            slots.serving(lambda host: Lease(refuse, host, "worker")),
+        ):
+            for count in (1, 2):
+                slots.notice("h")
+                wait_until(lambda count=count: len(takes) == count)
+        say.assert_called_once_with("cannot take a run from the host h: it speaks version 2")
 
     def test_next_attempt_reports_the_value_of_the_running_one(self):
         def encode():

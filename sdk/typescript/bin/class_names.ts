@@ -1,5 +1,5 @@
-// Checks the name of the class in calls such as `message<Ticket>("Ticket", id)`. For the compiler it
-// is any string, and a message to a wrong class would fail only after its sender has succeeded.
+// Checks the name of the class in calls such as `message<Ticket>("Ticket", id)`. For the compiler
+// it is any string, and a message to a wrong class would fail only after its sender has succeeded.
 import type TS from "typescript6";
 
 import { errorAt } from "./compiler.js";

@@ -1,6 +1,5 @@
 // Reads the steps of workflows from the source: it derives the types of their values, and rejects
 // code that would do something else than it says.
-import { createHash } from "node:crypto";
 import { resolve } from "node:path";
 
 import type TS from "typescript6";
@@ -10,6 +9,7 @@ import { errorAt, ts } from "./compiler.js";
 import type { Insertion } from "./instrument.js";
 import { Deriver, initializerOf, UnsupportedType } from "./schema.js";
 import { sdkName, takesFlow, type SdkCall } from "./sdk_uses.js";
+import { withDigest } from "./step_digest.js";
 
 /** For each source file, the code that passes a {@link StepType} to its steps. */
 export type StepTypes = Map<string, Insertion[]>;
@@ -59,9 +59,7 @@ function stepType(checker: TS.TypeChecker, call: TS.CallExpression): StepType | 
     call.typeArguments || type.isUnion() ? type : checker.getBaseTypeOfLiteralType(type);
   const deriver = new Deriver(checker, new Map());
   try {
-    const shape = { schema: deriver.value(expected, ""), definitions: deriver.definitions };
-    const digest = createHash("sha256").update(JSON.stringify(shape)).digest("hex").slice(0, 16);
-    return { ...shape, digest };
+    return withDigest(deriver.value(expected, ""), deriver.definitions);
   } catch (error) {
     // A value that cannot be recorded fails its step.
     if (error instanceof UnsupportedType) return undefined;

@@ -408,3 +408,29 @@ fn directory_without_a_manifest_is_rejected() {
         );
     });
 }
+
+#[test]
+fn other_sdk_is_named_until_it_is_updated() {
+    run(async {
+        // No server answers, so each session ends at once.
+        let project = Project::new(format!("https://127.0.0.1:{}", free_port()), "");
+        let new = ["new", "shop", "--lang", "python"];
+        project.cli(&new, None).await.ok();
+        let dev = async || project.cli(&["dev", "shop"], None).await.fails(1);
+        assert!(!dev().await.contains("update-sdk"));
+
+        fs::write(project.path("shop/oprc_sdk/wit/odgm.wit"), "older").unwrap();
+        let warned = dev().await;
+        assert!(
+            warned.contains("in oprc_sdk\nhint: `oprc update-sdk`"),
+            "{warned}"
+        );
+
+        let updated = project.cli(&["update-sdk", "shop"], None).await.ok();
+        assert!(updated.contains("shop/.sdk-backups/1"), "{updated}");
+        assert!(!dev().await.contains("update-sdk"));
+
+        let refused = project.cli(&["update-sdk", "project"], None).await.fails(1);
+        assert!(refused.contains("has no copy of an SDK"), "{refused}");
+    });
+}

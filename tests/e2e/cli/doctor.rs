@@ -55,7 +55,7 @@ async fn doctor_names_problems_and_remedies(kind: Kind) {
     assert_eq!(stopped.code, 1, "{stopped:?}");
     for part in [
         "cluster version 999999",
-        "start the version of oprc",
+        "start the release of oprc",
         "cannot reach",
     ] {
         assert!(stopped.out.contains(part), "{part}: {stopped:?}");

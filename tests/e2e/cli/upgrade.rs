@@ -24,7 +24,7 @@ async fn check_names_obstacles(kind: Kind) {
     .await;
     for part in [
         "can be upgraded now",
-        "the hosts and this program have cluster version",
+        "the cluster and this program have version",
         "fewer than three replicas",
     ] {
         assert!(possible.contains(part), "{part}: {possible}");

@@ -1,4 +1,4 @@
-//! The picture of the console in README.md. `scripts/console-screenshot` makes it.
+//! The picture of the console in the guide. `scripts/console-screenshot` makes it.
 
 use std::fs;
 

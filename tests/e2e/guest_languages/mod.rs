@@ -12,6 +12,7 @@ mod project_deployments;
 mod projects;
 mod rust_sdk;
 mod schemas;
+mod sdk_update;
 mod values;
 
 use std::fs;

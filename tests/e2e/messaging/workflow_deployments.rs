@@ -109,7 +109,7 @@ fn trial_replays_a_sample_of_a_common_path_and_finds_a_rare_one() {
 /// Starts workflows that both editions can continue, and waits until all of them wait.
 async fn start_waiting(class: &Class, numbers: std::ops::Range<u32>) {
     let start = async |number: u32| {
-        saga::start(&class.object(&number.to_string()), "relay", json!(["peer"])).await;
+        saga::start(&class.object(number.to_string()), "relay", json!(["peer"])).await;
     };
     futures::stream::iter(numbers)
         .for_each_concurrent(32, start)

@@ -164,7 +164,7 @@ async fn edits_are_recorded_with_their_authors(kind: Kind) {
     let log = [records(&diaries).await, records(&store).await].concat();
     let caller = format!("key:{name}");
     assert_eq!(
-        Value::from_iter(log.iter().map(brief)),
+        log.iter().map(brief).collect::<Value>(),
         json!([
             [caller, "replace-object", "o", { "set": ["text"] }],
             [caller, "change-object", "o", { "removed": ["text"] }],

@@ -93,10 +93,7 @@ fn an_unknown_format_is_refused() {
         let before = std::fs::read(file).unwrap();
         std::fs::write(file, "999999\n").unwrap();
         let complaint = up(&server, &listen, data.to_str().unwrap()).await;
-        assert!(
-            complaint.contains("format") && complaint.contains("999999"),
-            "{complaint}"
-        );
+        assert!(complaint.contains("cluster version 999999"), "{complaint}");
         std::fs::write(file, before).unwrap();
         server.launch().await;
         assert_eq!(

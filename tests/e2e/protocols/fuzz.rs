@@ -14,6 +14,7 @@ use oprc_mesh::testing::{ForeignClient, ForeignQuery};
 use oprc_tests::grpc::{call, pb};
 use oprc_tests::zenoh_client::ZenohClient;
 use oprc_tests::{Class, Kind, Resources, Server, both, eventually, guests, raw_http, seed};
+use oprc_types::version::ClusterVersion;
 use oprc_types::wire::{Op, ReadStatus, Request as Asked};
 use prost::Message as _;
 use rand::rngs::StdRng;
@@ -300,7 +301,8 @@ async fn publications(stranger: &ForeignClient, node: &str, rng: &mut StdRng, co
     for _ in 0..count {
         let key = keys.choose(rng).unwrap();
         let meant = Asked {
-            version: 1,
+            version: ClusterVersion::NEWEST.0,
+            newest_version: ClusterVersion::NEWEST.0,
             correlation: rng.random(),
             reply_to: 7,
             timeout_ms: 100,

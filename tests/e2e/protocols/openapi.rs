@@ -117,6 +117,10 @@ async fn cluster_management(own_log: &Class) -> Vec<Reply> {
     vec![
         http.get("/api/v1/cluster").send().await.expect(200),
         http.post("/api/v1/cluster/verify").send().await.expect(202),
+        http.post("/api/v1/cluster/finalize")
+            .send()
+            .await
+            .expect(200),
         http.post(format!(
             "/api/v1/cluster/split?partition={}/0",
             own_log.name

@@ -57,7 +57,7 @@ impl Worker {
         self.get(&format!("{}/{verb}", self.run), &payload).await
     }
 
-    /// Follows notices until it gets a run.
+    /// Follows notices until it gets a run, which no `take` of another version has got before.
     async fn take(&mut self) -> Value {
         loop {
             let (_, host) = timeout(PATIENCE, self.client.next())
@@ -66,7 +66,12 @@ impl Worker {
                 .unwrap();
             let host = str::from_utf8(&host).unwrap();
             self.run = format!("oprc/runs/{host}/{}/{}", self.id, unique("run"));
-            if let Some(run) = self.send("take", Value::Null).await.get("run") {
+            for other in [Value::Null, json!({"protocol": 2})] {
+                let refusal = self.send("take", other).await;
+                let detail = refusal["detail"].as_str().unwrap_or_default();
+                assert!(detail.contains("speaks version 1 of"), "{refusal}");
+            }
+            if let Some(run) = self.send("take", json!({"protocol": 1})).await.get("run") {
                 return run.clone();
             }
         }

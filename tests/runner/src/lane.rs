@@ -58,7 +58,7 @@ impl Lane {
             Self::Computing
         } else if name.starts_with("tests/e2e guest_languages::") {
             Self::Languages
-        } else if name.starts_with("tests/e2e ") {
+        } else if name.starts_with("tests/e2e ") || name.starts_with("tests/fixtures ") {
             Self::EndToEnd
         } else if name.starts_with("tests/cluster ") {
             Self::Cluster

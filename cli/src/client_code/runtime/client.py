@@ -357,7 +357,7 @@ def _problem(status: int, headers: Any, document: dict[str, Any]) -> CallError:
     outcome = document.get("outcome", "unknown" if code in _UNCERTAIN else "not-run")
     # the result of an earlier attempt was too large to store
     took_effect = is_replayed and code == "payload-too-large"
-    is_uncertain = outcome == "unknown" or took_effect
+    is_uncertain = outcome != "not-run" or took_effect
     failure = CallError(code, document.get("detail", ""), is_uncertain, document.get("error"))
     failure._can_retry = code in _TEMPORARY and not is_replayed
     retry_after = headers.get("Retry-After", "")

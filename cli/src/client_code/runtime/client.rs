@@ -486,7 +486,7 @@ impl MyClass {
         let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let ProblemDocument { code, detail, outcome, error } = problem;
         let is_replayed = header("Idempotency-Replayed") == "true";
-        let is_unknown = outcome.map_or(UNCERTAIN.contains(&code.as_str()), |outcome| outcome == "unknown");
+        let is_unknown = outcome.map_or(UNCERTAIN.contains(&code.as_str()), |outcome| outcome != "not-run");
         // the result of an earlier attempt was too large to store
         let took_effect = is_replayed && code == "payload-too-large";
         let retry_after = Duration::from_secs(header("Retry-After").parse().unwrap_or(0));

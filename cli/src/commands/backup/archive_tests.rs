@@ -7,8 +7,8 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::{RawQuery, State};
 use axum::routing::post;
-use oprc_types::catalog::CLUSTER_VERSION;
 use oprc_types::clock::now_ms;
+use oprc_types::version::ClusterVersion;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -27,7 +27,7 @@ struct Gateway {
 fn positions() -> String {
     let group = json!({ "host": "h", "group": 0, "term": 1, "index": 1 });
     let positions = json!({
-        "backup": 1, "cluster": "00000000000000c1", "time_ms": now_ms(), "cluster_version": CLUSTER_VERSION,
+        "backup": 1, "cluster": "00000000000000c1", "time_ms": now_ms(), "cluster_version": ClusterVersion::NEWEST.0,
         "groups": [group], "components": [Digest::of(b"").to_string()],
     });
     positions.to_string()

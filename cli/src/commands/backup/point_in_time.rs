@@ -363,7 +363,7 @@ mod tests {
     fn manifest(time_ms: u64, index: u64) -> Manifest {
         let cluster = "a".to_owned();
         Manifest {
-            cluster_version: oprc_types::catalog::CLUSTER_VERSION,
+            cluster_version: oprc_types::version::ClusterVersion::NEWEST.0,
             created_at_ms: time_ms,
             origin: Origin { cluster, time_ms },
             groups: vec![GroupState {

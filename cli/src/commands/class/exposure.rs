@@ -31,6 +31,7 @@ fn row(points: &EntryPoints) -> [String; 3] {
         Audience::Users => "all signed-in users",
         Audience::AuthorizedUsers => "users, if authorize agrees",
         Audience::ScopeCall => "only the scope call",
+        Audience::Unknown => "callers that only a later oprc can name",
     };
     [
         audience.to_owned(),

@@ -8,7 +8,7 @@ pub(crate) mod status;
 mod verify;
 
 use clap::{Args, Subcommand};
-use oprc_gateway::documents::{BegunSplitDocument, HostStateDocument};
+use oprc_gateway::documents::{BegunSplitDocument, FinalizedDocument, HostStateDocument};
 
 use self::audit::AuditArgs;
 use self::doctor::DoctorArgs;
@@ -16,7 +16,7 @@ use self::doctor::upgrade::UpgradeArgs;
 use self::grid::GridCommand;
 use self::recover::RecoverArgs;
 use self::verify::VerifyArgs;
-use crate::client::{Client, Remote, RemoteGroup};
+use crate::client::{Client, ClientArgs, Remote, RemoteGroup};
 use crate::failure::Result;
 use crate::server::command::ServerSettings;
 
@@ -53,6 +53,10 @@ pub(crate) enum ClusterCommand {
     ///
     /// Changes nothing. The exit code is 1 if a problem must be solved first.
     CheckUpgrade(Remote<UpgradeArgs>),
+    /// End an upgrade: turn on the formats and features of the new release
+    ///
+    /// All hosts and gateways must run that release. Afterwards none can go back to an earlier one.
+    Finalize(ClientArgs),
 }
 
 #[derive(Debug, Args)]
@@ -79,6 +83,7 @@ pub(crate) async fn run(command: ClusterCommand, settings: &ServerSettings) -> R
         ClusterCommand::Remove(command) => change_host(command, "remove").await,
         ClusterCommand::Split(command) => command.run(split).await,
         ClusterCommand::CheckUpgrade(command) => command.run(doctor::upgrade::run).await,
+        ClusterCommand::Finalize(args) => args.run(print_finalized).await,
     }
 }
 
@@ -107,4 +112,20 @@ async fn split(client: &Client, of: OfPartition) -> Result<()> {
     };
     let request = client.post(&["cluster", "split"]);
     request.query("partition", [of.partition]).show(text).await
+}
+
+/// Makes the newest cluster version of the hosts the active one.
+pub(crate) async fn finalize(client: &Client) -> Result<FinalizedDocument> {
+    client.post(&["cluster", "finalize"]).read().await
+}
+
+async fn print_finalized(client: &Client) -> Result<()> {
+    let finalized = finalize(client).await?;
+    let active = finalized.cluster_version;
+    let text = if finalized.previous_version == active {
+        format!("nothing has changed: version {active} is active, and no host has a newer one")
+    } else {
+        format!("the cluster has version {active} now")
+    };
+    client.print(&finalized, &text)
 }

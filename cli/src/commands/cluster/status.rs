@@ -55,6 +55,7 @@ pub(crate) async fn run(client: &Client) -> Result<()> {
     let unread = "stopped work may be missing, because some hosts or partitions do not respond";
     let warnings = [
         Vec::from_iter((!is_complete).then(|| unread.to_owned())),
+        Vec::from_iter(unfinished_upgrade(&cluster)),
         cluster.warnings,
         cluster.placement_warnings,
         cluster.suspended,
@@ -66,6 +67,20 @@ pub(crate) async fn run(client: &Client) -> Result<()> {
         client.note(&format!("warning: {warning}"));
     }
     Ok(())
+}
+
+/// What to do if hosts support a newer version than the active one.
+fn unfinished_upgrade(cluster: &ClusterDocument) -> Option<String> {
+    let versions = cluster.hosts.iter().map(|host| host.cluster_version);
+    let active = cluster.cluster_version;
+    let newest = versions.clone().max().filter(|newest| *newest > active)?;
+    let next = match versions.filter(|version| *version < newest).count() {
+        0 => "when you no longer want to go back, run `oprc cluster finalize`".to_owned(),
+        behind => format!("{behind} of {} hosts lack it", cluster.hosts.len()),
+    };
+    Some(format!(
+        "the upgrade from cluster version {active} to {newest} is not finalised: {next}"
+    ))
 }
 
 pub(super) async fn read_cluster(client: &Client) -> Result<ClusterDocument> {
@@ -181,7 +196,7 @@ fn stopped_work(classes: &[ClassActivityDocument]) -> String {
     let lines: String = classes.iter().map(line).collect();
     lines
         + "`oprc work ls CLASS --state paused,dead-letter` shows why, and `oprc work retry CLASS` \
-           continues this work"
+           continues this work; a signal or a released turn needs its id"
 }
 
 fn host_table(cluster: &ClusterDocument) -> String {

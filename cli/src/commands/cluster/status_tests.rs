@@ -22,6 +22,13 @@ fn unknown_values_are_dashes() {
 }
 
 #[test]
+fn members_and_states_of_a_later_release_are_no_error() {
+    let host = json!({ "id": "00000000000000ab", "zone": "", "state": "later", "more": 1 });
+    let cluster = json!({ "hosts": [host], "groups": [], "partitions": [], "more": 1 });
+    assert!(text(&cluster_document(cluster)).contains("unknown"));
+}
+
+#[test]
 fn halted_replica_is_named_with_the_reason() {
     let cluster = json!({
         "hosts": [{ "id": "00000000000000ab", "zone": "", "state": "alive" }],

@@ -50,6 +50,7 @@ pub(crate) struct DeployArgs {
     /// one that the manifest names]
     ///
     /// With `@sha256:DIGEST` at the end, a remote component is deployed only if it has this digest.
+    /// Downloads from registries are experimental: a later release may change them.
     #[arg(value_name = "FILE.wasm|URL")]
     pub(crate) component: Option<PathBuf>,
     /// Name of the class [default: all classes of the manifest, or the name of the file]

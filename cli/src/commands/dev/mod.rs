@@ -23,6 +23,7 @@ use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::deploy::{DEFAULT_MANIFEST, needs_workers};
+use super::update_sdk::warn_if_outdated;
 use crate::client::{Client, ClientArgs};
 use crate::failure::{Failure, Result};
 use crate::server::command::ServerSettings;
@@ -57,6 +58,7 @@ pub(crate) async fn run(dir: &Path, client: ClientArgs, settings: &ServerSetting
             dir.display()
         )));
     }
+    warn_if_outdated(dir);
     match free_address(client.server.first()).await {
         Some(listen) => {
             let data_dir = dir.join(DEFAULT_DATA_DIR);
@@ -130,7 +132,10 @@ async fn run_with_server(
         if client.key.is_none() && client.key_file.is_none() {
             client.key_file = root_key_file;
         }
-        run_session(dir, &Client::new(&client)?, Some(port)).await
+        let client = Client::new(&client)?;
+        // Nobody goes back to an earlier release with the data of an edit loop.
+        super::cluster::finalize(&client).await?;
+        run_session(dir, &client, Some(port)).await
     });
     run_together(server, session, &stop).await
 }

@@ -118,8 +118,9 @@ pub(crate) fn merge(lists: &[LogLineList], count: usize) -> LogLineList {
 /// Whether a line is newer than the list of its class. Clocks differ, so it is compared with the
 /// last line of its own host. The lines of a host without one were too old for the list.
 fn is_after(line: &LogLineDocument, list: &LogLineList) -> bool {
-    let last = list.items.iter().rfind(|listed| listed.host == line.host);
-    last.or(list.items.first())
+    let newest = list.items.iter().rfind(|listed| listed.host == line.host);
+    newest
+        .or(list.items.first())
         .is_none_or(|listed| line.time_us > listed.time_us)
 }
 

@@ -1,7 +1,7 @@
 //! The state of this process on the mesh, and the calling side of a mesh call.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -13,6 +13,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::cluster_directory::Directory;
 use crate::error::MeshError;
+use crate::node::caller_versions::CallerVersions;
 use crate::node::lost_replies::LostReplies;
 use crate::node::pending_calls::{PendingCall, PendingCalls, decode_reply};
 use crate::node::worker_directory::WorkerDirectory;
@@ -28,9 +29,8 @@ use crate::transport::traffic_class::TrafficClass;
 use oprc_telemetry::trace::{KeyValue, Span, SpanKind};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::NodeId;
-use oprc_types::wire::{
-    Answer, JoinFault, Op, Operation as _, ReadCatalog, Reply, Request, VERSION,
-};
+use oprc_types::version::ClusterVersion;
+use oprc_types::wire::{Answer, JoinFault, Op, Operation as _, ReadCatalog, Reply, Request};
 
 /// The state that all parts of [`crate::Mesh`] share.
 pub(crate) struct MeshNode {
@@ -44,6 +44,9 @@ pub(crate) struct MeshNode {
     pub(crate) shutdown: CancellationToken,
     pub(crate) pending_calls: PendingCalls,
     pub(crate) lost_replies: LostReplies,
+    pub(crate) caller_versions: CallerVersions,
+    /// Logs that the cluster has a version which this process lacks.
+    outdated: Once,
     pub(crate) inbox: Inbox,
     pub(crate) peer_routes: PeerRoutes,
     pub(crate) addresses: Arc<Mutex<AddressBook>>,
@@ -79,6 +82,8 @@ impl MeshNode {
             shutdown: CancellationToken::new(),
             pending_calls: PendingCalls::default(),
             lost_replies: LostReplies::default(),
+            caller_versions: CallerVersions::default(),
+            outdated: Once::new(),
             inbox: Inbox(random_id()),
             peer_routes: PeerRoutes::default(),
             addresses: Arc::default(),
@@ -278,6 +283,13 @@ impl MeshNode {
         let Ok(reply) = sent.reply(deadline).await else {
             return false;
         };
+        let active = ClusterVersion(reply.version);
+        if active > ClusterVersion::newest() {
+            let log =
+                || tracing::error!("the cluster of host {node} {}", active.unsupported_text());
+            self.outdated.call_once(log);
+        }
+
         let code = reply.problem.map(|problem| problem.kind());
         self.directory
             .set_available(node, code != Some(Code::Unavailable));
@@ -308,7 +320,8 @@ impl MeshNode {
         let is_catalog = matches!(op, Some(Op::ReadCatalog(_)));
         let class = TrafficClass::of(op.as_ref());
         let request = Request {
-            version: VERSION,
+            version: self.directory.version().0,
+            newest_version: ClusterVersion::newest().0,
             correlation: call.correlation,
             reply_to: self.inbox.0,
             timeout_ms: (deadline - Instant::now()).as_millis() as u64,

@@ -1,6 +1,7 @@
 //! This process as a node of the mesh: its calls to others, the requests that it serves, and the
 //! liveness of other nodes.
 
+mod caller_versions;
 pub(crate) mod detours;
 pub(crate) mod directory_updates;
 mod failure_detector;

@@ -9,7 +9,7 @@ use crate::routing::peer_routes::PeerRoute;
 use crate::transport::key_expressions::{Inbox, Route};
 use crate::transport::traffic_class::TrafficClass;
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::wire::{Answer, Reply, VERSION};
+use oprc_types::wire::{Answer, Reply};
 
 /// The pause before a caller repeats a request whose reply did not fit. It is long, because each
 /// attempt computes the reply again.
@@ -31,18 +31,23 @@ impl ReplyRoute {
         };
         let route = self.peer_route.apply(Route::Replies(self.inbox));
         let send = |reply: Vec<u8>| session.send(&route, self.class, reply);
-        send_or_replace(self.correlation, result, send)
+        let empty = Reply {
+            version: node.directory.version().0,
+            correlation: self.correlation,
+            ..Reply::default()
+        };
+        send_or_replace(&empty, result, send)
             .inspect_err(|error| node.lost_replies.record(error))
             .is_ok()
     }
 }
 
-/// Sends `result`, or otherwise an error in its place.
+/// Sends `result` in the `empty` reply, or otherwise an error in its place.
 ///
 /// # Errors
 /// `result` was not sent.
 fn send_or_replace(
-    correlation: u64,
+    empty: &Reply,
     result: Result<Answer, Problem>,
     send: impl Fn(Vec<u8>) -> Result<(), MeshError>,
 ) -> Result<(), MeshError> {
@@ -50,9 +55,9 @@ fn send_or_replace(
         Err(problem) if problem.execution() == Execution::NotRun => Execution::NotRun,
         _ => Execution::Unknown,
     };
-    send(encode(correlation, result)).inspect_err(|_| {
+    send(encode(empty, result)).inspect_err(|_| {
         // if the queue rejects this too, the call ends at its deadline
-        let _ = send(encode(correlation, Err(queue_is_full(execution))));
+        let _ = send(encode(empty, Err(queue_is_full(execution))));
     })
 }
 
@@ -65,12 +70,8 @@ fn queue_is_full(execution: Execution) -> Problem {
         .retry_after_ms(RETRY_AFTER_MS)
 }
 
-fn encode(correlation: u64, result: Result<Answer, Problem>) -> Vec<u8> {
-    let mut reply = Reply {
-        version: VERSION,
-        correlation,
-        ..Reply::default()
-    };
+fn encode(empty: &Reply, result: Result<Answer, Problem>) -> Vec<u8> {
+    let mut reply = empty.clone();
     match result {
         Ok(answer) => reply.answer = Some(answer),
         Err(problem) => reply.problem = Some(problem),
@@ -90,7 +91,11 @@ mod tests {
     /// The replies that a queue gets which has capacity only for small messages.
     fn sent_by_full_queue(result: Result<Answer, Problem>) -> Vec<Reply> {
         let sent = RefCell::new(Vec::new());
-        let _ = send_or_replace(u64::MAX, result, |reply| {
+        let empty = Reply {
+            correlation: u64::MAX,
+            ..Reply::default()
+        };
+        let _ = send_or_replace(&empty, result, |reply| {
             if reply.len() > SMALL_MESSAGE_BYTES {
                 return Err(MeshError::Congested { peer: "p".into() });
             }

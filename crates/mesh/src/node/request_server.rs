@@ -27,7 +27,7 @@ use crate::transport::traffic_class::TrafficClass;
 use oprc_telemetry::trace::Span;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::NodeId;
-use oprc_types::wire::{Answer, Op, Request, UNKNOWN_OPERATION, VERSION};
+use oprc_types::wire::{Answer, Op, Request, UNKNOWN_OPERATION};
 
 /// Concurrent requests of one [`RequestKind`]; one more is `overloaded`.
 const REQUESTS_MAX: usize = 8_192;
@@ -263,6 +263,8 @@ fn begin<'a>(
     handler: &'a dyn OperationHandler,
     request: &mut Request,
 ) -> Result<(Work<'a>, Instant), Problem> {
+    let active = node.directory.version();
+    node.caller_versions.admit(request, active)?;
     // Pings are answered in a task, so that a host whose threads hang counts as lost, and the calls
     // to it end.
     if request.op.is_none() && !handler.is_available() {
@@ -270,12 +272,6 @@ fn begin<'a>(
             Code::Unavailable,
             "the host can commit nothing",
         ));
-    }
-    let version = request.version;
-    if version > VERSION {
-        let detail =
-            format!("the request has mesh version {version}; this host supports {VERSION}");
-        return Err(Problem::not_run(Code::Unavailable, detail));
     }
     let Some(op) = request.op.take() else {
         return Err(no_operation());

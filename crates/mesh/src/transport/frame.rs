@@ -172,4 +172,9 @@ mod tests {
             assert_eq!(Frame::unpack("key", &payload), None);
         }
     }
+
+    #[test]
+    fn hash_of_a_key_never_changes() {
+        assert_eq!(key_hash("a/key"), 0xc7bf_e2a1_ae18_99a7);
+    }
 }

@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn number_depends_on_the_patterns_and_is_not_that_of_a_class() {
+    fn number_never_changes_and_is_not_that_of_a_class() {
         let shop = team(&["Shop*"]);
         assert_eq!(shop.number(), 0xb2ea_3846_cd23_a09f);
         assert_ne!(team(&["A", "B"]), team(&["AB"]));

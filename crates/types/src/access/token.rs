@@ -152,4 +152,12 @@ mod tests {
             assert_eq!(Token::parse(bad), None, "{bad}");
         }
     }
+
+    #[test]
+    fn stored_hash_never_changes() {
+        assert_eq!(
+            format!("{:x}", Token::new(0xab, [7; 32]).hash().hash),
+            "01326f5636fe6d1515cea28ab968dd9d4e54e21a0cf1fcf1e98fdf8006d67ed4"
+        );
+    }
 }

@@ -82,4 +82,10 @@ mod tests {
         assert_eq!(jwt_caller("key:ci"), None);
         assert_eq!(user_id(&jwt_caller("key%3Aci").unwrap()), "key%3Aci");
     }
+
+    /// The ids of a caller's calls contain its name.
+    #[test]
+    fn name_of_a_caller_never_changes() {
+        assert_eq!(jwt_caller("a|b 5%ü").unwrap(), "jwt:a|b%205%25%C3%BC");
+    }
 }

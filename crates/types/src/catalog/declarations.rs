@@ -4,6 +4,7 @@
 //! can also return it from `oprc:odgm/declared-classes.describe`.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
 use serde::Deserialize;
 
@@ -79,36 +80,41 @@ impl Declarations {
     /// What applies to a component without the section: it is one class with all exports.
     pub const IMPLICIT: &[u8] = br#"{"Any": {}}"#;
 
-    /// Parses the content of the section.
+    /// Checks the content of the section against the limits of a deployment.
+    ///
+    /// # Errors
+    /// `invalid-component` with the reason.
+    pub fn check(section: &[u8]) -> Result<(), Problem> {
+        if section.len() > Self::BYTES_MAX {
+            let reason = format!("it has more than {} bytes", Self::BYTES_MAX);
+            return Err(invalid_section(reason));
+        }
+        let Self(classes) = Self::parse(section)?;
+        if !(1..=CLASSES_MAX).contains(&classes.len()) {
+            let reason = format!("it must have 1 to {CLASSES_MAX} classes");
+            return Err(invalid_section(reason));
+        }
+        for (name, class) in &classes {
+            ClassName::parse(name).map_err(invalid_section)?;
+            if class.methods.len() > LISTED_METHODS_MAX {
+                let reason = format!("{name} has more than {LISTED_METHODS_MAX} methods");
+                return Err(invalid_section(reason));
+            }
+            for method in class.methods.keys() {
+                MethodName::parse(method).map_err(invalid_section)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Parses the content of a section that has passed [`Self::check`], in this release or an
+    /// earlier one.
     ///
     /// # Errors
     /// `invalid-component` with the reason.
     pub fn parse(section: &[u8]) -> Result<Self, Problem> {
-        let parse = || -> Result<Self, Box<dyn std::error::Error>> {
-            if section.len() > Self::BYTES_MAX {
-                return Err(format!("it has more than {} bytes", Self::BYTES_MAX).into());
-            }
-            let classes: BTreeMap<String, ClassDeclaration> = serde_json::from_slice(section)?;
-            if !(1..=CLASSES_MAX).contains(&classes.len()) {
-                return Err(format!("it must have 1 to {CLASSES_MAX} classes").into());
-            }
-            for (name, class) in &classes {
-                ClassName::parse(name)?;
-                if class.methods.len() > LISTED_METHODS_MAX {
-                    return Err(format!("{name} has more than {LISTED_METHODS_MAX} methods").into());
-                }
-                for method in class.methods.keys() {
-                    MethodName::parse(method)?;
-                }
-            }
-            Ok(Self(classes))
-        };
-        parse().map_err(|error| {
-            let reason = truncated(&error.to_string(), KIB);
-            invalid(format!(
-                "the section {} is invalid: {reason}",
-                Self::SECTION
-            ))
+        serde_json::from_slice(section).map(Self).map_err(|error| {
+            invalid_section(error).hint("if a newer SDK has built it, upgrade the hosts first")
         })
     }
 
@@ -245,6 +251,12 @@ fn check_single_marks(settings: &ClassSettings) -> Result<(), Problem> {
     Ok(())
 }
 
+fn invalid_section(reason: impl Display) -> Problem {
+    let reason = truncated(&reason.to_string(), KIB);
+    let section = Declarations::SECTION;
+    invalid(format!("the section {section} is invalid: {reason}"))
+}
+
 fn invalid(detail: String) -> Problem {
     Problem::new(Code::InvalidComponent, detail)
 }
@@ -271,6 +283,7 @@ mod tests {
             settings: Manifest::parse(manifest).unwrap().settings,
             ..Class::default()
         };
+        Declarations::check(section.as_bytes())?;
         let declarations = Declarations::parse(section.as_bytes())?;
         declarations
             .class(&name)?

@@ -179,6 +179,7 @@ mod tests {
                 replicas,
                 groups: 1,
                 partitions: 16,
+                cluster_version: 0,
             });
             Redundancy::of(&view, |_| true, |_, _| false).with_one_copy
         };

@@ -6,13 +6,7 @@ use super::labels::Labels;
 use super::settings::Schedule;
 use crate::access::{ApiKey, ClassPattern, ClassPatterns};
 use crate::id::{ClassName, GroupId, NodeId, ObjectId, PartitionId, function_call_slot};
-
-/// The version of everything that hosts store and replicate: data directories, log entries and how
-/// they are applied, snapshots, backups and archives. A program refuses data and hosts of any other
-/// version.
-///
-/// Unreleased builds have used the lower numbers.
-pub const CLUSTER_VERSION: u32 = 30;
+use crate::version::ClusterVersion;
 
 /// The Raft group of the catalog itself.
 pub const CATALOG_GROUP: GroupId = GroupId(0);
@@ -59,7 +53,7 @@ pub struct Suspension {
     pub quarantined: Vec<String>,
 }
 
-/// How a cluster was founded: the first record of its catalog.
+/// How a cluster was founded, and its active version: the first record of its catalog.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Founding {
     /// Random id of the cluster; never 0.
@@ -77,6 +71,9 @@ pub struct Founding {
     /// Number of partitions of the default grid.
     #[prost(uint32, tag = "5")]
     pub partitions: u32,
+    /// The active [`ClusterVersion`]. At first, it is the newest one of the founder.
+    #[prost(uint32, tag = "6")]
+    pub cluster_version: u32,
 }
 
 /// A host of the cluster.
@@ -91,7 +88,7 @@ pub struct Node {
     /// The desired state.
     #[prost(enumeration = "NodeState", tag = "3")]
     pub state: i32,
-    /// The [`CLUSTER_VERSION`] of its build.
+    /// The newest [`ClusterVersion`] that the program of its latest start supports.
     #[prost(uint32, tag = "4")]
     pub cluster_version: u32,
     /// Its latest start; absent until a restored host has started.
@@ -201,6 +198,21 @@ pub struct PartitionInfo {
 }
 
 impl CatalogView {
+    /// The active version; the oldest one until the catalog is known.
+    pub fn version(&self) -> ClusterVersion {
+        let active = self.founding.map_or(0, |it| it.cluster_version);
+        ClusterVersion(active).max(ClusterVersion::OLDEST)
+    }
+
+    /// The newest version that a host supports, and to which the cluster can be finalised once all
+    /// of them do.
+    pub fn newest_version(&self) -> ClusterVersion {
+        let members = self.nodes.iter();
+        let members = members.filter(|node| node.state() != NodeState::Removed);
+        let versions = members.map(|node| ClusterVersion(node.cluster_version));
+        versions.fold(self.version(), ClusterVersion::max)
+    }
+
     /// The deployed class with this name.
     pub fn class(&self, name: &str) -> Option<&Class> {
         self.classes.get(name).map(|class| &**class)

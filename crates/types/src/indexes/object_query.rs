@@ -327,4 +327,13 @@ mod tests {
         };
         assert!(plan(twice).unwrap_err().contains("\"a\" twice"));
     }
+
+    #[test]
+    fn checksum_in_a_cursor_never_changes() {
+        let plan = plan_of("at>2026-12-24", "-at").unwrap();
+        assert_eq!(
+            u64::from_be_bytes(plan.order_checksum()),
+            0x73d9_b663_8bb7_48f7
+        );
+    }
 }

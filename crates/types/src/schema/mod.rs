@@ -11,6 +11,7 @@ mod from_wit;
 mod keywords;
 mod method;
 mod text;
+mod tolerant;
 
 pub use keywords::{Additional, Definitions, JsonType, Schema};
 pub use method::{MethodSchema, ParamSchema};

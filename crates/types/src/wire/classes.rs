@@ -36,6 +36,7 @@ pub struct ChunkStored {
 
 /// Deploys classes whose components the host has stored: all of them, or none.
 #[derive(Clone, PartialEq, prost::Message)]
+#[allow(clippy::struct_excessive_bools, reason = "a protobuf message")]
 pub struct Deploy {
     /// At least one class.
     #[prost(message, repeated, tag = "1")]

@@ -4,8 +4,6 @@ use super::operations::{Answer, Op};
 use super::trace::Trace;
 use crate::error::Problem;
 
-/// The version of the envelope and of the meaning of the operations.
-pub const VERSION: u32 = 8;
 /// The detail of the problem with which a host answers an operation of a newer version. Never
 /// changes: callers compare it.
 pub const UNKNOWN_OPERATION: &str = "this host does not know the requested operation";
@@ -13,7 +11,8 @@ pub const UNKNOWN_OPERATION: &str = "this host does not know the requested opera
 /// The envelope of a request.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Request {
-    /// See [`VERSION`].
+    /// The active [`crate::version::ClusterVersion`] as the caller knows it, which decides what the
+    /// operation means.
     #[prost(uint32, tag = "1")]
     pub version: u32,
     /// Chosen by the caller and repeated in the reply.
@@ -36,10 +35,13 @@ pub struct Request {
     /// 0 if the receiver runs it.
     #[prost(uint64, tag = "7")]
     pub forward_to: u64,
+    /// The newest version that the caller supports.
+    #[prost(uint32, tag = "8")]
+    pub newest_version: u32,
     /// The operation.
     #[prost(
         oneof = "Op",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 30, 31, 44, 45, 50, 51, 70, 72, 74, 79, 80, 83, 84, 85, 86, 90, 91, 92, 95, 96, 97, 98, 99, 100, 101, 102, 103, 104, 110, 111, 130, 131, 160, 170, 171, 172, 173, 180"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 30, 31, 44, 45, 50, 51, 70, 72, 74, 79, 80, 83, 84, 85, 86, 90, 91, 92, 95, 96, 97, 98, 99, 100, 101, 102, 103, 104, 110, 111, 130, 131, 160, 170, 171, 172, 173, 180, 190"
     )]
     pub op: Option<Op>,
 }
@@ -47,7 +49,7 @@ pub struct Request {
 /// The envelope of a response.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Reply {
-    /// See [`VERSION`].
+    /// The active [`crate::version::ClusterVersion`] as the host knows it.
     #[prost(uint32, tag = "1")]
     pub version: u32,
     /// That of the request.
@@ -59,7 +61,7 @@ pub struct Reply {
     /// The result; absent if the operation failed.
     #[prost(
         oneof = "Answer",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 30, 31, 44, 45, 50, 51, 74, 79, 80, 83, 84, 85, 86, 91, 92, 95, 96, 97, 98, 99, 100, 101, 102, 103, 104, 110, 111, 131, 160, 170, 171, 172, 173, 180"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 30, 31, 44, 45, 50, 51, 74, 79, 80, 83, 84, 85, 86, 91, 92, 95, 96, 97, 98, 99, 100, 101, 102, 103, 104, 110, 111, 131, 160, 170, 171, 172, 173, 180, 190"
     )]
     pub answer: Option<Answer>,
 }

@@ -35,6 +35,8 @@ pub enum ConditionKind {
     FileDamaged = 10,
     /// Round trips to most other hosts take longer than a cluster supports.
     LinksSlow = 11,
+    /// The host has started without the machine code of deployed classes, and compiles them.
+    Compiling = 12,
 }
 
 /// How much a condition impairs a leader, in ascending order. The least impaired replica of a group
@@ -46,12 +48,14 @@ pub enum Severity {
     Healthy = 0,
     /// It serves reads and writes, but worse than a healthy host.
     Degraded = 1,
+    /// Calls may wait for its compiler. Unlike a degraded host, it is fully well afterwards.
+    Compiling = 2,
     /// It serves only reads and deletions.
-    ReadOnly = 2,
+    ReadOnly = 3,
     /// It commits nothing.
-    Unavailable = 3,
+    Unavailable = 4,
     /// It is about to stop.
-    Stopping = 4,
+    Stopping = 5,
 }
 
 impl ConditionKind {
@@ -75,6 +79,7 @@ impl ConditionKind {
             Self::GroupHalted => "group-halted",
             Self::StateDamaged => "state-damaged",
             Self::FileDamaged => "file-damaged",
+            Self::Compiling => "compiling",
         }
     }
 
@@ -86,6 +91,7 @@ impl ConditionKind {
             | Self::LinksSlow
             | Self::WrongClock
             | Self::FileDamaged => Severity::Degraded,
+            Self::Compiling => Severity::Compiling,
             Self::DiskFull => Severity::ReadOnly,
             Self::StorageFailed
             | Self::DiskStuck
@@ -108,6 +114,7 @@ impl ConditionKind {
             Self::LinksSlow => "check its network, and other programs that use it",
             Self::WrongClock => "correct its clock",
             Self::Stopping => "start it again",
+            Self::Compiling => "wait until it has compiled them",
             Self::GroupHalted => "restart it with the version that the other hosts run",
             Self::FileDamaged => {
                 "check its disk; it is rebuilt if the other replicas are a majority, otherwise restore a backup"

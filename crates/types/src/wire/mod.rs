@@ -67,7 +67,7 @@ pub use deployments::{
     TrialProgress, TryUpgrade, TryWorkflows, UpgradeTried, WorkflowsTried,
 };
 pub use empty::Empty;
-pub use envelope::{Reply, Request, UNKNOWN_OPERATION, VERSION};
+pub use envelope::{Reply, Request, UNKNOWN_OPERATION};
 pub use events::{
     Emitted, Event, EventPage, EventValues, FieldAction, FieldChange, ObjectAction, OutputStart,
     ReadEvents,
@@ -88,8 +88,8 @@ pub use invocations::{
 };
 pub use jobs::{Failure, JobKind, Outcome, OutcomeKind, StepKind, TaskRun};
 pub use nodes::{
-    CatalogRead, JoinFault, LeaderAnnouncement, Leadership, NodeStatus, ReadCatalog, ReadStatus,
-    ReplicaStatus, SetHost, SplitGroup, StalledReplica, WorkerStatus,
+    CatalogRead, Finalize, Finalized, JoinFault, LeaderAnnouncement, Leadership, NodeStatus,
+    ReadCatalog, ReadStatus, ReplicaStatus, SetHost, SplitGroup, StalledReplica, WorkerStatus,
 };
 pub use objects::{
     AwaitedWorkflow, Field, FieldPage, FieldRead, FieldWrite, ListFields, ListObjects, Object,

@@ -120,6 +120,24 @@ pub struct SplitGroup {
     pub partitions: u64,
 }
 
+/// Makes the newest version of the hosts the active one.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Finalize {}
+
+/// The answer to [`Finalize`].
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Finalized {
+    /// The revision of the catalog from which on the version is active.
+    #[prost(uint64, tag = "1")]
+    pub revision: u64,
+    /// The version that was active before.
+    #[prost(uint32, tag = "2")]
+    pub previous: u32,
+    /// The active version.
+    #[prost(uint32, tag = "3")]
+    pub active: u32,
+}
+
 /// A node leads a partition. Leaders announce this.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, prost::Message)]
 pub struct Leadership {
@@ -340,5 +358,16 @@ mod tests {
         assert_eq!(hidden_removal.whole_catalog(&known), None);
         let other_history = view(7, &[("A", 2), ("B", 5), ("D", 3)]);
         assert_eq!(read.select(&other_history).whole_catalog(&known), None);
+    }
+
+    #[test]
+    fn checksum_of_classes_never_changes() {
+        let class = |name: &str, revision| Class {
+            name: name.into(),
+            revision,
+            ..Class::default()
+        };
+        let classes = [class("A", 3), class("B", 4)].into();
+        assert_eq!(checksum(&classes), 0x0b91_12b1_45d9_14ef);
     }
 }

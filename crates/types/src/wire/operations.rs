@@ -22,7 +22,9 @@ use super::guest_logs::{LogPage, ReadLogs};
 use super::host_to_host::{PeerRequest, PeerResponse};
 use super::http::{HandleHttp, HttpResponse, ReadResponse, ResponsePiece, WriteUpload};
 use super::invocations::{Invocation, ReadInvocation, Submit};
-use super::nodes::{CatalogRead, NodeStatus, ReadCatalog, ReadStatus, SetHost, SplitGroup};
+use super::nodes::{
+    CatalogRead, Finalize, Finalized, NodeStatus, ReadCatalog, ReadStatus, SetHost, SplitGroup,
+};
 use super::objects::{
     FieldPage, FieldRead, ListFields, ListObjects, Object, ObjectAddress, ObjectPage, ReadField,
     WriteObject, Written,
@@ -141,6 +143,9 @@ pub enum Op {
     /// Split the group of several partitions.
     #[prost(message, tag = "86")]
     SplitGroup(SplitGroup),
+    /// Raise the active cluster version.
+    #[prost(message, tag = "190")]
+    Finalize(Finalize),
     /// Change the catalog, and record that in the audit log; answered like the operation that it
     /// contains.
     #[prost(message, tag = "90")]
@@ -217,7 +222,10 @@ pub struct AuditedRequest {
     #[prost(message, repeated, tag = "1")]
     pub descriptions: Vec<AuditedOperation>,
     /// The operation; absent if the sender is newer than this build.
-    #[prost(oneof = "Op", tags = "17, 18, 23, 24, 25, 70, 72, 86, 96, 103, 173")]
+    #[prost(
+        oneof = "Op",
+        tags = "17, 18, 23, 24, 25, 70, 72, 86, 96, 103, 173, 190"
+    )]
     pub op: Option<Op>,
 }
 
@@ -356,6 +364,9 @@ pub enum Answer {
     /// Of [`Op::ReportConnections`].
     #[prost(message, tag = "171")]
     ConnectionsReported(Empty),
+    /// Of [`Op::Finalize`].
+    #[prost(message, tag = "190")]
+    Finalized(Finalized),
     /// Of [`Op::SplitGroup`].
     #[prost(message, tag = "86")]
     GroupSplit(Revision),

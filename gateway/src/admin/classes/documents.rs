@@ -165,6 +165,7 @@ pub struct ClassDocument {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expire_after_hours: Option<u32>,
     /// `reused` if hosts run several turns in one instance; absent if each turn gets a fresh one.
+    /// Reuse is experimental.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub instances: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -369,6 +370,7 @@ pub struct MethodDocument {
     /// What callers send and get: `name`, `params`, `result`, `error` and `$defs`, with the names
     /// of the source and a JSON Schema for each type.
     #[schema(value_type = Object)]
+    #[serde(deserialize_with = "MethodSchema::deserialize_known")]
     pub schema: MethodSchema,
     /// The whole signature in WIT, which carries the values to and from the component. Empty for
     /// an external function or task.
@@ -385,7 +387,7 @@ pub struct MethodDocument {
     /// Each call is asynchronous, and needs an object. Absent unless it is true.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub workflow: bool,
-    /// A worker runs it, without an object. Absent unless it is true.
+    /// A worker runs it, without an object. Absent unless it is true. Workers are experimental.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub external: bool,
 }

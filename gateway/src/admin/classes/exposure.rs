@@ -29,7 +29,7 @@ pub struct EntryPoints {
 
 /// Who reaches an entry point: `anyone` without a token, those `authorized-visitors` to whom
 /// `authorize` agrees, all signed-in `users`, `authorized-users`, or only clients with the
-/// `scope-call`.
+/// `scope-call`. `unknown` is never sent: it stands for the cases of later releases.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Audience {
@@ -38,6 +38,8 @@ pub enum Audience {
     Users,
     AuthorizedUsers,
     ScopeCall,
+    #[serde(other)]
+    Unknown,
 }
 
 impl ExposureDocument {

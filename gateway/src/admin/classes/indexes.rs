@@ -42,6 +42,7 @@ pub enum IndexState {
     /// Some partitions still build it, so queries fail.
     Building,
     /// Some partitions do not respond, or the caller can neither read nor deploy the class.
+    #[serde(other)]
     Unknown,
 }
 

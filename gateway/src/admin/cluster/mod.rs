@@ -3,6 +3,7 @@
 pub(crate) mod archive;
 pub(crate) mod backup;
 mod broken_links;
+pub(crate) mod finalize;
 pub(crate) mod grids;
 pub(crate) mod hosts;
 mod join_faults;

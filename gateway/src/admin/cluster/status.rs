@@ -42,6 +42,9 @@ pub struct ClusterDocument {
     pub id: Option<String>,
     /// The revision of the catalog at this gateway.
     pub revision: u64,
+    /// The active version of the formats and rules. If all hosts have a newer one, the upgrade can
+    /// be finalised.
+    pub cluster_version: u32,
     pub hosts: Vec<HostDocument>,
     pub grids: Vec<GridDocument>,
     /// The Raft group that stores the catalog.
@@ -104,7 +107,7 @@ pub struct HostDocument {
     /// Its release of oprc, such as `0.1.0`; absent if unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// The version of the formats that it stores and replicates.
+    /// The newest cluster version that it supports.
     pub cluster_version: u32,
     /// What is wrong with the whole host, such as `disk-full`; absent if nothing is. It leads only
     /// where no healthier host can.
@@ -127,7 +130,7 @@ impl HostDocument {
     }
 }
 
-/// Whether a host serves.
+/// Whether a host serves. `unknown` is never sent: it stands for the states of later releases.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum HostState {
@@ -137,6 +140,8 @@ pub enum HostState {
     Down,
     Stopping,
     Failed,
+    #[serde(other)]
+    Unknown,
 }
 
 /// Counters of a host's log. Commits that arrive at the same time share entries and synced writes.
@@ -317,6 +322,7 @@ fn cluster_document(
     ClusterDocument {
         id: view.founding.map(|first| format!("{:016x}", first.cluster)),
         revision: view.revision,
+        cluster_version: view.version().0,
         hosts: documents,
         placement_warnings: placement_warnings::describe(view, &grids, catalog_voters(reported)),
         grids,

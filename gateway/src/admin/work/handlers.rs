@@ -63,10 +63,10 @@ pub(crate) struct CancelParams {
 
 /// Cancel an item of work
 ///
-/// A workflow runs on, and its next wait fails. A task replies `cancelled`, an asynchronous call fails,
-/// and a timer is deleted. A lock is released: its call fails and its own writes are dropped, but
-/// what it called stands, and a dead letter lists that. This needs the scope `admin`, or with
-/// `kind=timer` the scope `write` for the class.
+/// A workflow runs on, and its next wait fails. A task replies `cancelled`, an asynchronous call
+/// fails, and a timer is deleted. A lock is released: its call fails and its own writes are
+/// dropped, but what it called stands, and a dead letter lists that. This needs the scope `admin`,
+/// or with `kind=timer` the scope `write` for the class.
 #[utoipa::path(post, path = "/api/v1/classes/{class}/work/{work}/cancel", operation_id = "cancelWork", params(FilterParams, CancelParams),
     responses((status = 204, description = "The cancellation is durable.")))]
 pub(crate) async fn cancel(

@@ -370,6 +370,7 @@ impl FakeHost {
             Op::ReadConfig(_) => Answer::Config(config()),
             Op::ReadAuditLog(read) => Answer::AuditLog(audit_log::read(&read)),
             Op::ChangeGrid(_) => Answer::GridChanged(revision()),
+            Op::Finalize(_) => Answer::Finalized(oprc_types::wire::Finalized::default()),
             Op::SplitGroup(_) => Answer::GroupSplit(revision()),
             Op::Peer(_)
             | Op::CancelCall(_)

@@ -33,6 +33,9 @@ pub struct CompilerConfig {
     /// Memory for one compilation. The host lowers it so that all together fit into their part of
     /// its memory. Enforced on Linux only.
     pub memory_mib: u64,
+    /// How long a host that starts waits for the code of the deployed classes, before it reports
+    /// that it is ready.
+    pub startup_wait: Duration,
 }
 
 /// Where the compiler runs.
@@ -51,12 +54,13 @@ pub enum CompilerProgram {
     ThisProcess,
 }
 
-/// Why a component is loaded. That decides how long its compilation may take.
+/// Why a component is loaded. That decides how long its compilation may take, and what is checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LoadPurpose {
-    /// A client deploys it. Possibly no host has compiled it before.
+    /// A client deploys it for the first time. All checks and limits apply.
     Deployment,
-    /// A deployed class needs it.
+    /// A deployment has accepted it, possibly that of an earlier release. The checks and limits of
+    /// deployments do not apply, so that a stricter one stops no class that runs.
     Calls,
 }
 
@@ -82,6 +86,7 @@ impl CompilerConfig {
             program,
             cpu_time: Self::CPU_TIME_DEFAULT,
             memory_mib: Self::MEMORY_MIB_DEFAULT,
+            startup_wait: Duration::from_mins(10),
         }
     }
 
@@ -122,7 +127,7 @@ mod tests {
         let config = CompilerConfig {
             cpu_time: Duration::from_millis(1_500),
             memory_mib: 100,
-            program: CompilerProgram::ThisProcess,
+            ..CompilerConfig::new(CompilerProgram::ThisProcess)
         };
         let cpu_s = |bytes, purpose| config.limits(bytes, purpose).cpu_s;
         for (bytes, expected) in [

@@ -251,4 +251,16 @@ mod tests {
         }
         assert!(!format!("{:?}", keys(&key("a"))).contains("aaa"));
     }
+
+    #[test]
+    fn form_of_an_encrypted_secret_never_changes() {
+        let text = b"\xcd\x6d\x46\xbc\x69\x52";
+        let tag = b"\x1b\x94\x2a\xf3\x59\x1a\xe9\x52\x48\xa8\xd7\x6e\xe0\xf4\x7f\x3f";
+        let secret = EncryptedSecret {
+            key_id: 0xe0e7_7a50_7412_b120,
+            data: [&b"twelve bytes"[..], text, tag].concat().into(),
+        };
+        let decrypted = keys(&key("a")).decrypt(&class("A"), "TOKEN", &secret);
+        assert_eq!(decrypted.unwrap(), "hidden");
+    }
 }

@@ -17,6 +17,7 @@ use wasmtime::component::{Component, ComponentExportIndex, Instance, Val};
 
 use super::functions::{ExportedFunction, declare_schemas};
 use super::invoke::Guest;
+use crate::compiler::LoadPurpose;
 use crate::error::invalid;
 use crate::instance::{StoreData, payload_bytes_max};
 use crate::value::{
@@ -68,6 +69,7 @@ impl ClassesExport {
     pub(super) fn methods(
         self,
         class: &ClassDeclaration,
+        purpose: LoadPurpose,
     ) -> Result<BTreeMap<String, ExportedFunction>, Problem> {
         let method = |(name, schema): (&str, &MethodSchema)| {
             let export = ExportedFunction {
@@ -80,7 +82,7 @@ impl ClassesExport {
             (name.to_owned(), export)
         };
         let mut methods = class.schemas().map(method).collect();
-        declare_schemas(&mut methods, class)?;
+        declare_schemas(&mut methods, class, purpose)?;
         Ok(methods)
     }
 }

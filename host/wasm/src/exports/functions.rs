@@ -13,6 +13,7 @@ use oprc_types::loose_names;
 use wasmtime::component::types::{ComponentFunc, ComponentItem, Type};
 use wasmtime::component::{Component, ComponentExportIndex};
 
+use crate::compiler::LoadPurpose;
 use crate::error::{export_is_a_type, invalid};
 use crate::value::{
     DeclaredTypes, NAMES_BYTES_MAX, Signature, TypeBudget, UnsupportedType, WitType, convert_type,
@@ -95,8 +96,8 @@ impl<'a> FunctionExport<'a> {
     }
 }
 
-/// Makes methods of the functions of a component, and checks their number, names, types and total
-/// size.
+/// Makes methods of the functions of a component. For a deployment, it also checks their number,
+/// names and total size.
 ///
 /// A method has the name of its function. If there are several functions with this name, those of
 /// interfaces have their qualified names. The functions of a resource always have its name before
@@ -104,8 +105,9 @@ impl<'a> FunctionExport<'a> {
 pub(super) fn collect_methods(
     functions: &[&FunctionExport<'_>],
     signature_bytes: &mut usize,
+    purpose: LoadPurpose,
 ) -> Result<BTreeMap<String, ExportedFunction>, Problem> {
-    if functions.len() > METHODS_MAX {
+    if purpose == LoadPurpose::Deployment && functions.len() > METHODS_MAX {
         let detail = format!("the component exports more than {METHODS_MAX} functions");
         return Err(invalid(detail).hint("split it into several classes"));
     }
@@ -119,10 +121,10 @@ pub(super) fn collect_methods(
             None => function.qualified_name(),
         };
         let (signature, constructor) = if function.name.starts_with("[method]") {
-            let (signature, constructor) = resource_method(name, function, functions)?;
+            let (signature, constructor) = resource_method(name, function, functions, purpose)?;
             (signature, Some(constructor))
         } else {
-            (convert_signature(name, &function.func)?, None)
+            (convert_signature(name, &function.func, purpose)?, None)
         };
         let export = ExportedFunction {
             bytes_to_bytes: constructor.is_none()
@@ -133,16 +135,8 @@ pub(super) fn collect_methods(
             is_async: function.func.async_(),
             constructor,
         };
-        MethodName::parse(name).map_err(|error| {
-            invalid(format!("an exported function has an invalid name: {error}"))
-                .hint("rename it in the WIT of the component")
-        })?;
-        *signature_bytes += export.signature.describe(name).signature().len();
-        if *signature_bytes > SIGNATURES_BYTES_MAX {
-            return Err(invalid(format!(
-                "the signatures together take more than {SIGNATURES_BYTES_MAX} bytes"
-            ))
-            .hint("use types with fewer names, or split the component into several"));
+        if purpose == LoadPurpose::Deployment {
+            check_method(name, &export.signature, signature_bytes)?;
         }
         if methods.insert(name.to_owned(), export).is_some() {
             let detail = format!("the component exports two functions with the name `{name}`");
@@ -153,16 +147,40 @@ pub(super) fn collect_methods(
     Ok(methods)
 }
 
-/// Gives `methods` the schemas that their class declares, and the names that those have. Checks the
-/// size of all schemas.
+/// Checks the name of a method, and adds the size of its signature to `signature_bytes`.
+fn check_method(
+    name: &str,
+    signature: &Signature,
+    signature_bytes: &mut usize,
+) -> Result<(), Problem> {
+    MethodName::parse(name).map_err(|error| {
+        invalid(format!("an exported function has an invalid name: {error}"))
+            .hint("rename it in the WIT of the component")
+    })?;
+    *signature_bytes += signature.describe(name).signature().len();
+    if *signature_bytes > SIGNATURES_BYTES_MAX {
+        return Err(invalid(format!(
+            "the signatures together take more than {SIGNATURES_BYTES_MAX} bytes"
+        ))
+        .hint("use types with fewer names, or split the component into several"));
+    }
+    Ok(())
+}
+
+/// Gives `methods` the schemas that their class declares, and the names that those have. For a
+/// deployment, it also checks the schemas and their total size.
 pub(super) fn declare_schemas(
     methods: &mut BTreeMap<String, ExportedFunction>,
     class: &ClassDeclaration,
+    purpose: LoadPurpose,
 ) -> Result<(), Problem> {
     let mut renamed = Vec::new();
     for (name, schema) in class.schemas() {
         let unfit =
             |reason: &str| invalid(format!("the schema of `{name}` is invalid: {reason:.1000}"));
+        if purpose == LoadPurpose::Deployment {
+            schema.check().map_err(|reason| unfit(&reason))?;
+        }
         let mut schema = schema.clone();
         // The marks of the class use the name in WIT, which must still lead to this method.
         let meant = loose_names::find(methods.keys(), |name| name.as_str(), &schema.name);
@@ -186,7 +204,7 @@ pub(super) fn declare_schemas(
     let sizes = methods
         .iter()
         .map(|(name, export)| export.signature.describe(name).schema.len());
-    if sizes.sum::<usize>() > SCHEMAS_BYTES_MAX {
+    if purpose == LoadPurpose::Deployment && sizes.sum::<usize>() > SCHEMAS_BYTES_MAX {
         let detail = format!("the schemas of a class take more than {SCHEMAS_BYTES_MAX} bytes");
         return Err(invalid(detail).hint("use smaller types, or split the class into several"));
     }
@@ -198,6 +216,7 @@ fn resource_method(
     name: &str,
     method: &FunctionExport<'_>,
     functions: &[&FunctionExport<'_>],
+    purpose: LoadPurpose,
 ) -> Result<(Signature, Constructor), Problem> {
     if method.func.async_() {
         let detail = format!("the method `{name}` of a resource is async, which is not supported");
@@ -217,12 +236,12 @@ fn resource_method(
     })?;
     // the first parameter of the method is the handle
     let params = (constructor.func.params()).chain(method.func.params().skip(1));
-    let mut signature = convert_types(name, params, method.func.results().next())?;
+    let mut signature = convert_types(name, params, method.func.results().next(), purpose)?;
     let count = constructor.func.params().len();
     check_parameter_names(name, &signature, count)?;
     let wraps_result = match constructor.func.results().next() {
         Some(Type::Result(result)) => {
-            let error = convert_types(name, std::iter::empty(), result.err())?.result;
+            let error = convert_types(name, std::iter::empty(), result.err(), purpose)?.result;
             add_constructor_error(name, &mut signature, error)?
         }
         _ => false,
@@ -272,16 +291,24 @@ fn add_constructor_error(
 ///
 /// # Errors
 /// `invalid-component` if a part has no JSON form or is too large.
-pub(crate) fn convert_signature(name: &str, func: &ComponentFunc) -> Result<Signature, Problem> {
-    convert_types(name, func.params(), func.results().next())
+pub(crate) fn convert_signature(
+    name: &str,
+    func: &ComponentFunc,
+    purpose: LoadPurpose,
+) -> Result<Signature, Problem> {
+    convert_types(name, func.params(), func.results().next(), purpose)
 }
 
 fn convert_types<'p>(
     name: &str,
     params: impl Iterator<Item = (&'p str, Type)>,
     result: Option<Type>,
+    purpose: LoadPurpose,
 ) -> Result<Signature, Problem> {
-    let mut budget = TypeBudget::default();
+    let mut budget = match purpose {
+        LoadPurpose::Deployment => TypeBudget::default(),
+        LoadPurpose::Calls => TypeBudget::unlimited(),
+    };
     let mut wit =
         |ty: &_| convert_type(ty, &mut budget).map_err(|error| unsupported_type(name, &error));
     let params = params.map(|(name, ty)| Ok((name.to_owned(), wit(&ty)?)));

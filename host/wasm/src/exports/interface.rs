@@ -1,7 +1,8 @@
 //! Finds and checks the exports and imports of a component when it is loaded.
 //!
 //! A component that could never run a call is rejected here, at deployment, with a message that
-//! says what to change.
+//! says what to change. Later loads fail only if the host cannot run the component: a new check or
+//! limit belongs under [`LoadPurpose::Deployment`].
 
 use std::collections::BTreeMap;
 
@@ -20,6 +21,7 @@ use super::functions::{
     ExportedFunction, FunctionExport, collect_methods, convert_signature, declare_schemas,
 };
 use super::stored_state::{STATE_INTERFACE, StateExport};
+use crate::compiler::LoadPurpose;
 use crate::error::invalid;
 use crate::imports::is_spin_interface;
 use crate::value::WitType;
@@ -30,6 +32,11 @@ const HANDLER: &str = "oprc:odgm/handler@0.1.";
 const HTTP_HANDLER: &str = "wasi:http/incoming-handler@0.2.";
 /// The same in any version 0.3.
 const ASYNC_HTTP_HANDLER: &str = "wasi:http/handler@0.3.";
+/// How the names of the interfaces in the package `oprc:odgm` begin.
+const OWN_PACKAGE: &str = "oprc:odgm/";
+/// The remedy for a component that was built with other WIT than this host has.
+pub(crate) const OTHER_WIT_HINT: &str = "if it was built for a later release, upgrade the hosts and run `oprc cluster finalize`; otherwise build it \
+     again with the SDK or WIT of the hosts' release: `oprc update-sdk` or `oprc wit`";
 /// Methods that an error lists.
 const LISTED_METHODS_MAX: usize = 50;
 
@@ -128,7 +135,11 @@ impl ComponentExports {
         component: &Component,
         engine: &Engine,
         section: &[u8],
+        purpose: LoadPurpose,
     ) -> Result<Self, Problem> {
+        if purpose == LoadPurpose::Deployment {
+            Declarations::check(section)?;
+        }
         let declarations = Declarations::parse(section)?;
         let ty = component.component_type();
         let mut functions = Vec::new();
@@ -152,6 +163,10 @@ impl ComponentExports {
                 authorize = Some(AuthorizeExport::find(component, name)?);
             } else if name.starts_with(HANDLER) {
                 handler = Some(find_handler(component, name)?);
+            } else if name.starts_with(OWN_PACKAGE) {
+                // Its functions are meant for a host, and must not become methods.
+                let detail = format!("the component exports {name}, which this host does not call");
+                return Err(invalid(detail).hint(OTHER_WIT_HINT));
             } else if !name.starts_with("wasi:") && !is_toolchain_export(name, instance, engine) {
                 // other interfaces of WASI are entry points for other hosts, such as the
                 // `wasi:cli/run` of every command
@@ -185,8 +200,8 @@ impl ComponentExports {
                     .ok_or_else(missing)?;
                 own.retain(|function| function.interface == Some(name));
             }
-            let mut methods = collect_methods(&own, &mut signature_bytes)?;
-            declare_schemas(&mut methods, class)?;
+            let mut methods = collect_methods(&own, &mut signature_bytes, purpose)?;
+            declare_schemas(&mut methods, class, purpose)?;
             let may_be_empty = class.empty || http_handler.is_some() || classes.is_some();
             let interface = ComponentInterface::select(methods, handler, may_be_empty)?;
             interfaces.insert(name, interface);
@@ -211,10 +226,14 @@ impl ComponentExports {
         &mut self,
         export: ClassesExport,
         text: &[u8],
+        purpose: LoadPurpose,
     ) -> Result<(), Problem> {
+        if purpose == LoadPurpose::Deployment {
+            Declarations::check(text)?;
+        }
         self.declarations = Declarations::parse_described(text)?;
         for class in self.declarations.classes() {
-            let methods = ComponentInterface::Typed(export.methods(class)?);
+            let methods = ComponentInterface::Typed(export.methods(class, purpose)?);
             self.interfaces.insert(class.interface.clone(), methods);
         }
         Ok(())
@@ -321,7 +340,7 @@ fn find_handler(component: &Component, name: &str) -> Result<ComponentExportInde
     let wrong = || wrong_interface(name, "oprc:odgm@0.1.0");
     let found = find_function(component, name, "invoke").filter(|(func, _)| !func.async_());
     let (func, index) = found.ok_or_else(wrong)?;
-    let signature = convert_signature("invoke", &func)?;
+    let signature = convert_signature("invoke", &func, LoadPurpose::Deployment)?;
     let params: Vec<_> = signature.params.iter().map(|(_, ty)| ty).collect();
     let cases = vec![
         ("unknown-method".into(), None),

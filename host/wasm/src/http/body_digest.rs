@@ -122,4 +122,16 @@ mod tests {
         assert_ne!(digest(1, "ann"), digest(0xab, "bob"));
         assert_ne!(digest(3, "ann"), digest(4, "ann"));
     }
+
+    #[test]
+    fn digest_of_parts_and_uuids_never_changes() {
+        let uuids = GeneratedUuids::default();
+        uuids.add([1; 16]);
+        let body = b"--b id=01010101-0101-4101-8101-010101010101;--b--";
+        let digest = body_digest(body, Some("--b"), &uuids);
+        assert_eq!(
+            format!("{:x}", bytes::Bytes::copy_from_slice(&digest)),
+            "f2c603e89ecd131924de482763ab80e1f3ffc07433770fb62d2a862e2ed0e457"
+        );
+    }
 }

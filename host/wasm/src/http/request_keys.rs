@@ -296,4 +296,19 @@ mod tests {
         assert_eq!(before, after);
         assert_ne!(before, other);
     }
+
+    #[tokio::test]
+    async fn keys_never_change() {
+        let call = CallContext {
+            caller: "key:ci".into(),
+            payload: "[5]".into(),
+            ..call("C", "m").unwrap()
+        };
+        let uuids = GeneratedUuids::default();
+        let run = RequestKeys::new(&call, "a", b"salt", uuids, ClassPool::new(MIB));
+        assert_eq!(run.by_position(2), "oprc-4c4fb5adc2f3c7aa871b5562be55baa7");
+
+        let by_content = keys(&[("/", "ann")]).await;
+        assert_eq!(by_content, ["oprc-70f3cd82ae2bc9257750c46fe1cd1c0f"]);
+    }
 }

@@ -7,10 +7,11 @@ use wasmtime_wasi::p2::bindings::random::random as p2;
 use wasmtime_wasi::p3::bindings::random::random as p3;
 
 use crate::instance::StoreData;
+use crate::journal::random_bytes;
 
 impl p2::Host for StoreData {
     fn get_random_bytes(&mut self, len: u64) -> Result<Vec<u8>> {
-        p2::Host::get_random_bytes(self.ctx().ctx.random(), len).inspect(|bytes| note(self, bytes))
+        random_bytes(self.ctx().ctx.random(), len).inspect(|bytes| note(self, bytes))
     }
 
     fn get_random_u64(&mut self) -> Result<u64> {
@@ -20,7 +21,7 @@ impl p2::Host for StoreData {
 
 impl p3::Host for StoreData {
     fn get_random_bytes(&mut self, len: u64) -> Result<Vec<u8>> {
-        p3::Host::get_random_bytes(self.ctx().ctx.random(), len).inspect(|bytes| note(self, bytes))
+        random_bytes(self.ctx().ctx.random(), len).inspect(|bytes| note(self, bytes))
     }
 
     fn get_random_u64(&mut self) -> Result<u64> {

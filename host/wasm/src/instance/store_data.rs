@@ -4,8 +4,6 @@
 use std::mem;
 use std::sync::{Arc, LazyLock};
 
-use chacha20::ChaCha20Rng;
-use chacha20::rand_core::SeedableRng as _;
 use futures::channel::oneshot;
 use hyper::Method;
 use oprc_types::catalog::ClassLimits;
@@ -27,7 +25,10 @@ use crate::call::{CallContext, Callee, NoAccess, ObjectAccess, TurnOver};
 use crate::http::{
     AsyncRequests, GeneratedUuids, HttpClient, HttpState, OpenRequest, OutgoingRequests,
 };
-use crate::journal::{EventOrder, MonotonicClock, UnrecordedClock, WallClock, WorkflowEnvironment};
+use crate::journal::{
+    EventOrder, MonotonicClock, RANDOM_BYTES_MAX, UnrecordedClock, WallClock, WorkflowEnvironment,
+    seed_random_numbers,
+};
 use crate::limits::{CallPermit, ExecutionTime, MemoryLimiter, Scheduler, TICK, mark_preempted};
 use crate::sockets::Sockets;
 
@@ -42,8 +43,6 @@ const RESOURCES_MAX: usize = 1_024;
 /// Resources that an instance may keep between turns: its three standard streams, each with a
 /// pollable.
 const KEPT_RESOURCES_MAX: usize = 6;
-/// Random bytes that one call of a guest may return.
-const RANDOM_BYTES_MAX: u64 = 64 * 1024;
 /// Bytes that a guest may pass to the host at once, besides a payload. It is enough for the largest
 /// write.
 const COPY_BYTES: usize = 40 * MIB;
@@ -441,17 +440,8 @@ fn wasi_ctx(
     if let Some(workflow) = workflow {
         workflow.install(&mut wasi);
     } else if let Some(journal) = access.journal() {
-        let seed = journal.seed();
-        // The insecure seed folds the two halves together, so it does not reveal the secure one.
-        // This derivation must not change: it decides the order of a guest's hash maps, so a replay
-        // after an upgrade could make other calls.
-        let other_seed = seed.map(|byte| !byte);
-        wasi.secure_random(ChaCha20Rng::from_seed(seed))
-            .insecure_random(ChaCha20Rng::from_seed(other_seed))
-            .insecure_random_seed(u128::from_le_bytes(std::array::from_fn(|n| {
-                other_seed[n] ^ other_seed[n + 16]
-            })))
-            .wall_clock(WallClock(journal.clone()))
+        seed_random_numbers(&mut wasi, journal.seed());
+        wasi.wall_clock(WallClock(journal.clone()))
             .monotonic_clock(MonotonicClock::new(journal));
     } else {
         wasi.wall_clock(UnrecordedClock(access.clock_use().cloned()));

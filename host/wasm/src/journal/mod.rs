@@ -11,6 +11,7 @@ mod clocks;
 mod effect_list;
 mod event_order;
 mod polls;
+mod random_numbers;
 mod record;
 mod response_journal;
 #[cfg(test)]
@@ -22,6 +23,7 @@ mod workflow_environment;
 pub use self::clock_use::ClockUse;
 pub(crate) use self::clocks::{MonotonicClock, UnrecordedClock, WallClock};
 pub use self::effect_list::{EffectList, PendingEffect, without_secrets};
+pub(crate) use self::random_numbers::{RANDOM_BYTES_MAX, random_bytes, seed_random_numbers};
 pub use self::record::{Answer, OptionalBytes};
 pub(crate) use self::response_journal::{NextRequest, ResponseJournal, ResponseRecorder};
 pub(crate) use self::response_record::{BodyComparison, BodyHasher, ResponseRecord};

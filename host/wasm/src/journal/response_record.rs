@@ -320,4 +320,13 @@ mod tests {
             "there is nothing to compare"
         );
     }
+
+    #[test]
+    fn digest_of_a_body_never_changes() {
+        let mut hasher = BodyHasher::default();
+        hasher.add(b"a");
+        hasher.add(b"bc");
+        let digest = hasher.prefix().digest;
+        assert_eq!(format!("{digest:x}"), "ba7816bf8f01cfea414140de5dae2223");
+    }
 }

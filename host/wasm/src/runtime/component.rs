@@ -20,11 +20,12 @@ use wasmtime::{Engine, Store};
 use super::call_start::{Computing, admit, compute};
 use crate::admission::{Arrivals, ClientGuard};
 use crate::call::{CallContext, NoAccess, ObjectAccess, TurnOver};
+use crate::compiler::LoadPurpose;
 use crate::engine_config::{initial_bytes_of, slots_of};
 use crate::error::{busy, error_chain, invalid};
 use crate::exports::{
-    ClassesExport, ComponentExports, ComponentInterface, ExportedFunction, Guest, StateExport,
-    check_imports, names, unknown_method,
+    ClassesExport, ComponentExports, ComponentInterface, ExportedFunction, Guest, OTHER_WIT_HINT,
+    StateExport, check_imports, names, unknown_method,
 };
 use crate::imports::{missing_spin_imports, with_spin_imports};
 use crate::instance::{
@@ -80,18 +81,16 @@ impl LoadedComponent {
         declarations: &[u8],
         linker: &Linker<StoreData>,
         limits: RunResources,
+        purpose: LoadPurpose,
     ) -> Result<Self, Problem> {
         let engine = linker.engine().clone();
-        check_imports(component, &engine)?;
+        if purpose == LoadPurpose::Deployment {
+            check_imports(component, &engine)?;
+        }
         let linker = with_spin_imports(linker, component);
         let pre = linker.and_then(|linker| linker.instantiate_pre(component));
-        let pre = pre.map_err(|error| {
-            invalid(format!(
-                "an import of the component has another version or type than this host's: {}",
-                error_chain(&error)
-            ))
-        })?;
-        let exports = ComponentExports::find(component, &engine, declarations)?;
+        let pre = pre.map_err(|error| does_not_link(&error_chain(&error)))?;
+        let exports = ComponentExports::find(component, &engine, declarations, purpose)?;
         Ok(Self {
             engine,
             pre,
@@ -111,6 +110,7 @@ impl LoadedComponent {
         export: ClassesExport,
         digest: &Digest,
         team: Option<Team>,
+        purpose: LoadPurpose,
     ) -> Result<(), Problem> {
         // Not the name of a class, whose earlier version may be using all its permits.
         let name = format!("Component-{:.16}", digest.to_string());
@@ -131,7 +131,7 @@ impl LoadedComponent {
             )),
         })?;
         self.exports
-            .add_described(export, &output.payload.unwrap_or_default())
+            .add_described(export, &output.payload.unwrap_or_default(), purpose)
     }
 
     /// Adds what the component declares about `class` to its `settings`. Returns its methods in
@@ -393,6 +393,17 @@ impl LoadedComponent {
         check_result_size("the result", bytes, call)?;
         Ok(output)
     }
+}
+
+/// The problem of an import that the linker rejects for this `reason`, which names it.
+fn does_not_link(reason: &str) -> Problem {
+    let problem = invalid(format!(
+        "this host lacks an import of the component, or has it with another type: {reason}"
+    ));
+    if reason.contains("`oprc:") {
+        return problem.hint(OTHER_WIT_HINT);
+    }
+    problem
 }
 
 /// Makes an error that a method passes on its own, if the method declares it.

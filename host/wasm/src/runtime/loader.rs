@@ -9,6 +9,7 @@ use oprc_telemetry::metrics::Counter;
 use oprc_types::access::Team;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, Digest};
+use oprc_types::limits::ASSET_FILES_MAX;
 use quick_cache::sync::Cache;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -193,9 +194,11 @@ impl Runtime {
             }
             let permit = Arc::clone(&self.0.disk_loads).acquire_owned().await;
             let shared = Arc::clone(&self.0);
-            let (stored, lock) =
-                blocking(move || Ok((shared.load_stored(&digest, team, permit.ok())?, lock)))
-                    .await?;
+            let (stored, lock) = blocking(move || {
+                let stored = shared.load_stored(&digest, team, purpose, permit.ok())?;
+                Ok((stored, lock))
+            })
+            .await?;
             if let Some(component) = stored {
                 self.0.loads.disk.increment();
                 return Ok(component);
@@ -205,7 +208,8 @@ impl Runtime {
             let shared = Arc::clone(&self.0);
             blocking(move || {
                 let _lock = lock;
-                shared.link(&digest, &code, team, None)?.map_err(|reason| {
+                let linked = shared.link(&digest, &code, team, purpose, None)?;
+                linked.map_err(|reason| {
                     shared.compiler.cache.remove(&digest);
                     invalid(format!(
                         "the component exceeds a limit of this host: {reason}"
@@ -222,13 +226,21 @@ impl Runtime {
     ///
     /// # Errors
     /// Those of [`ComponentStore::read`]; `invalid-component` for a malformed list.
-    pub async fn assets(&self, digest: Digest) -> Result<Arc<Assets>, Problem> {
+    pub async fn assets(
+        &self,
+        digest: Digest,
+        purpose: LoadPurpose,
+    ) -> Result<Arc<Assets>, Problem> {
+        let files_max = match purpose {
+            LoadPurpose::Deployment => ASSET_FILES_MAX,
+            LoadPurpose::Calls => usize::MAX,
+        };
         let read = async {
             let permit = Arc::clone(&self.0.disk_loads).acquire_owned().await;
             let store = self.components().clone();
             blocking(move || {
                 let _permit = permit;
-                Assets::parse(&store.read(&digest)?).map(Arc::new)
+                Assets::parse(&store.read(&digest)?, files_max).map(Arc::new)
             })
             .await
         };
@@ -241,12 +253,17 @@ impl Runtime {
         self.0.loaded.bytes() < self.0.loaded.bytes_max / 2
     }
 
+    /// Returns whether the machine code of a component is on disk.
+    pub fn is_compiled(&self, digest: &Digest) -> bool {
+        self.0.compiler.cache.contains(digest)
+    }
+
     /// Compiles the component of a deployed class without loading it, unless its code is on disk.
     ///
     /// # Errors
     /// Those of the compiler.
     pub async fn compile(&self, digest: &Digest, class: &ClassName) -> Result<(), Problem> {
-        if self.0.compiler.cache.contains(digest) {
+        if self.is_compiled(digest) {
             return Ok(());
         }
         let code = self.0.compiler.start(*digest, class, LoadPurpose::Calls)?;
@@ -326,13 +343,14 @@ impl Shared {
         &self,
         digest: &Digest,
         team: Option<Team>,
+        purpose: LoadPurpose,
         permit: Option<OwnedSemaphorePermit>,
     ) -> Result<Option<Arc<LoadedComponent>>, Problem> {
         let cache = &self.compiler.cache;
         let Some(code) = cache.get(digest) else {
             return Ok(None);
         };
-        let linked = self.link(digest, &code, team, permit)?;
+        let linked = self.link(digest, &code, team, purpose, permit)?;
         if let Err(reason) = &linked {
             cache.remove_unusable(digest, reason);
         }
@@ -346,6 +364,7 @@ impl Shared {
         digest: &Digest,
         code: &CompiledCode,
         team: Option<Team>,
+        purpose: LoadPurpose,
         permit: Option<OwnedSemaphorePermit>,
     ) -> Result<Result<Arc<LoadedComponent>, String>, Problem> {
         self.check_engine(team, code.is_async)?;
@@ -353,7 +372,7 @@ impl Shared {
         let component = code.load(linker.engine());
         let mut loaded = match component.and_then(|it| Ok((it, code.declarations()?))) {
             Ok((component, section)) => {
-                LoadedComponent::new(&component, &section, linker, self.limits.clone())?
+                LoadedComponent::new(&component, &section, linker, self.limits.clone(), purpose)?
             }
             Err(error) => return Ok(Err(error_chain(&error))),
         };
@@ -362,7 +381,7 @@ impl Shared {
         drop(permit);
         if let Some(export) = loaded.exports.classes {
             // On this thread, so that the load also ends if its caller no longer waits.
-            Handle::current().block_on(loaded.describe_classes(export, digest, team))?;
+            Handle::current().block_on(loaded.describe_classes(export, digest, team, purpose))?;
         }
 
         let loaded = Arc::new(loaded);

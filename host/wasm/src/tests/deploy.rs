@@ -23,7 +23,7 @@ async fn rejection_of_text(text: &str) -> String {
 }
 
 /// Returns a component that exports functions with these names, without parameters and results.
-fn exporting(names: &[&str]) -> String {
+pub(super) fn exporting(names: &[&str]) -> String {
     let exports = names
         .iter()
         .map(|name| format!("(func (export \"{name}\") (canon lift (core func $i \"f\")))"));

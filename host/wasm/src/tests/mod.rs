@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod async_components;
+mod compatibility;
 mod compilation;
 mod copies;
 mod declarations;

@@ -25,16 +25,16 @@ pub(crate) struct DeclaredTypes {
 }
 
 impl DeclaredTypes {
-    /// Prepares the schema of a function with these WIT types.
+    /// Prepares the schema of a function with these WIT types. It must have passed
+    /// [`MethodSchema::check`], in this release or an earlier one.
     ///
     /// # Errors
-    /// The reason why the schema is invalid, or the function cannot carry its values.
+    /// The reason why the function cannot carry its values, or a pattern does not compile.
     pub(crate) fn new(
         mut schema: MethodSchema,
         params: &[(String, WitType)],
         result: Option<&WitType>,
     ) -> Result<Self, String> {
-        schema.check()?;
         check_params(&schema, params)?;
 
         let (ok, err) = match result {

@@ -48,6 +48,14 @@ impl Default for TypeBudget {
 }
 
 impl TypeBudget {
+    /// For a signature that a deployment has accepted.
+    pub(crate) fn unlimited() -> Self {
+        Self {
+            nodes: usize::MAX,
+            names_bytes: usize::MAX,
+        }
+    }
+
     fn take_node(&mut self) -> Result<(), UnsupportedType> {
         self.nodes = self.nodes.checked_sub(1).ok_or(UnsupportedType::TooLarge)?;
         Ok(())

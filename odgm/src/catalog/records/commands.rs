@@ -1,4 +1,5 @@
-//! The commands in the catalog's log. `crate::catalog` decides what each of them does.
+//! The commands that hosts send to the catalog's leader. `crate::catalog` decides what each of them
+//! does. They are never stored.
 
 use std::collections::BTreeMap;
 
@@ -12,12 +13,12 @@ use oprc_types::wire::{
 
 use super::audit::AuditEntry;
 
-/// One entry of the catalog's log.
+/// A command with its origin.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct CatalogChange {
     #[prost(
         oneof = "CatalogCommand",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 20, 21, 22"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 20, 21, 22, 23"
     )]
     pub(crate) command: Option<CatalogCommand>,
     /// For the audit log, if an administrator or deployer has requested the command.
@@ -46,8 +47,7 @@ impl CatalogChange {
         }
     }
 
-    /// Whether this build knows the command. An unknown command must stop the node, because newer
-    /// hosts apply it.
+    /// Whether this build knows the command. A host with a newer program may have sent it.
     pub(crate) fn is_known(&self) -> bool {
         match &self.command {
             Some(CatalogCommand::ChangeKey(change)) => change.change.is_some(),
@@ -132,6 +132,9 @@ pub(crate) enum CatalogCommand {
     /// Delete the old versions of a class.
     #[prost(message, tag = "22")]
     PruneVersions(PruneVersions),
+    /// Make this cluster version the active one, unless a later one is.
+    #[prost(uint32, tag = "23")]
+    Finalize(u32),
 }
 
 /// Changes of classes that take effect at the same revision.

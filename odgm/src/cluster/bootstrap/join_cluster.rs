@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use oprc_types::catalog::{CLUSTER_VERSION, CatalogView, Founding, Node, PartitionInfo};
+use oprc_types::catalog::{CatalogView, Founding, Node, PartitionInfo};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::NodeId;
 use oprc_types::limits::DEFAULT_GRID_PARTITIONS;
+use oprc_types::version::ClusterVersion;
 use oprc_types::wire::{BootstrapVote, Greeting, Operation, PeerOperation};
 use tokio::time::Instant;
 
@@ -316,6 +317,7 @@ impl Bootstrap {
             replicas: self.config.replicas,
             groups: self.config.groups,
             partitions: self.config.partitions.unwrap_or(DEFAULT_GRID_PARTITIONS),
+            cluster_version: ClusterVersion::newest().0,
         };
         let mut log = WaitLog::default();
         while let Err(problem) = self.catalog.found(founding).await {
@@ -354,7 +356,7 @@ impl Bootstrap {
                 .cloned()
                 .collect(),
             reserved_for: reserved_for.map(ToString::to_string),
-            cluster_version: CLUSTER_VERSION,
+            cluster_version: ClusterVersion::newest().0,
             start: Some(self.identity.start()),
             ..Node::default()
         };
@@ -370,7 +372,8 @@ impl Bootstrap {
                     log.log("this host has not received the catalog yet".into());
                 }
                 // This host was removed from the cluster, has started from a rolled-back data
-                // directory, or has dropped a reservation that it must keep.
+                // directory, lacks the active version, or has dropped a reservation that it must
+                // keep.
                 Err(problem) if problem.kind() == Code::Conflict => {
                     return Err(OdgmError::Catalog(problem));
                 }

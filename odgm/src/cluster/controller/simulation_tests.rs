@@ -56,6 +56,7 @@ impl World {
             replicas: 3,
             groups: 16,
             partitions: 16,
+            cluster_version: 0,
         };
         catalog.run(&CatalogCommand::Found(founding)).unwrap();
         let group = GroupModel {

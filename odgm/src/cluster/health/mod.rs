@@ -18,6 +18,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use oprc_types::catalog::{CATALOG_GROUP, Grid};
@@ -47,6 +48,8 @@ pub(crate) struct HealthMonitor {
     /// The last result of the detector.
     detected: Mutex<Health>,
     read_probe: PendingIo,
+    /// See [`crate::Odgm::report_compiling`].
+    uncompiled: AtomicUsize,
 }
 
 impl HealthMonitor {
@@ -61,7 +64,12 @@ impl HealthMonitor {
             local,
             detected: Mutex::default(),
             read_probe: PendingIo::default(),
+            uncompiled: AtomicUsize::new(0),
         })
+    }
+
+    pub(crate) fn set_uncompiled(&self, components: usize) {
+        self.uncompiled.store(components, Ordering::Relaxed);
     }
 
     /// All conditions of the host and of its replicas. Does not wait for the disk.
@@ -115,6 +123,11 @@ impl HealthMonitor {
             let seconds = (ahead_ms.unsigned_abs() + 500) / 1_000;
             let detail = format!("its clock is {seconds} s {side} the others");
             health.add(ConditionKind::WrongClock, None, detail);
+        }
+        let uncompiled = self.uncompiled.load(Ordering::Relaxed);
+        if uncompiled > 0 {
+            let detail = format!("it compiles the deployed classes ({uncompiled} left)");
+            health.add(ConditionKind::Compiling, None, detail);
         }
         if rpc.health().severity() == Severity::Stopping {
             health.add(
@@ -268,7 +281,8 @@ impl HealthMonitor {
 }
 
 fn log_changes(before: &Health, now: &Health) {
-    for kind in ConditionKind::all().filter(|kind| *kind != ConditionKind::Stopping) {
+    let ordinary = [ConditionKind::Compiling, ConditionKind::Stopping];
+    for kind in ConditionKind::all().filter(|kind| !ordinary.contains(kind)) {
         let condition = kind.name();
         match (before.has(kind), now.of_kind(kind).next()) {
             (false, Some(new)) => {

@@ -133,7 +133,7 @@ fn outboxes_are_numbered_for_each_partition_and_trimmed_once() {
 }
 
 #[test]
-fn message_ids_are_unique() {
+fn message_ids_are_unique_and_never_change() {
     let mut partition = TestPartition::new(PartitionId(0xa));
     partition.entry(7, |messages| {
         send(

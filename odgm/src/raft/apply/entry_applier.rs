@@ -22,8 +22,8 @@ use super::shared_log::{SharedLog, StatesByPartition};
 use super::snapshot::{Snapshot, SnapshotBuilder, SnapshotData};
 use super::verification_state::{last_verification, put_verification};
 use crate::catalog::audit_log::AuditLog;
-use crate::catalog::records::CatalogChange;
-use crate::catalog::{SharedCatalog, put_catalog};
+use crate::catalog::records::CatalogEntry;
+use crate::catalog::{CatalogWrite, SharedCatalog, put_catalog};
 use crate::error::OdgmError;
 use crate::raft::log::log_codec;
 use crate::raft::types::{
@@ -131,17 +131,28 @@ impl EntryApplier {
     fn load_catalog(&mut self) -> Result<(), OdgmError> {
         if let GroupKind::Catalog(catalog) = &self.kind {
             catalog.load(self.state.view().catalog_records()?)?;
+            self.state.db().version.raise(catalog.view().version())?;
         }
+        self.publish_position();
         Ok(())
+    }
+
+    /// Tells the catalog's copy in memory which entries it includes.
+    fn publish_position(&self) {
+        if let (GroupKind::Catalog(catalog), Some(at)) = (&self.kind, &self.applied) {
+            catalog.set_applied(numbers(at).position);
+        }
     }
 
     /// Applies an entry. If that fails, the group halts; after a storage failure the host stops.
     /// The entry is not skipped, because this replica would then differ from the others.
     pub(crate) fn apply_or_halt(&mut self, entry: &RaftEntry) -> Result<Reply, OdgmError> {
-        catch_panic(|| self.apply_entry(entry)).map_err(|error| match error {
+        let reply = catch_panic(|| self.apply_entry(entry)).map_err(|error| match error {
             OdgmError::Corrupt { .. } => self.poison.halt(entry.log_id.index, &error),
             _ => self.poison.latch(&error),
-        })
+        })?;
+        self.publish_position();
+        Ok(reply)
     }
 
     fn apply_entry(&mut self, entry: &RaftEntry) -> Result<Reply, OdgmError> {
@@ -229,7 +240,7 @@ impl EntryApplier {
     fn apply_catalog(
         &mut self,
         mut batch: WriteBatch,
-        change: &CatalogChange,
+        change: &CatalogEntry,
         at: LogId,
     ) -> Result<Reply, OdgmError> {
         let GroupKind::Catalog(catalog) = self.kind.clone() else {
@@ -238,13 +249,20 @@ impl EntryApplier {
                 "a catalog change in a partition's log",
             ));
         };
-        let outcome = catalog.decide(change, numbers(&at).position)?;
-        AuditLog(&self.state).append(&mut batch, outcome.audit_records)?;
-        put_catalog(&self.state, &mut batch, &outcome.writes);
+        let Some(writes) = change.writes_at(numbers(&at).position)? else {
+            self.write(batch, at)?;
+            return Ok(Reply::Displaced);
+        };
+
+        for version in writes.iter().filter_map(CatalogWrite::version) {
+            self.state.db().version.raise(version)?;
+        }
+        AuditLog(&self.state).append(&mut batch, change.audit_records.clone())?;
+        put_catalog(&self.state, &mut batch, &writes);
         self.write(batch, at)?;
         // Published only after it is stored, because readers of the catalog may act on it at once.
-        catalog.apply(outcome.writes);
-        Ok(Reply::Catalog(outcome.reply))
+        catalog.apply(writes);
+        Ok(Reply::None)
     }
 }
 

@@ -4,6 +4,8 @@
 #[cfg(test)]
 mod cross_partition_tests;
 mod entry_applier;
+#[cfg(test)]
+mod fixture_tests;
 mod partition_applier;
 mod replica_verifier;
 mod shared_log;

@@ -309,3 +309,15 @@ async fn cancelled_computation_has_no_checksum() {
         Ok(None)
     ));
 }
+
+#[test]
+fn checksum_of_records_never_changes() {
+    let mut checksum = StateChecksum::default();
+    for (key, value) in [("a", "1"), ("b", "22")] {
+        checksum.add(&Pair {
+            key: key.into(),
+            value: value.into(),
+        });
+    }
+    assert_eq!(checksum.hash.digest(), 0x89fd_ca17_fb81_d5b0);
+}

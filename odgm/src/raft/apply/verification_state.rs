@@ -105,7 +105,6 @@ mod tests {
         assert!(is_independent());
         let last_applied = Some(LogIdRecord { term: 1, index: 7 });
         let applied = AppliedRecord {
-            format: oprc_types::catalog::CLUSTER_VERSION,
             last_applied,
             ..AppliedRecord::default()
         };
@@ -141,7 +140,6 @@ mod tests {
             .activate(
                 to,
                 &AppliedRecord {
-                    format: oprc_types::catalog::CLUSTER_VERSION,
                     ..AppliedRecord::default()
                 },
             )

@@ -137,7 +137,8 @@ impl Group {
             campaign: campaign.clone(),
             dropped: tasks.clone(),
         };
-        let started = Raft::new(node, config(id)?, network, LogStore(log.clone()), applier).await;
+        let store = LogStore(log.clone(), context.store.dir().version().clone());
+        let started = Raft::new(node, config(id)?, network, store, applier).await;
         let raft = started.map_err(|error| {
             let cause = poison.check().err();
             cause.unwrap_or_else(|| failed("start the group")(&error))

@@ -43,7 +43,7 @@ impl Host {
     async fn start(network: &LocalNetwork, dir: TestDataDir) -> Self {
         let node = dir.store.node();
         let peers = network.join(node);
-        let rpc = RaftRpc::new(peers.clone());
+        let rpc = RaftRpc::new(peers.clone(), dir.store.dir().version().clone());
         peers.receive_datagrams(Arc::new(RpcReceiver(Arc::downgrade(&rpc))));
         let context = GroupContext {
             node,

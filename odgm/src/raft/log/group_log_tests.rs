@@ -2,8 +2,8 @@
 
 #![allow(clippy::unwrap_used)]
 
-use oprc_types::catalog::CLUSTER_VERSION;
 use oprc_types::id::GroupId;
+use oprc_types::version::ClusterVersion;
 
 use super::*;
 use crate::records::VoteRecord;
@@ -15,7 +15,7 @@ use crate::testing::TestDataDir;
 async fn log(dir: &TestDataDir, entries: std::ops::Range<u64>, purged: Option<u64>) -> GroupLog {
     let encode = |index| StoredEntry {
         index,
-        bytes: vec![CLUSTER_VERSION as u8, 0, 0, 0, 0, 0, 0, 0, 0, 1].into(),
+        bytes: vec![ClusterVersion::OLDEST.0 as u8, 0, 0, 0, 0, 0, 0, 0, 0, 1].into(),
     };
     let encoded = entries.map(encode).collect();
     dir.writer
@@ -35,7 +35,6 @@ async fn log(dir: &TestDataDir, entries: std::ops::Range<u64>, purged: Option<u6
 fn state(applied: Option<u64>, from_snapshot: bool) -> AppliedRecord {
     let last_applied = applied.map(|index| LogIdRecord { term: 1, index });
     AppliedRecord {
-        format: CLUSTER_VERSION,
         last_applied,
         from_snapshot,
         ..AppliedRecord::default()

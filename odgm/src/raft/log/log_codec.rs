@@ -1,6 +1,9 @@
 //! Converts openraft's values to and from stored records.
 //!
 //! A log entry is stored as `cluster version u8, kind u8, term u64, body`. Its index is in the key.
+//!
+//! The version selects the rules by which a partition applies the entry. The other kinds have no
+//! rules that could change, and carry the oldest one.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,10 +12,10 @@ use bytes::Bytes;
 use openraft::EntryPayload;
 use openraft::impls::leader_id_std;
 use openraft::vote::RaftLeaderId as _;
-use oprc_types::catalog::CLUSTER_VERSION;
+use oprc_types::version::ClusterVersion;
 use prost::Message;
 
-use crate::catalog::records::CatalogChange;
+use crate::catalog::records::CatalogEntry;
 use crate::error::OdgmError;
 use crate::raft::types::{
     Command, HEADER_BYTES, LogId, Membership, RaftEntry, RaftVote, SharedCommand, StoredMembership,
@@ -22,7 +25,6 @@ use crate::records::{
 };
 use crate::storage::StoredEntry;
 
-const ENTRY_FORMAT: u8 = CLUSTER_VERSION as u8;
 /// Capacity for an entry with a few commits.
 const INITIAL_CAPACITY: usize = 1024;
 
@@ -95,7 +97,6 @@ pub(crate) fn applied(record: &AppliedRecord) -> (Option<LogId>, StoredMembershi
 /// A record of the last applied entry and the membership.
 pub(crate) fn applied_record(last: Option<&LogId>, membership: &StoredMembership) -> AppliedRecord {
     AppliedRecord {
-        format: CLUSTER_VERSION,
         last_applied: last.map(log_id_record),
         membership_log_id: membership.log_id().as_ref().map(log_id_record),
         membership: membership
@@ -109,14 +110,15 @@ pub(crate) fn applied_record(last: Option<&LogId>, membership: &StoredMembership
 /// The stored form of an entry. For a [`SharedCommand`], all calls return the same buffer.
 pub(crate) fn encode_entry(entry: &RaftEntry) -> StoredEntry {
     let LogIdRecord { term, index } = log_id_record(&entry.log_id);
+    let start = |kind| (ClusterVersion::OLDEST, kind, term);
     let bytes = match &entry.payload {
-        EntryPayload::Blank => encode(KIND_BLANK, term, &()),
-        EntryPayload::Membership(new) => encode(KIND_MEMBERSHIP, term, &membership_record(new)),
-        EntryPayload::Normal(Command::Noop) => encode(KIND_NOOP, term, &()),
-        EntryPayload::Normal(Command::Catalog(change)) => encode(KIND_CATALOG, term, &**change),
-        EntryPayload::Normal(Command::Verify(step)) => encode(KIND_VERIFY, term, &**step),
+        EntryPayload::Blank => encode(start(KIND_BLANK), &()),
+        EntryPayload::Membership(new) => encode(start(KIND_MEMBERSHIP), &membership_record(new)),
+        EntryPayload::Normal(Command::Noop) => encode(start(KIND_NOOP), &()),
+        EntryPayload::Normal(Command::Catalog(change)) => encode(start(KIND_CATALOG), &**change),
+        EntryPayload::Normal(Command::Verify(step)) => encode(start(KIND_VERIFY), &**step),
         EntryPayload::Normal(Command::Shared(shared)) => {
-            shared.stored(|body| encode(KIND_SHARED, term, body))
+            shared.stored(|body, version| encode((version, KIND_SHARED, term), body))
         }
     };
     // A command is proposed again only if it was not appended, so it never gets a second term.
@@ -124,10 +126,10 @@ pub(crate) fn encode_entry(entry: &RaftEntry) -> StoredEntry {
     StoredEntry { index, bytes }
 }
 
-fn encode(kind: u8, term: u64, body: &impl Message) -> Bytes {
+fn encode((version, kind, term): (ClusterVersion, u8, u64), body: &impl Message) -> Bytes {
     // To grow the buffer is cheaper than to measure the body.
     let mut bytes = Vec::with_capacity(INITIAL_CAPACITY);
-    bytes.extend([ENTRY_FORMAT, kind]);
+    bytes.extend([version.0 as u8, kind]);
     bytes.extend(term.to_be_bytes());
     body.encode_raw(&mut bytes);
     bytes.into_boxed_slice().into()
@@ -144,15 +146,14 @@ fn header(index: u64, bytes: &[u8]) -> Result<(u8, u8, LogId), OdgmError> {
 /// Decodes an entry, except for the body of a [`SharedCommand`], which keeps `bytes`.
 ///
 /// # Errors
-/// [`OdgmError::Corrupt`] if this build does not know the cluster version, the kind or the command.
+/// [`OdgmError::Corrupt`] if this build does not know the cluster version, the kind or a record.
 /// Such an entry must not be skipped, because other replicas apply it.
 pub(crate) fn decode_entry(index: u64, bytes: &Bytes) -> Result<RaftEntry, OdgmError> {
     let corrupt = |detail: String| OdgmError::corrupt(format!("log entry {index}"), detail);
-    let (format, kind, log_id) = header(index, bytes)?;
-    if format != ENTRY_FORMAT {
-        return Err(corrupt(format!(
-            "it has cluster version {format}, but this program supports only version {CLUSTER_VERSION}"
-        )));
+    let (version, kind, log_id) = header(index, bytes)?;
+    let version = ClusterVersion(version.into());
+    if !version.is_supported() {
+        return Err(corrupt(format!("it {}", version.unsupported_text())));
     }
     let body = &bytes[HEADER_BYTES..];
     let invalid = |error: prost::DecodeError| corrupt(error.to_string());
@@ -165,10 +166,10 @@ pub(crate) fn decode_entry(index: u64, bytes: &Bytes) -> Result<RaftEntry, OdgmE
         KIND_CATALOG => {
             // Copies: the catalog keeps secrets and digests, and each would keep the whole message
             // of its entry.
-            let change = CatalogChange::decode(body).map_err(invalid)?;
+            let change = CatalogEntry::decode(body).map_err(invalid)?;
             if !change.is_known() {
                 return Err(corrupt(
-                    "its catalog command is unknown to this build".into(),
+                    "one of its records is unknown to this build".into(),
                 ));
             }
             EntryPayload::Normal(Command::Catalog(Arc::new(change)))

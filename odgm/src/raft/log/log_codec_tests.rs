@@ -7,12 +7,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use openraft::EntryPayload;
-use oprc_types::catalog::{CLUSTER_VERSION, ConfigEntry, ConfigValue, EncryptedSecret, Node};
+use oprc_types::catalog::{ConfigEntry, ConfigValue, EncryptedSecret, Node};
 use oprc_types::id::{ClassId, GroupId, PartitionId};
-use oprc_types::wire::{AuditedOperation, ChangeConfig, ReplicaChecksum, Tag, Verification};
+use oprc_types::version::ClusterVersion;
+use oprc_types::wire::{ReplicaChecksum, Tag, Verification};
 
 use super::log_codec::{decode_entry, encode_entry, entry_log_id, log_id, vote, vote_record};
-use crate::catalog::records::{CatalogChange, CatalogCommand};
+use crate::catalog::records::{
+    CatalogEntry, CatalogItem, CatalogRecord, ClassRecord, RecordChange, RecordWrite,
+    StoredAuditRecord,
+};
 use crate::raft::types::{Command, Membership, RaftEntry};
 use crate::records::{
     BuildIndex, Change, CommitBatch, CommitPart, CrossPartitionCommit, IndexChange, IndexOperation,
@@ -44,6 +48,16 @@ fn cross_partition_commit() -> Command {
     Command::from(SharedOperation::Commits(commits))
 }
 
+fn put(item: CatalogItem) -> Command {
+    let record = Box::new(CatalogRecord { item: Some(item) });
+    Command::Catalog(Arc::new(CatalogEntry {
+        writes: vec![RecordWrite {
+            change: Some(RecordChange::Put(record)),
+        }],
+        ..CatalogEntry::default()
+    }))
+}
+
 /// One entry of each kind that this build writes.
 pub(crate) fn entries() -> Vec<RaftEntry> {
     let voters = vec![BTreeSet::from([1, 2, 3]), BTreeSet::from([3, 4])];
@@ -56,7 +70,7 @@ pub(crate) fn entries() -> Vec<RaftEntry> {
         Change::Replace,
         &[("x", Some("1")), ("y", None)],
     )];
-    let node = CatalogCommand::SetNode(Node {
+    let node = CatalogItem::Node(Node {
         id: 9,
         zone: "north".into(),
         ..Node::default()
@@ -73,13 +87,13 @@ pub(crate) fn entries() -> Vec<RaftEntry> {
         replicas,
         trusted: Some(1),
     });
-    let audited = CatalogChange::requested(
-        node.clone(),
-        &AuditedOperation {
-            name: "deploy".into(),
-            ..AuditedOperation::default()
-        },
-    );
+    let audited = CatalogEntry {
+        position: 9,
+        writes: vec![RecordWrite {
+            change: Some(RecordChange::DeleteGrid("spare".into())),
+        }],
+        audit_records: vec![StoredAuditRecord::default()],
+    };
     let split = SharedOperation::Split(SplitGroup {
         new_group: GroupId(8),
         partitions: vec![PartitionId(4), PartitionId(6)],
@@ -97,7 +111,7 @@ pub(crate) fn entries() -> Vec<RaftEntry> {
         EntryPayload::Blank,
         EntryPayload::Membership(Membership::new_with_defaults(voters, [5])),
         EntryPayload::Normal(commits_to(PartitionId(4), CommitBatch { commits, now_ms: 7 }).into()),
-        EntryPayload::Normal(Command::Catalog(Arc::new(node.into()))),
+        EntryPayload::Normal(put(node)),
         EntryPayload::Normal(Command::Noop),
         EntryPayload::Normal(Command::Verify(Arc::new(VerifyReplicas {
             result,
@@ -156,15 +170,27 @@ fn other_version_unknown_kind_and_damage_are_rejected() {
             changed[at] = byte;
             decode_entry(3, &changed.into()).unwrap_err().to_string()
         };
-        for version in [1, CLUSTER_VERSION as u8 + 1] {
+        for version in [1, ClusterVersion::NEWEST.0 as u8 + 1] {
             let error = with(0, version);
             assert!(
-                error.contains(&format!("has cluster version {version},")),
+                error.contains(&format!("has cluster version {version}")),
                 "{error}"
             );
         }
         assert!(with(1, 200).contains("kind 200"), "{}", with(1, 200));
         assert!(decode_entry(3, &bytes[..9].to_vec().into()).is_err());
+    }
+}
+
+#[test]
+fn entry_keeps_the_version_with_which_it_was_first_stored() {
+    let entry = &entries()[2];
+    let EntryPayload::Normal(Command::Shared(shared)) = &entry.payload else {
+        panic!("{entry:?}");
+    };
+    for active in [40, 41] {
+        shared.stamp(ClusterVersion(active));
+        assert_eq!(encode_entry(entry).bytes[0], 40);
     }
 }
 
@@ -187,11 +213,11 @@ fn commits_are_encoded_once_and_decoded_only_on_demand() {
 }
 
 #[test]
-fn unknown_catalog_command_is_rejected() {
+fn unknown_catalog_record_is_rejected() {
     let mut bytes = encode_entry(&entries()[3]).bytes.to_vec();
-    // an empty message in field 1000, which has a tag of two bytes
+    // a write with an empty message in field 1000, which has a tag of two bytes
     bytes.truncate(10);
-    bytes.extend([0xC2, 0x3E, 0]);
+    bytes.extend([0x12, 3, 0xC2, 0x3E, 0]);
     assert!(
         decode_entry(3, &bytes.into())
             .unwrap_err()
@@ -206,19 +232,15 @@ fn decoded_secret_does_not_keep_the_buffer_of_its_entry() {
         key_id: 1,
         data: vec![7; 32].into(),
     };
-    let config = ChangeConfig {
-        set: vec![ConfigEntry {
+    let class = ClassRecord {
+        config: vec![ConfigEntry {
             value: Some(ConfigValue::Secret(secret)),
             ..ConfigEntry::default()
         }],
-        ..ChangeConfig::default()
-    };
-    let change = CatalogChange {
-        command: Some(CatalogCommand::ChangeConfig(config)),
-        ..CatalogChange::default()
+        ..ClassRecord::default()
     };
     let mut entry = entries().remove(0);
-    entry.payload = EntryPayload::Normal(Command::Catalog(Arc::new(change)));
+    entry.payload = EntryPayload::Normal(put(CatalogItem::Class(class)));
     let buffer = encode_entry(&entry).bytes;
     let _decoded = decode_entry(1, &buffer).unwrap();
     assert!(buffer.is_unique());

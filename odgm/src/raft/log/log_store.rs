@@ -4,17 +4,19 @@
 use std::io;
 use std::sync::Arc;
 
+use openraft::EntryPayload;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use oprc_types::catalog::CATALOG_GROUP;
 
 use super::group_log::GroupLog;
 use super::log_codec;
 use super::log_reader::LogReader;
-use crate::raft::types::{LogId, RaftEntry, RaftVote, TypeConfig};
+use crate::raft::types::{Command, LogId, RaftEntry, RaftVote, TypeConfig};
+use crate::storage::ActiveVersion;
 use crate::storage::log_writer::LogOp;
 
-/// One group's log, as openraft uses it.
-pub(crate) struct LogStore(pub(crate) Arc<GroupLog>);
+/// One group's log, as openraft uses it, and the version for the entries that this host proposes.
+pub(crate) struct LogStore(pub(crate) Arc<GroupLog>, pub(crate) Arc<ActiveVersion>);
 
 impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = LogReader;
@@ -77,6 +79,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let mut encoded = Vec::new();
         let mut last = None;
         for entry in entries {
+            if let EntryPayload::Normal(Command::Shared(shared)) = &entry.payload {
+                shared.stamp(self.1.get());
+            }
             let stored = log_codec::encode_entry(&entry);
             last = Some(entry.log_id);
             let mut memory = memory.lock();

@@ -11,6 +11,7 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use oprc_mesh::{DatagramReceiver, PeerNetwork, Priority};
 use oprc_types::id::{GroupId, NodeId};
+use oprc_types::version::ClusterVersion;
 use parking_lot::RwLock;
 use prost::Message as _;
 use tokio::runtime::Handle;
@@ -28,6 +29,7 @@ use crate::raft::rpc::{
     RpcClient, UNKNOWN_REQUEST,
 };
 use crate::raft::snapshots::SnapshotSenders;
+use crate::storage::ActiveVersion;
 
 /// A host sends each other host this many heartbeats in one lease.
 const HEARTBEATS_PER_LEASE: u32 = 4;
@@ -52,9 +54,9 @@ pub(crate) struct RaftRpc {
 
 impl RaftRpc {
     /// Must be called within a tokio runtime.
-    pub(crate) fn new(peers: Arc<dyn PeerNetwork>) -> Arc<Self> {
+    pub(crate) fn new(peers: Arc<dyn PeerNetwork>, version: Arc<ActiveVersion>) -> Arc<Self> {
         Arc::new(Self {
-            client: Arc::new(RpcClient::new(peers)),
+            client: Arc::new(RpcClient::new(peers, version)),
             runtime: Handle::current(),
             tasks: TaskTracker::new(),
             snapshot_senders: SnapshotSenders::default(),
@@ -187,9 +189,14 @@ impl RaftRpc {
         let own_cluster = self.client.cluster();
         let is_foreign = own_cluster != 0 && message.cluster != 0 && message.cluster != own_cluster;
         let handler = self.groups.read().get(&message.group).cloned();
+        let version = ClusterVersion(message.version);
         let reason = match (handler, message.body) {
             _ if is_foreign => "it belongs to another cluster",
             _ if self.client.is_held_back() => HELD_BACK,
+            // Before the request can store anything of that version.
+            (Some(_), _) if self.client.version.raise(version).is_err() => {
+                "this host does not support its cluster version, or cannot record it"
+            }
             (None, _) => "this host has no replica of the group",
             (_, None) => UNKNOWN_REQUEST,
             (Some(handler), Some(body)) => {

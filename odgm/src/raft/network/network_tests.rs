@@ -7,6 +7,7 @@ use openraft::EntryPayload;
 use oprc_mesh::DatagramReceiver;
 use oprc_mesh::testing::LocalNetwork;
 use oprc_types::id::{GroupId, NodeId};
+use oprc_types::version::ClusterVersion;
 use prost::Message as _;
 
 use super::*;
@@ -14,6 +15,7 @@ use crate::raft::log::{log_id, vote};
 use crate::raft::rpc::GroupMessage;
 use crate::raft::types::RaftEntry;
 use crate::records::{LogIdRecord, VoteRecord};
+use crate::storage::ActiveVersion;
 
 /// The messages that reach the follower.
 struct Inbox(mpsc::UnboundedSender<GroupMessage>);
@@ -44,7 +46,8 @@ fn at(index: u64) -> LogId {
 impl Replication {
     fn start() -> Self {
         let network = LocalNetwork::new(1);
-        let rpc = RaftRpc::new(network.join(NodeId(1)));
+        let version = ActiveVersion::new("unused".into(), ClusterVersion::OLDEST);
+        let rpc = RaftRpc::new(network.join(NodeId(1)), version.into());
         let (inbox, received) = mpsc::unbounded();
         let follower = network.join(NodeId(2));
         follower.receive_datagrams(Arc::new(Inbox(inbox)));

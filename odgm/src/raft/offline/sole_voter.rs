@@ -15,7 +15,7 @@ use openraft::EntryPayload;
 use oprc_types::catalog::CATALOG_GROUP;
 use oprc_types::id::{GroupId, PartitionId};
 
-use crate::catalog::records::CatalogChange;
+use crate::catalog::records::CatalogEntry;
 use crate::error::OdgmError;
 use crate::raft::apply::{EntryApplier, GroupKind, numbers};
 use crate::raft::group::GroupContext;
@@ -57,7 +57,7 @@ fn unapplied_entries(
 pub(crate) fn unapplied_changes(
     store: &Store,
     catalog: &ReplicaState,
-) -> Result<BTreeMap<u64, Arc<CatalogChange>>, OdgmError> {
+) -> Result<BTreeMap<u64, Arc<CatalogEntry>>, OdgmError> {
     let mut changes = BTreeMap::new();
     for entry in unapplied_entries(store, catalog)? {
         let RaftEntry { log_id, payload } = entry?;
@@ -112,7 +112,7 @@ pub(crate) async fn take_over_groups(context: &GroupContext) -> Result<(), OdgmE
     let store = &context.store;
     let mut done = BTreeSet::from([CATALOG_GROUP]);
     while let Some(&group) = groups_with_entries(store)?.difference(&done).next() {
-        become_sole_voter(context, group, None).await?;
+        become_sole_voter(context, group, |_| Ok(None)).await?;
         let state = Arc::new(ReplicaState::open(&store.state, group)?);
         let kind = GroupKind::SharedLog(store.partitions.clone());
         let poison = context.poison.for_group(group);
@@ -136,11 +136,12 @@ pub(crate) async fn take_over_groups(context: &GroupContext) -> Result<(), OdgmE
     Ok(())
 }
 
-/// Makes this host the only voter of a group. `then` follows in the group's log.
+/// Makes this host the only voter of a group. `then` gets the position that follows in the group's
+/// log, and may return an entry for it.
 pub(crate) async fn become_sole_voter(
     context: &GroupContext,
     group: GroupId,
-    then: Option<CatalogChange>,
+    then: impl FnOnce(u64) -> Result<Option<CatalogEntry>, OdgmError>,
 ) -> Result<(), OdgmError> {
     let GroupContext {
         store,
@@ -172,6 +173,8 @@ pub(crate) async fn become_sole_voter(
         vote.map_or(0, |vote| vote.leader_id.term)
             .max(last.leader_id.term),
     );
+    let index = last.index + 2;
+    let then = then(numbers(&log_codec::log_id(LogIdRecord { term, index })).position)?;
     let op = LogOp::Vote(VoteRecord {
         term,
         node,

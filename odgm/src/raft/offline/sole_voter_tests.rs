@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 use super::destroy_replica::destroy_replica;
 use crate::catalog::records::{CatalogCommand, MembersReport, SplitGroupCommand};
 use crate::config::OdgmConfig;
-use crate::disaster_recovery::SurvivingHost;
+use crate::disaster_recovery::{SurvivingHost, read_catalog};
 use crate::node::Odgm;
 use crate::raft::apply::{EntryApplier, GroupKind};
 use crate::raft::group::GroupContext;
@@ -90,10 +90,13 @@ async fn interrupt_split(dir: &Path, in_catalog: InCatalog, in_log: InLog) -> Lo
             placed: 0,
         }),
     ];
-    let change =
-        |step: CatalogCommand| EntryPayload::Normal(Command::Catalog(Arc::new(step.into())));
-    let changes = steps.into_iter().take(in_catalog as usize).map(change);
-    append(&context, CATALOG_GROUP, changes.collect()).await;
+    for step in steps.into_iter().take(in_catalog as usize) {
+        let last = context.store.log.extent(CATALOG_GROUP).unwrap().last;
+        let catalog = read_catalog(&context.store).unwrap();
+        let decision = catalog.decide_at(&step.into(), last.unwrap().index + 1);
+        let change = Command::Catalog(Arc::new(decision.unwrap().entry.unwrap()));
+        append(&context, CATALOG_GROUP, vec![EntryPayload::Normal(change)]).await;
+    }
 
     let members = Membership::new_with_defaults(vec![BTreeSet::from(voters)], voters);
     let mut payloads = vec![EntryPayload::Membership(members)];

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use super::host_heartbeats::HostHeartbeats;
 use super::messages::{Body, GroupMessage};
 use super::rollback_detector::RollbackDetector;
+use crate::storage::ActiveVersion;
 
 /// Why a host that is [held back](RpcClient::hold_back) rejects requests.
 pub(crate) const HELD_BACK: &str = "no other host has confirmed yet that its data is current";
@@ -24,6 +25,7 @@ pub(crate) struct RpcClient {
     peers: Arc<dyn PeerNetwork>,
     /// The cluster that this host belongs to; 0 until it is known.
     cluster: AtomicU64,
+    pub(crate) version: Arc<ActiveVersion>,
     /// See [`Self::hold_back`].
     is_held_back: AtomicBool,
     /// See [`Self::set_offline`].
@@ -50,9 +52,10 @@ pub(crate) struct Destination {
 }
 
 impl RpcClient {
-    pub(crate) fn new(peers: Arc<dyn PeerNetwork>) -> Self {
+    pub(crate) fn new(peers: Arc<dyn PeerNetwork>, version: Arc<ActiveVersion>) -> Self {
         Self {
             peers,
+            version,
             cluster: AtomicU64::new(0),
             is_held_back: AtomicBool::new(false),
             is_offline: AtomicBool::new(false),
@@ -134,6 +137,7 @@ impl RpcClient {
         let message = GroupMessage {
             group: to.group,
             cluster: self.cluster(),
+            version: self.version.get().0,
             number,
             writes: self.rollback_detector.report(to.node, self.is_held_back()),
             body: Some(body),

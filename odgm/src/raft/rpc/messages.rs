@@ -28,6 +28,9 @@ pub(crate) struct GroupMessage {
     pub(crate) number: u64,
     #[prost(message, optional, tag = "4")]
     pub(crate) writes: Option<WriteReport>,
+    /// The active cluster version of the sender. Nothing in the message is newer.
+    #[prost(uint32, tag = "5")]
+    pub(crate) version: u32,
     /// `None` if this build does not know it. Then the request is rejected, and its sender
     /// considers this host unreachable.
     #[prost(

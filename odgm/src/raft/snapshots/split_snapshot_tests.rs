@@ -102,7 +102,10 @@ async fn replica_after_snapshot(stored: &[RaftEntry]) -> TestDataDir {
         store: dir.store.clone(),
         writer: dir.writer.clone(),
         poison: dir.poison.clone(),
-        rpc: RaftRpc::new(LocalNetwork::new(0).join(node)),
+        rpc: RaftRpc::new(
+            LocalNetwork::new(0).join(node),
+            dir.store.dir().version().clone(),
+        ),
         garbage: Arc::default(),
     };
     let kind = GroupKind::SharedLog(dir.store.partitions.clone());

@@ -11,7 +11,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use oprc_types::catalog::CLUSTER_VERSION;
 use oprc_types::id::ClassId;
 use parking_lot::Mutex;
 use prost::Message;
@@ -188,7 +187,8 @@ impl ReplicaState {
 
     /// The last applied entry and the membership.
     pub(crate) fn applied(&self) -> Result<AppliedRecord, OdgmError> {
-        checked(self.db.newest().get(&self.space().applied_state())?)
+        let stored = self.db.newest().get(&self.space().applied_state())?;
+        Ok(stored.unwrap_or_default())
     }
 
     /// The partitions that use this group, by the state in `space`. Empty for the catalog.
@@ -202,7 +202,8 @@ impl ReplicaState {
         snapshot: &DatabaseSnapshot,
         space: KeySpace,
     ) -> Result<AppliedRecord, OdgmError> {
-        checked(snapshot.source().get(&space.applied_state())?)
+        let stored = snapshot.source().get(&space.applied_state())?;
+        Ok(stored.unwrap_or_default())
     }
 
     /// Writes the changes of an entry together with its position in the log, so that no crash can
@@ -364,19 +365,3 @@ const SHORT_SEARCH_BYTES_MAX: u64 = 128 * 1024;
 
 /// The generation of a new state.
 pub(crate) const FIRST_GENERATION: u64 = 1;
-
-const APPLIED_STATE: &str = "the last applied entry of a group";
-
-fn checked(applied: Option<AppliedRecord>) -> Result<AppliedRecord, OdgmError> {
-    let applied = applied.unwrap_or(AppliedRecord {
-        format: CLUSTER_VERSION,
-        ..AppliedRecord::default()
-    });
-    match applied.format {
-        CLUSTER_VERSION => Ok(applied),
-        other => Err(OdgmError::corrupt(
-            APPLIED_STATE,
-            format!("unknown cluster version {other}"),
-        )),
-    }
-}

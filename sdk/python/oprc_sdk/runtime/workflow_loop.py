@@ -47,7 +47,9 @@ class Branch(asyncio.Task[Any]):
         self.is_observed = False
         #: whether it was cancelled while it could not be, and so ends at its next other step
         self.is_cancel_due: bool = bool(self.parent and self.parent.is_cancel_due)
-        self.has_setback: bool = bool(self.is_cancel_due and self.parent and self.parent.has_setback)
+        self.has_setback: bool = bool(
+            self.is_cancel_due and self.parent and self.parent.has_setback
+        )
         #: when a failure last interrupted its code, which may have kept it from awaiting a child
         self.interrupted_at = 0
         self._workflow_loop = loop

@@ -1,7 +1,7 @@
 """Workers: ordinary Python processes that run the external functions and tasks of classes.
 
 A worker can use any package, such as numpy. It needs `pip install 'oprc-sdk[worker]'`, and is a
-trusted member of the mesh.
+trusted member of the mesh. Workers are experimental: a later release may change them.
 
 ```python
 worker = Worker()

@@ -100,7 +100,7 @@ def _member(name: str) -> Any:
 def _task() -> object:
     task = _member("task")
     owner = task and SimpleNamespace(class_=_member("class"), id=task["object"])
-    return task and SimpleNamespace(**task, owner=owner)
+    return task and SimpleNamespace(**{**task, "owner": owner})
 
 
 def _user() -> object:

@@ -17,6 +17,9 @@ from .runs import Lease, Run, RunEnded, active_run
 # By the name of the class, and the `letters` of the function's name.
 Functions = Mapping[tuple[str, str], Function]
 
+# The payload of `take`: the version of the worker protocol.
+_TAKE = b'{"protocol": 1}'
+
 
 def say(message: str) -> None:
     """Tells the operator of the worker."""
@@ -34,6 +37,8 @@ class Slots:
         self._changed = threading.Condition()
         self._hosts: list[str] = []
         self._is_draining = False
+        # Why the last `take` has failed, by host. A host that refuses repeats its notices.
+        self._refusals: dict[str, str] = {}
 
     def notice(self, host: str) -> None:
         """Runs wait at this host."""
@@ -60,11 +65,14 @@ class Slots:
         while (host := self._next_host()) is not None:
             lease = new_lease(host)
             try:
-                taken = lease.request("take")
+                taken = lease.request("take", _TAKE)
             except RunEnded as reason:
-                say(f"cannot take a run from the host {host}: {reason}")
+                if self._refusals.get(host) != str(reason):
+                    self._refusals[host] = str(reason)
+                    say(f"cannot take a run from the host {host}: {reason}")
                 continue
 
+            self._refusals.pop(host, None)
             if taken.get("more"):
                 self.notice(host)
             if document := taken.get("run"):

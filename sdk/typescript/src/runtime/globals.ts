@@ -7,6 +7,7 @@ import { TextDecoder, TextEncoder } from "./encoding.js";
 import { console } from "./console.js";
 import { fail } from "./failure.js";
 import { missing } from "./missing.js";
+import { randomFraction } from "./random.js";
 import { currentFrames, nameCallee } from "./stack.js";
 
 phase.isBuild = true;
@@ -42,7 +43,7 @@ Math.random = () => {
   // packages draw numbers while they load, for names that need to be unique only inside of one
   // instance
   if (phase.isBuild && currentFrames().some(({ isOwn }) => isOwn)) requireCall("Math.random()");
-  return Number(getRandomU64() >> 11n) / 2 ** 53;
+  return randomFraction(getRandomU64);
 };
 
 // QuickJS ignores the locale and the options. The modules in ../intl replace these stand-ins.

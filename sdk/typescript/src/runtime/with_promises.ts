@@ -9,7 +9,6 @@ import { isHandled, noteDiscarded, noteSubscription, observe } from "../workflow
 import { callOrFail, fail } from "./failure.js";
 import { awaitedAt, located, nameCallee, type Frame } from "./stack.js";
 
-
 type Place = [file: string, line: number, name: string];
 
 /** A watched promise has an `error` after its rejection. */

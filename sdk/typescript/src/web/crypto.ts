@@ -2,6 +2,7 @@ import { getRandomBytes } from "wasi:random/random@0.2.12";
 
 import { requireCall } from "../host.js";
 import { bytesOf } from "../runtime/encoding.js";
+import { randomUuid } from "../runtime/random.js";
 
 const RANDOM_BYTES_MAX = 65_536;
 
@@ -23,10 +24,7 @@ export class Crypto {
 
   /** RFC 9562, version 4. */
   randomUUID(): string {
-    const bytes = crypto.getRandomValues(new Uint8Array(16));
-    bytes[6] = (bytes[6] & 0x0f) | 0x40;
-    bytes[8] = (bytes[8] & 0x3f) | 0x80;
-    return bytes.toHex().replace(/(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
+    return randomUuid((length) => crypto.getRandomValues(new Uint8Array(length)));
   }
 }
 

@@ -385,6 +385,7 @@ fn cluster(at: &Attempt<'_>) -> Vec<Row> {
             .json(&json!({ "classes": ["Spare*"] })),
         at.rest("DELETE API/cluster/grids/{grid=spare}"),
         at.rest("POST API/cluster/verify"),
+        at.rest("POST API/cluster/finalize"),
         at.rest("POST API/cluster/split?partition=default/0"),
         change("drain").by(AdminOfLargerCluster),
         change("remove").by(AdminOfLargerCluster),

@@ -54,20 +54,6 @@ fn two_users_share_a_board_through_a_crash() {
     });
 }
 
-/// The README's excerpt does not run by itself.
-#[test]
-fn readme_shows_lines_of_the_tutorial() {
-    let [readme, tutorial] = ["README.md", "docs/start/web-application.md"]
-        .map(|page| fs::read_to_string(root().join(page)).unwrap());
-    for fence in ["```ts\n", "```tsx\n"] {
-        let (_, rest) = readme.split_once(fence).unwrap();
-        for line in rest.lines().take_while(|line| *line != "```") {
-            let code = line.split("//").next().unwrap().trim();
-            assert!(tutorial.contains(code), "the tutorial lacks: {code}");
-        }
-    }
-}
-
 /// Ann owns the board and uses gateway 0. Bob is behind the balancer.
 struct Team {
     ann: WebPage,

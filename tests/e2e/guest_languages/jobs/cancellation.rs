@@ -16,8 +16,8 @@ pub(super) async fn check(class: &Class, model: &ModelServer) {
     deletion_waits_for_the_compensation(class).await;
 }
 
-/// How an order ships, the answers to its requests, and its steps. An answer `stop` never comes. The
-/// order is cancelled during each request among the first ones in turn, up to the number.
+/// How an order ships, the answers to its requests, and its steps. An answer `stop` never comes.
+/// The order is cancelled during each request among the first ones in turn, up to the number.
 const ORDERS: [(&str, &str, usize, &str); 6] = [
     ("at once", "yes yes yes", 3, "card,ship,unlock"),
     ("at once", "no yes yes yes", 4, "fallback,ship,unlock"),
@@ -50,7 +50,7 @@ const ORDERS: [(&str, &str, usize, &str); 6] = [
 async fn order_is_charged_and_shipped_or_neither(class: &Class, model: &ModelServer) {
     for (row, (how, answers, cancellations, steps)) in ORDERS.into_iter().enumerate() {
         for cancelled_at in 0..cancellations {
-            let object = class.object(&format!("order-{row}-{cancelled_at}"));
+            let object = class.object(format!("order-{row}-{cancelled_at}"));
             let workflow = start(&object, "order", json!([model.url(), how])).await;
             for (at, answer) in answers.split(' ').enumerate() {
                 // An interruptible step that begins after the cancellation sends nothing.

@@ -114,6 +114,8 @@ fn host(host: &HostDocument, leaving: Severity) -> Option<Finding> {
         HostState::Alive => return None,
         HostState::Draining => leaves.remedy(format!("{remove}, or oprc cluster undrain {id}")),
         HostState::Stopping => leaves.remedy("start it again"),
+        HostState::Unknown => error(" has a state that this program does not know".to_owned())
+            .remedy("check with the program that the gateway runs"),
         HostState::Failed => {
             error(format!(" has failed: {reason}")).remedy(ConditionKind::StorageFailed.remedy())
         }

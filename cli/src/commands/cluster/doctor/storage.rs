@@ -54,7 +54,7 @@ fn identity(dir: &Path, report: &DataDirReport) -> Finding {
 fn recovery(dir: &Path, error: &OdgmError) -> String {
     let dir = dir.display();
     match error {
-        OdgmError::Format { .. } => "start the version of oprc that has written it".to_owned(),
+        OdgmError::Format { .. } => "start the release of oprc that has written it".to_owned(),
         OdgmError::InterruptedRestore { .. } => {
             format!("rm -r {dir}, then oprc backup restore BACKUPS --data-dir {dir}")
         }

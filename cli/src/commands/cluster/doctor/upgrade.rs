@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use oprc_gateway::documents::{ClusterDocument, HostDocument, PartitionDocument, ReplicaDocument};
-use oprc_types::catalog::CLUSTER_VERSION;
+use oprc_gateway::documents::{ClusterDocument, PartitionDocument, ReplicaDocument};
 use oprc_types::clock::now_ms;
+use oprc_types::version::ClusterVersion;
 
 use super::cluster::{PARTITIONS, host_findings, partition_errors};
 use super::finding::{self, Finding, Severity};
@@ -43,7 +43,7 @@ pub(crate) struct UpgradeArgs {
 pub(crate) async fn run(client: &Client, args: UpgradeArgs) -> Result<()> {
     let cluster = read_cluster(client).await?;
     let mut findings = cluster_findings(&cluster);
-    findings.push(versions(&cluster.hosts));
+    findings.push(versions(ClusterVersion(cluster.cluster_version)));
     findings.push(newest_backup(args.backups.as_deref(), args.max_backup_age).await);
     let consequence = "the cluster cannot be upgraded now: ";
     finding::report(&findings, client.prints_json, consequence)?;
@@ -91,20 +91,22 @@ fn late_replicas(late: &[String]) -> Finding {
 }
 
 /// Whether this program can read the data of the hosts.
-fn versions(hosts: &[HostDocument]) -> Finding {
-    let Some(other) = hosts
-        .iter()
-        .find(|host| host.cluster_version != CLUSTER_VERSION)
-    else {
-        let detail = format!("the hosts and this program have cluster version {CLUSTER_VERSION}");
-        return Finding::ok(VERSIONS, detail);
+fn versions(active: ClusterVersion) -> Finding {
+    if !active.is_supported() {
+        return Finding::error(
+            VERSIONS,
+            format!("the cluster {}", active.unsupported_text()),
+        );
+    }
+    let newest = ClusterVersion::newest();
+    let detail = if active == newest {
+        format!("the cluster and this program have version {active}")
+    } else {
+        format!(
+            "the cluster keeps version {active} until `oprc cluster finalize` makes it {newest}"
+        )
     };
-    let detail = format!(
-        "host {} has cluster version {}, but this program supports only version {CLUSTER_VERSION}",
-        other.id, other.cluster_version
-    );
-    Finding::error(VERSIONS, detail)
-        .remedy("choose a release with the cluster version of the hosts")
+    Finding::ok(VERSIONS, detail)
 }
 
 async fn newest_backup(dir: Option<&Path>, max_age: Duration) -> Finding {
@@ -207,16 +209,13 @@ mod tests {
     }
 
     #[test]
-    fn other_cluster_version_is_an_error() {
+    fn unsupported_cluster_version_is_an_error() {
         for (version, severity) in [
-            (CLUSTER_VERSION - 1, Severity::Error),
-            (CLUSTER_VERSION, Severity::Ok),
-            (CLUSTER_VERSION + 1, Severity::Error),
+            (ClusterVersion::OLDEST.0 - 1, Severity::Error),
+            (ClusterVersion::OLDEST.0, Severity::Ok),
+            (ClusterVersion::NEWEST.0 + 1, Severity::Error),
         ] {
-            let host =
-                json!({ "id": "a1", "state": "alive", "zone": "", "cluster_version": version });
-            let hosts = [serde_json::from_value(host).unwrap()];
-            assert_eq!(versions(&hosts).severity, severity, "{version}");
+            assert_eq!(versions(ClusterVersion(version)).severity, severity);
         }
     }
 

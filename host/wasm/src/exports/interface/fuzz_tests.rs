@@ -31,7 +31,9 @@ fn methods(bytes: &[u8]) -> Option<Vec<Method>> {
     check_header(bytes).ok()?;
     let component = Component::new(&ENGINE, bytes).ok()?;
     check_imports(&component, &ENGINE).ok()?;
-    let exports = ComponentExports::find(&component, &ENGINE, Declarations::IMPLICIT).ok()?;
+    let purpose = LoadPurpose::Deployment;
+    let exports =
+        ComponentExports::find(&component, &ENGINE, Declarations::IMPLICIT, purpose).ok()?;
     Some(exports.interfaces[&None].describe())
 }
 

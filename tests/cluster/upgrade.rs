@@ -1,13 +1,14 @@
-//! The hosts of a cluster are restarted one by one under load, with the steps of
-//! `docs/operate/upgrades.md`, and no call fails.
+//! A cluster is upgraded under load, with the steps of `docs/operate/upgrades.md`, and no call
+//! fails. The program plays both releases.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use oprc_tests::{
-    BackgroundLoad, Class, Cluster, Ingress as _, Ledger, LoadStopped, Party, Plan, Reply,
-    eventually, guests, run, within,
+    BackgroundLoad, Class, Cli, Cluster, Ledger, LoadStopped, Party, Plan, Reply, eventually,
+    guests, run, within,
 };
+use oprc_types::version::{ClusterVersion, NEWEST_VARIABLE};
 use serde_json::json;
 
 const CLIENTS: usize = 4;
@@ -17,16 +18,22 @@ const PATIENCE: Duration = Duration::from_mins(2);
 /// How long a gateway searches for a leader before it fails a call.
 const LEADER_SEARCH: Duration = Duration::from_secs(5);
 
+/// The releases of an upgrade, by the newest version that they support.
+const OLD: ClusterVersion = ClusterVersion::NEWEST;
+const NEW: ClusterVersion = ClusterVersion(OLD.0 + 1);
+
 #[test]
-#[ignore = "slow"]
-fn rolling_restart_fails_no_call() {
+#[ignore = "merge: it restarts hosts eight times"]
+fn upgrade_goes_back_and_forth_without_a_failed_call() {
     run(async {
-        let cluster = Plan::of(3).start().await;
+        let cluster = Plan::of(3).gateways(2).start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
+        // Clients use only this one, so the other one can be replaced at any time.
+        replace_gateway(&cluster, 0, NEW).await;
         let counters = Counters::open(&cluster).await;
         let ledger = Ledger::open(&cluster).await.deadline_ms(DEADLINE_MS);
         let keyed_load = counters.load();
-        let unkeyed_load = ledger.load(&cluster.http(), CLIENTS);
+        let unkeyed_load = ledger.load(&cluster.gateway(0), CLIENTS);
         counters.progress().await;
 
         eventually("a backup is created", || async {
@@ -35,20 +42,82 @@ fn rolling_restart_fails_no_call() {
         .await;
         let check = ["cluster", "check-upgrade", "--backups", "backups"];
         wait_for_check(&cluster, &check).await;
-        for host in 0..3 {
-            restart(&cluster, host, &counters).await;
+
+        for (host, release) in [(0, NEW), (1, NEW), (2, NEW), (1, OLD)] {
+            restart(&cluster, host, release, &counters).await;
         }
+        let refusal = finalize(&cluster).await.fails(1);
+        let behind = cluster.node_id(1).unwrap();
+        assert!(refusal.contains(&behind), "{refusal}");
+
+        restart(&cluster, 1, NEW, &counters).await;
+        let refusal = finalize(&cluster).await.fails(1);
+        assert!(refusal.contains("a connected gateway"), "{refusal}");
+        assert_eq!(stored_versions(&cluster), [OLD; 3]);
+
+        // This host learns of the new version only from the others, after its start.
+        replace_gateway(&cluster, 1, NEW).await;
+        stop(&cluster, 2).await;
+        eventually("the upgrade is finalised", || async {
+            (finalize(&cluster).await.code == 0).then_some(())
+        })
+        .await;
+        counters.progress().await;
+        assert_old_host_is_refused(&cluster, 2, "supports only up to").await;
+        start(&cluster, 2, NEW).await;
+        assert_eq!(stored_versions(&cluster), [NEW; 3]);
+
+        stop(&cluster, 0).await;
+        assert_old_host_is_refused(&cluster, 0, "the data directory").await;
+        start(&cluster, 0, NEW).await;
         counters.progress().await;
         keyed_load.stop().await;
         unkeyed_load.stop().await;
 
-        assert!(cluster.terminate(Party::Gateway(0)).await.success());
-        cluster.start_gateway(0).await;
-        cluster.ready().await;
+        cluster.cli(&["cluster", "verify"]).await.ok();
         counters.check().await;
         ledger.check().await;
         counters.check_failures(&ledger);
+        assert_old_gateway_is_refused(&cluster).await;
     });
+}
+
+async fn finalize(cluster: &Cluster) -> Cli {
+    cluster.cli(&["cluster", "finalize"]).await
+}
+
+/// The versions in the data directories.
+fn stored_versions(cluster: &Cluster) -> [ClusterVersion; 3] {
+    [0, 1, 2].map(|host| {
+        let text = std::fs::read_to_string(cluster.data_dir(host).join("format"));
+        ClusterVersion(text.unwrap().trim().parse().unwrap())
+    })
+}
+
+async fn assert_old_host_is_refused(cluster: &Cluster, host: usize, reason: &str) {
+    cluster.start_host(host).await;
+    assert!(!cluster.ended(Party::Host(host)).await.success());
+    let log = cluster.log(Party::Host(host));
+    let names_it = |line: &str| line.contains(reason) && line.contains(&format!("version {NEW}"));
+    assert!(log.lines().any(names_it), "{log}");
+}
+
+async fn assert_old_gateway_is_refused(cluster: &Cluster) {
+    assert!(cluster.terminate(Party::Gateway(1)).await.success());
+    cluster.start_gateway(1).await;
+    eventually("the gateway logs the remedy", || async {
+        let log = cluster.log(Party::Gateway(1));
+        log.contains("use a newer release").then_some(())
+    })
+    .await;
+    cluster.gateway(1).get("/readyz").send().await.expect(503);
+}
+
+async fn replace_gateway(cluster: &Cluster, number: usize, release: ClusterVersion) {
+    assert!(cluster.terminate(Party::Gateway(number)).await.success());
+    let env = [(NEWEST_VARIABLE, &*release.to_string())];
+    cluster.start_gateway_with(number, &env).await;
+    cluster.ready().await;
 }
 
 async fn wait_for_check(cluster: &Cluster, args: &[&str]) {
@@ -61,7 +130,7 @@ async fn wait_for_check(cluster: &Cluster, args: &[&str]) {
 }
 
 /// Restarts a host. Calls are answered while it is stopped, and after it is back.
-async fn restart(cluster: &Cluster, host: usize, counters: &Counters) {
+async fn restart(cluster: &Cluster, host: usize, release: ClusterVersion, counters: &Counters) {
     stop(cluster, host).await;
     eventually("no other host can be upgraded meanwhile", || async {
         let found = cluster.cli(&["cluster", "check-upgrade"]).await;
@@ -69,7 +138,8 @@ async fn restart(cluster: &Cluster, host: usize, counters: &Counters) {
     })
     .await;
     counters.progress().await;
-    start(cluster, host).await;
+    start(cluster, host, release).await;
+    wait_for_check(cluster, &["cluster", "check-upgrade"]).await;
 }
 
 async fn stop(cluster: &Cluster, host: usize) {
@@ -77,15 +147,16 @@ async fn stop(cluster: &Cluster, host: usize) {
     assert!(status.success(), "host {host} ended with {status}");
 }
 
-/// Starts a host, and waits until it has joined and the next host may be stopped.
-async fn start(cluster: &Cluster, host: usize) {
+/// Starts a host, and waits until it has joined and has its replicas.
+async fn start(cluster: &Cluster, host: usize, release: ClusterVersion) {
     let joins = || {
         let log = cluster.log(Party::Host(host));
         log.matches("the host is ready").count()
     };
     let before = joins();
-    cluster.start_host(host).await;
-    wait_for_check(cluster, &["cluster", "check-upgrade"]).await;
+    let env = [(NEWEST_VARIABLE, &*release.to_string())];
+    cluster.start_host_with(host, &env).await;
+    cluster.settled(3).await;
     within(PATIENCE, "the host has joined again", || async {
         (joins() > before).then_some(())
     })

@@ -1,0 +1,82 @@
+//! The cluster version: which formats and rules a program uses.
+//!
+//! A program supports a range of versions, and the catalog names the active one. Whatever a program
+//! stores, sends or decides follows the active version, so a newer program alone changes nothing,
+//! and a host can go back to the older one. `oprc cluster finalize` raises the active version.
+//!
+//! `docs/internals/compatibility.md` says which changes need a new version.
+
+use std::fmt;
+use std::sync::LazyLock;
+
+/// In development builds, this variable replaces [`ClusterVersion::NEWEST`], so that one program
+/// can play several releases.
+pub const NEWEST_VARIABLE: &str = "OPRC_TEST_NEWEST_VERSION";
+
+/// The version of everything that hosts store, replicate and send, and of the rules by which they
+/// apply it. Log entries have one byte for it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ClusterVersion(pub u32);
+
+impl ClusterVersion {
+    /// The version of the first release. Unreleased builds have used the lower numbers.
+    pub const OLDEST: Self = Self(31);
+    /// The version of the newest [`Feature`].
+    pub const NEWEST: Self = Self(31);
+
+    /// The newest version that this process supports: see [`NEWEST_VARIABLE`].
+    pub fn newest() -> Self {
+        static PLAYED: LazyLock<Option<u8>> =
+            LazyLock::new(|| std::env::var(NEWEST_VARIABLE).ok()?.parse().ok());
+
+        let played = if cfg!(debug_assertions) {
+            *PLAYED
+        } else {
+            None
+        };
+        played.map_or(Self::NEWEST, |number| Self(number.into()))
+    }
+
+    /// Whether this process can use the formats and rules of the version.
+    pub fn is_supported(self) -> bool {
+        (Self::OLDEST..=Self::newest()).contains(&self)
+    }
+
+    /// Whether programs may use a feature while this version is active.
+    pub fn has(self, feature: Feature) -> bool {
+        self >= feature.since()
+    }
+
+    /// The end of an error about something that has this version, which is not supported. It names
+    /// the remedy.
+    pub fn unsupported_text(self) -> String {
+        let (oldest, newest) = (Self::OLDEST, Self::newest());
+        if self < oldest {
+            return format!(
+                "has cluster version {self} of an unreleased build, and this program needs at least {oldest}; export the data with that build"
+            );
+        }
+        format!(
+            "has cluster version {self}, but this program supports only up to {newest}; use a newer release"
+        )
+    }
+}
+
+impl fmt::Display for ClusterVersion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// A format or rule that the first release lacks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Feature {}
+
+impl Feature {
+    /// The first version that has it.
+    pub const fn since(self) -> ClusterVersion {
+        match self {}
+    }
+}
+
+const _: () = assert!(ClusterVersion::NEWEST.0 <= u8::MAX as u32);

@@ -8,6 +8,11 @@ on:
     branches: [main]
   schedule:
     - cron: "17 2 * * *"
+  workflow_call:
+    inputs:
+      all-tests:
+        description: Also run the tests of each night
+        type: boolean
 
 permissions:
   contents: read
@@ -79,8 +84,8 @@ jobs:
       - if: github.event_name != 'schedule'
         run: make ci
       # With the settings of .ci/run, whose dependencies are in the cache.
-      - if: github.event_name == 'schedule'
-        run: make test-all
+      - if: github.event_name == 'schedule' || inputs.all-tests
+        run: make test-all proto-check
         env:
           CARGO_INCREMENTAL: "0"
           CARGO_PROFILE_DEV_CODEGEN_UNITS: "1"

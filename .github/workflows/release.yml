@@ -1,5 +1,6 @@
-# Builds and tests the packages for both processors. For a tag, it attaches them to a draft release.
-# It uploads nothing to a registry: see docs/internals/releasing.md.
+# Runs all tests, builds and tests the packages and the container image for both processors, and
+# packs the Helm chart. For a tag, it attaches them to a draft release. It uploads nothing to a
+# registry: see docs/internals/releasing.md.
 name: release
 
 on:
@@ -15,6 +16,11 @@ defaults:
     shell: bash
 
 jobs:
+  tests:
+    uses: ./.github/workflows/checks.yml
+    with:
+      all-tests: true
+
   build:
     strategy:
       matrix:
@@ -49,9 +55,65 @@ jobs:
           path: target/dist
           if-no-files-found: error
 
+  # The job `build` runs in a container, which has no container engine.
+  image:
+    needs: build
+    strategy:
+      matrix:
+        include:
+          - { processor: x86_64, runner: ubuntu-24.04 }
+          - { processor: aarch64, runner: ubuntu-24.04-arm }
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 15
+    env:
+      PROCESSOR: ${{ matrix.processor }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v7
+        with:
+          name: ${{ matrix.processor }}
+          path: target/dist
+      - run: docker build --tag "oprc:$PROCESSOR" --file packaging/Containerfile target/dist
+      - name: Check that the image serves requests and stops cleanly
+        run: |
+          docker run --detach --name oprc "oprc:$PROCESSOR"
+          trap 'docker logs oprc' EXIT
+          timeout 60 sh -c 'until docker exec oprc oprc ready; do sleep 1; done'
+          docker exec oprc oprc status --key-file /var/lib/oprc/root-key
+          docker stop oprc
+          [[ $(docker wait oprc) == 0 ]]
+      - run: docker save "oprc:$PROCESSOR" | gzip >"oprc-$PROCESSOR-image.tar.gz"
+      - uses: actions/upload-artifact@v6
+        with:
+          name: image-${{ matrix.processor }}
+          path: oprc-*-image.tar.gz
+          if-no-files-found: error
+
+  chart:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      # Helm gives its archive the same name as npm gives the package `oprc`.
+      - name: Pack the chart
+        run: |
+          helm package packaging/helm/oprc
+          archive=$(echo oprc-*.tgz)
+          helm lint --strict "$archive"
+          mv "$archive" "oprc-chart-${archive#oprc-}"
+      - uses: actions/upload-artifact@v6
+        with:
+          name: chart
+          path: oprc-chart-*.tgz
+          if-no-files-found: error
+
   draft:
     if: github.ref_type == 'tag'
-    needs: build
+    needs: [tests, build, image, chart]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
@@ -63,12 +125,13 @@ jobs:
         run: |
           mkdir release
           for processor in aarch64 x86_64; do
-            (cd "$processor" && sha256sum --check SHA256SUMS && rm SHA256SUMS oprc)
-            for suffix in -image.tar .cdx.json .needs.txt; do
+            (cd "$processor" && sha256sum --check SHA256SUMS && rm SHA256SUMS oprc oprc-image.tar)
+            for suffix in .cdx.json .needs.txt; do
               mv "$processor/oprc$suffix" "release/oprc-$processor$suffix"
             done
-            mv "$processor"/* release
+            mv "$processor"/* "image-$processor"/* release
           done
+          mv chart/* release
           (cd release && sha256sum -- *) >SHA256SUMS
       - name: Create a draft release
         env:

@@ -327,13 +327,16 @@ test("a step that loses one race still decides another", async () => {
   expect(await workflow.result()).toEqual(["a", "deadline"]);
 });
 
-const UNDOING = ["in a compensation", "after one that threw", "after one that failed"];
-test.each(UNDOING)("after a cancellation, a child that began %s finishes", async (how) => {
+test.each([
+  ["in a compensation", "finished"],
+  ["after one that threw", "cancelled"],
+  ["after one that failed", "cancelled"],
+])("after a cancellation, a child that began %s is %s", async (how, end) => {
   const workflow = await jobs(how).undo(how);
   await server.waitUntilIdle();
   await workflow.cancel();
   await sendInTurn(jobs(`${how} child`), "go");
-  expect(await workflow.result().catch(String)).toContain("finished");
+  expect(await workflow.result().catch(String)).toContain(end);
 });
 
 test.each(["all", "in turn", "race"])("a step can be left over: %s", async (how) => {

@@ -12,7 +12,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-/// As many as a gateway takes by default, if this process may open enough connections.
+/// As many as a gateway takes at least by default, if this process may open enough connections.
 const READERS_MAX: usize = 10_000;
 const READER_PATIENCE: Duration = Duration::from_mins(2);
 
@@ -85,7 +85,9 @@ async fn counting(server: &Server, path: String, seen: Arc<AtomicUsize>, ready: 
 fn stalled_subscriber_does_not_delay_the_others() {
     run(async {
         let readers = READERS_MAX.min(open_files_available());
-        let server = Server::start(Kind::Apart).await;
+        let server = Server::prepare(Kind::Apart);
+        server.tune("max-streams", &READERS_MAX.to_string());
+        server.launch().await;
         let _logs_on_panic = server.show_logs_on_panic();
         let class = Class::deploy(&server, "Many", guests::prober(), "").await;
         let path = format!("/classes/{}/objects/o/events", class.name);

@@ -359,10 +359,15 @@ impl DeliveryLoop {
         }
     }
 
-    async fn run_and_settle(&self, ready: &ReadyMessage) -> Result<(), Problem> {
+    async fn run_turn(&self, ready: &ReadyMessage) -> Result<DeliveryOutcome, Problem> {
         let partition = self.partition.id();
         let outcome = deliver(&self.turns, &self.invocations, partition, ready).await;
         failpoint("after-turn");
+        outcome
+    }
+
+    async fn run_and_settle(&self, ready: &ReadyMessage) -> Result<(), Problem> {
+        let outcome = self.run_turn(ready).await;
         self.settle(ready, outcome).await
     }
 
@@ -436,12 +441,10 @@ impl DeliveryLoop {
             return Ok(());
         };
 
-        let outcome = deliver(&self.turns, &self.invocations, self.partition.id(), &ready).await;
-        failpoint("after-turn");
         // A run that fails because of the cluster stays counted. The last one gives its own reason,
         // such as a missing key for secrets, and is not taken for a crash.
         let is_last = ready.lost_runs + 1 == LOST_RUNS_MAX;
-        let outcome = match outcome {
+        let outcome = match self.run_turn(&ready).await {
             Err(problem) if is_last && is_transient(&problem) => {
                 Ok(DeliveryOutcome::Rejected(problem, None))
             }

@@ -23,7 +23,7 @@ fn every_page_is_in_the_summary() {
     assert_none(&missing);
 }
 
-/// A reader who comes from a search does not see the list in `stability.md`.
+/// Each such page links to `stability.md`, because readers can open it without that list.
 #[test]
 fn pages_of_experimental_interfaces_link_to_the_list() {
     let reference = root().join("docs/reference");

@@ -268,7 +268,7 @@ impl Scheduler {
             AttemptState::Answered(reply) => {
                 step.is_stopping && self.journal.outcome_at(reply).kind() == OutcomeKind::Cancelled
             }
-            // A paused step waits for an operator. Whoever cancels it then has seen the pause.
+            // A cancellation ends a pause only if it came after it, and the step cannot be an undo.
             AttemptState::Failed(reply) => {
                 let is_paused = !step.is_retry_requested && self.retry_time(at).is_none();
                 is_paused && reply < cancellation && !open.follows.has_any()

@@ -6,7 +6,7 @@
 import { CallError, toCallError } from "./errors.js";
 
 const SURPLUS = 1.4;
-/** So many rejections have no effect, so that a client with few calls is never held back. */
+/** The throttle ignores this many rejections, so it never delays a client with few calls. */
 const ALLOWANCE = 10;
 /** Error codes that say that the server had no capacity for an attempt. */
 const REJECTIONS = ["overloaded", "deadline"];

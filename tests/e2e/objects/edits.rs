@@ -1,5 +1,5 @@
 //! A client that writes past the methods of a class is bound by its declared state, on every
-//! protocol, and the audit log says who has done it.
+//! protocol, and the audit log records its caller.
 
 use std::fs;
 

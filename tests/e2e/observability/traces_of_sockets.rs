@@ -53,7 +53,7 @@ async fn trace_of(reply: &Value, collector: &Collector, names: &[&str]) -> Vec<S
     spans
 }
 
-/// Waits for `count` traces with a span `name`, each of which begins with `root`.
+/// Waits for `count` traces that have the root span `root` and a span `name`.
 async fn traces_begin_with(collector: &Collector, root: &str, name: &str, count: usize) {
     let what = format!("{count} traces lead from {root} to {name}");
     eventually(&what, || async {

@@ -259,7 +259,7 @@ class _Throttle:
     """
 
     SURPLUS = 1.4
-    # So many rejections have no effect, so that a client with few calls is never held back.
+    # The throttle ignores this many rejections, so it never delays a client with few calls.
     ALLOWANCE = 10
     # It is shared, so that a client can be pickled.
     _LOCK = threading.Lock()

@@ -15,7 +15,7 @@ pub(crate) struct Throttle {
 
 impl Throttle {
     const SURPLUS: f64 = 1.4;
-    /// So many rejections have no effect, so that a client with few calls is never held back.
+    /// The throttle ignores this many rejections, so it never delays a client with few calls.
     const ALLOWANCE: f64 = 10.0;
 
     /// Whether an attempt may be sent.

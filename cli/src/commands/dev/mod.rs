@@ -133,7 +133,7 @@ async fn run_with_server(
             client.key_file = root_key_file;
         }
         let client = Client::new(&client)?;
-        // Nobody goes back to an earlier release with the data of an edit loop.
+        // A development server is never downgraded, so it finalises each upgrade at once.
         super::cluster::finalize(&client).await?;
         run_session(dir, &client, Some(port)).await
     });

@@ -38,12 +38,13 @@ pub(crate) enum CatalogWrite {
 }
 
 impl CatalogWrite {
-    /// Its form in a log entry. `None` for the deletion of a record that always exists.
+    /// Its form in a log entry. `None` for the deletion of a record that is never deleted.
     pub(super) fn into_record(self) -> Option<RecordWrite> {
         let change = match self {
             Self::Put(item) => RecordChange::Put(Box::new(CatalogRecord { item: Some(item) })),
-            Self::Delete(CatalogKey::Counters | CatalogKey::Founding) => return None,
-            Self::Delete(CatalogKey::Node(id)) => RecordChange::DeleteNode(id),
+            Self::Delete(CatalogKey::Counters | CatalogKey::Founding | CatalogKey::Node(_)) => {
+                return None;
+            }
             Self::Delete(CatalogKey::Grid(name)) => RecordChange::DeleteGrid(name),
             Self::Delete(CatalogKey::Class(name)) => RecordChange::DeleteClass(name),
             Self::Delete(CatalogKey::ApiKey(name)) => RecordChange::DeleteApiKey(name),
@@ -60,7 +61,6 @@ impl CatalogWrite {
     pub(super) fn from_record(write: RecordWrite) -> Option<Self> {
         Some(Self::Delete(match write.change? {
             RecordChange::Put(record) => return record.item.map(Self::Put),
-            RecordChange::DeleteNode(id) => CatalogKey::Node(id),
             RecordChange::DeleteGrid(name) => CatalogKey::Grid(name),
             RecordChange::DeleteClass(name) => CatalogKey::Class(name),
             RecordChange::DeleteApiKey(name) => CatalogKey::ApiKey(name),

@@ -36,7 +36,7 @@ impl CatalogEntry {
 /// One write of a [`CatalogEntry`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct RecordWrite {
-    #[prost(oneof = "RecordChange", tags = "1, 2, 3, 4, 5, 6")]
+    #[prost(oneof = "RecordChange", tags = "1, 2, 3, 4, 5")]
     pub(crate) change: Option<RecordChange>,
 }
 
@@ -45,15 +45,13 @@ pub(crate) struct RecordWrite {
 pub(crate) enum RecordChange {
     #[prost(message, tag = "1")]
     Put(Box<CatalogRecord>),
-    #[prost(uint64, tag = "2")]
-    DeleteNode(u64),
-    #[prost(string, tag = "3")]
+    #[prost(string, tag = "2")]
     DeleteGrid(String),
-    #[prost(string, tag = "4")]
+    #[prost(string, tag = "3")]
     DeleteClass(String),
-    #[prost(message, tag = "5")]
+    #[prost(message, tag = "4")]
     DeleteVersion(VersionKey),
-    #[prost(string, tag = "6")]
+    #[prost(string, tag = "5")]
     DeleteApiKey(String),
 }
 

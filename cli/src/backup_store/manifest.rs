@@ -58,7 +58,7 @@ impl GroupState {
 
 impl Manifest {
     /// Fails unless this program can read the backup or segment, which `name` names in the error.
-    pub(super) fn check_version(&self, name: &str) -> Result<()> {
+    pub(crate) fn check_version(&self, name: &str) -> Result<()> {
         let found = ClusterVersion(self.cluster_version);
         if found.is_supported() {
             return Ok(());

@@ -151,8 +151,8 @@ fn warn_of_gap(after_ms: u64, reason: &str) {
 }
 
 impl Archiver {
-    /// Archives until the key is refused. All other errors may pass, and the hosts keep the entries
-    /// meanwhile.
+    /// Archives until the key is refused, or this program is too old. All other errors may pass,
+    /// and the hosts keep the entries meanwhile.
     async fn follow(&mut self) -> Result<Infallible> {
         let mut has_failed = false;
         loop {
@@ -168,6 +168,7 @@ impl Archiver {
                     output::line(&format!("archived up to {time}"))?;
                 }
                 Ok(_) => {}
+                Err(failure @ Failure::Usage(_)) => return Err(failure),
                 Err(failure) if matches!(failure.code(), "unauthenticated" | "denied") => {
                     return Err(failure);
                 }
@@ -304,7 +305,7 @@ impl Archiver {
             return Err(error);
         }
         restore_point.time_ms = name.to_ms;
-        let restore_point = manifest_of(restore_point, name.to_ms);
+        let restore_point = manifest_of(restore_point, name.to_ms)?;
         let segment = Segment {
             restore_point,
             entries,

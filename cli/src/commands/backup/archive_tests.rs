@@ -90,6 +90,14 @@ async fn states_components_and_entries_are_copied_at_the_same_time() {
 }
 
 #[test]
+fn cluster_of_a_later_version_is_not_copied() {
+    let mut restore_point: RestorePointDocument = serde_json::from_str(&positions()).unwrap();
+    restore_point.cluster_version += 1;
+    let refusal = manifest_of(restore_point, 0).err().unwrap().to_string();
+    assert!(refusal.ends_with("use a newer release"), "{refusal}");
+}
+
+#[test]
 fn pause_doubles_with_each_gap_up_to_an_hour() {
     let seconds = |gaps| pause(Duration::from_secs(5), gaps).as_secs();
     assert_eq!(

@@ -79,7 +79,7 @@ impl BegunBackup {
         Ok(Self {
             number: backup,
             groups: groups.collect(),
-            manifest: manifest_of(restore_point, created_at_ms),
+            manifest: manifest_of(restore_point, created_at_ms)?,
             writer,
         })
     }
@@ -211,8 +211,14 @@ fn by_begin(pieces: Vec<Piece>) -> HashMap<String, Piece> {
 }
 
 /// The manifest of a restore point, without pieces.
-pub(super) fn manifest_of(restore_point: RestorePointDocument, created_at_ms: u64) -> Manifest {
-    Manifest {
+///
+/// # Errors
+/// This program lacks the cluster's version, and so could leave out what a restore needs.
+pub(super) fn manifest_of(
+    restore_point: RestorePointDocument,
+    created_at_ms: u64,
+) -> Result<Manifest> {
+    let manifest = Manifest {
         cluster_version: restore_point.cluster_version,
         created_at_ms,
         origin: Origin {
@@ -221,7 +227,9 @@ pub(super) fn manifest_of(restore_point: RestorePointDocument, created_at_ms: u6
         },
         groups: restore_point.groups.iter().map(state_of).collect(),
         components: restore_point.components,
-    }
+    };
+    manifest.check_version("the cluster")?;
+    Ok(manifest)
 }
 
 fn state_of(group: &GroupStateDocument) -> GroupState {

@@ -27,6 +27,8 @@ impl CallerVersions {
     /// `unavailable` if one of them lacks the active version.
     pub(super) fn admit(&self, request: &Request, active: ClusterVersion) -> Result<(), Problem> {
         let newest = ClusterVersion(request.newest_version);
+        // The caller can have learnt of a later version before this host.
+        let active = active.max(ClusterVersion(request.version));
         let detail = match &request.op {
             None => {
                 let newest = newest.clamp(ClusterVersion::OLDEST, ClusterVersion::newest());
@@ -82,6 +84,7 @@ mod tests {
         admit(own, next, own).unwrap();
         let old_caller = admit(own, own, next).unwrap_err();
         assert!(old_caller.detail.ends_with("upgrade it"), "{old_caller}");
+        admit(next, own, own).unwrap_err();
         let old_host = admit(next, next, own).unwrap_err();
         assert!(old_host.detail.ends_with("a newer release"), "{old_host}");
     }
